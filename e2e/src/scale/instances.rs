@@ -252,6 +252,7 @@ impl Instances {
             clients_gone_ms: Some(now_ms),
             siblings: Vec::new(),
             hub: false,
+            cluster: None,
         })
     }
 

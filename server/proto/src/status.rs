@@ -3,6 +3,8 @@
 //! The operator and the local runtime decide by these values alone, so they are part of the wire
 //! contract: fields are added, never renamed, and readers ignore what they do not know.
 
+pub mod duplication;
+
 use serde::{Deserialize, Serialize};
 
 /// Largest server id: the number of a group fits a signed 32-bit integer everywhere.
@@ -78,6 +80,9 @@ pub struct InstanceStatus {
     /// `writable` says that it holds the role.
     #[serde(default)]
     pub hub: bool,
+    /// Duplications to other clusters; absent until `DUP CLUSTER` has named this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<Box<duplication::ClusterStatus>>,
 }
 
 /// Role of an instance.

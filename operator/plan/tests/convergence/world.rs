@@ -443,6 +443,7 @@ impl World {
             clients_gone_ms: self.lingers.then(|| self.clients_gone_ms(name)),
             siblings: Vec::new(),
             hub: false,
+            cluster: None,
         }
     }
 

@@ -1,0 +1,184 @@
+//! The part of `TANDEM STATUS` that describes duplications to other clusters. Only the gateway
+//! knows the state of the connections; other instances report what is replicated to them.
+
+use serde::{Deserialize, Serialize};
+
+/// Default distance between the client port and the port that other clusters connect to.
+pub const DUPLICATION_PORT_OFFSET: u16 = 3000;
+
+/// This cluster and the clusters that it exchanges databases with.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterStatus {
+    /// Name of this cluster.
+    pub name: String,
+    /// Server id of the group whose master holds the connections to other clusters.
+    pub gateway: u32,
+    /// The address book.
+    pub remotes: Vec<RemoteStatus>,
+    /// All duplications that were not removed.
+    pub duplications: Vec<DuplicationStatus>,
+}
+
+/// Another cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoteStatus {
+    /// Its name.
+    pub name: String,
+    /// Hosts and ports that the gateway dials in turn. Empty if the other cluster dials.
+    pub addresses: Vec<(String, u16)>,
+    /// The first 16 hex digits of the SHA-256 of each key's text, in order.
+    pub key_ids: Vec<String>,
+    /// Whether the two gateways are connected.
+    pub is_connected: bool,
+    /// Why they are not connected; empty if they are.
+    pub reason: String,
+}
+
+/// Phase of a duplication, with the names of Apache Pegasus.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Phase {
+    /// The log is being reserved on all instances of this cluster.
+    #[default]
+    #[serde(rename = "DS_INIT")]
+    Init,
+    /// The other cluster has not agreed yet.
+    #[serde(rename = "DS_PREPARE")]
+    Prepare,
+    /// Existing data is being copied.
+    #[serde(rename = "DS_APP")]
+    Copy,
+    /// New writes are sent as they happen, whenever the other cluster is reachable.
+    #[serde(rename = "DS_LOG")]
+    Log,
+    /// Nothing is sent, and the log is kept.
+    #[serde(rename = "DS_PAUSE")]
+    Paused,
+    /// The duplication has ended.
+    #[serde(rename = "DS_REMOVED")]
+    Removed,
+}
+
+impl Phase {
+    /// Returns the name, as in the JSON.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Init => "DS_INIT",
+            Self::Prepare => "DS_PREPARE",
+            Self::Copy => "DS_APP",
+            Self::Log => "DS_LOG",
+            Self::Paused => "DS_PAUSE",
+            Self::Removed => "DS_REMOVED",
+        }
+    }
+}
+
+/// Direction in which writes travel, as seen from this cluster.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Direction {
+    /// Both clusters send and receive.
+    #[default]
+    Both,
+    /// This cluster only sends.
+    Out,
+    /// This cluster only receives. Its clients cannot write to the database.
+    In,
+}
+
+impl Direction {
+    /// Returns the direction as the other cluster sees it.
+    #[must_use]
+    pub fn reversed(self) -> Self {
+        match self {
+            Self::Both => Self::Both,
+            Self::Out => Self::In,
+            Self::In => Self::Out,
+        }
+    }
+
+    /// Returns the name, as in the JSON and in `DUP ADD`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Both => "both",
+            Self::Out => "out",
+            Self::In => "in",
+        }
+    }
+}
+
+/// The arguments of `DUP ADD`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Terms {
+    /// Number of the database in this cluster.
+    pub database: u32,
+    /// Name of the other cluster.
+    pub remote: String,
+    /// Number of the database in the other cluster.
+    pub target: u32,
+    /// Direction in which writes travel.
+    pub direction: Direction,
+    /// Whether the duplication starts although both databases have data.
+    pub merges: bool,
+    /// Most bytes of log that are kept for the other cluster; 0 for no limit of its own.
+    pub keep_bytes: u64,
+    /// Longest time without progress for which the log is kept; 0 for no limit.
+    pub keep_seconds: u64,
+}
+
+/// The duplication of one database with one other cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DuplicationStatus {
+    /// Unix seconds of its creation, made unique within the cluster.
+    pub id: u64,
+    /// Its definition.
+    pub terms: Terms,
+    /// Its phase. `Paused` takes precedence over all earlier ones.
+    pub phase: Phase,
+    /// Why writes do not flow, with the remedy; empty if they do, or if it is paused.
+    pub reason: String,
+    /// Number of records that are durable in the other cluster. `None` until the log is reserved on
+    /// all instances.
+    pub confirmed: Option<u64>,
+    /// Number of records that the other cluster lacks.
+    pub pending: u64,
+    /// Number of records of the other cluster that this one lacks, by its last report.
+    pub incoming: u64,
+    /// Age of the oldest pending record.
+    pub lag_ms: u64,
+    /// Size of the log that is kept for the other cluster.
+    pub log_bytes: u64,
+    /// Whether log that the other cluster needs was purged, so that all data has to be copied.
+    pub needs_copy: bool,
+    /// The cluster that accepts writes to the database.
+    pub writer: WriterStatus,
+    /// Statistics of this process.
+    pub traffic: Traffic,
+}
+
+/// The cluster that accepts writes to a database.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriterStatus {
+    /// Its name; `None` if all clusters accept writes.
+    pub cluster: Option<String>,
+    /// Number of changes so far.
+    pub epoch: u64,
+    /// What a switchover in progress waits for; empty if it is complete.
+    pub waits_for: String,
+}
+
+/// Statistics of a duplication since the process started.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Traffic {
+    /// Records sent.
+    pub shipped_records: u64,
+    /// Bytes sent, before compression.
+    pub read_bytes: u64,
+    /// Bytes sent, after compression.
+    pub shipped_bytes: u64,
+    /// Records received.
+    pub received_records: u64,
+    /// Full copies that have begun, in either direction.
+    pub copies: u64,
+    /// Connections that have failed.
+    pub failures: u64,
+}
