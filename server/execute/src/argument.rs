@@ -17,9 +17,9 @@ pub(crate) fn integer_between(text: &[u8], least: i64, most: i64) -> Result<i64,
     Ok(value)
 }
 
-/// What is said of a count that is negative.
+/// Error for a negative count.
 pub(crate) const POSITIVE: &str = "value is out of range, must be positive";
-/// What is said of a number of keys that is none.
+/// Error for an invalid number of keys.
 pub(crate) const NUMKEYS: &str = "numkeys should be greater than 0";
 
 /// Reads an integer that is at least `least`; `message` refuses everything else.

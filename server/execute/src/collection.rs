@@ -1,4 +1,4 @@
-//! What the types that hold several elements have in common.
+//! Code that all collection types share.
 
 use crate::refusal::Refusal;
 use std::ops::Range;
@@ -18,7 +18,7 @@ pub(crate) struct Collection {
     pub(crate) values: Values,
 }
 
-/// What the elements of a type have as values.
+/// Type of the values of a collection's elements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Values {
     /// None.

@@ -68,7 +68,7 @@ pub(crate) fn dump(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> 
     Ok(())
 }
 
-/// What RESTORE is told beside the content.
+/// Options of RESTORE.
 #[derive(Debug, Default)]
 struct Options {
     replaces: bool,

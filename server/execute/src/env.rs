@@ -1,10 +1,10 @@
-//! What a command needs from outside.
+//! The environment of a command.
 
 use crate::expiry::Present;
 use tandem_merge::Stamp;
 use tandem_merge::stamp::ms_of;
 
-/// What a command needs from outside.
+/// Inputs of a command other than its arguments and keys.
 pub struct Env<'e> {
     /// The clock reading at which the command reads and writes; that of its draft.
     pub now: Stamp,

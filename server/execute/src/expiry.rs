@@ -1,5 +1,5 @@
-//! Times in arguments: from "so many seconds" to the millisecond at which a key ends, by the clock of
-//! the instance. Unix times are translated on the way in and out: clients name them by the wall clock.
+//! Times in arguments: from a number of seconds to the millisecond at which a key ends, by the clock of the
+//! instance. Unix times are translated on the way in and out: clients name them by the wall clock.
 
 use crate::argument::integer;
 use crate::refusal::Refusal;

@@ -1,4 +1,4 @@
-//! What ZMPOP and LMPOP ask for: elements from an end of the first key that has any.
+//! Arguments of ZMPOP and LMPOP, which pop from the first key that is not empty.
 
 use crate::argument::{NUMKEYS, integer_from, is};
 use crate::refusal::Refusal;

@@ -6,7 +6,7 @@ use crate::refusal::Refusal;
 use std::borrow::Cow;
 use tandem_merge::{EffectWriter, Kind, Number, Object, OriginIndex, Origins, Side, Stamp, direct};
 
-/// What a command on one key has at hand.
+/// Context of a command on one key.
 pub(crate) struct One<'a> {
     pub(crate) object: Option<&'a Object>,
     pub(crate) own: Option<OriginIndex>,

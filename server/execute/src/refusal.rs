@@ -5,8 +5,8 @@ use tandem_merge::record::TooLarge;
 use tandem_merge::{AddError, TooDeep};
 use thiserror::Error;
 
-/// What a command function gives: it has written its one reply, or says why it refuses. A refusal
-/// comes before the first byte of reply and before the first effect.
+/// Result of a command function: it has written its one reply, or says why it refuses. A refusal comes before the
+/// first byte of reply and before the first effect.
 pub(crate) type Done = Result<(), Refusal>;
 
 /// Why a command is refused.
@@ -95,7 +95,7 @@ pub(crate) enum Refusal {
     /// A HyperLogLog whose registers cannot be read.
     #[error("INVALIDOBJ Corrupted HLL object detected")]
     Corrupted(#[from] Corrupted),
-    /// What only one command, or one type, has to say.
+    /// An error that is specific to one command or type.
     #[error("ERR {0}")]
     Message(&'static str),
     /// A number of keys that is none.

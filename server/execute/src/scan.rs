@@ -15,7 +15,7 @@ use tandem_proto::{Reply, glob, number};
 /// Elements for which COUNT asks when it is not given.
 const COUNT_DEFAULT: usize = 10;
 
-/// What follows the cursor.
+/// Options after the cursor.
 struct Options<'a> {
     pattern: Option<&'a [u8]>,
     count: usize,

@@ -288,7 +288,7 @@ fn reading_leaves_no_effect() {
 #[test]
 fn a_long_string_grows_to_the_limit_and_no_further() {
     let mut site = Site::new();
-    // What one record holds; nothing larger is built.
+    // The size limit of a record; nothing larger is built.
     assert_eq!(shown(&site.run("SETRANGE k 67108863 x")), ":67108864");
     let too_large = "-ERR this write is a record of 67108865 bytes, at most 67108864 are possible; write it \
                      in several smaller commands or transactions";

@@ -39,7 +39,7 @@ use testing::{Site, Step, shown, steps};
 const LINES: usize = 6000;
 /// Earlier lines that a failure shows.
 const SHOWN_MAX: usize = 25;
-/// Lines after which both databases begin anew.
+/// Lines after which both databases are reset.
 const ROUND_LINES: usize = 400;
 
 #[test]

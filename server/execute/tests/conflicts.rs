@@ -101,7 +101,7 @@ fn both_sites_answer_what_the_page_about_conflicts_says() {
         let [start, one, other, question, answer] = columns[..] else {
             panic!("five columns in {case:?}");
         };
-        // Whoever pulls first must make no difference.
+        // The order of the pulls must not matter.
         for first in [0, 1] {
             let mut sites = World::new();
             sites.run_all(0, start);

@@ -27,7 +27,7 @@ pub(crate) struct Client {
     pub(crate) is_known: bool,
 }
 
-/// Whether a command takes so many arguments; `None` for one that does not exist.
+/// Whether a command takes this many arguments; `None` for one that does not exist.
 fn takes(name: &str, count: usize) -> Option<bool> {
     let counts: &[usize] = match name {
         "ping" | "info" => &[0],
@@ -275,7 +275,7 @@ async fn copy(node: &Node, source: u32, id: &str, member: Member) -> Outcome {
     }
     if found.server_id != id {
         let (epoch, id) = (found.epoch.to_string(), id.to_string());
-        // It follows nobody when it gets its number: its master would give it the old one back.
+        // It must not follow a master when it gets its number: its master would give it the old one back.
         ask(node, &member, &["TANDEM", "DEMOTE", &epoch]).await?;
         ask(node, &member, &["CONFIG", "SET", "server-id", &id]).await?;
         // Without a file, its next start needs other arguments.

@@ -54,7 +54,7 @@ pub(crate) enum Answer {
     Refused(Ballot),
 }
 
-/// What a node has promised. It is on disk before the node answers.
+/// The promises of a node. They are on disk before the node answers.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Acceptor {
     promised: Ballot,
@@ -129,7 +129,7 @@ pub(crate) async fn propose(
     let latest = prepare(voters, known, ballot).await?;
     let mut registry = latest.registry.clone();
     if latest.ballot == known.ballot {
-        // The former nodes know that it was chosen: nobody will ask them alone.
+        // The former nodes know that it was chosen: no proposal will go to them alone.
         registry.former_nodes.clear();
     }
     let outcome = change(&mut registry);

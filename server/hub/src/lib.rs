@@ -6,8 +6,8 @@
 //!                                        └─ votes of the other nodes
 //! ```
 //!
-//! Who belongs to the hub is agreed on by a majority of its nodes. The data needs no agreement: two nodes that relay
-//! at the same time cost duplicates, but lose nothing. So a node relays even if it is the last one.
+//! A majority of the nodes agrees on the membership. The data needs no agreement: two nodes that relay at the same
+//! time cost duplicates, but lose nothing. So a node relays even if it is the last one.
 
 pub mod config;
 

@@ -30,16 +30,16 @@ pub(crate) const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often a change is proposed again that another one has outpaced.
 const PROPOSALS_MAX: u32 = 10;
 
-/// What a node is asked by another one.
+/// A request from another node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
-    /// Who it is, and what it knows that is newer than this.
+    /// Asks for the node's identity, and for a version newer than this ballot.
     Look(Ballot),
     /// Its vote about a change.
     Vote(Question),
 }
 
-/// What a node says of itself.
+/// Status of a node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Sight {
     pub(crate) id: u64,
@@ -50,11 +50,11 @@ pub(crate) struct Sight {
     pub(crate) relays: Option<u64>,
     /// Whether it belongs to a hub.
     pub(crate) belongs: bool,
-    /// What the nodes have agreed on, if that is newer than what the other one knows.
+    /// The agreed registry, if it is newer than the caller's.
     newer: Option<Version>,
 }
 
-/// What the ports have done since start.
+/// Statistics of the ports since the start.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) connections: AtomicU64,
@@ -93,7 +93,7 @@ impl Node {
         self.storage.node()
     }
 
-    /// What this node is for the others.
+    /// Returns this node's entry in the registry.
     pub(crate) fn own(&self) -> HubNode {
         HubNode {
             address: self.config.address.clone(),
@@ -101,7 +101,7 @@ impl Node {
         }
     }
 
-    /// What the nodes have agreed on; `None` before this node belongs to a hub.
+    /// Returns the agreed registry; `None` before this node belongs to a hub.
     pub(crate) fn registry(&self) -> Option<Registry> {
         self.storage.chosen().map(|chosen| chosen.registry)
     }
@@ -154,7 +154,7 @@ impl Node {
         }
     }
 
-    /// What this node says of itself.
+    /// Returns the status of this node.
     pub(crate) fn own_sight(&self) -> Sight {
         self.sight(None)
     }

@@ -1,4 +1,4 @@
-//! What the nodes agree on: themselves, and the members of the hub.
+//! The registry that the nodes agree on: the nodes and members of the hub.
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,7 +6,7 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("failed to decode {what} at byte {offset} from the end")]
 pub struct DecodeError {
-    /// What was being read.
+    /// The item that was being read.
     pub what: &'static str,
     /// Bytes that were left when it failed.
     pub offset: usize,
@@ -24,7 +24,7 @@ impl<'a> Reader<'a> {
         Self { rest: bytes }
     }
 
-    /// What has not been read yet.
+    /// Returns the unread bytes.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
     }

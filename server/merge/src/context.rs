@@ -1,9 +1,9 @@
-//! What a record's writer had seen: the context that decides which dots an effect takes away.
+//! The causal context of a record, which decides which dots an effect removes.
 
 use crate::origin::{Dot, OriginIndex};
 use crate::vv::VersionVector;
 
-/// What a record's writer had seen.
+/// The records that the writer of a record had seen.
 #[derive(Debug, Clone, Copy)]
 pub enum Context<'a> {
     /// Covers every dot there is: a local write, or a receiver whose whole version vector the

@@ -50,7 +50,7 @@ pub enum AddError {
     NanOrInfinity,
 }
 
-/// What a transaction writes, laid over the objects as they are.
+/// The writes of a transaction, as an overlay on the current objects.
 pub struct Draft<'o> {
     pub(crate) objects: &'o dyn Objects,
     pub(crate) origins: &'o Origins,
@@ -69,7 +69,7 @@ pub struct Draft<'o> {
     refused: Cell<Option<TooLarge>>,
 }
 
-/// What is written to one key, while it changes: the draft's size follows when that is done.
+/// A change to one key in progress. The size of the draft is updated when it ends.
 struct Change<'d, 'o> {
     pending: &'d mut Pending<'o>,
     bytes: &'d mut usize,
@@ -129,8 +129,7 @@ impl<'o> Draft<'o> {
         }
     }
 
-    /// Checks, before so many bytes of names and values are written to a key in place of what was
-    /// written to it so far, that the record can hold them with all the rest.
+    /// Checks that the record has room if `bytes` of names and values replace the pending writes to a key.
     pub fn admit(&self, key: &[u8], bytes: usize) -> Result<(), TooLarge> {
         let before = self.keys.get(key).map_or(0, |pending| pending.bytes);
         let bytes = self.bytes - before + bytes;

@@ -31,7 +31,7 @@ pub enum Effect<'a> {
         /// Observed contributions.
         watermarks: Watermarks<'a>,
     },
-    /// What the key's end hides: content stamped up to `end`, and the observed deadlines (rule 11).
+    /// Removes the content that expiry hides: content stamped up to `end`, and the observed deadlines (rule 11).
     Expire {
         /// The key.
         key: &'a [u8],
@@ -166,7 +166,7 @@ pub struct EffectWriter {
 }
 
 impl EffectWriter {
-    /// What has been written.
+    /// Returns the encoded effects.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
@@ -188,7 +188,7 @@ impl EffectWriter {
         self.count = 0;
     }
 
-    /// Gives memory above so many bytes back, after an unusually large record.
+    /// Releases capacity above `bytes_max` after an unusually large record.
     pub fn shrink(&mut self, bytes_max: usize) {
         if self.bytes.capacity() > bytes_max {
             *self = Self::default();

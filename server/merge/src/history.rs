@@ -1,5 +1,5 @@
-//! What one database holds and whom it heard: version vector, contexts, closed lives, base of the log
-//! (MODEL.md, rules 3 to 10). Decides whether a record is skipped, applied or refused.
+//! The history of one database: version vector, contexts, closed lives, base of the log (MODEL.md, rules 3 to 10).
+//! Decides whether a record is skipped, applied or refused.
 //!
 //! A record goes through three steps: [`admit`](History::admit), then its effects with
 //! [`context`](History::context), then [`note`](History::note).
@@ -17,7 +17,7 @@ use crate::stamp::Stamp;
 use crate::vv::{Row, VersionVector};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What was last heard of an origin.
+/// The latest information from an origin.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Last {
     /// The context of its last record, its own past included; `None` when none was heard.
@@ -30,20 +30,20 @@ pub struct Last {
     pub(crate) is_closed: bool,
 }
 
-/// What one database holds and whom it heard.
+/// The records that one database holds, and the latest information from each origin.
 #[derive(Debug, Clone, Default)]
 pub struct History {
     /// All origins known here; every index below is of this table.
     pub origins: Origins,
-    /// What is held, with holes.
+    /// The records held, with holes.
     pub vv: VersionVector,
     /// By origin index: what was last heard. May be shorter than the table.
     pub last: Vec<Last>,
     /// Closed lives, each with the record that closed it.
     pub ends: BTreeMap<Origin, Dot>,
-    /// Records that nobody holds any more, as declared.
+    /// Records that were declared lost.
     pub lost: BTreeSet<Dot>,
-    /// What the log no longer holds: receivers below it need a state.
+    /// The records that were purged from the log. Receivers that lack one need a full resync.
     pub base: VersionVector,
     /// The largest stamp in any record.
     pub seen: Stamp,
@@ -69,7 +69,7 @@ impl PartialEq for History {
     }
 }
 
-/// What becomes of a record that is not refused.
+/// Handling of a record that is not rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Admission {
     /// It is held already.
@@ -84,7 +84,7 @@ pub enum Refused {
     /// A record between was lost on the way.
     #[error("gap in origin {origin:?}: have {have}, got {got}")]
     Gap {
-        /// Whose.
+        /// Origin of the record.
         origin: Origin,
         /// Highest sequence here.
         have: u64,
@@ -94,9 +94,9 @@ pub enum Refused {
     /// The record's writer had seen something that is not held here.
     #[error("context not held: origin {origin:?} up to {needs}, have {have}")]
     ContextNotHeld {
-        /// Whose record is missing.
+        /// Origin of the missing record.
         origin: Origin,
-        /// What the writer had seen.
+        /// The sequence that the writer had seen.
         needs: u64,
         /// Highest sequence here.
         have: u64,
@@ -140,7 +140,7 @@ impl History {
         self.origins.named(index)
     }
 
-    /// What was last heard of an origin, for changing it.
+    /// Returns the latest information from an origin for an update.
     pub(crate) fn last_mut(&mut self, origin: OriginIndex) -> &mut Last {
         if self.last.len() <= origin.at() {
             self.last.resize(origin.at() + 1, Last::default());

@@ -320,7 +320,7 @@ pub fn largest_registers<'a, 'v: 'a>(
     Ok(largest)
 }
 
-/// What a reader sees of concurrent writes of which `best` wins: all elements, if they are HyperLogLogs.
+/// Returns the visible value of concurrent writes of which `best` wins: all elements, if they are HyperLogLogs.
 pub(crate) fn joined<'v>(best: &'v [u8], all: impl Iterator<Item = &'v [u8]>) -> Cow<'v, [u8]> {
     let Some(mut best) = HyperLogLog::read(best.into()) else {
         return best.into();
@@ -328,7 +328,7 @@ pub(crate) fn joined<'v>(best: &'v [u8], all: impl Iterator<Item = &'v [u8]>) ->
     let all: Vec<_> = all
         .filter_map(|value| HyperLogLog::read(value.into()))
         .collect();
-    // What is corrupted cannot be joined: the reader finds that out from the winner itself.
+    // Corrupt values cannot be joined: the reader finds that out from the winner itself.
     let Ok(largest) = largest_registers(&all) else {
         return best.0;
     };

@@ -63,7 +63,7 @@ impl Default for Object {
     }
 }
 
-/// Whose watermarks a removal has to carry.
+/// The origins whose watermarks a removal has to carry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Observed<'a> {
     /// Clear, Flush, SET: all contributions to the key.

@@ -54,9 +54,9 @@ impl OriginIndex {
 /// Names one write for ever: the `sequence`-th of an origin in its database. Sequences begin at 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Dot {
-    /// Whose.
+    /// The writer of the record.
     pub origin: OriginIndex,
-    /// Which.
+    /// The number of the record within its origin.
     pub sequence: u64,
 }
 
@@ -105,7 +105,7 @@ pub struct Origins {
 }
 
 impl PartialEq for Origins {
-    /// Which lives are complete is this instance's knowledge, not part of the table.
+    /// Completeness of lives is local knowledge and is not compared.
     fn eq(&self, other: &Self) -> bool {
         self.list == other.list
     }

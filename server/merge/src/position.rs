@@ -154,7 +154,7 @@ pub(crate) fn is_drafted(position: &[u8]) -> bool {
         .is_some_and(|step| step.dot.sequence == DRAFTED)
 }
 
-/// Who inserts an element, and which of its record's insertions it is.
+/// The origin of an insertion, and its index within the record.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Inserter<'o> {
     pub(crate) own: OriginIndex,

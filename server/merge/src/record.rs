@@ -32,10 +32,10 @@ const CLOSES: u8 = 2;
 const GAINS: u8 = 4;
 const WHOLE: u8 = 8;
 
-/// What stands before the effects, decoded.
+/// The decoded header that precedes the effects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordHeader {
-    /// Who wrote it.
+    /// The writer of the record.
     pub origin: OriginIndex,
     /// Its place among that origin's records; from 1 without gaps.
     pub sequence: u64,

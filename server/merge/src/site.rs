@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// A record that names origins in full, so that it means the same at every site.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Record {
-    /// Who wrote it.
+    /// The writer of the record.
     pub origin: Origin,
     /// Its place among that origin's records.
     pub sequence: u64,
@@ -42,7 +42,7 @@ pub type Held = BTreeMap<Origin, Row>;
 /// Commands of one record: they get the draft, and the objects as they are (for a flush).
 pub type Commands<'c> = &'c mut dyn FnMut(&mut Draft<'_>, &BTreeMap<Vec<u8>, Object>);
 
-/// What clients see of one key.
+/// The clients' view of one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shown {
     /// Its type.
@@ -56,7 +56,7 @@ pub struct Shown {
 /// History and objects: what a state transfer carries and a switch replaces.
 #[derive(Debug, Clone, Default)]
 pub struct Data {
-    /// What is held and who was heard.
+    /// The records held.
     pub history: History,
     /// By key.
     pub objects: BTreeMap<Vec<u8>, Object>,
@@ -426,7 +426,7 @@ impl Site {
         self.disk = (self.data.clone(), self.log.clone());
     }
 
-    /// What survives a crash.
+    /// Returns the data that survives a crash.
     pub fn synced(&self) -> &Data {
         &self.disk.0
     }
@@ -450,7 +450,7 @@ impl Site {
 
     // -- reading -----------------------------------------------------------------------------------
 
-    /// What clients see at a time.
+    /// Returns the keys that are visible at `now`.
     pub fn visible(&self, now: Stamp) -> BTreeMap<Vec<u8>, Shown> {
         let origins = &self.data.history.origins;
         let show = |object: &Object| {

@@ -14,7 +14,7 @@ use crate::stamp::CORRECTION_MIN_MS;
 /// The machine's two clocks at one moment, in microseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reading {
-    /// Since the machine was started; nobody can set it.
+    /// Time since boot, which cannot be set.
     pub uptime_us: i64,
     /// Unix time; a person or a time service can set it.
     pub wall_us: i64,

@@ -90,7 +90,7 @@ impl VersionVector {
         }
     }
 
-    /// What the shared rows say of an index that does not differ.
+    /// Returns the shared row for an index that does not differ.
     #[inline]
     fn shared_row(&self, at: usize) -> &Row {
         if at < self.depth {
@@ -328,7 +328,7 @@ impl VersionVector {
         })
     }
 
-    /// What either holds (rule 6).
+    /// Computes the union with `other` (rule 6).
     pub fn join(&mut self, other: &Self) {
         let unlike: Vec<OriginIndex> = self
             .unlike(other)

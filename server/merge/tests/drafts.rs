@@ -87,7 +87,7 @@ fn command(random: &mut Random, now: Stamp, only_direct: bool) -> Command {
     }
 }
 
-/// What the command answered.
+/// Runs a command and returns its reply.
 fn draft_it(draft: &mut Draft<'_>, objects: &Objects, key: &[u8], command: &Command) -> String {
     match command {
         Command::Set(value, deadline) => format!("{:?}", draft.set(key, value, *deadline)),
@@ -269,7 +269,7 @@ fn check_orders(draft: &Draft<'_>, key: &[u8], kind: Kind, elements: &BTreeMap<V
     check(&draft.by_score(key), &expected);
 }
 
-/// What the draft shows of a key.
+/// Returns a key as the draft shows it.
 fn draft_shows(draft: &Draft<'_>, key: &[u8]) -> Option<Shown> {
     let kind = draft.kind(key)?;
     let elements: BTreeMap<Vec<u8>, Vec<u8>> = draft
@@ -314,7 +314,7 @@ fn a_draft_shows_what_its_record_then_makes() {
         for command in &commands {
             draft_it(&mut draft, objects, b"key", command);
             if random.chance(0.5) {
-                // What was looked at in order has to follow the commands behind it.
+                // The ordered view must reflect later commands.
                 draft_shows(&draft, b"key");
             }
         }

@@ -30,7 +30,7 @@ struct World {
     leaves: Leaves,
     pages: Arc<Pages>,
     last_page: u64,
-    /// What the tree holds of the key, and the records since then.
+    /// The stored state of the key, and the records since then.
     stored: Option<Vec<u8>>,
     log: Vec<(Vec<u8>, u64)>,
     /// The copy of a checkpoint that is being written, and how much of the log it has.
@@ -129,7 +129,7 @@ impl World {
         self.log.push((effects, self.sequence));
     }
 
-    /// What the tree holds, as a process finds it that has just started.
+    /// Loads the stored object, as a restarted process does.
     fn load(&self) -> Option<Object> {
         let state = self.stored.as_ref()?;
         Some(Object::load(KEY, state, &self.pages).unwrap())

@@ -112,7 +112,7 @@ impl Caller {
         let (mut socket, password) = if let Some(socket) = self.socket.take() {
             (socket, None)
         } else {
-            // Where no client speaks in clear, nobody does.
+            // Use TLS if the plaintext port is disabled.
             let is_encrypted = instance.config.read().port == 0;
             let address = (&*target.host, target.port);
             let socket = socket::dial(instance, address, is_encrypted).await;

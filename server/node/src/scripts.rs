@@ -48,7 +48,7 @@ pub struct BusyScript {
     pub is_killed: Arc<AtomicBool>,
 }
 
-/// What the scripts' thread does.
+/// A job for the script thread.
 type Job = Box<dyn FnOnce(&mut Turn) + Send>;
 
 /// The scripts of a server.
@@ -131,7 +131,7 @@ impl Scripts {
         (known.len(), bytes)
     }
 
-    /// Sets after which time others are told of a script that runs; zero: never.
+    /// Sets how long a script may run before other clients get BUSY; zero disables this.
     pub fn set_threshold(&self, threshold: Duration) {
         let ms = threshold.as_millis() as u64;
         self.threshold_ms.store(ms, Ordering::Relaxed);
@@ -143,7 +143,7 @@ impl Scripts {
         (ms > 0).then(|| Duration::from_millis(ms))
     }
 
-    /// Whether a script runs that others are told of.
+    /// Whether a script has exceeded the busy threshold.
     #[inline]
     pub fn is_busy(&self) -> bool {
         self.is_busy.load(Ordering::Relaxed)
@@ -154,7 +154,7 @@ impl Scripts {
         self.busy.lock().clone()
     }
 
-    /// Notes the script that others are told of, or that there is none any more.
+    /// Sets or clears the script that has exceeded the busy threshold.
     pub fn set_busy(&self, busy: Option<Arc<BusyScript>>) {
         self.is_busy.store(busy.is_some(), Ordering::Release);
         *self.busy.lock() = busy;

@@ -1,4 +1,4 @@
-//! A write that a reply tells of.
+//! A write that a reply acknowledges.
 
 use tandem_merge::Dot;
 use tandem_store::Receipt;
@@ -15,7 +15,7 @@ pub struct Write {
 }
 
 impl Write {
-    /// What became of a local write.
+    /// Creates the entry for a local write.
     #[inline]
     pub fn new(database: u32, receipt: &Receipt) -> Self {
         Self {

@@ -28,23 +28,23 @@ pub struct CommandSpec {
     pub id: CommandId,
     /// Its name in lower case.
     pub name: &'static str,
-    /// Arguments with the name: exactly so many, or, if negative, at least so many.
+    /// Arguments with the name: exactly this many, or, if negative, at least this many.
     pub arity: i32,
-    /// What it may do and when it is allowed.
+    /// Its effects, and when it is allowed.
     pub flags: Flags,
     /// Its keys, empty for a command without.
     pub keys: &'static [KeySpec],
-    /// What [`CommandSpec::only_key`] is told from.
+    /// Precomputed input of [`CommandSpec::only_key`].
     only_key: u8,
     /// Its family.
     pub group: Group,
     /// The version of Redis that brought it (of Tandem, for its own).
     pub since: &'static str,
-    /// What it costs, in terms of its arguments and the data.
+    /// Time complexity in terms of its arguments and the data.
     pub complexity: &'static str,
     /// Its arguments, as `syntax.rs` reads them.
     pub syntax: &'static str,
-    /// What it does, in a sentence.
+    /// Description in one sentence.
     pub summary: &'static str,
 }
 

@@ -1,4 +1,4 @@
-//! What can be wrong with bytes that claim to be RESP.
+//! RESP protocol errors.
 
 use thiserror::Error;
 

@@ -3,8 +3,8 @@
 //! RESP3 shapes are written for RESP2 as Redis writes them: map → flat array, set and push →
 //! array, double and big number → bulk, boolean → 1 or 0, null → `$-1`.
 //!
-//! A reply may have a bound. What does not fit is left out, so that an answer that nobody could
-//! take is never built; the connection has to be closed then, as Redis does at its output limit.
+//! A reply may have a bound. Excess output is dropped, so that an oversized reply is never built; the connection has
+//! to be closed then, as Redis does at its output limit.
 
 use std::fmt;
 
@@ -63,7 +63,7 @@ impl<'a> Reply<'a> {
         self.is_cut
     }
 
-    /// Whether so many more bytes fit; notes it when they do not.
+    /// Whether this many more bytes fit; notes it when they do not.
     #[inline]
     fn has_room(&mut self, count: usize) -> bool {
         self.is_cut |= count > self.bytes_left();

@@ -54,7 +54,7 @@ impl Limits {
     }
 }
 
-/// What a call of [`parse_command`] found.
+/// Result of [`parse_command`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Parsed {
     /// The request goes on beyond the buffer.

@@ -1,4 +1,4 @@
-//! What an instance says of itself: the answer of `TANDEM STATUS`, as JSON.
+//! The status of an instance: the answer of `TANDEM STATUS`, as JSON.
 //!
 //! The operator and the local runtime decide by these values alone, so they are part of the wire
 //! contract: fields are added, never renamed, and readers ignore what they do not know.
@@ -188,7 +188,7 @@ pub enum LinkState {
     /// The place in the source's log is lost, and `on-lost-place` is `report`: the link waits for
     /// `TANDEM RESYNC`.
     LostPlace,
-    /// Refused for a reason that waiting does not mend.
+    /// Refused for a reason that a retry does not resolve.
     Refused,
 }
 

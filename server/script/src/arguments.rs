@@ -12,7 +12,7 @@ impl From<mlua::Error> for Refusal {
     }
 }
 
-/// What a function returns.
+/// Return values of a function.
 pub(crate) type Results = Result<MultiValue, Refusal>;
 
 /// The arguments of one call.

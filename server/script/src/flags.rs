@@ -1,4 +1,4 @@
-//! What a script says of itself in its first line, or a function when it is registered.
+//! Flags that a script declares in its first line, or a function at registration.
 
 /// A set of flags with Redis' meanings (`scripts_flags_def` in `script.c`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

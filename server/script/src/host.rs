@@ -1,4 +1,4 @@
-//! What a script needs from outside.
+//! The interface between a script and the server.
 
 use tandem_proto::Protocol;
 

@@ -136,7 +136,7 @@ impl Machine {
     /// Compiles a script, unless it is compiled already.
     ///
     /// # Errors
-    /// What is wrong with it, in Redis' words.
+    /// Returns Redis' error message if the script does not compile.
     pub fn compile(&mut self, script: &Script) -> Result<(), String> {
         self.function(script).map(drop)
     }
@@ -235,7 +235,7 @@ impl Machine {
             host.log(level, &line);
         }
         if self.lua.used_memory() > MEMORY_BYTES_KEPT {
-            // What fails is tried again after the next script.
+            // A failed collection is retried after the next script.
             drop(self.lua.gc_collect());
         }
         if state.is_stopped.replace(false) {

@@ -1,6 +1,6 @@
 //! Floats as C's `printf` writes them, which is how Lua libraries write them.
 
-/// Writes a float with so many significant digits, as `%.*g` does.
+/// Writes a float with this many significant digits, as `%.*g` does.
 pub(crate) fn general(value: f64, digits: usize) -> String {
     if !value.is_finite() {
         let sign = if value.is_sign_negative() { "-" } else { "" };

@@ -36,7 +36,7 @@ impl Script {
     /// Reads the first line of a script.
     ///
     /// # Errors
-    /// What is wrong with that line, in Redis' words.
+    /// Returns Redis' error message if that line is invalid.
     pub fn parse(body: &[u8]) -> Result<Self, String> {
         let flags = match first_line(body) {
             None => None,
@@ -64,7 +64,7 @@ pub(crate) fn first_line(body: &[u8]) -> Option<&[u8]> {
     lines.next().filter(|line| line.starts_with(b"#!"))
 }
 
-/// What follows the text of the first line that names an engine.
+/// Returns the code after the shebang.
 pub(crate) fn code(body: &[u8]) -> &[u8] {
     let skipped = first_line(body).map_or(0, <[u8]>::len);
     &body[skipped..]

@@ -1,4 +1,4 @@
-//! What scripts cannot do to the server and to each other.
+//! Isolation of scripts from the server and from each other.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -17,7 +17,7 @@ impl Host for Agreeing {
     fn log(&mut self, _: LogLevel, _: &[u8]) {}
 }
 
-/// A machine whose scripts have to end when they have been asked so many times.
+/// A machine whose scripts have to end when they have been asked this many times.
 fn machine(asked_max: u32) -> Machine {
     let asked = Rc::new(Cell::new(0));
     let is_over = move || {

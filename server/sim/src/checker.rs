@@ -12,7 +12,7 @@ use tandem_store::Database;
 use tandem_store::log::{Class, LogReader};
 
 impl World {
-    /// What an instance shows after everything that expires has expired.
+    /// Returns the digest of an instance after everything that expires has expired.
     pub(crate) fn digest(&self, at: usize) -> Result<Vec<u128>, Failure> {
         let databases = self.instances[at].databases();
         let digests = databases.map(|database| Ok(database.digest(NEVER - 1)?.0));
@@ -109,7 +109,7 @@ impl World {
             })?;
         }
         let count = self.instances.len();
-        // Elements that everybody shows say nothing.
+        // Omit elements on which all instances agree.
         let differs = |texts: &Vec<String>| {
             let bare = |text: &String| text.split_once(": ").map(|(_, t)| t.to_owned());
             texts.len() != count || texts.iter().any(|text| bare(text) != bare(&texts[0]))
@@ -180,7 +180,7 @@ fn check_order(name: &str, database: &Arc<Database>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What an instance has of a life's own set.
+/// Returns an instance's elements of the ledger set of a life.
 fn elements(database: &Arc<Database>, life: Origin) -> Result<BTreeSet<u64>, Failure> {
     let key = key_of(life);
     let locked = database.lock_one(&key, 0)?;

@@ -17,7 +17,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tandem_store::disk::{Disk, DiskFile};
 
-/// What a crash keeps or loses as one piece.
+/// The unit that a crash keeps or loses.
 const SECTOR_BYTES: usize = 512;
 
 /// How a crash treats what was not synced.
@@ -31,7 +31,7 @@ pub enum Crash {
 
 #[derive(Debug, Default)]
 struct Body {
-    /// What a reader sees.
+    /// The contents in the page cache.
     cached: Vec<u8>,
     durable: Vec<u8>,
     unsynced: Vec<(usize, Vec<u8>)>,
@@ -62,7 +62,7 @@ struct State {
     writes_left: Option<u32>,
     /// Where the next sync says that it was reached, and what it waits for.
     held_sync: Option<(Sender<()>, Receiver<()>)>,
-    /// Whether anything was refused since somebody asked.
+    /// Whether anything was refused since the last check.
     failed: bool,
     syncs: u64,
     creates: u64,
@@ -149,20 +149,20 @@ impl SimDisk {
         self.state().used()
     }
 
-    /// Lets the next so many syncs fail.
+    /// Lets the next `count` syncs fail.
     pub fn fail_syncs(&self, count: u32) {
         let mut state = self.state();
         (state.failing_syncs, state.full_at_sync) = (count, false);
     }
 
-    /// Lets the next so many syncs fail for want of space, as with delayed allocation.
+    /// Lets the next `count` syncs fail for want of space, as with delayed allocation.
     pub fn fill_at_sync(&self, count: u32) {
         let mut state = self.state();
         (state.failing_syncs, state.full_at_sync) = (count, true);
     }
 
-    /// Lets the process die behind the next so many writes: all later ones fail until
-    /// [`crash`](Self::crash) is called. `None`: it lives on.
+    /// Lets the process die after this many more writes: all later ones fail until [`crash`](Self::crash) is called.
+    /// `None`: it lives on.
     pub fn die_after(&self, writes: Option<u32>) {
         self.state().writes_left = writes;
     }
@@ -341,7 +341,7 @@ impl DiskFile for SimFile {
     fn sync(&self) -> io::Result<()> {
         let held = self.disk.state().held_sync.take();
         if let Some((reached, is_released)) = held {
-            // Either end may be gone: then nobody wants it held any more.
+            // Either end may be gone: then the test no longer waits.
             let _ = reached.send(());
             let _ = is_released.recv();
         }

@@ -1,4 +1,4 @@
-//! What a run can find wrong.
+//! Failures of a run.
 
 use tandem_store::StoreError;
 use tandem_store::log::{LogError, ReadError};
@@ -7,9 +7,9 @@ use tandem_store::log::{LogError, ReadError};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{class}: {text}")]
 pub struct Failure {
-    /// Which promise.
+    /// The violated guarantee.
     pub class: &'static str,
-    /// Who, where, how.
+    /// The details.
     pub text: String,
 }
 

@@ -17,10 +17,10 @@ use tandem_store::disk::Disk;
 use tandem_store::tree::Engine;
 use tandem_store::{Database, Options, Store};
 
-/// What is held, by database and origin.
+/// The records held, by database and origin.
 pub(crate) type Held = BTreeMap<(u32, Origin), Row>;
 
-/// What survives every crash beside the databases.
+/// Durable state other than the databases.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Identity {
     pub(crate) server_id: u32,
@@ -44,7 +44,7 @@ pub(crate) enum Obstacle {
     Holes,
 }
 
-/// What is the same for all instances of a world.
+/// Settings that all instances of a world share.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Layout {
     pub(crate) databases: u32,
@@ -82,7 +82,7 @@ pub(crate) struct Instance {
     pub(crate) has_hidden_damage: bool,
     /// When it starts again, if it is down.
     pub(crate) starts_ms: u64,
-    /// What receivers have ever held: only for a source that goes on to believe that.
+    /// The highest positions of receivers: only for a source that goes on to believe that.
     pub(crate) believed: BTreeMap<(String, u32), Place>,
 }
 
@@ -136,7 +136,7 @@ impl Instance {
         }
     }
 
-    /// What the process's clock says at a time of the world.
+    /// Converts simulated time to the clock of this process.
     pub(crate) fn now(&self, now_ms: u64) -> Stamp {
         let offset_us = self.clock.map_or(0, |clock| clock.offset_us());
         stamp_of_ms(now_ms.saturating_add_signed(offset_us / 1000))
@@ -285,7 +285,7 @@ impl Instance {
         self.is_writing.get().then(|| self.life())
     }
 
-    /// What it holds, with origins in full.
+    /// Returns the records held, with origins in full.
     pub(crate) fn held(&self) -> Held {
         let mut held = Held::new();
         for database in self.databases() {

@@ -1,7 +1,7 @@
 //! Every answered write, kept beside the databases: what must be found in the end.
 //!
-//! Each writer's life has a set of its own, to which nobody else writes. An element is answered when
-//! the log is whole up to its record, or durable when the client asked for that.
+//! Each writer's life has a set of its own, to which no other writer writes. An element is answered when the log is
+//! whole up to its record, or durable when the client asked for that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_merge::Origin;
@@ -20,7 +20,7 @@ pub(crate) struct Ledger {
     waiting: BTreeMap<(usize, u32), Vec<Write>>,
     /// By instance and database: answered as whole in its log, lost if its power is.
     whole: BTreeMap<(usize, u32), Vec<Write>>,
-    /// What must be there.
+    /// The acknowledged elements, which must be present.
     due: BTreeMap<Origin, BTreeSet<u64>>,
     /// All that was ever tried.
     tried: BTreeMap<Origin, BTreeSet<u64>>,
@@ -78,7 +78,7 @@ impl Ledger {
         self.tried.keys().copied()
     }
 
-    /// What is wrong with the elements found of a life.
+    /// Compares the elements found for a life with the ledger.
     pub(crate) fn compare(&self, life: Origin, found: &BTreeSet<u64>) -> Option<String> {
         let none = BTreeSet::new();
         let due = self.due.get(&life).unwrap_or(&none);

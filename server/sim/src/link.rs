@@ -99,7 +99,7 @@ impl From<ReceiveError> for Over {
     }
 }
 
-/// What a link has brought since it was asked last.
+/// Progress of a link since the last check.
 #[derive(Debug, Default)]
 pub(crate) struct Brought {
     pub(crate) applied: u64,
@@ -127,12 +127,12 @@ pub(crate) struct Link {
     has_switched: bool,
     /// The receiver has closed it. What it had sent still arrives at the source.
     is_closed: bool,
-    /// What the receiver's session says of itself.
+    /// Status of the receiver's session.
     pub(crate) says: String,
     pub(crate) brought: Brought,
 }
 
-/// What a step of a link may look at.
+/// Context of a step of a link.
 pub(crate) struct Around<'w> {
     pub(crate) settings: &'w Settings,
     pub(crate) members: &'w [u32],
@@ -260,7 +260,7 @@ impl Link {
         Some(link)
     }
 
-    /// What the source knows of the receiver, once it has welcomed it.
+    /// Returns the source's state of the receiver, after the handshake.
     pub(crate) fn attached(&self) -> Option<&Receiver> {
         self.sending.as_ref().map(|(receiver, _)| &**receiver)
     }

@@ -1,5 +1,5 @@
-//! What an operator does in the world: starts what is down, gives roles, repairs what is not whole,
-//! and says who pulls from whom.
+//! The simulated operator: starts what is down, gives roles, repairs what is not whole, and says who pulls from
+//! whom.
 
 use crate::disk::Crash;
 use crate::failure::Failure;
@@ -77,7 +77,7 @@ impl World {
     /// Starts a process. One whose log cannot be read after damage begins with an empty volume.
     pub(crate) fn start(&mut self, at: usize) -> Result<(), Failure> {
         let instance = &mut self.instances[at];
-        // What failed before this start says nothing about it.
+        // Ignore failures from before this start.
         let _before = instance.disk.has_failed();
         let reports = match instance.start(self.now_ms, &mut self.random) {
             Ok(report) => report,
@@ -178,7 +178,7 @@ impl World {
         wanted
     }
 
-    /// A link is over: dialled again later, with a wish if a state is needed.
+    /// Schedules the reconnect of an ended link, and requests a full resync if one is needed.
     pub(crate) fn link_ended(&mut self, link: &Link, over: Over) -> Result<(), Failure> {
         let pause = 10 + self.random.below(100) as u64;
         self.backoff

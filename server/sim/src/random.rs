@@ -25,7 +25,7 @@ impl Random {
         (self.bits() % count as u64) as usize
     }
 
-    /// Whether something happens that happens so many times in a thousand.
+    /// Returns true with a probability of `times` in a thousand.
     pub fn in_thousand(&mut self, times: usize) -> bool {
         self.below(1_000) < times
     }

@@ -56,7 +56,7 @@ impl World {
                 Stage::Returning
             }
             Stage::Returning if self.is_let_in(group, hub) => {
-                // What is on its way was said to a group that was none of the data set.
+                // Messages in flight were sent while the group was not in the data set.
                 self.end_links_of(group);
                 self.leaver = None;
                 return;

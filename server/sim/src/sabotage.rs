@@ -1,6 +1,6 @@
 //! Faults put into the simulated shell on purpose, to show that a run finds them.
 
-/// What is done wrong.
+/// A deliberate bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sabotage {
     /// Nothing.

@@ -1,10 +1,10 @@
-//! What is drawn once for a run: how many take part, how they are linked, and how rough it is.
+//! Random settings of a run: how many take part, how they are linked, and how rough it is.
 
 use crate::random::Random;
 use tandem_link::reservations::Bounds;
 use tandem_link::source::BatchSizes;
 
-/// Which writers are linked with each other.
+/// Topology of the links between writers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shape {
     Mesh,
@@ -51,7 +51,7 @@ pub(crate) struct Settings {
     pub(crate) always: bool,
     /// Whether FLUSHDB is among the commands; then nothing can be said of single keys.
     pub(crate) flushes: bool,
-    /// Whether logs are purged although somebody needs them.
+    /// Whether logs are purged although a receiver needs them.
     pub(crate) purges_hard: bool,
     pub(crate) delay_ms_max: u64,
     pub(crate) crash: usize,
@@ -67,7 +67,7 @@ pub(crate) struct Settings {
 
 impl Settings {
     pub(crate) fn draw(random: &mut Random) -> Self {
-        // What came later draws from a generator of its own, so that earlier seeds mean what they meant.
+        // Newer settings use a separate generator, so that earlier seeds mean what they meant.
         let mut later = Random::new(random.clone().bits());
         let count = random.pick(&[2, 2, 2, 3, 3, 4, 5]);
         let with_replicas = random.below(3) > 0;

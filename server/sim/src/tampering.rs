@@ -42,7 +42,7 @@ pub(crate) fn view(source: &mut Instance, hello: &Hello, sabotage: Sabotage) {
     }
 }
 
-/// The end of links that a receiver's session raises views of. A blind one raises those of nobody.
+/// The end of links that a receiver's session raises views of. A blind one raises none.
 pub(crate) fn endpoint(receiver: &Instance, sabotage: Sabotage) -> Arc<Endpoint> {
     if sabotage == Sabotage::BlindView {
         let nothing = ReservationTable::default();

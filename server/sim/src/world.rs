@@ -16,7 +16,7 @@ use std::fmt::Write as _;
 /// Steps within which a healed world has to converge.
 const HEALING_STEPS_MAX: u32 = 20_000;
 
-/// What happened in a run.
+/// Statistics of a run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
     /// Instances in the world.
@@ -158,7 +158,7 @@ impl World {
         }
     }
 
-    /// Notes what happens, when somebody wants to read it.
+    /// Records an event if tracing is enabled.
     pub(crate) fn say(&mut self, text: impl FnOnce() -> String) {
         if let Some(trace) = &mut self.trace {
             let _written = writeln!(trace, "{} {}", self.now_ms, text());
@@ -212,7 +212,7 @@ impl World {
         Ok(())
     }
 
-    /// What fails in a process that has died meanwhile says nothing.
+    /// Ignores failures of a process that has died.
     fn unless_dead(&self, result: Result<(), Failure>) -> Result<(), Failure> {
         if self.instances.iter().any(|one| one.disk.has_died()) {
             Ok(())
@@ -287,7 +287,7 @@ impl World {
     fn heal(&mut self) -> Result<(), Failure> {
         self.say(|| "healing".to_owned());
         self.is_healing = true;
-        // Who is down starts at once; who failed to sync starts anew.
+        // Start stopped instances, and restart those that failed to sync.
         for instance in &mut self.instances {
             instance.starts_ms = 0;
             instance.disk.fail_syncs(0);

@@ -4,9 +4,8 @@
 //! time in units of 32 ms, 37 bits | 27 bits of the key's hash
 //! ```
 //!
-//! An entry is a hint. It leads to a key's end when it is not later than that: whoever follows it
-//! looks at what is there then, and enters the key again if need be. So a deadline that moves further
-//! away costs nothing here.
+//! An entry is a hint. It leads to a key's end when it is not later than that: the sweeper looks at what is there
+//! then, and enters the key again if need be. So a deadline that moves further away costs nothing here.
 
 use crate::hash::slice_range;
 use std::cmp::Reverse;

@@ -29,7 +29,7 @@ use tandem_merge::{
 pub struct Cells {
     shards: Vec<Mutex<Shard>>,
     tree: RwLock<Arc<Tree>>,
-    /// Who may have contributed to a counter since everything was removed last: an [`OriginSet`].
+    /// The origins that may have contributed to a counter since everything was removed last: an [`OriginSet`].
     contributors: AtomicU64,
     /// Whether a removal may have left a contribution to be remembered.
     remembers: AtomicBool,
@@ -39,7 +39,7 @@ pub struct Cells {
     last_large: Mutex<Option<(u64, Instant)>>,
     /// Size from which on collections are written leaf by leaf.
     large_bytes: usize,
-    /// What was counted last for a report.
+    /// The counts of the last report.
     reported: Mutex<Counts>,
 }
 
@@ -60,7 +60,7 @@ impl Cells {
                 .map(|_| Mutex::new(Shard::new(Arc::clone(origins), whole)))
                 .collect(),
             tree: RwLock::new(tree),
-            // Who contributed to what the tree holds is not known.
+            // The contributors to counters in the tree are unknown.
             contributors: AtomicU64::new(if counted { OriginSet::ALL.0 } else { 0 }),
             remembers: AtomicBool::new(counted),
             has_ready: AtomicBool::new(false),
@@ -68,7 +68,7 @@ impl Cells {
             large_bytes,
             reported: Mutex::default(),
         };
-        // What the tree holds is not known by slice: all are walked through once, if anything ends.
+        // The contents of the tree are not known by slice: all are walked through once, if anything ends.
         let due = if counts.expires > 0 || counted {
             0
         } else {
@@ -96,7 +96,7 @@ impl Cells {
         !self.contributors().is_empty()
     }
 
-    /// Who may have contributed to a counter.
+    /// Returns the origins that may have contributed to a counter.
     #[inline]
     pub(crate) fn contributors(&self) -> OriginSet {
         OriginSet(self.contributors.load(Ordering::Acquire))
@@ -419,8 +419,8 @@ impl Cells {
         }
     }
 
-    /// Brings the memory of a slice's objects near, a few at a time, so that whoever visits them all
-    /// under the shard's lock does not hold it for as long as memory takes.
+    /// Prefetches the objects of a slice, a few at a time, so that a scan does not wait for memory under the shard's
+    /// lock.
     pub(crate) fn warm(&self, at: usize, slice: usize) {
         let mut from = 0;
         while self.shards[at].lock().warm(slice, from, WARMED) {
@@ -428,7 +428,7 @@ impl Cells {
         }
     }
 
-    /// Exchanges the contents of two states of the same database. Both must be locked by nobody else.
+    /// Exchanges the contents of two states of the same database. No other thread may hold a lock on either.
     pub fn swap(&self, guards: &mut Guards<'_>, other: &Self) -> Arc<Tree> {
         for (mine, theirs) in guards.shards_mut().zip(&other.shards) {
             let mut theirs = theirs.lock();

@@ -17,7 +17,7 @@ struct Node {
     next: [Slot; 2],
 }
 
-/// What was read, and the first failure.
+/// The objects read, and the first failure.
 #[derive(Debug, Default)]
 pub(crate) struct ColdObjects {
     root: Slot,
@@ -59,7 +59,7 @@ impl ColdObjects {
     /// Gives up all objects, with the hashes of their keys.
     ///
     /// # Errors
-    /// Something could not be read: whoever asked for it saw nothing.
+    /// Fails if an object could not be read. The command saw it as missing.
     pub(crate) fn take(&mut self) -> Result<Vec<(u64, Object)>, StoreError> {
         if let Some(error) = self.failure.take() {
             return Err(error);

@@ -1,4 +1,4 @@
-//! What is counted of a database's keys, in memory and tree together.
+//! Key counts of a database, for memory and tree together.
 
 use tandem_merge::{NEVER, Object};
 
@@ -12,7 +12,7 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// What one object counts.
+    /// Returns the counts of one object.
     #[inline]
     pub fn of(object: &Object) -> Self {
         let has_content = object.has_content();

@@ -57,7 +57,7 @@ pub struct Options {
     pub side_bytes: usize,
     /// Size from which on collections are written to disk, and forgotten, leaf by leaf.
     pub large_bytes: usize,
-    /// What to do about files that are missing or damaged.
+    /// Handling of missing or damaged files.
     pub repair: Repair,
 }
 
@@ -73,11 +73,11 @@ impl Default for Options {
     }
 }
 
-/// What the commit lock guards: the end of the log and everything that a record's place depends on.
+/// State under the commit lock: the end of the log and everything that a record's place depends on.
 #[derive(Debug)]
 pub struct Commit {
     frame: Frame,
-    /// What is held, and whom it was heard from.
+    /// The records held.
     pub history: History,
     /// Gives the stamps of own records.
     pub clock: Clock,
@@ -109,7 +109,7 @@ impl Commit {
     }
 }
 
-/// What a local write became.
+/// Result of a local write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Receipt {
     /// Names the record.
@@ -227,7 +227,7 @@ impl Database {
         self.own.store(index.0, Ordering::Release);
         drop(commit);
         self.renew_unsent();
-        // What a replica has to leave to its primary may go now.
+        // Garbage that a replica leaves to its primary can be collected now.
         self.has_news.store(true, Ordering::Release);
     }
 
@@ -355,7 +355,7 @@ impl Database {
                 vv: commit.history.vv.clone(),
             }
         };
-        // What a full disk does not take is not durable; the rest is.
+        // If the disk is full, only the part that was written becomes durable.
         drop(self.flush(point.lsn));
         let durable = self.log.sync()?;
         if durable >= point.lsn {
@@ -465,7 +465,7 @@ pub struct Locked<'d> {
     guards: Guards<'d>,
     own: Option<OriginIndex>,
     now: Stamp,
-    /// What was read while everything is locked.
+    /// Objects that were read from disk under the lock.
     cold: ColdObjects,
 }
 

@@ -1,4 +1,4 @@
-//! The door to files: what the log needs of a disk, and the real one.
+//! The file system interface of the log, and its real implementation.
 //!
 //! The simulator puts its own disk behind [`Disk`], with torn writes and crashes. Nothing else in
 //! the server opens, renames or removes data files.

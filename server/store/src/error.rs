@@ -1,4 +1,4 @@
-//! What the store can fail with.
+//! Errors of the store.
 
 use crate::log::LogError;
 use crate::tree::TreeError;
@@ -33,7 +33,7 @@ pub enum StoreError {
     /// The operating system failed.
     #[error("failed to {verb}")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         verb: &'static str,
         /// Why.
         source: std::io::Error,

@@ -1,9 +1,9 @@
 //! Where a key lives: the fixed hash that picks shard and slice, orders the tree and the resync
 //! stream, and is SCAN's cursor.
 //!
-//! SipHash-1-3 with a fixed key: equal on every instance and for ever, so that a full resync arrives
-//! in the receiver's own order. That the key is public lets somebody choose keys of one slice, which
-//! costs them work and gains a slower SCAN of that slice; inside a slice all 64 bits tell keys apart.
+//! SipHash-1-3 with a fixed key: equal on every instance and for ever, so that a full resync arrives in the
+//! receiver's own order. That the key is public lets an attacker choose keys of one slice, which costs them work and
+//! gains a slower SCAN of that slice; inside a slice all 64 bits tell keys apart.
 
 use siphasher::sip::SipHasher13;
 use std::hash::Hasher;

@@ -1,5 +1,5 @@
-//! Who has to hear of the keys of a shard: transactions that watch them, and clients that wait until they
-//! have content. Every change passes here under the shard's lock, whichever instance made it.
+//! Observers of the keys of a shard: transactions that watch them, and clients that wait until they have content.
+//! Every change passes here under the shard's lock, whichever instance made it.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};

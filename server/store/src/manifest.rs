@@ -1,5 +1,5 @@
-//! What a database's directory means: which tree is in force, and from where the log is replayed.
-//! Replaced as one step; everything else is found from it.
+//! The manifest of a database: which tree is in force, and from where the log is replayed. Replaced as one step;
+//! everything else is found from it.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ pub struct Manifest {
     pub tree: String,
     /// Lsn from which the log is replayed: the tree holds everything before it.
     pub replay_from: u64,
-    /// What was held at that lsn.
+    /// The history at that lsn.
     pub history: History,
     /// Keys with content in the tree.
     pub counts: Counts,

@@ -32,7 +32,7 @@ pub use full_resync::FullResync;
 pub use packed::{KeyState, PackedObjects, pack_object};
 pub use source::{Chunk, Source};
 
-/// What becomes of the receiver's own state.
+/// Handling of the receiver's own state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
     /// It is merged with the source's (rule 6).

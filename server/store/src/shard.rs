@@ -37,11 +37,11 @@ pub struct Shard {
     agendas: Vec<Agenda>,
     /// By slice: no key that only the tree holds does so before this; [`NEVER`] for none.
     pub(crate) cold_due: Vec<Stamp>,
-    /// Hashes of keys that were found past their end and are still there: nobody counts them.
+    /// Hashes of keys that were found past their end and are still there: they are not counted.
     ended: HashSet<u64>,
     /// Hashes of keys with leftovers that have to stay until others were heard.
     leftovers: Vec<u64>,
-    /// Who has to hear of its keys.
+    /// Clients that watch or wait for its keys.
     pub(crate) interests: Interests,
     /// The own life and a sequence: no other group was sent anything that is newer. `None`: all may
     /// have been sent.
@@ -56,7 +56,7 @@ pub struct Shard {
     pub unsaved: Unsaved,
 }
 
-/// What the tree is to know of an object.
+/// Returns the flags that the tree stores with an object.
 pub(crate) fn tree_flags(object: &Object) -> u8 {
     let counts = Counts::of(object);
     let present = if counts.keys > 0 {
@@ -243,7 +243,7 @@ impl Shard {
                 }
             }
             if !self.ended.is_empty() && self.ended.remove(&hash) {
-                // It counts again, if it is still there; whether it has ended is seen anew.
+                // It counts again, if it is still there; whether it has ended is checked again.
                 next = 0;
             }
             if is_gone {

@@ -16,7 +16,7 @@ const FILE: &str = "SYNCED";
 /// Bytes in front of the body: magic, its length and its checksum.
 const HEAD_BYTES: usize = 16;
 
-/// What was durable.
+/// The durable state at a sync.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct SyncPoint {
     /// Lsn up to which the log was durable.
@@ -25,7 +25,7 @@ pub(crate) struct SyncPoint {
     pub(crate) serve_from: u64,
     /// The origins that `vv` speaks of.
     pub(crate) origins: Origins,
-    /// What was held at that lsn.
+    /// The version vector at that lsn.
     pub(crate) vv: VersionVector,
 }
 

@@ -31,7 +31,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_merge::{DecodeError, Object, PageId, Pages};
 
-/// What all trees of a process share: block cache and open files.
+/// Resources that all trees of a process share: block cache and open files.
 #[derive(Clone)]
 pub struct Engine(Place);
 
@@ -64,7 +64,7 @@ impl Engine {
         Self(Place::Memory(MemoryTrees::default()))
     }
 
-    /// What a database's directory holds, trees included.
+    /// Lists the directory of a database, including trees.
     pub(crate) fn list(&self, disk: &dyn Disk, directory: &Path) -> io::Result<Vec<PathBuf>> {
         match &self.0 {
             Place::Files { .. } => disk.list(directory),
@@ -72,7 +72,7 @@ impl Engine {
         }
     }
 
-    /// Removes a tree that nobody has open.
+    /// Removes a tree that is not open.
     pub(crate) fn remove(&self, directory: &Path) -> io::Result<()> {
         match &self.0 {
             Place::Files { .. } => std::fs::remove_dir_all(directory),
@@ -95,9 +95,9 @@ pub struct Tree {
     empty: AtomicBool,
     /// Runs that were ingested.
     version: AtomicU64,
-    /// Held by whoever compacts.
+    /// Held during a compaction.
     compacting: Mutex<()>,
-    /// Removes the directory once nobody reads it any more.
+    /// Removes the directory once it has no readers.
     is_to_be_deleted: AtomicBool,
 }
 
@@ -200,7 +200,7 @@ impl Tree {
         }
     }
 
-    /// What the directory holds; made now if it was not there.
+    /// Returns the rows, creating the directory if necessary.
     fn created(&self) -> Result<&Rows, TreeError> {
         if self.rows.get().is_none() {
             let _one_at_a_time = self.compacting.lock();
@@ -367,7 +367,7 @@ impl Tree {
         compacted.map_err(|e| self.error("compact", e))
     }
 
-    /// Whether somebody merges its runs now.
+    /// Whether a compaction is running.
     pub fn is_compacting(&self) -> bool {
         self.compacting.is_locked()
     }

@@ -1,5 +1,4 @@
-//! What a database has in memory that its tree lacks: it has to stay there until a checkpoint has
-//! written it.
+//! Accounting of dirty data, which stays in memory until a checkpoint has written it.
 
 use crate::flags;
 use std::ops::AddAssign;
@@ -33,13 +32,13 @@ impl Unsaved {
         }
     }
 
-    /// Dirty objects of so many bytes are no more.
+    /// Subtracts dirty objects that were removed.
     #[inline]
     pub(crate) fn drop_dirty(&mut self, bytes: usize) {
         self.dirty = self.dirty.saturating_sub(bytes);
     }
 
-    /// A checkpoint has failed to write so many bytes.
+    /// A checkpoint has failed to write this many bytes.
     pub(crate) fn take_back(&mut self, bytes: usize) {
         self.dirty += bytes;
         self.read += bytes;

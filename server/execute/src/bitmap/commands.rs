@@ -1,4 +1,4 @@
-//! Which function carries out each command on bits.
+//! Dispatch table of the commands on bits.
 
 use super::{combine, field, range};
 use crate::env::Env;

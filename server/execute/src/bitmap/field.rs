@@ -12,7 +12,7 @@ use tandem_proto::{Reply, number};
 const WINDOW_BYTES: usize = 16;
 const WINDOW_BITS: u32 = 128;
 
-/// What becomes of a number that does not fit.
+/// Handling of a number that does not fit.
 #[derive(Debug, Clone, Copy)]
 enum Overflow {
     /// It loses its highest bits.
@@ -98,7 +98,7 @@ impl Field {
         bytes[..count].copy_from_slice(&window.to_be_bytes()[..count]);
     }
 
-    /// What the lowest bits of a number mean in this field.
+    /// Wraps a number around to the width of this field.
     fn wrap(self, number: i128) -> i64 {
         let above = WINDOW_BITS - self.bits;
         let top = number << above;

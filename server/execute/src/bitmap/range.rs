@@ -6,7 +6,7 @@ use crate::string::string_at;
 use tandem_merge::Draft;
 use tandem_proto::Reply;
 
-/// What the indexes of a range count.
+/// Unit of the indexes of a range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Unit {
     Byte,

@@ -1,4 +1,4 @@
-//! What stands at the end of a dump: the version of its format, and a checksum of everything before.
+//! The footer of a dump: the version of its format, and a checksum of everything before.
 
 use super::checksum::crc64;
 
@@ -9,7 +9,7 @@ const VERSION_MAX: u16 = 12;
 /// Bytes of both.
 const BYTES: usize = 10;
 
-/// What a client is told whose dump does not end so.
+/// Error for a dump with an invalid footer.
 pub(super) const DAMAGED: &str = "DUMP payload version or checksum are wrong";
 
 /// Ends a dump.

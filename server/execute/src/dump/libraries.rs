@@ -21,7 +21,7 @@ pub fn dump_libraries<'c>(codes: impl IntoIterator<Item = &'c [u8]>) -> Vec<u8> 
 /// Reads the texts of libraries.
 ///
 /// # Errors
-/// What is wrong with the dump, in Redis' words.
+/// Returns Redis' error message for an invalid dump.
 pub fn read_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, &'static str> {
     let bytes = footer::split(payload).ok_or(footer::DAMAGED)?;
     let room = Room::new();

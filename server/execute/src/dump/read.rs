@@ -7,7 +7,7 @@ use tandem_proto::number;
 
 type Bytes = Vec<u8>;
 
-/// What a key holds.
+/// Value of a key.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Content {
     /// A string.

@@ -30,7 +30,7 @@ impl Room {
         left.map(|_| element)
     }
 
-    /// Whether so many bytes may be unpacked.
+    /// Whether this many bytes may be unpacked.
     fn admits(&self, bytes: usize) -> bool {
         let fits = bytes <= RECORD_BYTES_MAX;
         if !fits {
@@ -40,7 +40,7 @@ impl Room {
     }
 }
 
-/// What is left to read.
+/// The unread part of a dump.
 pub(super) struct Reader<'a> {
     pub(super) bytes: &'a [u8],
     pub(super) room: &'a Room,
@@ -112,7 +112,7 @@ impl<'a> Reader<'a> {
         self.room.hold(element)
     }
 
-    /// Reads a count, and so many groups of strings.
+    /// Reads a count, and that many groups of strings.
     pub(super) fn strings(&mut self, group: usize) -> Option<Vec<Bytes>> {
         let count = self.length()?.checked_mul(group)?;
         // Not collected by its size: the count is not to be trusted.
@@ -123,7 +123,7 @@ impl<'a> Reader<'a> {
         Some(strings)
     }
 
-    /// Reads a count, and so many parts of a list.
+    /// Reads a count, and that many parts of a list.
     pub(super) fn nodes(
         &mut self,
         read: impl Fn(&mut Self) -> Option<Vec<Bytes>>,
@@ -135,7 +135,7 @@ impl<'a> Reader<'a> {
         Some(values)
     }
 
-    /// Reads a count, and so many members with their scores.
+    /// Reads a count, and that many members with their scores.
     pub(super) fn members(
         &mut self,
         score: impl Fn(&mut Self) -> Option<f64>,
@@ -163,7 +163,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Unpacks what LZF has packed into so many bytes.
+    /// Decompresses LZF data into `length` bytes.
     fn decompress(&self, packed: &[u8], length: usize) -> Option<Bytes> {
         let mut reader = Reader {
             bytes: packed,

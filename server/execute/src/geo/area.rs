@@ -7,7 +7,7 @@ const EARTH_RADIUS_M: f64 = 6_372_797.560_856;
 /// Half of the circumference in the Web Mercator projection, in metres.
 const MERCATOR_MAX_M: f64 = 20_037_726.37;
 
-/// What is searched in, around a centre. Sizes in metres.
+/// Shape of the search area around its centre. Sizes in metres.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Shape {
     /// All points at most so far away.

@@ -1,4 +1,4 @@
-//! Which function carries out each command on geospatial indexes.
+//! Dispatch table of the commands on geospatial indexes.
 
 use super::search;
 use crate::env::Env;

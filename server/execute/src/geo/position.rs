@@ -57,7 +57,8 @@ pub(crate) struct Position {
 impl Position {
     /// The position that a score stands for: the middle of its cell.
     pub(crate) fn of_score(score: f64) -> Self {
-        // What is no position is shown as by Redis: a negative score by its two's complement, one of 2^64 or more as 0.
+        // An invalid position is shown as in Redis: a negative score by its two's complement, one of 2^64 or more as
+        // 0.
         let bits = if score < 0.0 {
             score as i64 as u64
         } else if score < u64::MAX as f64 {
@@ -126,7 +127,7 @@ impl Cell {
         )
     }
 
-    /// The cell so many cells to the east and to the north; behind the last one comes the first.
+    /// Returns the cell at this offset to the east and north, wrapping around at the edges.
     pub(crate) fn neighbour(self, east: i64, north: i64) -> Self {
         let moved = |part: u64, by: i64| part.wrapping_add_signed(by) & ((1 << self.step) - 1);
         let latitude = moved(gather(self.bits), north);

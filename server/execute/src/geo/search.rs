@@ -17,7 +17,7 @@ enum Order {
     Descending,
 }
 
-/// What a search asks for.
+/// Arguments of a search.
 #[derive(Debug, Clone, Copy)]
 #[expect(
     clippy::struct_excessive_bools,

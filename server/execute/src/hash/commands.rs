@@ -1,4 +1,4 @@
-//! Which function carries out each command on hashes.
+//! Dispatch table of the commands on hashes.
 
 use super::HASH;
 use crate::env::Env;

@@ -1,4 +1,4 @@
-//! Which function carries out each command on HyperLogLogs.
+//! Dispatch table of the commands on HyperLogLogs.
 
 use crate::refusal::Done;
 use tandem_merge::Draft;

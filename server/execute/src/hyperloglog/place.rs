@@ -1,4 +1,4 @@
-//! Which register an element raises, and to what.
+//! Maps an element to its register and rank.
 
 use tandem_merge::hyperloglog::REGISTERS;
 

@@ -1,4 +1,4 @@
-//! Which function carries out each command on any key.
+//! Dispatch table of the commands on any key.
 
 use super::expire::{self, TimeLeft};
 use super::{copy, object, sort};

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use tandem_merge::{Draft, Kind, NEVER, Side};
 use tandem_proto::{CommandId, Reply};
 
-/// What a COPY or MOVE asks for.
+/// Arguments of COPY or MOVE.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CopyRequest<'a> {
     /// The key to copy.

@@ -130,7 +130,7 @@ pub(crate) fn ttl(
     Ok(())
 }
 
-/// What the TTL family answers.
+/// Returns the reply of a command of the TTL family.
 pub(crate) fn shown(is_there: bool, end_ms: Option<u64>, form: TimeLeft, present: Present) -> i64 {
     let Some(end_ms) = end_ms.filter(|_| is_there) else {
         return if is_there { -1 } else { -2 };

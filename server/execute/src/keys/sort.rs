@@ -12,7 +12,7 @@ use tandem_proto::{CommandId, CommandSpec, Reply, number};
 
 type Element = Vec<u8>;
 
-/// What a BY or GET names for each element.
+/// A BY or GET pattern.
 #[derive(Debug, Clone, Copy)]
 enum Pattern<'a> {
     /// `#`: the element itself.
@@ -70,7 +70,7 @@ impl<'a> Pattern<'a> {
     }
 }
 
-/// What a SORT asks for.
+/// Arguments of SORT.
 #[derive(Debug, Default)]
 struct Request<'a> {
     by: Option<&'a [u8]>,

@@ -1,4 +1,4 @@
-//! Which function carries out each command on lists.
+//! Dispatch table of the commands on lists.
 
 use super::{ends, search};
 use crate::multi_pop::End;

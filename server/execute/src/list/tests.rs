@@ -9,7 +9,7 @@ fn lists_answer_as_redis_does() {
     assert!(fast > 20, "{fast} without a draft");
 }
 
-/// What a plain vector does is what a list does.
+/// A list behaves like a plain vector.
 #[test]
 fn pushes_insertions_and_removals_keep_the_order() {
     let mut site = Site::new();

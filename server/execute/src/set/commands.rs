@@ -1,4 +1,4 @@
-//! Which function carries out each command on sets.
+//! Dispatch table of the commands on sets.
 
 use super::algebra::Operation::{Difference, Intersection, Union};
 use super::{SET, algebra, pop};

@@ -143,7 +143,7 @@ pub(super) fn xadd(
         (stream.exists(), state, id, (going, goes))
     };
     if !exists {
-        // What is left there of a stream that was deleted.
+        // Remove the remains of a deleted stream.
         draft.delete(key);
     }
     let number = state.add(id);

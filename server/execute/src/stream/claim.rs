@@ -14,7 +14,7 @@ use tandem_proto::{Reply, number};
 /// Pending entries that XAUTOCLAIM looks at for each one that it may return.
 const ATTEMPTS: usize = 10;
 
-/// Who takes entries, and what becomes of them.
+/// The claiming consumer and its options.
 struct Claim<'a> {
     group: (&'a [u8], &'a [u8]),
     consumer: &'a [u8],
@@ -28,7 +28,7 @@ struct Claim<'a> {
     takes_any: bool,
 }
 
-/// What became of an entry.
+/// Result of claiming an entry.
 enum Outcome {
     Taken,
     /// It stays.

@@ -1,4 +1,4 @@
-//! Which function carries out each command on streams.
+//! Dispatch table of the commands on streams.
 
 use super::{add, claim, groups, info, pending, range, read, set_id, trim};
 use crate::env::Env;

@@ -115,7 +115,7 @@ impl Group {
     }
 }
 
-/// Begins a group, or begins it anew, behind an id.
+/// Creates or resets a group, so that it reads the entries after an id.
 pub(super) fn begin(
     (key, name): (&[u8], &[u8]),
     (last, read): (StreamId, Option<u64>),

@@ -96,7 +96,7 @@ pub(super) fn xgroup(
                 return Ok(());
             }
             if !exists {
-                // What is left there of a stream that was deleted.
+                // Remove the remains of a deleted stream.
                 draft.delete(key);
                 state.write(key, draft);
             } else if creates {

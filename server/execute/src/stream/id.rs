@@ -10,7 +10,7 @@ pub(crate) struct StreamId {
     pub(crate) number: u64,
 }
 
-/// What is said of an id that is none.
+/// Error for an invalid id.
 const INVALID: Refusal = Refusal::Message("Invalid stream ID specified as stream command argument");
 
 /// Reads a whole number as Redis' `string2ull`.

@@ -120,11 +120,11 @@ fn progress(stream: &Stream<'_>, state: &State, group: &Group, reply: &mut Reply
     maybe_number("lag", lag(stream, state, group), reply);
 }
 
-/// What both forms of XINFO STREAM begin with: seven fields.
+/// Writes the seven fields that both forms of XINFO STREAM start with.
 fn summary(stream: &Stream<'_>, state: &State, reply: &mut Reply<'_>) {
     let length = stream.length();
     number("length", length, reply);
-    // Entries are not kept in a radix tree; Redis would have about so many nodes.
+    // Entries are not kept in a radix tree; Redis would have about this many nodes.
     let nodes = length.div_ceil(100);
     number("radix-tree-keys", nodes, reply);
     number("radix-tree-nodes", nodes + 1, reply);

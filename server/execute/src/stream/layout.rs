@@ -17,7 +17,7 @@
 use super::id::StreamId;
 use tandem_merge::codec::{Reader, put_prefixed, put_varint};
 
-/// What a name begins with.
+/// Prefix of an element name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 enum Part {
@@ -126,7 +126,7 @@ impl Name {
         Self::all_written(writer).with(&number.to_be_bytes())
     }
 
-    /// What stands in a name behind this beginning.
+    /// Returns the rest of a name after this prefix.
     pub(super) fn rest_of<'n>(&self, name: &'n [u8]) -> Option<&'n [u8]> {
         name.strip_prefix(self.0.as_slice())
     }

@@ -13,7 +13,7 @@ use tandem_proto::Reply;
 /// A pending entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Pending {
-    /// Who has it.
+    /// The consumer that owns the entry.
     pub(super) consumer: Vec<u8>,
     /// When it was delivered last, as a Unix time in milliseconds.
     pub(super) delivered_ms: u64,

@@ -167,7 +167,7 @@ impl Reader<'_> {
             for (id, entry) in &entries {
                 entry.answer(*id, &mut reply);
             }
-            // XGROUP SETID can give the group entries that somebody has.
+            // XGROUP SETID can give the group entries that are already pending.
             let before: Vec<_> = new.ids.iter().map(|id| stream.pending(name, *id)).collect();
             (group, new, before, stream.consumer(name, self.consumer))
         };

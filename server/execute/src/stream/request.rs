@@ -1,4 +1,4 @@
-//! What XREAD and XREADGROUP ask for.
+//! Arguments of XREAD and XREADGROUP.
 
 use super::id::StreamId;
 use super::state::State;

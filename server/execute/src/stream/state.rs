@@ -1,11 +1,11 @@
-//! What a stream knows beside its entries: the last id, and how many entries it has ever had.
+//! Metadata of a stream: the last id, and how many entries it has ever had.
 
 use super::id::StreamId;
 use super::layout::{Fields, Name, Value, Writer, id_in, writer_in};
 use super::view::Stream;
 use tandem_merge::{Draft, Kind};
 
-/// What one writer has added.
+/// The additions of one writer.
 #[derive(Debug, Clone, Copy, Default)]
 struct Share {
     last: StreamId,
@@ -28,7 +28,7 @@ impl Share {
     }
 }
 
-/// What all writers have added.
+/// The additions of all writers.
 #[derive(Debug, Clone)]
 pub(super) struct State {
     /// The largest id that was ever given.

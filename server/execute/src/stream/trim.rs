@@ -13,16 +13,16 @@ use tandem_proto::Reply;
 /// Entries that `~` removes at most, unless LIMIT says otherwise.
 const REMOVED_MAX: usize = 10_000;
 
-/// Which entries stay.
+/// The entries to keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Bound {
-    /// So many of the newest.
+    /// This number of the newest entries.
     Length(usize),
     /// Those from this id on.
     Id(StreamId),
 }
 
-/// What is trimmed.
+/// Options for trimming.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Trim {
     bound: Bound,
@@ -75,7 +75,7 @@ impl Options {
         Ok(taken)
     }
 
-    /// What they ask for together.
+    /// Validates and combines the options.
     pub(super) fn finish(&self) -> Result<Option<Trim>, Refusal> {
         let Some(bound) = self.bound else {
             return match self.limit {

@@ -1,4 +1,4 @@
-//! What a group has not read yet.
+//! The entries that a group has not read yet.
 //!
 //! Entries of one writer come in the order of their ids, and with consecutive numbers. So a cursor has passed the
 //! first of them, up to its id and to the last number that was known then. Those behind are new, also if other

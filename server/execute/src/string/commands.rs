@@ -1,4 +1,4 @@
-//! Which function carries out each command on strings and counters.
+//! Dispatch table of the commands on strings and counters.
 
 use super::{lcs, set};
 use crate::counter;

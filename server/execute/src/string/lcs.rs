@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use tandem_merge::{Draft, Kind};
 use tandem_proto::Reply;
 
-/// What is asked for, beside the subsequence itself.
+/// Options of LCS.
 #[derive(Debug, Default)]
 struct Options {
     wants_length: bool,

@@ -17,7 +17,7 @@ enum Condition {
     Exists,
 }
 
-/// What becomes of the key's end.
+/// Change to the key's expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End<'a> {
     /// Nothing said.
@@ -38,7 +38,7 @@ struct Options<'a> {
     end: End<'a>,
 }
 
-/// Which of the two a list of options belongs to.
+/// The command that a list of options belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Owner {
     Set,

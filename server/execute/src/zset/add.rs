@@ -7,7 +7,7 @@ use crate::refusal::{Done, Refusal};
 use tandem_merge::{AddError, Draft, Kind, Number};
 use tandem_proto::Reply;
 
-/// What precedes the scores.
+/// Options before the scores.
 #[derive(Debug, Clone, Copy, Default)]
 #[expect(
     clippy::struct_excessive_bools,
@@ -56,7 +56,7 @@ impl Options {
         (parsed, rest)
     }
 
-    /// Refuses options that contradict each other, or so many members.
+    /// Rejects options that conflict with each other or with the number of members.
     pub(crate) fn check(self, pairs: usize) -> Done {
         if self.new && self.there {
             return Err(Refusal::Message(

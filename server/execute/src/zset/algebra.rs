@@ -66,7 +66,7 @@ impl Source<'_> {
     }
 }
 
-/// What a command asks for.
+/// Arguments of a command.
 struct Request<'a> {
     sources: Vec<Source<'a>>,
     aggregate: Aggregate,

@@ -1,4 +1,4 @@
-//! Which function carries out each command on sorted sets.
+//! Dispatch table of the commands on sorted sets.
 
 use super::{ZSET, add, algebra, pop, range};
 use crate::env::Env;

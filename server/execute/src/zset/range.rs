@@ -9,7 +9,7 @@ use std::ops::Range;
 use tandem_merge::{Draft, Elements, Kind, score};
 use tandem_proto::{CommandId, Reply};
 
-/// What the ends of a range mean.
+/// Meaning of the bounds of a range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum By {
     Rank,
@@ -44,7 +44,7 @@ impl<'a> Span<'a> {
     }
 }
 
-/// What a command of the ZRANGE family asks for.
+/// Arguments of a command of the ZRANGE family.
 struct Request<'a> {
     span: Span<'a>,
     is_reversed: bool,

@@ -53,7 +53,7 @@ impl Redis {
         let mut log = BufReader::new(child.stdout.take().expect("its log")).lines();
         let is_ready = log.any(|line| line.is_ok_and(|line| line.contains("Ready to accept")));
         assert!(is_ready, "redis-server ended before it was ready");
-        // What it logs later is read and dropped, so that it never waits for a reader.
+        // Later log output is read and dropped, so that it never waits for a reader.
         std::thread::spawn(move || log.for_each(drop));
         Some(Self {
             child,

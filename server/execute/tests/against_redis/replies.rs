@@ -18,16 +18,16 @@ enum Likeness {
     Digits,
 }
 
-/// What doubles may be apart, relative to the larger of the number and one: all but fifteen digits.
+/// Tolerance for doubles, relative to the larger of the number and one: fifteen digits must match.
 const APART_MAX: f64 = 1e-14;
 /// From here on a double does not tell whole numbers apart: 2^53.
 const WHOLE_END: f64 = 9_007_199_254_740_992.0;
 /// Ends beyond this Unix second are cut to the last that 48 bits of milliseconds hold.
 const END_SECONDS: i64 = 279_000_000_000;
 
-/// What seconds of two clock readings may be apart, being rounded.
+/// Tolerance for two rounded clock readings in seconds.
 const SECOND: i64 = 1;
-/// What milliseconds of two clock readings may be apart.
+/// Tolerance for two clock readings in milliseconds.
 const MILLISECONDS: i64 = 500;
 
 /// Where Tandem differs on purpose.

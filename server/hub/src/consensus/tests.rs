@@ -27,7 +27,7 @@ impl Random {
 struct World {
     acceptors: BTreeMap<u64, Mutex<Acceptor>>,
     random: Random,
-    /// One of so many messages is lost; 0: none.
+    /// One in this many messages is lost; 0 loses none.
     loss: AtomicU64,
 }
 

@@ -1,9 +1,9 @@
-//! What the relay does next: from the status of all instances to commands. Each round looks at everything, so a
+//! The planner of the relay: from the status of all instances to commands. Each round looks at everything, so a
 //! command that was lost is given again.
 //!
 //! 1. The own server writes, under an epoch above all others of the hub.
 //! 2. The servers of the other nodes follow it.
-//! 3. Everybody knows all members. One that was removed hands its writes over first.
+//! 3. All instances know all members. One that was removed hands its writes over first.
 //! 4. The members exchange their writes with the relay, each once the others know it.
 
 use crate::commands::is_writer;
@@ -13,7 +13,7 @@ use tandem_node::config::Secret;
 use tandem_node::meta::Target;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, LinkStatus};
 
-/// What is known in a round.
+/// Observations of one round.
 #[derive(Debug)]
 pub(super) struct Round {
     /// The server of this node.
@@ -26,7 +26,7 @@ pub(super) struct Round {
     pub(super) hub: BTreeMap<Target, Option<InstanceStatus>>,
     /// The last `TANDEM PEERS` that the own server was given by this relay.
     pub(super) told: Vec<String>,
-    /// Former masters of members that are back and follow nobody, with the server id.
+    /// Former masters of members that are back and follow no master, with the server id.
     pub(super) returned: BTreeMap<Target, u32>,
     /// The members, in the same way.
     pub(super) members: BTreeMap<u32, (Member, Option<InstanceStatus>)>,
@@ -185,7 +185,7 @@ fn listed(round: &Round, own: &InstanceStatus) -> BTreeSet<u32> {
         .collect()
 }
 
-/// Tells everybody who belongs to the data set.
+/// Sends the members of the data set to all instances.
 fn lists(round: &Round, own: &InstanceStatus) -> Vec<Order> {
     let listed = listed(round, own);
     let remove = |to: &Target, id: u32| round.order(to, tandem("REMOVE", [id.to_string()]));
@@ -226,7 +226,7 @@ fn peer_links(status: &InstanceStatus) -> impl Iterator<Item = &LinkStatus> {
         .filter(|link| link.kind == LinkKind::Peer)
 }
 
-/// Whether a member may exchange writes: everybody knows it, and belongs to one data set. The hub agrees on the id
+/// Whether a member may exchange writes: all instances know it and belong to one data set. The hub agrees on the id
 /// of the data set with one member, and the others take that.
 fn may_exchange(round: &Round, own: &InstanceStatus, id: u32) -> bool {
     let members = || round.present().map(|(_, _, status)| status);

@@ -10,7 +10,7 @@ use crate::position::{self, Inserter, Side};
 use crate::stamp::{End, NEVER, Stamp};
 use tandem_proto::number::parse_i64;
 
-/// What a command has at hand: the object as it is, and where its effects go.
+/// Context of a command: the object as it is, and where its effects go.
 struct Site<'a> {
     object: Option<&'a Object>,
     key: &'a [u8],
@@ -410,7 +410,7 @@ pub fn sweep(object: &Object, now: Stamp, origins: &Origins, out: &mut EffectWri
     }
 }
 
-/// What an addition comes to.
+/// Result of an addition.
 pub(crate) struct Target {
     /// The new visible value.
     pub(crate) value: Number,

@@ -1,4 +1,4 @@
-//! What a draft writes to lists: elements are inserted between two others, and removed in one piece.
+//! List operations of a draft: elements are inserted between two others, and removed in one piece.
 
 use super::Draft;
 use crate::effect::Kind;

@@ -111,7 +111,7 @@ impl Draft<'_> {
         }
     }
 
-    /// What the transaction sees of a key's elements.
+    /// Returns the elements of a key as the transaction sees them.
     fn view(&self, key: &[u8], kind: Kind) -> Cow<'_, Table> {
         if self.kind(key) != Some(kind) {
             return Cow::Owned(Table::new(kind));

@@ -1,4 +1,4 @@
-//! What a draft writes to one key, laid over the key's object.
+//! The pending writes of a draft to one key, as an overlay on its object.
 
 use crate::effect::{Kind, Number};
 use crate::object::{Cell, Object, Parts, Share, Table};
@@ -24,31 +24,31 @@ pub(crate) struct Addition {
     pub(crate) start: u64,
     /// Its whole sum.
     pub(crate) sum: Number,
-    /// What was removed of it before.
+    /// The amount that was removed earlier.
     pub(crate) removed: Number,
-    /// Whose, when the life has written before.
+    /// The own origin, if this incarnation has written before.
     pub(crate) own: Option<OriginIndex>,
 }
 
-/// What is written to one element.
+/// Pending writes to one element.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Touched {
     /// The base's cell is gone: overwritten or removed.
     pub(crate) replaced: bool,
     /// The new value.
     pub(crate) put: Option<Vec<u8>>,
-    /// What is added.
+    /// The pending addition.
     pub(crate) addition: Option<Addition>,
 }
 
-/// What a draft writes to one key.
+/// Pending writes to one key.
 pub(crate) struct Pending<'o> {
     pub(crate) base: Option<&'o Object>,
     /// The base's content up to this stamp has expired; 0: none.
     pub(crate) hide: Stamp,
     /// Nothing of the base is left.
     pub(crate) gone: bool,
-    /// What had expired has been removed, and the base's deadlines with it.
+    /// Whether expired content and the deadlines of the base have been removed.
     pub(crate) buried: bool,
     /// Types for which all others were removed from the base: one bit each.
     pub(crate) swept: u8,
@@ -60,8 +60,8 @@ pub(crate) struct Pending<'o> {
     pub(crate) cells: [BTreeMap<Vec<u8>, Touched>; Kind::ALL.len()],
     /// Parts of the base's list that were removed: positions of the first and the last element.
     pub(crate) cuts: Vec<(Vec<u8>, Vec<u8>)>,
-    /// The elements of the type that the key shows, as the transaction sees them. Made when somebody asks for them
-    /// in an order, and kept up from then on: a few writes to many elements need no copy.
+    /// The elements of the type that the key shows, as the transaction sees them. Built on the first ordered read,
+    /// and updated from then on: a few writes to many elements need no copy.
     view: OnceCell<Table>,
     /// By type: how many more elements are visible than the base still shows.
     gain: [isize; Kind::ALL.len()],
@@ -122,7 +122,7 @@ impl<'o> Pending<'o> {
             })
     }
 
-    /// What counts of an element for the transaction.
+    /// Returns the parts of an element that are visible to the transaction.
     pub(crate) fn parts(&self, kind: Kind, element: &[u8], origins: &Origins) -> Parts<'_> {
         let touched = self.touched(kind, element);
         let base = self
@@ -139,7 +139,7 @@ impl<'o> Pending<'o> {
         }
     }
 
-    /// What the transaction sees of an element.
+    /// Reads an element as the transaction sees it.
     pub(crate) fn read(
         &self,
         kind: Kind,
@@ -339,7 +339,7 @@ impl<'o> Pending<'o> {
         let written = &mut self.cells[Kind::List as usize];
         let mut names = view.shown().iter_range(range.clone()).map(|row| row.name);
         if !written.is_empty() {
-            // What this transaction has inserted or written there leaves no trace.
+            // Discard this transaction's own writes in the range.
             for name in names.clone() {
                 if let Some(cell) = written.remove(name) {
                     self.bytes -= bytes_of(name, &cell);
@@ -398,7 +398,7 @@ impl<'o> Pending<'o> {
     }
 }
 
-/// What counts of a cell once the own contribution has grown.
+/// Returns the visible parts of a cell after an addition to the own contribution.
 pub(crate) fn parts_with_addition<'a>(
     view: &Cell<'a>,
     addition: Option<Addition>,

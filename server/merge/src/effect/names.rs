@@ -1,4 +1,4 @@
-//! What effects speak of: types, cells and numbers.
+//! The operands of effects: types, cells and numbers.
 
 use crate::codec::{DecodeError, Reader, put_prefixed, put_varint, unzigzag, zigzag};
 

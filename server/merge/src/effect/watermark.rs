@@ -1,4 +1,4 @@
-//! What removals have observed of contributions to counters (MODEL.md, rule 9).
+//! Watermarks: the contributions to counters that removals have observed (MODEL.md, rule 9).
 
 use super::names::{CellId, Number};
 use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};
@@ -7,7 +7,7 @@ use crate::origin::{Origin, Origins};
 /// One watermark: the part of an origin's contribution that a removal has observed (rule 9).
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Watermark {
-    /// Whose contribution.
+    /// Origin of the contribution.
     pub origin: Origin,
     /// Sequence at which the contribution began.
     pub start: u64,

@@ -69,9 +69,9 @@ impl History {
         }
     }
 
-    /// What a side tree that merges `theirs` into this one holds: vectors joined, contexts of the
-    /// origins that rise, closed lives of both. `theirs` may have a table of its own. Base and log
-    /// stay as they are until [`switch`](Self::switch).
+    /// Merges `theirs` into the history of a side tree: vectors joined, contexts of the origins that rise, closed
+    /// lives of both. `theirs` may have a table of its own. Base and log stay as they are until
+    /// [`switch`](Self::switch).
     pub fn join_state(&mut self, theirs: &Self) {
         let map = self.learn(theirs);
         for (index, last) in theirs.last.iter().enumerate() {
@@ -209,7 +209,7 @@ impl History {
         self.join_ends(theirs, &map);
     }
 
-    /// Declares a record lost: nobody holds it any more. By the operator or a human, loudly.
+    /// Declares a record lost because no instance holds it. Only the operator or an administrator does this.
     pub fn declare_lost(&mut self, dot: Dot) {
         self.lost.insert(dot);
         if self.vv.high(dot.origin) > 0 {
@@ -219,8 +219,8 @@ impl History {
         self.skip_lost();
     }
 
-    /// Gives up all that lies in holes: it counts as held from now on. By a human, for a writer that
-    /// nobody can repair. Returns how many records that were.
+    /// Gives up all records in holes, which count as held from now on, and returns their number. An administrator
+    /// does this for a writer that cannot be repaired.
     pub fn give_up_holes(&mut self) -> u64 {
         let holes: Vec<(OriginIndex, u64, u64)> = self.vv.holes().collect();
         for (origin, first, last) in &holes {

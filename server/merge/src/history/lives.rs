@@ -1,5 +1,4 @@
-//! What may be forgotten: lives that are over, dead counter entries, expired keys (MODEL.md,
-//! rules 9 to 11).
+//! Garbage collection: lives that are over, dead counter entries, expired keys (MODEL.md, rules 9 to 11).
 
 use super::{History, Last};
 use crate::origin::{Dot, Origin, OriginIndex};
@@ -90,8 +89,7 @@ impl History {
         newest.map(|(index, _, _)| index)
     }
 
-    /// Whether the last record of a life was written past this end, by somebody who knew these
-    /// deadlines.
+    /// Whether the last record of a life was written past this end, by a writer that knew these deadlines.
     pub fn has_passed(
         &self,
         life: OriginIndex,

@@ -155,7 +155,7 @@ impl<'a> Cell<'a> {
         Some(hyperloglog::joined(best.value, all.map(|one| one.value)))
     }
 
-    /// What counts of the cell for a reader who sees only what is stamped after `hide`.
+    /// Returns the parts of the cell that are stamped after `hide`.
     pub(crate) fn parts(&self, hide: Stamp, origins: &Origins) -> Parts<'a> {
         let entries = self.live_entries(hide);
         Parts {
@@ -166,13 +166,13 @@ impl<'a> Cell<'a> {
         }
     }
 
-    /// What a reader sees of the cell.
+    /// Returns the visible value of the cell.
     pub(crate) fn read(&self, kind: Kind, hide: Stamp, origins: &Origins) -> Option<Cow<'a, [u8]>> {
         self.parts(hide, origins).shown(kind)
     }
 }
 
-/// What decides between concurrent writes: stamp, server id, incarnation.
+/// Order of concurrent writes: stamp, server id, incarnation.
 pub(crate) type Rank = (Stamp, u32, u64);
 
 pub(crate) fn rank(dot: Dot, stamp: Stamp, origins: &Origins) -> Rank {

@@ -35,7 +35,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// A contribution that nobody has removed anything of.
+    /// Creates a contribution from which nothing was removed.
     pub fn new(start: u64, sequence: u64, sum: Number, stamp: Stamp) -> Self {
         Self {
             start,
@@ -222,7 +222,7 @@ fn total(kind: Kind, base: Option<&[u8]>, shares: &mut [Share]) -> Option<Number
     })
 }
 
-/// What an element's stored bytes are worth as a number: a score for sorted sets, text otherwise.
+/// Parses the stored bytes of an element as a number: a score for sorted sets, text otherwise.
 pub(crate) fn parse_number(kind: Kind, value: &[u8]) -> Option<Number> {
     if kind == Kind::Zset {
         return value
@@ -235,8 +235,7 @@ pub(crate) fn parse_number(kind: Kind, value: &[u8]) -> Option<Number> {
     int.or_else(|| float(value).map(Number::Float))
 }
 
-/// What a number looks like as an element's bytes: eight bytes of score for sorted sets, text
-/// otherwise.
+/// Encodes a number as the value of an element: eight bytes of score for sorted sets, text otherwise.
 pub(crate) fn value_of(kind: Kind, number: Number) -> Vec<u8> {
     if kind == Kind::Zset {
         float_of(number).to_le_bytes().to_vec()
@@ -245,7 +244,7 @@ pub(crate) fn value_of(kind: Kind, number: Number) -> Vec<u8> {
     }
 }
 
-/// What a cell's visible content is worth as a number.
+/// Numeric value of a cell's visible content.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Amount {
     /// Nothing is visible: counts as zero.
@@ -264,7 +263,7 @@ pub(crate) struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    /// What a reader sees.
+    /// Returns the visible value.
     pub(crate) fn shown(mut self, kind: Kind) -> Option<Cow<'a, [u8]>> {
         if self.shares.is_empty() {
             return self.value;
@@ -275,7 +274,7 @@ impl<'a> Parts<'a> {
         }
     }
 
-    /// What it is worth, without printing it.
+    /// Returns the numeric value without formatting it.
     pub(crate) fn amount(mut self, kind: Kind) -> Amount {
         if self.shares.is_empty() {
             let Some(value) = self.value else {

@@ -127,7 +127,7 @@ impl Object {
         }
     }
 
-    /// Forgets leaves with elements of this range that are on disk, as far as nobody has used them since the last call.
+    /// Evicts leaves with elements of this range that are on disk, unless they were used since the last call.
     /// Returns the bytes that this frees.
     pub fn cool(&mut self, range: &Range<usize>) -> usize {
         match &mut self.0 {

@@ -48,7 +48,7 @@ pub(crate) struct Source<'a> {
     pub(crate) context: Context<'a>,
 }
 
-/// Which cells a removal works on.
+/// The cells that a removal applies to.
 #[derive(Debug, Clone, Copy)]
 enum Scope {
     All,

@@ -41,12 +41,12 @@ const SHORT_NAME: usize = 63;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Row<'a> {
     pub(crate) name: &'a [u8],
-    /// What a reader sees of it when expiry is left aside.
+    /// The visible value, ignoring expiry.
     pub(crate) value: &'a [u8],
     pub(crate) content: Content<'a>,
 }
 
-/// What is known of an element beside its name and value.
+/// Metadata of an element.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Content<'a> {
     /// The value is that of a single write.
@@ -158,8 +158,8 @@ impl<'a> Leaf<'a> {
         }
     }
 
-    /// Whether these bytes have the form of a leaf with elements. The elements themselves are not checked: whoever reads
-    /// them from disk has verified their checksum.
+    /// Whether these bytes have the form of a leaf with elements. The elements themselves are not checked: the code
+    /// that reads them from disk has verified their checksum.
     pub(crate) fn is_sound(bytes: &'a [u8]) -> bool {
         let leaf = Self::new(bytes);
         let first = leaf.ends + leaf.width * leaf.len;
@@ -265,8 +265,8 @@ impl<'a> Leaf<'a> {
         out
     }
 
-    /// Replaces an element in place if the new one has the same size and nobody shares the leaf. Returns
-    /// whether it did.
+    /// Replaces an element in place if the new one has the same size and the leaf is not shared. Returns whether it
+    /// did.
     pub(crate) fn overwrite(leaf: &mut Arc<[u8]>, index: usize, encoded: &[u8]) -> bool {
         let place = Leaf::new(leaf).place(index..index + 1);
         match Arc::get_mut(leaf) {

@@ -143,7 +143,7 @@ impl<'a> Scalar<'a> {
         }
     }
 
-    /// What SET leaves: type, value and deadline under one dot.
+    /// Builds the result of SET: type, value and deadline under one dot.
     pub(crate) fn set(
         key: &'a [u8],
         value: &'a [u8],
@@ -423,7 +423,7 @@ pub(crate) fn plain_value(bytes: &[u8]) -> Option<(Stamp, &[u8])> {
     Some((u64_at(bytes, STAMP_AT), &bytes[places.key_end..]))
 }
 
-/// Whose contribution is held.
+/// Returns the origin of the stored contribution.
 #[inline]
 pub(crate) fn contributor(bytes: &[u8]) -> Option<OriginIndex> {
     (bytes[0] & HAS_ENTRY != 0).then(|| OriginIndex(u32_at(bytes, places(bytes).entry)))

@@ -48,7 +48,7 @@ impl Pages {
         self.changed.load(Ordering::Relaxed)
     }
 
-    /// Begins to count anew.
+    /// Resets the count of changes.
     pub fn reset_changed(&self) {
         self.changed.store(0, Ordering::Relaxed);
     }
@@ -96,7 +96,7 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    /// A leaf that nobody has asked for.
+    /// Creates a leaf that is not loaded yet.
     pub(crate) fn cold(id: PageId) -> Self {
         let held = OnceLock::new();
         Self { id, held }
@@ -138,7 +138,7 @@ impl Page {
         }
     }
 
-    /// Forgets the bytes if nobody has used them since the last call. Returns how many that frees.
+    /// Evicts the bytes unless they were used since the last call. Returns how many that frees.
     pub(crate) fn cool(&mut self) -> usize {
         let is_unused = |held: &Arc<Held>| !held.is_used.swap(false, Ordering::Relaxed);
         if !self.held.get().is_some_and(is_unused) {

@@ -33,7 +33,7 @@ pub(crate) struct Table {
     marks: Marks,
     /// No element has anything stamped later.
     newest: Stamp,
-    /// Whose contributions there may be.
+    /// The origins that may have contributions.
     contributors: OriginSet,
 }
 
@@ -58,7 +58,7 @@ impl Marks {
 /// A cell in the form in which a leaf takes it.
 struct Stored {
     marks: Marks,
-    /// What a reader sees.
+    /// The visible value.
     value: Option<Vec<u8>>,
     /// The single write; else the encoded cell, empty when nothing is left.
     written: Option<Written>,
@@ -118,7 +118,7 @@ impl Table {
         self.shown.len() + self.unseen.as_ref().map_or(0, |rows| rows.len())
     }
 
-    /// What a reader sees when expiry is left aside, in order.
+    /// Returns the visible elements in order, ignoring expiry.
     pub(crate) fn shown(&self) -> &Rows {
         &self.shown
     }
@@ -158,7 +158,7 @@ impl Table {
         self.rows_from([0, 0])
     }
 
-    /// The elements in order behind so many that are shown, and so many that are not.
+    /// Returns the elements in order, skipping `shown` visible and `unseen` hidden ones.
     fn rows_from(&self, [shown, unseen]: [usize; 2]) -> impl Iterator<Item = Row<'_>> {
         let mut shown = self.shown.iter_range(shown..usize::MAX);
         let rows = self.unseen.iter();

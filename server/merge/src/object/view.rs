@@ -1,4 +1,4 @@
-//! What clients see of a key at a time (MODEL.md, rules 1, 9, 11 and 12).
+//! The clients' view of a key at a time (MODEL.md, rules 1, 9, 11 and 12).
 
 use super::cell::{Cell, Rank, rank};
 use super::general::General;

@@ -1,8 +1,8 @@
-//! What is held of one origin: the highest sequence, with explicit holes.
+//! The records held of one origin: the highest sequence, with explicit holes.
 
 use crate::codec::{DecodeError, Reader, put_varint};
 
-/// What is held of one origin: everything from 1 to `high`, less the holes.
+/// The records held of one origin: everything from 1 to `high`, less the holes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Row {
     /// Highest sequence held or skipped over.
@@ -29,7 +29,7 @@ impl Row {
         self.holes = subtract(&self.holes, &[(first, last)]);
     }
 
-    /// What is held by either: the sequences missing in both stay missing.
+    /// Computes the union with `other`: the sequences missing in both stay missing.
     pub(super) fn join(&mut self, other: &Self) {
         let high = self.high.max(other.high);
         let mine = missing_upto(self, high);
@@ -57,7 +57,7 @@ fn missing_upto(row: &Row, high: u64) -> Vec<(u64, u64)> {
     missing
 }
 
-/// What is in both lists. Each is ascending and its ranges do not overlap; takes linear time.
+/// Returns the intersection of two lists. Each is ascending and its ranges do not overlap; takes linear time.
 fn intersect(mut a: &[(u64, u64)], mut b: &[(u64, u64)]) -> Vec<(u64, u64)> {
     let mut out = Vec::new();
     while let ([x, more_a @ ..], [y, more_b @ ..]) = (a, b) {
@@ -74,7 +74,7 @@ fn intersect(mut a: &[(u64, u64)], mut b: &[(u64, u64)]) -> Vec<(u64, u64)> {
     out
 }
 
-/// What is in `from` and not in `what`, under the conditions of [`intersect`].
+/// Returns the ranges in `from` and not in `what`, under the conditions of [`intersect`].
 fn subtract(from: &[(u64, u64)], mut what: &[(u64, u64)]) -> Vec<(u64, u64)> {
     let mut rest = Vec::with_capacity(from.len());
     for &(start, last) in from {

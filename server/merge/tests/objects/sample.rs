@@ -46,7 +46,7 @@ impl Table {
         )
     }
 
-    /// What somebody might have seen.
+    /// Returns a random causal context.
     pub(crate) fn vector(&self, random: &mut Random) -> VersionVector {
         let mut out = VersionVector::new();
         for (who, next) in self.next.iter().enumerate() {

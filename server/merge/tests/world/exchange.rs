@@ -1,4 +1,4 @@
-//! What sites take over from each other.
+//! Replication between sites.
 
 use tandem_merge::site::Site;
 

@@ -1,5 +1,5 @@
-//! What everybody must see, by set formulas over the records that somebody kept and what their
-//! writers really held. Slow, and shares no code with the merge.
+//! The expected state, computed by set formulas over the records that any site kept and what their writers really
+//! held. Slow, and shares no code with the merge.
 
 use std::collections::BTreeMap;
 use tandem_merge::site::{Held, Record, Shown};
@@ -236,7 +236,7 @@ fn live(history: &[Entry]) -> (Writes, Additions) {
     (writes, additions)
 }
 
-/// What is left of the additions to a cell: their sum, and whether any shows.
+/// Returns the remaining additions to a cell: their sum, and whether any shows.
 fn left(
     history: &[Entry],
     cell: &Cell,
@@ -258,7 +258,7 @@ fn left(
     total
 }
 
-/// What everybody must see at this time.
+/// Returns the expected state at `now`.
 pub(crate) fn visible(history: &[Entry], now: u64) -> BTreeMap<Vec<u8>, Shown> {
     let (writes, additions) = live(history);
     let mut cells: Vec<&Cell> = writes.keys().chain(additions.keys()).collect();
@@ -276,7 +276,7 @@ pub(crate) fn visible(history: &[Entry], now: u64) -> BTreeMap<Vec<u8>, Shown> {
         let ends: Vec<End> = ends.map(|write| End::decode(&write.3).unwrap()).collect();
         let end = ends.iter().map(|end| end.deadline).max();
         let end = end.unwrap_or_default();
-        // What the writer of an end had seen goes with it, whatever its stamp.
+        // Content that the writer of a deadline had seen expires with it, regardless of its stamp.
         let seen = ends.iter().map(|end| end.seen).max();
         let dead = if end < now {
             end.max(seen.unwrap_or_default())

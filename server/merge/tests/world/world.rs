@@ -10,7 +10,7 @@ use tandem_merge::rules::Rule;
 use tandem_merge::site::{Data, Held, Record, Shown, Site};
 use tandem_merge::{Draft, Kind, NEVER, Number, Object, Origin, Refused};
 
-/// What went wrong: its class, and the details.
+/// A failed check: its class, and the details.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Failure {
     pub(crate) class: &'static str,
@@ -834,7 +834,7 @@ impl World {
                 });
                 return Ok(());
             }
-            // What the log has is taken although it may be refused on the way.
+            // Take all records of the log, although some may be rejected.
             let records = self.sites[src].serve(&held).unwrap_or_default();
             self.take(dst, src, &records);
             return Ok(());
@@ -1124,7 +1124,7 @@ fn all_dots(site: &Site) -> BTreeSet<(Vec<u8>, String, Origin, u64)> {
     out
 }
 
-/// What the object counts must be what it lists; its bytes must lead back to it.
+/// Checks that the counts of each object match its elements, and that its encoding round-trips.
 fn check_counts(site: &Site, now: u64) -> Result<(), Failure> {
     let origins = &site.data.history.origins;
     for (key, object) in &site.data.objects {

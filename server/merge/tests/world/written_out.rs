@@ -49,7 +49,7 @@ impl Trio {
         true
     }
 
-    /// Everybody meets everybody twice; whether all see the same then, without holes.
+    /// Syncs every pair of sites twice. Returns whether all have converged without holes.
     fn meet(&mut self) -> bool {
         for _ in 0..2 {
             for (x, y) in [(A, B), (A, C), (B, A), (B, C), (C, A), (C, B)] {
@@ -156,7 +156,7 @@ fn a_record_that_closes_the_life_written_here_is_refused_until_that_life_ends() 
 }
 
 /// Two sites exchange, and one of them restarts again and again. Bytes of the other one's history after
-/// so many lives, which are closed, or not because a replica is away.
+/// this many lives, which are closed, or not because a replica is away.
 fn history_bytes(lives: u64, is_closed: bool) -> usize {
     let mut trio = Trio::new();
     for life in 0..lives {
@@ -203,7 +203,7 @@ fn an_end_takes_what_its_writer_had_seen_whatever_clock_had_stamped_it() {
         trio.write(A, 100, |draft| {
             draft.expire(b"k", 110);
         });
-        // Written by somebody who does not know of the end, later than all that is known to its writer.
+        // Written by a site that does not know of the end, later than all that is known to its writer.
         trio.write(C, 600, move |draft| {
             draft.put(b"k", kind, b"", b"late");
         });

@@ -78,7 +78,7 @@ pub enum KeyRefusal {
     Value {
         /// The part that is wrong, without any password.
         found: String,
-        /// What is expected: the end of a sentence that begins with "give".
+        /// The expected value: the end of a sentence that begins with "give".
         expected: String,
     },
     /// The key, with what to do instead.

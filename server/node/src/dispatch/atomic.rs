@@ -1,5 +1,4 @@
-//! Several commands as one: what EXEC and scripts run. They see one state that nobody else changes, and each
-//! database takes one record.
+//! Several commands as one: what EXEC and scripts run. They run in isolation, and each database takes one record.
 //!
 //! ```text
 //! steps ─ needs ─▶ lock ─▶ run each on drafts ─▶ commit ─▶ messages, events, waiting clients
@@ -72,7 +71,7 @@ pub(super) type RunScript =
 pub(super) struct Bundle<'q> {
     pub(super) steps: &'q [Step<'q>],
     pub(super) watched: &'q [Watched],
-    /// What is to be locked besides what the commands name.
+    /// Locks that are needed in addition to the keys of the commands.
     pub(super) needs: Needs<'q>,
     /// Whether they are of a transaction, which counts them here.
     pub(super) is_transaction: bool,
@@ -374,7 +373,7 @@ impl Running<'_, '_, '_, '_> {
                 Some(topic) => self.publish(topic, step, reply),
                 None => super::pubsub::run(server, self.session, id, step.args, reply),
             },
-            // What was watched was forgotten when EXEC began.
+            // EXEC has already cleared the watched keys.
             Some(Manner::Connection) if id == CommandId::Unwatch => reply.ok(),
             Some(Manner::Connection) => {
                 super::connection::run(server, self.session, id, step.args, reply);

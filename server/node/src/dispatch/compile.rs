@@ -12,7 +12,7 @@ use tandem_script::Script;
 /// Returns the interpreter of a thread, which is made when it is needed first.
 ///
 /// # Errors
-/// What a client is told: memory is short.
+/// Returns the error reply if memory is short.
 pub(super) fn interpreter(turn: &mut Turn) -> Result<&mut Interpreter, String> {
     let made = match turn.interpreter.take() {
         Some(interpreter) => interpreter,
@@ -25,7 +25,7 @@ pub(super) fn interpreter(turn: &mut Turn) -> Result<&mut Interpreter, String> {
 /// Compiles a script, and adds it to those that are known.
 ///
 /// # Errors
-/// What a client is told: the script is not valid.
+/// Returns the error reply if the script is invalid.
 pub(super) fn add(
     server: &Server,
     interpreter: &mut Interpreter,

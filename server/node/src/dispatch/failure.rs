@@ -1,4 +1,4 @@
-//! What a client is told when the store fails.
+//! Error replies for failures of the store.
 
 use tandem_proto::reply::Reply;
 use tandem_store::StoreError;

@@ -1,4 +1,4 @@
-//! What a connection does after a command.
+//! Control flow of a connection.
 
 use std::pin::Pin;
 use std::time::Instant;
@@ -16,7 +16,7 @@ pub struct Wait {
 /// A command that runs outside of the workers. Returns the encoded reply.
 pub type Job = Pin<Box<dyn Future<Output = Vec<u8>> + Send>>;
 
-/// What a connection does after a command.
+/// The next action of a connection after a command.
 pub enum Flow {
     /// Runs the next command.
     Next,

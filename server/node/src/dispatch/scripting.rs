@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use tandem_proto::command::{CommandId, write_help};
 use tandem_proto::reply::Reply;
 
-/// What other clients are told while a script runs.
+/// Returns the error for other clients while a script runs.
 pub(super) fn busy_reason(is_function: bool) -> &'static str {
     if is_function {
         "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE."

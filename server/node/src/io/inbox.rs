@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 pub enum Message {
     /// An accepted connection. The flag is set for TLS.
     Connection(TcpStream, bool),
-    /// The reply of a command that was carried out elsewhere, and the writes that it tells of.
+    /// The reply of a command that was carried out elsewhere, and the writes that it acknowledges.
     Reply(Ticket, Vec<u8>, Vec<Write>),
     /// A message for those who listen to its channel.
     Publication(Arc<Publication>, Arc<Vec<Ticket>>),

@@ -30,7 +30,7 @@ async fn start(directory: &Path, setup: &Setup) -> Node {
     Node::start(directory, setup).await
 }
 
-/// Writes so many values of 1,000 bytes.
+/// Writes this many values of 1,000 bytes.
 fn fill(node: &Node, number: u32, count: u32, word: &str) {
     for n in 0..count {
         node.set(
@@ -50,7 +50,7 @@ async fn loaded(directory: &Path, server_id: u32) -> Node {
     node
 }
 
-/// Its link has taken over so many states since it started.
+/// Waits until the link has completed `count` full resyncs.
 async fn took(node: &Node, count: u64) {
     until("so many full resyncs", || node.link().full_resyncs == count).await;
 }
@@ -123,7 +123,7 @@ async fn a_replica_that_lost_its_place_replaces_its_state_by_itself() {
     assert_eq!(primary.digest(0), replica.digest(0));
     assert_eq!(replica.get(0, "k0"), None);
     took(&replica, 1).await;
-    // What it took over survives a restart, and goes on from the log.
+    // The resynced data survives a restart, and replication continues from the log.
     replica.stop();
     primary.set(0, "afterwards", "v");
     let replica = start(dirs[1].path(), &setup).await;

@@ -1,4 +1,4 @@
-//! Who is refused, and why.
+//! Rejected handshakes and their reasons.
 
 use crate::support::{Node, Setup, converged, until};
 use tandem_node::config::Secret;
@@ -92,7 +92,7 @@ async fn two_pairs_with_the_same_ids_do_not_become_one_data_set() {
     let mut nodes = Vec::new();
     for (dir, server_id) in dirs.iter().zip([1, 2, 1, 2]) {
         let node = Node::start(dir.path(), &Setup::new(server_id)).await;
-        // Somebody has given all of them one cluster id.
+        // All instances were given the same cluster id.
         let same = |meta: &mut Meta| {
             meta.cluster_id = "c".repeat(40);
             meta.cluster_agreed = true;
@@ -167,7 +167,7 @@ async fn an_instance_that_dials_itself_is_told() {
         "ERR The master ip:port and the slave ip:port are the same"
     );
     assert_eq!(a.instance.meta().role, StoredRole::Writer);
-    // Under a name that nobody can tell is its own, the handshake finds out.
+    // If the address is not recognisable as its own, the handshake detects it.
     a.instance.config.write().bind.clear();
     a.links
         .slaveof("127.0.0.1", a.port, false)

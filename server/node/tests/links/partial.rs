@@ -234,7 +234,7 @@ async fn a_primary_pulls_from_a_replica_that_is_ahead_of_it() {
     a.set(0, "shared", "1");
     b.links.follow(1, a.target()).expect("follows");
     converged(0, &[&a, &b]).await;
-    // The replica wrote as a master once, and nobody has heard of it.
+    // The replica wrote as a master once, and those writes were never replicated.
     b.promote();
     b.set(0, "alone", "2");
     a.instance.become_writer(3).expect("a higher claim");

@@ -1,4 +1,4 @@
-//! Places in the log: whoever was away continues where it stopped, whatever failed over or restarted
+//! Places in the log: a receiver that was away continues where it stopped, whatever failed over or restarted
 //! meanwhile, and no log is kept for an instance that does not come back.
 
 use crate::support::{Node, Setup, converged, until};
@@ -35,7 +35,7 @@ fn write(node: &Node, word: &str) {
     }
 }
 
-/// The upkeep of a second: purges all log that nobody needs.
+/// Runs the periodic purge of unneeded log segments.
 fn purge(node: &Node) {
     let database = node.database(0);
     while !database.checkpoint().expect("checkpoints") {}

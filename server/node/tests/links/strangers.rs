@@ -1,4 +1,4 @@
-//! What a side that knows no secret can do to an instance: nothing.
+//! A peer without the secret cannot affect an instance.
 
 use crate::support::{Node, Setup, converged, let_in, read_message, send, until};
 use std::net::Ipv4Addr;

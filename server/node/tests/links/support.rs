@@ -200,8 +200,7 @@ impl Node {
         self.instance.logs.written.announce();
     }
 
-    /// Writes until the log is long, then removes all of it that is not needed for a restart, whoever
-    /// waits for it.
+    /// Writes until the log is long, then removes all of it that is not needed for a restart, ignoring reservations.
     pub(crate) fn lose_log(&self, number: u32) {
         let database = self.database(number);
         let keep = Retention {
@@ -260,7 +259,7 @@ impl Node {
         out
     }
 
-    /// What it holds: highest sequence by origin.
+    /// Returns the highest sequence by origin.
     pub(crate) fn vector(&self, number: u32) -> BTreeMap<Origin, u64> {
         let Some(database) = self.instance.store.get(number) else {
             return BTreeMap::new();
@@ -340,7 +339,7 @@ pub(crate) async fn send(socket: &mut TcpStream, message: &Message<'_>) {
     socket.write_all(&bytes).await.expect("sends");
 }
 
-/// Lets in whoever dials, as a source without a secret does.
+/// Accepts any peer, as a source without a secret does.
 pub(crate) async fn let_in(socket: &mut TcpStream) {
     read_message(socket).await;
     let challenge = Challenge {

@@ -13,7 +13,7 @@ const PEAK_MAX: usize = 150;
 /// Commands that are sent before their replies are read.
 const WINDOW: usize = 100;
 
-/// Runs so many commands, many at a time.
+/// Runs this many commands, many at a time.
 fn run(client: &mut Client, count: usize, command: impl Fn(usize) -> Vec<Vec<u8>>) {
     for begin in (0..count).step_by(WINDOW) {
         let window = begin..(begin + WINDOW).min(count);

@@ -1,5 +1,4 @@
-//! What clients can make a server take of memory, counted by an allocator of this process' own. The
-//! tests run one at a time.
+//! Memory that clients can make a server allocate, measured by a counting allocator. The tests run one at a time.
 
 #![expect(clippy::panic, reason = "what cannot go on fails the test")]
 

@@ -22,7 +22,7 @@ mod replies;
 
 /// Random lines of one run.
 const LINES: usize = 8000;
-/// Lines after which both servers begin anew.
+/// Lines after which both servers are reset.
 const ROUND_LINES: usize = 400;
 /// Earlier lines that a failure shows.
 const SHOWN_MAX: usize = 25;
@@ -77,7 +77,7 @@ const PATTERNS: &[&str] = &[
 struct Client {
     ours: Connection,
     theirs: Connection,
-    /// What EXEC will run.
+    /// The commands that EXEC will run.
     queued: Vec<Vec<Vec<u8>>>,
 }
 

@@ -1,4 +1,4 @@
-//! What every client needs: data, restart, bad input.
+//! Basic behaviour: data, restart, bad input.
 
 use super::support::{Site, bulk};
 

@@ -13,7 +13,7 @@ fn call(client: &mut Client, line: &str) -> Value {
     client.reply()
 }
 
-/// Waits until so many clients of a site wait for content.
+/// Waits until this many clients of a site wait for content.
 fn blocked(site: &Site, count: usize) {
     let count = count.to_string();
     until("clients are blocked", || {
@@ -36,7 +36,7 @@ fn the_client_that_waits_longest_is_served_first() {
     let mut writer = site.client();
     assert_eq!(writer.integer(&["ZADD", "z", "1", "a"]), 1);
     assert_eq!(waiting[0].reply(), popped("z", "a", "1"));
-    // What one record brings goes to as many as it suffices for; the rest stays.
+    // One record serves as many waiters as it has elements for; the rest stays.
     assert_eq!(writer.integer(&["ZADD", "other", "3", "c", "2", "b"]), 2);
     assert_eq!(waiting[1].reply(), popped("other", "b", "2"));
     assert_eq!(waiting[2].reply(), popped("other", "c", "3"));
@@ -228,7 +228,7 @@ fn several_elements_are_popped_at_once() {
     assert_eq!(site.client().integer(&["LLEN", "m"]), 1);
 }
 
-/// Writers and waiters race: every member is popped exactly once, and nobody sleeps beside a full key.
+/// Writers and waiters race: every member is popped exactly once, and no client stays blocked on a key with content.
 #[test]
 fn no_wake_up_is_lost() {
     const MEMBERS: usize = 4000;

@@ -114,7 +114,7 @@ fn a_ttl_lasts_although_the_other_masters_clock_is_ahead() {
         times[0].pass(1_000);
         assert!(exists(&mut client, "l"), "{ahead_ms}");
 
-        // What was stamped by the clock that is ahead ends by the one that the TTL was asked of.
+        // A key stamped by the fast clock expires by the clock of the instance that set the TTL.
         assert_eq!(client.integer(&["PEXPIRE", "theirs", "2000"]), 1);
         assert!(exists(&mut client, "theirs"), "{ahead_ms}");
         times[0].pass(2_100);

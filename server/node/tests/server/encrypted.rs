@@ -171,7 +171,7 @@ fn clients_speak_tls_and_show_a_certificate_when_it_is_asked_for() {
         .ok(&["CONFIG", "SET", "tls-auth-clients", "optional"]);
     let mut client = authority.connect(port, None);
     assert_eq!(client.call(&[b"PING"]).expect("a reply"), b"+PONG\r\n");
-    // Whose client leaves, leaves nothing behind.
+    // A client that disconnects leaves nothing behind.
     drop(client);
     until("the connections are closed", || {
         site.client()
@@ -195,7 +195,7 @@ fn certificates_are_replaced_while_the_server_runs() {
     authority.sign("server");
     until("the new certificate is shown", || shown() != before);
 
-    // What is not valid changes nothing.
+    // An invalid setting changes nothing.
     let now = shown();
     std::fs::write(authority.path("wrong"), "no certificate").expect("writes");
     let refused =

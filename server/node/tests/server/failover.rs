@@ -66,7 +66,7 @@ fn no_acknowledged_write_is_lost_under_load() {
     assert_eq!(replica.status().epoch, 2);
 }
 
-/// Whoever is sent elsewhere by now connects again, and no write is refused or left without its answer.
+/// Clients reconnect to the new target, and no write is refused or left without its answer.
 #[test]
 fn clients_that_write_are_disconnected_between_two_commands() {
     let site = Site::start(&[]);

@@ -112,8 +112,8 @@ fn words(line: &str) -> Vec<Vec<u8>> {
     line.split(' ').map(Into::into).collect()
 }
 
-/// Runs the lines, and gives the events of each in an order of their own: where several keys are concerned,
-/// Redis tells of them as it happens to write.
+/// Runs the lines, and gives the events of each in an order of their own: where several keys are concerned, Redis
+/// reports them in arbitrary order.
 fn events(port: u16) -> Vec<(&'static str, Vec<String>)> {
     let [mut client, mut listener, mut publisher] = [(); 3].map(|()| Connection::open(port));
     client.run(&words("CONFIG SET notify-keyspace-events KEAnm"));

@@ -1,4 +1,4 @@
-//! What tools and client libraries of Redis rely on beside the data: refusals, descriptions, counts.
+//! Behaviour that Redis tools and client libraries rely on: refusals, descriptions, counts.
 
 use super::support::{Client, Site, bulk};
 use tandem_proto::value::Value;
@@ -105,7 +105,7 @@ fn refusals_are_in_the_words_of_redis() {
     let answer = client.call(&["HELLO", "2", "SETNAME", "two words"]);
     assert_eq!(answer, error(refusal));
     assert_eq!(ask(&mut client, "CLIENT GETNAME"), Value::Null);
-    // What Redis takes, too.
+    // Redis accepts this too.
     assert_eq!(ask(&mut client, "WAIT -1 10"), Value::Integer(0));
     let none = Value::Array(vec![bulk("0"), Value::Array(vec![])]);
     assert_eq!(ask(&mut client, "SCAN -1"), none);

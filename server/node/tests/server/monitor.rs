@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use tandem_node::config::Config;
 use tandem_node::start::Running;
 
-/// Status and body of a request; `None` when nobody listens.
+/// Status and body of a request; `None` when the port is closed.
 fn ask(port: u16, request: &str) -> Option<(u16, String)> {
     let mut socket = TcpStream::connect(("127.0.0.1", port)).ok()?;
     socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
@@ -106,7 +106,7 @@ fn what_is_no_request_for_a_page_is_refused() {
     );
     let head = ask(port, "HEAD /metrics HTTP/1.1\r\n\r\n").expect("listens");
     assert_eq!(head, (200, String::new()));
-    // Connections that say nothing keep nobody else out.
+    // Idle connections do not lock out others.
     let silent: Vec<_> = (0..400)
         .map(|_| TcpStream::connect(("127.0.0.1", port)).expect("connects"))
         .collect();
@@ -238,7 +238,7 @@ fn a_server_that_recovers_its_log_is_alive_and_not_ready() {
     site.client().ok(&["SET", "k", "v"]);
     site.client().call(&["SAVE"]);
     site.end();
-    // A file that cannot be read to its end before somebody writes into it holds the recovery up.
+    // A FIFO blocks the recovery until the test writes to it.
     let manifest = site.directory().join("db0/MANIFEST");
     let kept = std::fs::read(&manifest).expect("a manifest");
     std::fs::remove_file(&manifest).expect("removes");

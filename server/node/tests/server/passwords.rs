@@ -44,7 +44,7 @@ fn a_password_is_changed_without_breaking_a_link() {
         replica.client().call(&["GET", "k"]) == bulk("1")
     });
     assert_eq!(connected(&mut master), before, "it was not dialled again");
-    // A link that has to be dialled anew gets in by the old password as well.
+    // A link that reconnects is accepted with the old password as well.
     replica.client().ok(&["REPLICAOF", "NO", "ONE"]);
     replica
         .client()
@@ -199,7 +199,7 @@ fn wrong_passwords_are_counted_and_slow_down_nobody_else() {
         let refused = guessing.error(&["AUTH", "wrong"]);
         assert!(refused.starts_with("WRONGPASS"), "{refused}");
     }
-    // This answer waits, and nobody else does.
+    // Only this reply is delayed.
     guessing.ask(&["HELLO", "3", "AUTH", "default", "wrong"]);
     let mut client = site.client();
     client.ok(&["AUTH", "right"]);

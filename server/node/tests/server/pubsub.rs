@@ -6,7 +6,7 @@ use std::time::Duration;
 use tandem_proto::status::LinkState;
 use tandem_proto::value::Value;
 
-/// Who asks what, one line each. `? n`: n more messages arrive.
+/// One request per line, with the client that sends it. `? n`: n more messages arrive.
 const DIALOGUE: &str = "
     a SUBSCRIBE news sport
     ? 1
@@ -161,7 +161,7 @@ fn a_message_reaches_listeners_at_replicas_and_at_the_other_master() {
     let mut publisher = one.client();
     for number in 0..200 {
         let text = number.to_string();
-        // What was written before the message is there when it arrives.
+        // Earlier writes are visible when the message arrives.
         publisher.ok(&["SET", "k", &text]);
         assert_eq!(publisher.integer(&["PUBLISH", "c", &text]), 1);
         for (site, listener) in &mut listeners {

@@ -1,4 +1,4 @@
-//! What replicas are needed for, and what they refuse.
+//! Commands that need replicas, and commands that replicas reject.
 
 use super::support::{Site, bulk, primary_with_replica, until, wait_for_link};
 use tandem_proto::value::Value;

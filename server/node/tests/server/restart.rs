@@ -91,7 +91,7 @@ fn a_killed_master_of_a_pair_resumes_and_is_linked_again() {
 fn a_master_whose_role_was_claimed_meanwhile_waits() {
     let (mut primary, replica) = primary_with_replica(&["--hz", "50"]);
     primary.client().ok(&["SET", "k", "v"]);
-    // Who the others are is written down once a second.
+    // The known instances are saved once a second.
     until("the replica is written down", || {
         let path = primary.directory().join("instance.json");
         let text = std::fs::read_to_string(path).expect("an identity");

@@ -254,7 +254,7 @@ const CASES: &[&[&str]] = &[
     &["cjson.encode_max_depth(1) return cjson.encode({{1}})", "0"],
     // Redis keeps such a setting for the scripts that follow.
     &["return cjson.encode_max_depth(1000)", "0"],
-    // What stands before a script.
+    // Shebang lines.
     &["#!lua\nreturn 1", "0"],
     &[
         "#!lua flags=no-writes\nreturn redis.call('set', 'x', 1)",

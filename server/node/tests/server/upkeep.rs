@@ -1,4 +1,4 @@
-//! What a server does by itself: sweeping, heartbeats, closing of lives.
+//! Background tasks: sweeping, heartbeats, closing of lives.
 
 use super::support::{
     Client, Site, bulk, converged, free_port, pair, primary_with_replica, until, wait_for_replica,
@@ -395,7 +395,7 @@ fn no_life_is_closed_while_an_instance_of_the_group_is_away_unless_it_is_gone_fo
     let (mut primary, mut replica) = primary_with_replica(&["--hz", "50"]);
     primary.client().ok(&["SET", "k", "v"]);
     let id = replica.status().instance_id;
-    // Who the others are is written down once a second.
+    // The known instances are saved once a second.
     until("the replica is written down", || {
         let path = primary.directory().join("instance.json");
         let text = std::fs::read_to_string(path).expect("an identity");

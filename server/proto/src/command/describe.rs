@@ -117,7 +117,7 @@ pub fn refuse_unknown<'a>(args: impl IntoIterator<Item = &'a [u8]>, reply: &mut 
     ));
 }
 
-/// What a client sent, shortened, to stand in an error.
+/// Shortens client input for an error message.
 fn echo(bytes: &[u8], bytes_max: usize) -> std::borrow::Cow<'_, str> {
     String::from_utf8_lossy(&bytes[..bytes.len().min(bytes_max)])
 }

@@ -8,7 +8,7 @@ use super::{CommandId, CommandSpec, Flags};
 pub struct Subcommand {
     /// Its name in lower case, without that of the command.
     pub name: &'static str,
-    /// Arguments with both names: exactly so many, or, if negative, at least so many.
+    /// Arguments with both names: exactly this many, or, if negative, at least this many.
     pub arity: i32,
     /// The version of Redis that brought it.
     pub since: &'static str,
@@ -18,7 +18,7 @@ pub struct Subcommand {
     pub summary: &'static str,
 }
 
-/// What the first argument of a command means.
+/// Meaning of the first argument of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Chosen {
     /// The command has no subcommands, or none was given and none is needed.

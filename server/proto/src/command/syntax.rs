@@ -39,7 +39,7 @@ pub(super) fn parse(line: &str) -> Vec<Argument<'_>> {
     rest.sequence()
 }
 
-/// What is left of a line.
+/// The unread part of a line.
 struct Words<'s>(&'s str);
 
 impl<'s> Words<'s> {
@@ -220,7 +220,7 @@ impl Argument<'_> {
 mod tests {
     use super::*;
 
-    /// What redis-cli makes of it as a hint.
+    /// Returns the hint that redis-cli shows.
     fn hint(arguments: &[Argument<'_>], separator: &str) -> String {
         let one = |argument: &Argument<'_>| {
             let value = match &argument.shape {

@@ -69,9 +69,9 @@ fn measure(bytes: &[u8]) -> Result<Option<usize>, ProtocolError> {
 enum Head<'a> {
     /// The whole value.
     Line { kind: u8, text: &'a [u8] },
-    /// So many bytes follow, and an end of line.
+    /// This many bytes follow, and an end of line.
     Bulk { kind: u8, length: usize },
-    /// So many values follow.
+    /// This many values follow.
     Aggregate { kind: u8, values: usize },
     /// RESP2's `-1` in place of a length or count.
     Null,
@@ -177,7 +177,7 @@ impl<'a> Cursor<'a> {
         count: usize,
         depth: usize,
     ) -> Result<Option<Vec<Value>>, ProtocolError> {
-        // Measured before: so many values are really there, each of three bytes or more.
+        // Measured before: this many values are really there, each of three bytes or more.
         let mut elements = Vec::with_capacity(count.min(self.bytes.len() / 3));
         for _ in 0..count {
             let Some(value) = self.value(depth)? else {

@@ -1,4 +1,4 @@
-//! What the functions of one interpreter share.
+//! State that the functions of one interpreter share.
 
 use crate::host::LogLevel;
 use crate::module::cjson;

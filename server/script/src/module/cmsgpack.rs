@@ -101,7 +101,7 @@ fn write_table(table: &Table, depth: usize, out: &mut Vec<u8>) -> Result<(), Ref
     Ok(())
 }
 
-/// Reads so many values from an offset on, or all of them. With a limit the next offset comes first, -1 at
+/// Reads this many values from an offset on, or all of them. With a limit the next offset comes first, -1 at
 /// the end.
 fn unpack(call: &Arguments<'_>, limit: Option<i64>, offset: i64) -> Results {
     let data = call.string(1)?;

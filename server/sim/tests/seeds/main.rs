@@ -1,6 +1,6 @@
 //! Random worlds: every seed converges, keeps what it answered, and sends no echo.
 //!
-//! `TANDEM_SIM_SECONDS` bounds the time; `TANDEM_SIM_HUBS` runs so many seeds with a hub instead.
+//! `TANDEM_SIM_SECONDS` bounds the time; `TANDEM_SIM_HUBS` runs this many seeds with a hub instead.
 //! `TANDEM_SIM_SEED` replays one seed and prints what happened.
 
 mod finds;
@@ -10,7 +10,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 use tandem_sim::{Failure, Report, Sabotage, has_hub, run, trace};
 
-/// Time of this test when nobody says how long, in seconds.
+/// Default duration of this test in seconds.
 const SECONDS: u64 = 20;
 
 fn number(variable: &str) -> Option<u64> {

@@ -28,8 +28,8 @@ impl Cells {
         (bytes + tree.pages().held_bytes(), unsaved)
     }
 
-    /// Forgets clean objects that nobody touched since the last pass over this slice, and then leaves of the large ones
-    /// that are left, up to about `wanted` bytes. Returns the bytes gained.
+    /// Evicts clean objects that were not used since the last pass over this slice, and then leaves of the large
+    /// ones that are left, up to about `wanted` bytes. Returns the bytes gained.
     pub fn evict_slice(&self, at: usize, slice: usize, wanted: usize) -> usize {
         let mut shard = self.shards[at].lock();
         let before = shard.bytes;
@@ -63,8 +63,8 @@ impl Cells {
         gained
     }
 
-    /// Whether a large object stays although nobody has touched it since the last pass. One that does
-    /// not fit would otherwise be read and written whole for each change.
+    /// Whether a large object stays although it was not used since the last pass. One that does not fit would
+    /// otherwise be read and written whole for each change.
     fn keeps_large(&self, object: &Object, is_touched: bool) -> bool {
         let (hash, now) = (hash_key(object.key()), Instant::now());
         let mut last = self.last_large.lock();

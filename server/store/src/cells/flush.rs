@@ -92,7 +92,7 @@ impl Cells {
         Ok(self.replace_tree(fresh))
     }
 
-    /// What is left where everything was observed and nothing had to be remembered before: of the
+    /// Computes the remainder of a flush if everything was observed and nothing had to be remembered before: of the
     /// marked keys, the contributions of lives that may still grow.
     fn flush_with_watermarks(
         &self,
@@ -124,7 +124,7 @@ impl Cells {
         Ok(left)
     }
 
-    /// What is left of all objects.
+    /// Returns the parts of all objects that survive the flush.
     fn survivors(
         &self,
         guards: &mut Guards<'_>,

@@ -156,7 +156,7 @@ impl Cells {
             };
             let bytes = object.heap_bytes();
             cleaned += bytes;
-            // A small one that nobody touches from here on goes as soon as memory is short.
+            // A small object that is not used again is evicted as soon as memory is short.
             let cooled = if bytes > LARGE_BYTES {
                 0
             } else {

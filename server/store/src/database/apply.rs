@@ -70,7 +70,7 @@ impl OriginMap {
     }
 }
 
-/// What became of a received record.
+/// Result of applying a received record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Applied {
     /// It was held already.
@@ -96,9 +96,9 @@ impl Database {
         map.to.push(index);
     }
 
-    /// Applies one record as it came from a link whose origins are mapped by `map`. `admitted` runs
-    /// under the commit lock before the record can be shipped on: it raises the sender's view of
-    /// whoever sent it, so that nothing is echoed.
+    /// Applies one record as it came from a link whose origins are mapped by `map`. `admitted` runs under the commit
+    /// lock before the record can be shipped on: it raises this instance's view of the peer that sent it, so that
+    /// nothing is echoed.
     pub fn apply(
         &self,
         record: &[u8],
@@ -164,7 +164,7 @@ impl Database {
                 self.fresh_tree()
             })
             .inspect_err(|error| {
-                // What a record has wrong in itself is its sender's fault, and changed nothing.
+                // An invalid record is the sender's fault and has changed nothing.
                 if matches!(error, StoreError::Tree(_)) {
                     self.log.give_up(error);
                 }

@@ -1,5 +1,4 @@
-//! What a start finds of a database: manifest and tree, or files that are missing or damaged. Then the
-//! log tells alone what it can.
+//! Loads the manifest and tree of a database. If files are missing or damaged, recovery uses the log alone.
 //!
 //! ```text
 //! whole                         manifest's tree ─▶ log from the checkpoint on
@@ -18,14 +17,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_merge::History;
 
-/// What to do about files that are missing or damaged, where the log alone cannot make up for them.
+/// Handling of files that are missing or damaged, where the log alone cannot make up for them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Repair {
     /// Nothing is touched, and the database is not opened.
     Refuse,
-    /// What is missing becomes a hole, for another instance to fill.
+    /// Missing records become a hole, for another instance to fill.
     Fill,
-    /// What is missing is given up.
+    /// Missing records are given up.
     GiveUp,
 }
 
@@ -56,7 +55,7 @@ pub(super) fn begin(
                     damage: None,
                 });
             }
-            // What cannot be read now may be whole.
+            // A file that is inaccessible now may be intact.
             Err(error) if is_out_of_reach(&error) => return Err(error.into()),
             Err(error) => {
                 from = from.max(manifest.serve_from);

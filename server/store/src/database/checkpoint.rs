@@ -18,7 +18,7 @@ use crate::tree::Tree;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// What only one thread at a time may do to a database.
+/// State of the maintenance work, which one thread at a time may do.
 #[derive(Debug, Default)]
 pub(crate) struct Upkeep {
     /// Keys with content in the tree.
@@ -130,7 +130,7 @@ impl Database {
             Ok(())
         });
         if !Arc::ptr_eq(&tree, &self.cells.tree()) {
-            // What was written behind the flush, and taken for the tree that is gone.
+            // Writes after the flush went to the tree that was removed.
             self.cells.flushed_in_vain();
             upkeep.tree_counts = Counts::default();
             upkeep.tree_changed = true;

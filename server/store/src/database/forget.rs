@@ -1,5 +1,5 @@
-//! What may be forgotten: keys past their end, keys without content, dead contributions to counters
-//! (MODEL.md, rules 9 to 11). What to do about it is decided by whoever looks.
+//! Finds garbage: keys past their end, keys without content, dead contributions to counters (MODEL.md, rules 9 to
+//! 11). The caller decides what to do with it.
 //!
 //! A key in memory is found by its slice's agenda, one that only the tree holds by a walk through its
 //! slice, which is done once in a while.
@@ -16,7 +16,7 @@ use tandem_merge::{Dot, NEVER, Object, Stamp};
 
 /// Keys that are looked at while a shard is locked.
 const LOOKED_MAX: usize = 1_000;
-/// A slice is walked through once in so many milliseconds for each key that only the tree holds: a
+/// A slice is walked through once in this many milliseconds for each key that only the tree holds: a
 /// small part of a core, however many there are.
 const WALK_MS: u64 = 50;
 /// Milliseconds until a slice is walked through again where something had to stay.
@@ -37,7 +37,7 @@ pub struct Ended {
     pub is_shown: bool,
 }
 
-/// What a look found.
+/// Result of a search.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Found {
     /// Keys past their end.
@@ -94,7 +94,7 @@ impl Found {
     }
 }
 
-/// What became of a key's dead contributions.
+/// Result of dropping the dead contributions of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Dropped {
     /// Some wait until their origin is known to have seen the removal.

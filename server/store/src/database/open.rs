@@ -23,7 +23,7 @@ use tandem_merge::{
     VersionVector,
 };
 
-/// What recovery did.
+/// Summary of a recovery.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct OpenReport {
     /// Records replayed from the log.
@@ -157,7 +157,7 @@ impl Replay {
         }
     }
 
-    /// What was held at the last sync and is not held now was lost with damaged files.
+    /// Notes as lost the records that were held at the last sync and are missing now.
     fn lost_since(&mut self, point: &SyncPoint) {
         let origins = point.origins.iter();
         let map: Vec<OriginIndex> = origins
@@ -260,7 +260,7 @@ impl Database {
         if let Some(oldest) = oldest.filter(|info| info.base >= manifest.serve_from) {
             history.base.join(&oldest.vv);
         }
-        // What is damaged cannot be sent; with holes the log stays open for their repair.
+        // Damaged records cannot be sent; with holes the log stays open for their repair.
         if !recovered.corruptions.is_empty() {
             history.purge_all();
         }

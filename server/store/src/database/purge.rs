@@ -23,9 +23,9 @@ pub struct Retention {
 }
 
 impl Database {
-    /// Removes segments that nobody needs: below the last checkpoint, below `horizon` (the lsn that
-    /// the slowest receiver has not durably passed), and not among the newest. With holes nothing
-    /// goes (rule 7). Returns how many were removed, and whether a receiver lost its place by it.
+    /// Removes unneeded segments: below the last checkpoint, below `horizon` (the lsn that the slowest receiver has
+    /// not durably passed), and not among the newest. With holes nothing goes (rule 7). Returns how many were
+    /// removed, and whether a receiver lost its place by it.
     pub fn purge(&self, horizon: u64, keep: Retention) -> Result<(usize, bool), StoreError> {
         if self.has_holes() {
             return Ok((0, false));
@@ -51,7 +51,7 @@ impl Database {
                 break;
             }
             overrun |= !spare && next.base > horizon;
-            // What was given up says nothing about the state that is served.
+            // Discarded log says nothing about the state that is served.
             if next.base >= self.serve_from() {
                 self.commit.lock().history.base.join(&next.vv);
             }

@@ -54,9 +54,8 @@ impl Locked<'_> {
 }
 
 impl Database {
-    /// The log is damaged, or cannot be sent, at `lsn`: whoever lacks what stands there or behind it
-    /// in the same segment needs a state. What is held is whole all the same; the next checkpoint,
-    /// which is wanted at once, makes it independent of the log.
+    /// The log is damaged, or cannot be sent, at `lsn`: a receiver that lacks the rest of that segment needs a full
+    /// resync. The data is intact; the next checkpoint, which is wanted at once, makes it independent of the log.
     pub fn give_up_log_at(&self, lsn: u64) {
         let segments = self.log.segments();
         let next = segments.into_iter().find(|info| info.base > lsn);

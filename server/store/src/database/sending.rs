@@ -1,5 +1,5 @@
-//! What other groups were sent. When a key ends that none of them can know, nobody can have lengthened
-//! its life, so that nobody has to be heard before it is removed (MODEL.md, rule 11).
+//! Tracks the records sent to other groups. No group can have extended the TTL of a key that it never received, so
+//! such a key is removed as soon as it expires (MODEL.md, rule 11).
 
 use super::Database;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ impl Database {
         self.note_unsent(*count);
     }
 
-    /// While nobody is sent anything, what is written from now on is known here alone.
+    /// While no link is sending, new writes are known only to this group.
     fn note_unsent(&self, sendings: usize) {
         let unsent = {
             let commit = self.commit.lock();

@@ -15,7 +15,7 @@ pub(super) const FRAGMENT_HEADER: usize = 7;
 /// Where the kind stands in it, with which the checksum begins.
 const KIND_AT: usize = 6;
 
-/// What an entry is.
+/// Type of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Class {
     /// A record of the merge model.
@@ -52,7 +52,7 @@ impl Class {
 /// An entry of the log.
 #[derive(Debug, Clone, Copy)]
 pub struct Entry<'a> {
-    /// What it is.
+    /// Type of the entry.
     pub class: Class,
     /// Lsn of its first byte.
     pub start: u64,
@@ -62,7 +62,7 @@ pub struct Entry<'a> {
     pub payload: &'a [u8],
 }
 
-/// Which part of an entry a fragment is.
+/// Position of a fragment within its entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Part {
     /// The whole entry.
@@ -87,7 +87,7 @@ impl Part {
     }
 }
 
-/// What is wrong with bytes that should be a fragment.
+/// Reason why a fragment is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Damage {
     /// The file ends inside the fragment, or zeros stand where one should begin.
@@ -96,9 +96,9 @@ pub enum Damage {
     /// The checksum does not match.
     #[error("checksum mismatch, stored {stored:08x}, computed {computed:08x}")]
     Checksum {
-        /// What the fragment says.
+        /// The stored checksum.
         stored: u32,
-        /// What its bytes give.
+        /// The checksum of the bytes.
         computed: u32,
     },
     /// Kind or length cannot be.
@@ -134,7 +134,7 @@ pub(super) fn read_sync_point(bytes: &[u8]) -> Option<u64> {
 pub(super) struct Fragment<'a> {
     /// Class of its entry.
     pub(super) class: Class,
-    /// Which part it is.
+    /// Position within the entry.
     pub(super) part: Part,
     /// Its bytes.
     pub(super) payload: &'a [u8],

@@ -1,5 +1,4 @@
-//! The files of a log as a start finds them: their heads, in order, and what later ones tell of
-//! earlier ones.
+//! The files of a log as a start finds them: their heads, in order, and what later ones record about earlier ones.
 
 use super::cursor::{Cursor, was_durable};
 use super::format::{BLOCK_BYTES, Class};
@@ -10,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// What is known of a log before it is read.
+/// Facts about a log that are known before it is read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Known {
     /// Lsn from which it is replayed.
@@ -148,7 +147,7 @@ pub(super) fn read_heads(
     Ok(heads)
 }
 
-/// What stands where a segment's head should be.
+/// Result of reading the head of a segment.
 enum Head {
     Whole(SegmentHead),
     /// Nothing, or a part of one.
@@ -199,7 +198,7 @@ fn hold_anything(disk: &Arc<dyn Disk>, paths: &[&PathBuf], lsn: u64) -> io::Resu
     Ok(false)
 }
 
-/// The bytes of a file, at most so many.
+/// The bytes of a file, at most this many.
 pub(super) fn read_upto(file: &dyn DiskFile, length: usize) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; (file.len()? as usize).min(length)];
     let count = file.read_at(0, &mut bytes)?;

@@ -33,7 +33,7 @@ pub enum ReadError {
     /// The operating system refused.
     #[error("failed to read log segment {segment}")]
     Io {
-        /// Which.
+        /// Number of the segment.
         segment: u64,
         /// Why.
         source: io::Error,

@@ -1,11 +1,10 @@
 //! Reading the log after a start: what is whole, what is a torn tail, what is corruption.
 //!
-//! A damaged place beyond everything known to be durable is the torn tail of a crash and is cut, with
-//! all segments behind it: several of them may have waited for a sync. A damaged place below it is
-//! corruption: it is reported with its position and read around, and the records it swallowed become
-//! holes. What was durable is told by the last sync that was written down, by sync point behind the damage,
-//! in its segment or a later one, and by the place where replay begins. A file that is gone was removed
-//! by somebody: files are created durably and in order.
+//! A damaged place beyond everything known to be durable is the torn tail of a crash and is cut, with all segments
+//! behind it: several of them may have waited for a sync. A damaged place below it is corruption: it is reported
+//! with its position and read around, and the records it swallowed become holes. The durable position is given by
+//! the last sync that was written down, by sync point behind the damage, in its segment or a later one, and by the
+//! place where replay begins. A file that is gone was removed externally: files are created durably and in order.
 //!
 //! ```text
 //! segments   ▕ 3 ████████▕ 4 ████████▕ 5 ███░░██▕ 6 ░█░░        █ there, ░ lost with the power
@@ -30,13 +29,13 @@ use tandem_merge::{Origin, OriginIndex, Origins, RecordHeader};
 pub struct Corruption {
     /// Where it begins.
     pub position: Position,
-    /// What was wrong there.
+    /// The kind of damage.
     pub damage: Damage,
     /// Bytes that could not be used.
     pub bytes: u64,
 }
 
-/// What a scan found.
+/// Result of a scan.
 pub struct Recovered {
     /// Segments on disk, by number.
     pub segments: BTreeMap<u64, SegmentInfo>,
@@ -158,7 +157,7 @@ struct Scanned {
     base: u64,
     offset: u64,
     origins: Origins,
-    /// What stands behind `offset` is a torn tail.
+    /// Whether the bytes after `offset` are a torn tail.
     is_cut: bool,
 }
 
@@ -363,7 +362,7 @@ fn begin(
         },
         base: head.base,
         announced: head.origins,
-        // What comes next begins a segment, whose head says where.
+        // The next entry starts a segment, whose head gives its position.
         is_spoilt: lost > 0,
         corruptions,
         torn_bytes: 0,

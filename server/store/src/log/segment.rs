@@ -17,12 +17,12 @@ pub struct SegmentHead {
     pub base: u64,
     /// Origins by their numbers in this segment; later ones are announced before their first use.
     pub origins: Origins,
-    /// What the log's database held when the segment began: where a receiver can start.
+    /// The version vector at the start of the segment: where a receiver can start.
     pub vv: VersionVector,
 }
 
 impl SegmentHead {
-    /// What is kept in memory of the segment.
+    /// Returns the summary that is kept in memory.
     pub fn info(&self) -> SegmentInfo {
         SegmentInfo {
             number: self.number,
@@ -80,7 +80,7 @@ pub struct SegmentInfo {
     pub number: u64,
     /// Lsn of its first byte.
     pub base: u64,
-    /// What the database held when it began.
+    /// The version vector at the start of the segment.
     pub vv: VersionVector,
 }
 

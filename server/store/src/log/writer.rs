@@ -1,12 +1,12 @@
-//! Appending: entries are framed in memory under the commit lock, given to the kernel once per I/O
-//! turn, and synced by whoever asks, segment by segment in their order.
+//! Appending: entries are framed in memory under the commit lock, given to the kernel once per I/O turn, and synced
+//! on request, segment by segment in their order.
 //!
 //! ```text
 //!  flush:  frame ─ writer ─▶ newest file        no fsync, not even where a segment ends
 //!  sync:   ended files in order, newest file ─▶ durable moves; then the next file is created ahead
 //! ```
 //!
-//! What power loss leaves of several segments that were not synced, recovery cuts as one torn tail.
+//! After a power loss, recovery truncates all unsynced segments as one torn tail.
 
 mod files;
 
@@ -52,7 +52,7 @@ pub enum LogError {
 }
 
 impl LogError {
-    /// What a failed write means that succeeds by itself later; `None` when it is no such failure.
+    /// Classifies a transient write error; returns `None` for other errors.
     fn passing(error: &io::Error) -> Option<Self> {
         let errno = Errno::from_io_error(error);
         if is_want_of_space(error) {
@@ -252,8 +252,8 @@ pub struct Log {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     writer: Mutex<Writer>,
-    /// Held during a sync: one at a time, so that a failure is never taken for the success of
-    /// another one, and nobody calls durable what an earlier one is still saving.
+    /// Held during a sync: one at a time, so that a failure is never taken for the success of another one, and no
+    /// data is reported durable while an earlier sync still saves it.
     syncing: Mutex<()>,
     /// The file of the segment behind the newest, created and empty. Held while a segment's file is
     /// created: `newest` moves under it.
@@ -261,10 +261,10 @@ pub struct Log {
     written: AtomicU64,
     durable: AtomicU64,
     poisoned: AtomicBool,
-    /// What poisoned it was want of space.
+    /// Whether a full disk poisoned the log.
     starved: AtomicBool,
     full: AtomicBool,
-    /// What it lacks is a file descriptor, not space.
+    /// Whether the log lacks a file descriptor rather than space.
     lacks_descriptor: AtomicBool,
     syncs: AtomicU64,
     timing: Timing,
@@ -341,7 +341,7 @@ impl Log {
         &self.timing
     }
 
-    /// What poisoned the log.
+    /// Returns the error that poisoned the log.
     fn poison(&self) -> LogError {
         if self.starved.load(Ordering::Acquire) {
             LogError::Starved

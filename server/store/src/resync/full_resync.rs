@@ -141,7 +141,7 @@ impl FullResync {
         })
     }
 
-    /// What becomes of the own state.
+    /// Returns how the receiver's own state is handled.
     pub fn mode(&self) -> Mode {
         self.mode
     }

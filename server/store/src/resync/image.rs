@@ -1,4 +1,4 @@
-//! What a range of one shard holds as of one moment, read while writes go on.
+//! A snapshot of a range of one shard, read while writes continue.
 //!
 //! Under the shard lock the objects in memory are copied and the tree's present version is pinned;
 //! the tree itself is read afterwards. What memory lacks is whole in the tree: a checkpoint leaves
@@ -12,7 +12,7 @@ use crate::span::Span;
 use crate::tree::{Stored, TreeError};
 use tandem_merge::{Object, VersionVector, is_paged};
 
-/// A slice is copied at once when it has up to so many times the bytes that are wanted.
+/// A slice is copied at once when it has up to this many times the bytes that are wanted.
 const SLICE_PARTS: usize = 8;
 /// How many objects ahead memory is asked for.
 const FETCHED_AHEAD: usize = 8;
@@ -28,7 +28,7 @@ pub(super) struct Buffers {
 pub(super) struct Image {
     /// Last hash that it has, inclusive.
     pub(super) last: u64,
-    /// What the database held at that moment.
+    /// The version vector of the snapshot.
     pub(super) vv: VersionVector,
     buffers: Buffers,
     /// Size from which on an object is a large one.
@@ -38,7 +38,7 @@ pub(super) struct Image {
     stored: Option<Box<dyn Iterator<Item = Result<Stored, TreeError>> + Send>>,
 }
 
-/// The end of the range that begins at `first`: so many slices of its shard.
+/// The end of the range that begins at `first`: this many slices of its shard.
 pub(super) fn range_end(first: u64, slices: usize) -> u64 {
     let (shard, slice) = (shard_of(first), slice_of(first));
     let (_, last) = slice_range(shard, (slice + slices.max(1) - 1).min(SLICES - 1));

@@ -48,7 +48,7 @@ pub(super) fn pack_part(
     pack_object(out, key, &state);
 }
 
-/// What follows the first byte of a part's state.
+/// Returns a reader for the state of a part, after its first byte.
 pub(super) fn part_of(state: &[u8]) -> Result<Reader<'_>, DecodeError> {
     let mut reader = Reader::new(state);
     if reader.byte("form of a part")? == PART {

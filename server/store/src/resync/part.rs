@@ -13,7 +13,7 @@ type Range<'a> = (Option<&'a PartEnd>, Option<&'a PartEnd>);
 pub(super) struct Part {
     /// The elements; `None`: there is no such object.
     pub(super) object: Option<Object>,
-    /// What the database held at that moment.
+    /// The version vector of the snapshot.
     pub(super) vv: VersionVector,
     /// Where it ends.
     pub(super) end: Option<PartEnd>,

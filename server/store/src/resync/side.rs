@@ -14,7 +14,7 @@ use tandem_merge::{Dot, History, Origins, RecordHeader};
 /// Records after which its memory is looked at, or bytes of them.
 const LOOK_EVERY: (usize, usize) = (16, 64 << 10);
 
-/// Cells and history that nobody reads yet.
+/// Cells and history that are not visible to clients yet.
 pub(super) struct Side {
     pub(super) cells: Cells,
     pub(super) history: History,
@@ -66,7 +66,7 @@ impl Side {
         header: &RecordHeader,
         effects: &[u8],
     ) -> Result<bool, StoreError> {
-        // The own life's records come from the own log as anybody's, so no life is the own one.
+        // The own life's records come from the own log like those of any origin, so no life is the own one.
         if self.history.admit(header, None)? == Admission::Skip {
             return Ok(false);
         }
@@ -142,7 +142,7 @@ impl Side {
         Ok(())
     }
 
-    /// All its trees go when nobody uses them any more.
+    /// Deletes its trees once they are no longer in use.
     pub(super) fn delete_when_unused(&self) {
         self.cells.tree().delete_when_unused();
         for tree in &self.retired {

@@ -18,7 +18,7 @@ pub struct Chunk {
     pub first: u64,
     /// Last hash, inclusive; of the same shard.
     pub last: u64,
-    /// What the database held at that moment, by its own numbers.
+    /// The version vector of the snapshot, with the source's origin indexes.
     pub vv: SparseVector,
 }
 
@@ -68,7 +68,7 @@ impl Source {
         })
     }
 
-    /// What was held when the scan began.
+    /// Returns the history at the start of the scan.
     pub fn history(&self) -> &History {
         &self.history
     }

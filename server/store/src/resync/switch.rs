@@ -40,7 +40,7 @@ impl FullResync {
         if switched.is_err() {
             self.put_back(side);
         } else {
-            // The side is what served before: nobody waits until it is freed.
+            // The side now holds the old state, which is freed in the background.
             free(side);
         }
         switched.map(|()| begun.elapsed())
@@ -176,8 +176,8 @@ impl FullResync {
     }
 }
 
-/// Puts the side's objects in the place of the database's, whose new history `commit` has already,
-/// and lets everybody go on.
+/// Puts the side's objects in the place of the database's, whose new history `commit` has already, and releases the
+/// locks.
 fn exchange(
     database: &Database,
     side: &Side,
@@ -193,7 +193,7 @@ fn exchange(
     let has_holes = commit.history.vv.has_holes();
     database.holes.store(has_holes, Ordering::Release);
     database.hollow.fetch_and(has_holes, Ordering::AcqRel);
-    // NOTE: before anybody goes on: a flush from then on retires a tree that the manifest names.
+    // NOTE: before the locks are released: a flush from then on retires a tree that the manifest names.
     upkeep.retired.append(&mut database.retired.lock());
     drop(commit);
     database.cells.has_ready.store(true, Ordering::Release);

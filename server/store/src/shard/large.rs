@@ -14,8 +14,8 @@ impl Shard {
         hashes.filter(move |hash| slice_of(*hash) == slice)
     }
 
-    /// Forgets the next leaves of an object that are on disk, those of about `count` elements, as far as nobody has used
-    /// them since the last round. Returns the bytes gained, and how many elements make a round.
+    /// Evicts the next leaves of an object that are on disk, those of about `count` elements, unless they were used
+    /// since the last round. Returns the bytes gained, and how many elements make a round.
     pub(crate) fn cool(&mut self, hash: u64, count: usize) -> Option<(usize, usize)> {
         let from = *self.paged.get(&hash)?;
         let slice = &mut self.slices[slice_of(hash)];

@@ -1,12 +1,12 @@
-//! What a tree operation can fail with: the disk, or damaged tables.
+//! Errors of the tree: the disk, or damaged tables.
 
 use std::path::PathBuf;
 
-/// What a tree operation can fail with.
+/// A failed tree operation.
 #[derive(Debug, thiserror::Error)]
 #[error("failed to {verb} the tree in `{}`", directory.display())]
 pub struct TreeError {
-    /// What was being done.
+    /// The operation that failed.
     pub verb: &'static str,
     /// Where.
     pub directory: PathBuf,

@@ -1,4 +1,4 @@
-//! Trees in memory, for the simulator: what was ingested is durable, and outlives whoever opened it.
+//! Trees in memory, for the simulator: what was ingested is durable, and outlives the process that opened it.
 
 use lsm_tree::Slice;
 use parking_lot::Mutex;

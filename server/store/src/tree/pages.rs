@@ -1,7 +1,7 @@
 //! Leaves of large collections: rows behind those of all keys, under a number.
 //!
-//! A command reads them in the middle of its work, where nothing can fail. An error is kept for the thread instead, and
-//! whoever has looked at objects asks for it before the result counts.
+//! A command reads them in the middle of its work, where nothing can fail. An error is kept for the thread instead,
+//! and the caller checks for it before using the result.
 
 use super::error::TreeError;
 use super::rows::{Result, Rows};
@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use tandem_merge::{PageId, Pages, is_leaf};
 
-/// What stands where the other rows have the hash of their key. No key has this one.
+/// Takes the place of the key hash in rows of pages. No key has this one.
 pub(super) const HASH: u64 = u64::MAX;
 
 thread_local! {

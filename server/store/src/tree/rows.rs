@@ -6,7 +6,7 @@ use lsm_tree::{AbstractTree, AnyTree, Guard, SequenceNumberCounter, Slice};
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 
-/// What went wrong is told by the engine.
+/// A result with an error of the engine.
 pub(super) type Result<T> = std::result::Result<T, lsm_tree::Error>;
 
 /// Reads a row of one version of a tree.

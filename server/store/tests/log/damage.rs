@@ -33,7 +33,7 @@ fn flip(journal: &Journal, number: u64, at: u64) -> SimDisk {
     disk
 }
 
-/// Zeros at the end of a block, where no fragment fits: nobody reads them.
+/// Zeros at the end of a block, where no fragment fits: they are never read.
 fn is_padding(journal: &Journal, base: u64, at: u64) -> bool {
     let next_block = (at / BLOCK + 1) * BLOCK;
     next_block - at <= 7

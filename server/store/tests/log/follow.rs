@@ -114,7 +114,7 @@ fn a_reader_whose_segment_was_purged_is_told_so() {
         matches!(at_the_end.next(limit), Err(ReadError::Purged { .. })),
         "and again"
     );
-    // What it has open can still be read; then it finds the gap.
+    // The open segment can still be read; then it finds the gap.
     let told = loop {
         match knows_the_next.next(limit) {
             Ok(Some(entry)) => assert!(entry.end <= segments[1].base),

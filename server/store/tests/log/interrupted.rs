@@ -9,7 +9,7 @@ use tandem_sim::disk::{Crash, SimDisk};
 use tandem_store::disk::{Disk, DiskFile};
 use tandem_store::log::Known;
 
-/// A disk that does so many more changes and then none.
+/// A disk that does this many more changes and then none.
 struct Ending {
     disk: SimDisk,
     left: Arc<AtomicUsize>,

@@ -40,7 +40,7 @@ impl Appended {
     }
 }
 
-/// What opening a journal found wrong.
+/// Damage found when opening a journal.
 pub(crate) struct Found {
     pub(crate) corruptions: Vec<Corruption>,
     pub(crate) torn_bytes: u64,
@@ -68,7 +68,7 @@ pub(crate) fn segment(number: u64) -> std::path::PathBuf {
     Path::new(DIRECTORY).join(format!("log.{number:010}"))
 }
 
-/// What a scan from `from` on delivers, and what it says.
+/// Returns the entries and the result of a scan that starts at `from`.
 pub(crate) fn read_back(disk: &SimDisk, from: u64) -> io::Result<(Vec<Appended>, Recovered)> {
     let known = Known {
         from,
@@ -147,7 +147,7 @@ impl Journal {
         }
     }
 
-    /// Appends a record of this origin with so many bytes behind its header.
+    /// Appends a record of this origin with this many bytes behind its header.
     pub(crate) fn append(&mut self, number: u32, length: usize) {
         let mut tail = self.tail.lock();
         let tail = &mut *tail;

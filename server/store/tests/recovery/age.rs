@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 const DAY: Duration = Duration::from_hours(24);
 
-/// A database whose log has so many segments, and its directory.
+/// A database whose log has this many segments, and its directory.
 fn with_segments(count: usize) -> (TempDir, Arc<Database>) {
     let directory = TempDir::new().unwrap();
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
@@ -55,7 +55,7 @@ fn written_at(directory: &Path, numbers: impl Iterator<Item = u64>, time: System
     }
 }
 
-/// What `expire-logs-nums 1000` and `expire-logs-days 7` keep at this time.
+/// Returns the retention of `expire-logs-nums 1000` and `expire-logs-days 7` at this time.
 fn a_week_before(now: SystemTime) -> Retention {
     Retention {
         segments_min: 1_000,

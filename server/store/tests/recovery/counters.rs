@@ -6,7 +6,7 @@ use tandem_merge::{Kind, Number};
 use tandem_sim::disk::Crash;
 
 const COUNTERS: u32 = 20_000;
-/// What a removal may write to the log, however much it removes.
+/// Most bytes that a removal of any size may write to the log.
 const REMOVAL_BYTES: u64 = 100;
 
 fn count(site: &mut Site, key: &str, kind: Kind, element: &[u8]) {

@@ -227,7 +227,7 @@ fn what_was_never_synced_is_a_torn_tail_without_a_hole() {
     assert!(holds(&database, 300) && !holds(&database, 301));
 }
 
-/// A link that leads to itself: what is behind it cannot be read, and nobody knows what it is.
+/// A symlink loop makes a file inaccessible without damaging it.
 #[test]
 fn what_cannot_be_reached_now_is_not_taken_for_damaged() {
     let (directory, whole) = filled(true);

@@ -58,7 +58,7 @@ fn each_key_is_found_once_when_its_end_has_passed() {
     assert_eq!(site.database.cells.keys(), keys - 5, "they do not count");
     site.database.recall();
     assert_eq!(ended(&site, 1_000_000).len(), 5, "all are still there");
-    // Whoever writes to such a key has it counted again.
+    // A write to such a key makes it count again.
     set_until(&mut site, "early", 2_000_000);
     assert_eq!(site.database.cells.keys(), keys - 4);
     assert_eq!(ended(&site, 3_000_000), ["early"]);

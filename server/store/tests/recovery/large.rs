@@ -7,7 +7,7 @@ use tandem_merge::{Draft, Effect, EffectWriter, Kind, NEVER, Number, Objects, St
 use tandem_sim::disk::Crash;
 use tandem_store::{Locked, StoreError};
 
-/// A SET whose effects take exactly so many bytes.
+/// A SET whose effects take exactly this many bytes.
 fn set_of(bytes: usize) -> EffectWriter {
     let mut value = vec![b'x'; bytes];
     loop {
@@ -25,7 +25,7 @@ fn set_of(bytes: usize) -> EffectWriter {
     }
 }
 
-/// What a draft over these locks comes to.
+/// Returns the result of a draft under these locks.
 fn draft(locked: &Locked<'_>, write: impl FnOnce(&mut Draft<'_>)) -> EffectWriter {
     let mut effects = EffectWriter::default();
     let mut draft = Draft::new(locked, locked.origins_ref(), locked.own(), locked.now());

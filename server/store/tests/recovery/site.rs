@@ -159,7 +159,7 @@ impl Site {
         self.database.digest(NEVER - 1).unwrap()
     }
 
-    /// What is held of a life.
+    /// Returns the records held of a life.
     pub(crate) fn row(&self, number: u64) -> Row {
         let commit = self.database.commit();
         let index = commit.history.origins.get(&life(number));

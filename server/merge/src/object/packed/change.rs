@@ -1,4 +1,4 @@
-//! What effects do to a packed key: in place where the size stays, else with one allocation.
+//! Applies effects to a packed key: in place where the size stays, else with one allocation.
 
 use super::{
     HAS_ENTRY, HAS_VALUE, LONG_KEY, Scalar, TTL_MASK, TTL_NEVER, TTL_OWN_DOT, TTL_SAME_DOT,
@@ -77,7 +77,7 @@ pub(crate) fn put_deadline(
     }
     let place = places(bytes);
     let (old, old_stamp) = written_at(bytes, place.ttl);
-    // NOTE a TTL under the type's dot is stored without one: that form has to be made anew.
+    // NOTE a TTL under the type's dot is stored without one: that form has to be rebuilt.
     if (old != dot && !context.covers(old))
         || written_at(bytes, 2) == (dot, stamp)
         || (old, old_stamp) == written_at(bytes, 2)

@@ -119,7 +119,7 @@ impl Child {
             && let [left, next, ..] = &mut children[at..]
             && let Some(last_key) = left.is_overtaken_by(target, pages)
         {
-            // What comes behind a full leaf goes to the next one, so that inserting at one point fills leaves.
+            // An element after a full leaf goes to the next one, so that inserting at one point fills leaves.
             next.low = target.key;
             next.low_name = (last_key == target.key).then(|| target.name.into());
             at += 1;

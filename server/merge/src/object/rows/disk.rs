@@ -151,8 +151,8 @@ impl Rows {
         }
     }
 
-    /// Forgets leaves with elements of this range that are on disk, as far as nobody has used them since the last
-    /// call. Returns the bytes that this frees.
+    /// Evicts leaves with elements of this range that are on disk, unless they were used since the last call.
+    /// Returns the bytes that this frees.
     pub(crate) fn cool(&mut self, range: Range<usize>) -> usize {
         self.root.cool(range)
     }
@@ -194,7 +194,7 @@ impl Node {
         let Self::Inner(children) = self else {
             return 0;
         };
-        // What a copy shares would stay in memory.
+        // Nodes that are shared with a copy would stay in memory.
         let Some(children) = Arc::get_mut(children) else {
             return 0;
         };

@@ -180,8 +180,8 @@ impl Table {
         }
     }
 
-    /// Forgets leaves in this range of each tree that are on disk, as far as nobody has used them since the last call.
-    /// Returns the bytes that this frees.
+    /// Evicts leaves in this range of each tree that are on disk, unless they were used since the last call. Returns
+    /// the bytes that this frees.
     pub(crate) fn cool(&mut self, range: &Range<usize>) -> usize {
         let trees = [Tree::Shown, Tree::Unseen, Tree::Scores];
         let freed = trees.map(|tree| self.tree(tree).map_or(0, |rows| rows.cool(range.clone())));

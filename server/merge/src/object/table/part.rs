@@ -5,7 +5,7 @@ use crate::object::leaf::{Content, Row};
 use crate::object::rows::Rows;
 use crate::origin::Origins;
 
-/// What a reader sees of an element when expiry is left aside.
+/// Returns the visible value of an element, ignoring expiry.
 pub(crate) fn shown_value<'a>(row: &Row<'a>) -> Option<&'a [u8]> {
     let is_shown = matches!(row.content, Content::Plain(_)) || row.cell().is_visible(0);
     is_shown.then_some(row.value)

@@ -1,4 +1,4 @@
-//! What has to be locked for commands that run as one.
+//! The locks for commands that run atomically.
 
 use super::manner::{Manner, manner, names_by_content};
 use super::step::Step;
@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tandem_execute::{CopyRequest, is_data_command};
 use tandem_proto::command::CommandId;
 
-/// What a database is locked for.
+/// The locks needed in one database.
 #[derive(Debug, Default)]
 pub(super) struct Need<'k> {
     pub(super) keys: BTreeSet<&'k [u8]>,
@@ -17,7 +17,7 @@ pub(super) struct Need<'k> {
     pub(super) flushed: bool,
 }
 
-/// What databases are locked for, by their numbers: they are locked in that order.
+/// The locks needed by database number, which is also the locking order.
 #[derive(Debug, Default)]
 pub(crate) struct Needs<'k>(pub(super) BTreeMap<u32, Need<'k>>);
 

@@ -1,4 +1,4 @@
-//! What others hear of commands that run as one, once their records are written.
+//! Notifications of atomic commands, which are sent once their records are written.
 
 use crate::keyspace_events::{Event, Happened};
 use crate::publication::Topic;

@@ -9,7 +9,7 @@ use tandem_proto::reply::{Protocol, Reply};
 use tandem_script::{Host, LogLevel};
 use tandem_store::hash::KEY_BYTES_MAX;
 
-/// What a script runs its commands with.
+/// Runs the commands of a script.
 pub(super) struct ScriptHost<'h, 'r, 'q, 'l, 'd> {
     running: &'h mut Running<'r, 'q, 'l, 'd>,
     /// The database that it has selected.

@@ -1,4 +1,4 @@
-//! What a client asks to run: a script or a function, with its keys and arguments.
+//! An invocation: a script or a function, with its keys and arguments.
 
 use super::super::atomic::Step;
 use super::super::compile;
@@ -13,10 +13,10 @@ use tandem_proto::command::CommandId;
 use tandem_proto::number::parse_i64;
 use tandem_script::{Digest, Function, ScriptFlags, digest};
 
-/// What EVALSHA says of a script that it does not know.
+/// Error of EVALSHA for an unknown script.
 const UNKNOWN: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
-/// What is run.
+/// The code to run.
 pub(super) enum Body {
     Script(Arc<KnownScript>),
     Function(Arc<KnownLibrary>, Function),
@@ -81,7 +81,7 @@ impl Body {
     }
 }
 
-/// What a command runs, with what.
+/// A script or function with its keys and arguments.
 pub(super) struct Invocation<'q> {
     pub(super) body: Body,
     pub(super) keys: &'q [&'q [u8]],

@@ -280,7 +280,7 @@ async fn both_go_on_writing_and_nothing_acknowledged_is_lost() {
     assert_eq!((a.echoes(), b.echoes()), (0, 0));
 }
 
-/// What a source believes that a receiver holds ends with the data that the receiver gives up.
+/// The source's view of a receiver is reset when the receiver discards its data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn what_force_gave_up_is_sent_again_by_the_others() {
     let dirs = [0, 1, 2].map(|_| tempfile::tempdir().expect("a directory"));

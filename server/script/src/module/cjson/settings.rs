@@ -1,4 +1,4 @@
-//! What scripts can set of `cjson`. It holds until the script ends.
+//! Settings of `cjson`. Changes last until the script ends.
 
 use crate::arguments::{Arguments, Refusal, Results, function};
 use mlua::{IntoLua, Lua, MultiValue, Table, Value};
@@ -8,7 +8,7 @@ use std::rc::Rc;
 /// Deepest nesting whatever a script sets: the stack of a thread holds no more.
 pub(super) const DEPTH_MAX: i64 = 1000;
 
-/// What becomes of numbers that JSON does not have.
+/// Handling of numbers that JSON cannot represent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum InvalidNumbers {
     Refuse,

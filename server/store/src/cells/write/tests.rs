@@ -86,7 +86,7 @@ fn write(
     written
 }
 
-/// What a process finds that starts after a crash at this moment.
+/// Returns the state that recovery would find after a crash at this moment.
 fn after_crash(site: &Site) -> (tempfile::TempDir, Arc<Database>) {
     site.database.flush_all().expect("flushes");
     let copy = tempfile::tempdir().expect("a directory");

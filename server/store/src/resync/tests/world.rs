@@ -306,7 +306,7 @@ pub(crate) fn name(key: u64) -> String {
     format!("key-{key}")
 }
 
-/// What a database holds, by name.
+/// Returns the version vector by origin.
 pub(crate) fn vector(database: &Database) -> Vec<(Origin, u64)> {
     let commit = database.commit();
     let history = &commit.history;
@@ -344,7 +344,7 @@ impl Link {
         }
     }
 
-    /// Hands over up to so many records; whether anything was left is the answer.
+    /// Hands over up to this many records; whether anything was left is the answer.
     pub(crate) fn pump(
         &mut self,
         to: &Database,
@@ -365,7 +365,7 @@ impl Link {
         true
     }
 
-    /// Applies up to so many records.
+    /// Applies up to this many records.
     pub(crate) fn apply(&mut self, to: &Arc<Database>, most: u64) -> bool {
         self.pump(to, most, |record, map| {
             let applied = to.apply(record, map, &mut |_| {}).expect("applies");
