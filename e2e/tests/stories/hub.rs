@@ -5,6 +5,7 @@
 //! exchange    everything is everywhere, once: H1, H2, H17 to H19, H27
 //! away        members that are cut off: H10, H11, H20, H31
 //! trouble     a slow line, a full disk, a damaged log, a cloned volume: H22 to H24, H30
+//! outside     a member that can only dial out: H28
 //! removal     a member that leaves and comes back: H15
 //! nodes       `tandem hub`: three nodes that elect a relay, and their members
 //! ```
@@ -12,6 +13,7 @@
 mod away;
 mod exchange;
 mod nodes;
+mod outside;
 mod removal;
 mod star;
 mod trouble;

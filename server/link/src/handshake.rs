@@ -38,7 +38,7 @@ pub struct Local<'a> {
 pub const EPOCH_LEAD_MAX: u64 = 1 << 20;
 
 /// An accepted hello.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Decision {
     /// Id of the data set that both sides belong to from now on.
     pub cluster_id: String,

@@ -34,6 +34,7 @@
 
 pub mod backoff;
 pub mod clock;
+pub mod duplication;
 pub mod endpoint;
 pub mod handshake;
 pub mod host;

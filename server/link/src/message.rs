@@ -18,7 +18,7 @@ mod text;
 #[cfg(test)]
 mod tests;
 
-pub use frame::{FRAME_BYTES_MAX, FRAME_HEAD, FrameError, check_frame, frame_length};
+pub use frame::{FRAME_BYTES_MAX, FRAME_HEAD, FrameError, check_frame, frame_length, put_frame};
 pub use hello::{
     FullMode, Hello, HelloDatabase, Refusal, RefuseCode, Verdict, Welcome, WelcomeDatabase,
 };

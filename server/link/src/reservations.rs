@@ -60,12 +60,10 @@ pub struct Reservation {
     is_announced: bool,
 }
 
-static NOTHING: Place = Place(BTreeMap::new());
-
 impl Reservation {
     /// Returns the data that the owner holds durably in a database.
     pub fn place(&self, database: u32) -> &Place {
-        self.places.get(&database).unwrap_or(&NOTHING)
+        self.places.get(&database).unwrap_or(Place::nothing())
     }
 
     /// Returns the Unix milliseconds since which the owner has no linked instance, or `None` while

@@ -13,7 +13,7 @@ mod receiver;
 mod session;
 mod settings;
 
-pub use answer::{answer_databases, check_lives, check_server_ids};
+pub use answer::{answer_database, answer_databases, check_lives, check_server_ids};
 pub use feed::FeedError;
 pub use receiver::{Confused, Heard, Receiver};
 pub use session::SourceSession;

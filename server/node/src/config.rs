@@ -183,6 +183,10 @@ pub struct Config {
     pub peer_log_max_age: Option<Duration>,
     /// Reaction when another group has purged log that is needed here.
     pub on_lost_place: OnLostPlace,
+    /// Port that other clusters connect to; 0 for the client port + 3000.
+    pub duplication_port: u16,
+    /// Whether this instance may be connected with other clusters.
+    pub duplication_enabled: bool,
     /// Whether to continue without the contents of damaged files.
     pub accept_damaged_data: bool,
 
@@ -283,6 +287,8 @@ impl Default for Config {
             peer_log_limit: 0,
             peer_log_max_age: None,
             on_lost_place: OnLostPlace::Report,
+            duplication_port: 0,
+            duplication_enabled: true,
             accept_damaged_data: false,
             hz: 10,
             busy_reply_threshold: Duration::from_secs(5),

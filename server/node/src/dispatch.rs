@@ -17,6 +17,7 @@ mod client;
 mod compile;
 mod connection;
 mod data;
+mod duplication;
 mod eval;
 mod failure;
 mod flow;
@@ -296,7 +297,7 @@ fn elsewhere(
         Id::Save | Id::BgSave | Id::BgRewriteAof | Id::LastSave => {
             Ok(saving::run(server, spec.id, args, reply))
         }
-        Id::SlaveOf | Id::ReplicaOf | Id::Tandem | Id::Role | Id::Failover => {
+        Id::SlaveOf | Id::ReplicaOf | Id::Tandem | Id::Role | Id::Failover | Id::Dup => {
             Ok(replication::run(server, spec.id, args, reply, turn))
         }
         _ => admin::run(server, session, spec.id, args, reply, turn),

@@ -3,6 +3,7 @@
 //! Only this module changes roles. Every change is stored before it takes effect.
 
 use crate::blocked::Blocked;
+use crate::catalog::StoredCatalog;
 use crate::clock::InstanceClock;
 use crate::config::{Config, Secret};
 use crate::failures::Failures;
@@ -20,10 +21,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Instant;
+use tandem_link::duplication::Catalog;
 use tandem_merge::Origin;
 use tandem_merge::stamp::ms_of;
 use tandem_store::log::LogError;
-use tandem_store::{Database, Store};
+use tandem_store::{Database, Store, StoreError};
 
 /// Reason why a change of role was rejected.
 #[derive(Debug, thiserror::Error)]
@@ -68,11 +70,15 @@ pub struct Instance {
     pub(crate) tls: Tls,
     /// Notifications about the progress of the logs.
     pub logs: LogNotifier,
+    /// Duplications to other clusters.
+    pub(crate) catalog: StoredCatalog,
     meta: Mutex<Meta>,
     /// Files for the identity and other small files.
     pub file: MetaFile,
     writable: AtomicBool,
-    /// Whether the data set has other members.
+    /// Whether the cluster has other groups.
+    has_members: AtomicBool,
+    /// Part of the incarnation; never 0.
     life: AtomicU32,
     /// Incremented by every change of role, peers or primary, so that links notice it.
     generation: AtomicU64,
@@ -163,7 +169,9 @@ impl Instance {
             notifier: Notifier::new(Arc::clone(&pubsub)),
             pubsub,
             tls: Tls::default(),
+            catalog: StoredCatalog::default(),
             logs: LogNotifier::default(),
+            has_members: AtomicBool::new(meta.members.len() > 1),
             life: AtomicU32::new(life_of(&meta)),
             meta: Mutex::new(meta),
             file,
@@ -200,14 +208,36 @@ impl Instance {
     /// Whether other groups write to the data set.
     #[inline]
     pub fn is_shared(&self) -> bool {
-        self.life() != 0
+        self.has_members.load(Ordering::Relaxed) || self.catalog.is_in_use()
     }
 
     /// Where another group writes to the same data, a number that tells this life of the writer from others;
     /// else 0.
     #[inline]
     pub fn life(&self) -> u32 {
-        self.life.load(Ordering::Relaxed)
+        if self.is_shared() {
+            self.life.load(Ordering::Relaxed)
+        } else {
+            0
+        }
+    }
+
+    /// Returns the server ids of all groups whose writes arrive in a database, in any cluster.
+    pub(crate) fn members_of(&self, database: u32) -> Vec<u32> {
+        let remote = self.catalog.known().remote_members(database);
+        let meta = self.meta.lock();
+        let own = (meta.members.is_empty() && !remote.is_empty()).then_some(meta.server_id);
+        meta.members
+            .iter()
+            .copied()
+            .chain(own)
+            .chain(remote)
+            .collect()
+    }
+
+    /// Reads the catalog of duplications, and closes the databases that another cluster writes.
+    pub(crate) fn refresh_catalog(&self) -> Result<Arc<Catalog>, StoreError> {
+        self.catalog.refresh(&self.store, self.clock.now())
     }
 
     /// Returns the number of changes of role, primary or peers.
@@ -241,8 +271,11 @@ impl Instance {
     }
 
     fn bump(&self) {
-        let life = life_of(&self.meta.lock());
-        self.life.store(life, Ordering::Relaxed);
+        let meta = self.meta.lock();
+        self.life.store(life_of(&meta), Ordering::Relaxed);
+        self.has_members
+            .store(meta.members.len() > 1, Ordering::Relaxed);
+        drop(meta);
         self.generation.fetch_add(1, Ordering::AcqRel);
         self.changed.notify_waiters();
     }
@@ -269,6 +302,8 @@ impl Instance {
         if let Some(reason) = self.not_eligible() {
             return Err(RoleError::NotEligible(reason));
         }
+        self.refresh_catalog()
+            .map_err(|error| RoleError::NotEligible(error.to_string()))?;
         let mut meta = self.meta.lock();
         if self.is_writable() && meta.writer_epoch == epoch {
             return Ok(origin_of(&meta));
@@ -464,11 +499,7 @@ fn known_epoch(database: &Arc<Database>, server_id: u32) -> u64 {
 
 /// See [`Instance::life`].
 fn life_of(meta: &Meta) -> u32 {
-    if meta.members.len() > 1 {
-        (meta.incarnation as u32).max(1)
-    } else {
-        0
-    }
+    (meta.incarnation as u32).max(1)
 }
 
 fn origin_of(meta: &Meta) -> Origin {

@@ -97,9 +97,8 @@ impl Keeper<'_> {
         instance.tls.refresh(&config);
         server.upkeep.watch_clocks(instance);
         meet_siblings(server);
-        let members = instance.meta().members;
         for database in instance.store.opened() {
-            database.review_lives(&members);
+            database.review_lives(&instance.members_of(database.number));
         }
         let awaited = std::mem::take(&mut self.awaited).awaited;
         if let Some(links) = server.links()

@@ -9,6 +9,7 @@
 pub mod blocked;
 pub mod boot;
 pub mod caller;
+mod catalog;
 pub mod clients;
 pub mod clock;
 pub mod config;

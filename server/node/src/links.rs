@@ -17,6 +17,7 @@ mod collect;
 mod command;
 mod dial;
 mod dialling;
+mod gateway;
 mod heard;
 mod hello;
 mod introduce;
@@ -34,6 +35,7 @@ mod wire;
 
 pub use collect::Collected;
 pub use command::CommandError;
+pub(crate) use gateway::Gateway;
 
 use crate::instance::Instance;
 use crate::machine::now;
@@ -56,6 +58,7 @@ use tokio::time::Instant;
 #[derive(Debug)]
 pub struct Links {
     shared: Arc<Shared>,
+    gateway: Arc<Gateway>,
     tasks: Vec<tokio::task::AbortHandle>,
 }
 
@@ -97,7 +100,19 @@ impl Links {
         }
         let supervise = dialling::supervise(Arc::clone(&shared));
         tasks.push(shared.runtime.spawn(supervise).abort_handle());
-        Ok(Arc::new(Self { shared, tasks }))
+        let gateway = Gateway::new(&shared);
+        let supervise = gateway::supervise(Arc::clone(&gateway));
+        tasks.push(shared.runtime.spawn(supervise).abort_handle());
+        Ok(Arc::new(Self {
+            shared,
+            gateway,
+            tasks,
+        }))
+    }
+
+    /// Returns the duplications to other clusters.
+    pub(crate) fn gateway(&self) -> &Arc<Gateway> {
+        &self.gateway
     }
 
     /// Forwards a message that a client has published to all receivers.
@@ -216,7 +231,11 @@ impl Links {
     pub fn horizon(&self, database: &Database) -> Option<u64> {
         let is_writer = self.shared.instance.meta().role == StoredRole::Writer;
         let reservations = &self.shared.endpoint.reservations;
-        reservations.horizon(database, is_writer)
+        let reserved = reservations.horizon(database, is_writer);
+        reserved
+            .into_iter()
+            .chain(self.gateway.horizon(database))
+            .min()
     }
 
     /// Describes the reservations.

@@ -4,6 +4,7 @@
 //! long recovery does not look like a dead process. They reveal no secrets and change nothing.
 
 mod answer;
+mod duplication;
 mod http;
 mod metrics;
 mod page;

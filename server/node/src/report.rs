@@ -68,7 +68,7 @@ pub fn status(server: &Server, links: &Links) -> InstanceStatus {
             .map(|sibling| sibling.instance_id)
             .collect(),
         hub: is_hub,
-        cluster: None,
+        cluster: links.gateway().status().map(Box::new),
     }
 }
 

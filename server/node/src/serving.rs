@@ -161,6 +161,9 @@ fn serve_key(
             }
             // An error, such as a target of the wrong type.
             Ok(None) => request.answer(reply, None),
+            Err(error @ StoreError::Closed(_)) => {
+                request.answer(format!("-READONLY {error}\r\n").into_bytes(), None);
+            }
             Err(error) => {
                 let text = format!("-ERR {error}\r\n");
                 request.answer(text.into_bytes(), None);

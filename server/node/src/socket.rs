@@ -4,15 +4,12 @@ use crate::instance::Instance;
 use crate::tls::Links;
 use rustls::pki_types::ServerName;
 use std::io;
-use tokio::io::{ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tokio_util::either::Either;
 
 /// A connection between two instances.
 pub type Socket = Either<TcpStream, TlsStream<TcpStream>>;
-pub(crate) type Reading = ReadHalf<Socket>;
-pub(crate) type Writing = WriteHalf<Socket>;
 
 fn certificates(instance: &Instance) -> io::Result<Links> {
     let identity = instance.tls.current();

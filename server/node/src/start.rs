@@ -240,6 +240,7 @@ fn serve(
     );
     let accepting = Arc::clone(&server.accepting);
     let acceptor = Acceptor::bind(&doors, backlog, inboxes.clone(), accepting)?;
+    instance.refresh_catalog()?;
     boot::take_role(&server, &runtime)?;
     let links = runtime.block_on(Links::start(Arc::clone(instance), &link_addresses))?;
     server.set_links(links);

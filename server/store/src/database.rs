@@ -7,6 +7,7 @@
 mod apply;
 mod begin;
 mod checkpoint;
+mod closed;
 mod forget;
 mod key;
 mod keyspace;
@@ -163,6 +164,8 @@ pub struct Database {
     sharing: Mutex<()>,
     /// Number of the own origin, for drafting; `u32::MAX` when not a writer. The commit checks it.
     own: AtomicU32,
+    /// Whether local records with effects are refused. Changes under the commit lock.
+    pub(crate) closed: AtomicBool,
 }
 
 impl std::fmt::Debug for Database {
@@ -420,6 +423,9 @@ impl Database {
             .own
             .filter(|_| commit.own == drafted_by)
             .ok_or(StoreError::NotWriter)?;
+        if !effects.is_empty() {
+            self.check_open()?;
+        }
         let stamp = commit.clock.tick(now);
         let sequence = commit.own_sequence + 1;
         let (gains, whole) = commit.history.own_gains(own);
@@ -543,6 +549,7 @@ impl Locked<'_> {
         }
         if bytes > 0 {
             self.database.log.check()?;
+            self.database.check_open()?;
             if self.own.is_none() || self.own != self.database.own() {
                 return Err(StoreError::NotWriter);
             }

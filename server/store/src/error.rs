@@ -21,6 +21,9 @@ pub enum StoreError {
     /// The instance is no writer now.
     #[error("this instance does not write")]
     NotWriter,
+    /// Another cluster accepts the writes to this database.
+    #[error("database {0} is written in another cluster; connect to that one (see DUP DETAIL)")]
+    Closed(u32),
     /// A record that is larger than any receiver takes. Nothing was written.
     #[error("{}", TooLarge { bytes: *bytes })]
     TooLarge {

@@ -5,6 +5,7 @@ use crate::disk::{Disk, Space};
 use crate::error::StoreError;
 use crate::tree::Engine;
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use tandem_merge::Origin;
@@ -22,6 +23,8 @@ pub struct Store {
     slots: Vec<OnceLock<Arc<Database>>>,
     system: OnceLock<Arc<Database>>,
     opening: Mutex<Option<Origin>>,
+    /// Numbers of the databases that refuse local writes.
+    closed: Mutex<BTreeSet<u32>>,
 }
 
 impl std::fmt::Debug for Store {
@@ -53,6 +56,7 @@ impl Store {
             slots,
             system: OnceLock::new(),
             opening,
+            closed: Mutex::default(),
         };
         for number in (0..count).chain([SYSTEM]) {
             let directory = store.directory(number);
@@ -123,6 +127,8 @@ impl Store {
             if let Some(origin) = *life {
                 database.begin_life(origin);
             }
+            let closed = self.closed.lock();
+            database.set_closed(closed.contains(&number));
             drop(slot.set(database));
         }
         Ok(slot.get())
@@ -145,6 +151,15 @@ impl Store {
         for database in self.opened() {
             database.begin_life(origin);
         }
+    }
+
+    /// Makes exactly these databases refuse local writes, also if they are opened later.
+    pub fn set_closed(&self, numbers: BTreeSet<u32>) {
+        let mut closed = self.closed.lock();
+        for database in self.selectable() {
+            database.set_closed(numbers.contains(&database.number));
+        }
+        *closed = numbers;
     }
 
     /// Ends the writer's life everywhere.

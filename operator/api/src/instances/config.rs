@@ -3,7 +3,7 @@
 /// Keys that the operator sets itself, that name a file, or that would cut the operator off; in every
 /// spelling. Together with [`LIVE_KEYS`] and [`START_KEYS`] these are all keys of the server, which a
 /// test of the operator compares with the server's own table.
-pub const OPERATOR_KEYS: [&str; 42] = [
+pub const OPERATOR_KEYS: [&str; 44] = [
     "port",
     "bind",
     "dir",
@@ -40,6 +40,8 @@ pub const OPERATOR_KEYS: [&str; 42] = [
     "peer-log-limit",
     "peer-log-max-age",
     "on-lost-place",
+    "duplication-port",
+    "duplication-enabled",
     "tls-port",
     "tls-cert-file",
     "tls-key-file",

@@ -46,6 +46,13 @@ pub fn check_frame(head: [u8; FRAME_HEAD], payload: &[u8]) -> Result<(), FrameEr
     }
 }
 
+/// Appends a frame with this payload.
+pub fn put_frame(out: &mut Vec<u8>, payload: &[u8]) {
+    let at = open_frame(out);
+    out.extend_from_slice(payload);
+    close_frame(out, at);
+}
+
 /// Reserves space for a header and returns its position.
 pub(super) fn open_frame(out: &mut Vec<u8>) -> usize {
     let at = out.len();

@@ -1,15 +1,68 @@
 //! A place in the log, defined by the records before it, so that it has the same meaning on all
 //! instances.
 
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 use tandem_merge::{Origin, Origins, VersionVector};
+use tandem_store::Database;
 
 /// The highest sequence of each origin that a receiver holds durably. It needs the log after these
 /// records.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Place(pub(super) BTreeMap<Origin, u64>);
 
+impl Serialize for Place {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        out.collect_seq(
+            self.rows()
+                .map(|(life, high)| (life.server_id, life.epoch, life.incarnation, high)),
+        )
+    }
+}
+
+impl<'de> Deserialize<'de> for Place {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        let row = |(server_id, epoch, incarnation, high)| {
+            (
+                Origin {
+                    server_id,
+                    epoch,
+                    incarnation,
+                },
+                high,
+            )
+        };
+        Ok(Self(
+            Vec::<(u32, u64, u64, u64)>::deserialize(input)?
+                .into_iter()
+                .map(row)
+                .collect(),
+        ))
+    }
+}
+
 impl Place {
+    /// Returns the place before all records.
+    pub fn nothing() -> &'static Self {
+        static NOTHING: Place = Place(BTreeMap::new());
+        &NOTHING
+    }
+
+    /// Returns the place after all records that a database has applied.
+    pub fn of(database: &Database) -> Self {
+        let history = &database.commit().history;
+        Self::new(&history.vv, &history.origins)
+    }
+
+    /// Returns the number of records that are before `other` and not before this place.
+    pub fn lacks(&self, other: &Self) -> u64 {
+        let held = |origin| self.0.get(&origin).copied().unwrap_or(0);
+        let missing = other
+            .rows()
+            .map(|(origin, high)| high.saturating_sub(held(origin)));
+        missing.fold(0, u64::saturating_add)
+    }
+
     /// Returns the place of an instance with this version vector.
     pub fn new(vv: &VersionVector, origins: &Origins) -> Self {
         let named =

@@ -36,29 +36,36 @@ pub fn answer_databases(
             .iter()
             .map(|database| (database.number, database)),
     );
-    let mut answers = Vec::new();
-    for (number, theirs) in wanted {
-        let Some(database) = store.database(number)? else {
-            answers.push(absent(number, store.count()));
-            continue;
-        };
-        let log_bytes = database.log.bytes();
-        let commit = database.commit();
-        let history = &commit.history;
-        let held = Held::new(&theirs.origins, &theirs.vv, &history.origins);
-        let judged = |requested| judge(hello.kind, &held, requested, history, is_same_cluster);
-        let mut verdict = judged(theirs.requested_resync);
-        if hello.merges_lost_place && state_of(&verdict) == LinkState::LostPlace {
-            verdict = judged(Some(FullMode::Merge));
-        }
-        answers.push(WelcomeDatabase {
-            number,
-            origins: history.origins.clone(),
-            vv: history.vv.clone(),
-            verdict: shorten(verdict, hello.kind, &held, history, log_bytes),
-        });
+    let answer = |(number, theirs)| answer_database(store, hello, number, theirs, is_same_cluster);
+    wanted.into_iter().map(answer).collect()
+}
+
+/// Decides about one database, of which the receiver holds `theirs`.
+pub fn answer_database(
+    store: &Store,
+    hello: &Hello,
+    number: u32,
+    theirs: &HelloDatabase,
+    is_same_cluster: bool,
+) -> Result<WelcomeDatabase, StoreError> {
+    let Some(database) = store.database(number)? else {
+        return Ok(absent(number, store.count()));
+    };
+    let log_bytes = database.log.bytes();
+    let commit = database.commit();
+    let history = &commit.history;
+    let held = Held::new(&theirs.origins, &theirs.vv, &history.origins);
+    let judged = |requested| judge(hello.kind, &held, requested, history, is_same_cluster);
+    let mut verdict = judged(theirs.requested_resync);
+    if hello.merges_lost_place && state_of(&verdict) == LinkState::LostPlace {
+        verdict = judged(Some(FullMode::Merge));
     }
-    Ok(answers)
+    Ok(WelcomeDatabase {
+        number,
+        origins: history.origins.clone(),
+        vv: history.vv.clone(),
+        verdict: shorten(verdict, hello.kind, &held, history, log_bytes),
+    })
 }
 
 fn absent(number: u32, count: u32) -> WelcomeDatabase {

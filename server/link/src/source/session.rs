@@ -23,6 +23,8 @@ pub struct SourceSession {
     hello: Arc<Hello>,
     feeds: BTreeMap<u32, Feed>,
     refused: BTreeSet<u32>,
+    /// Whether databases that the handshake did not name are sent, too.
+    sends_all: bool,
     /// Number of the database that was served last.
     last: u32,
     /// Version of the reservations that were announced last; 0 for none.
@@ -54,6 +56,7 @@ impl SourceSession {
             hello: Arc::clone(hello),
             feeds: BTreeMap::new(),
             refused: BTreeSet::new(),
+            sends_all: true,
             last: 0,
             reservations: 0,
         };
@@ -123,11 +126,16 @@ impl SourceSession {
         Ok(())
     }
 
+    /// Limits the session to the databases of its handshake.
+    pub fn exclude_other_databases(&mut self) {
+        self.sends_all = false;
+    }
+
     /// Returns databases that were opened after the handshake.
     fn new_databases<'s>(&self, store: &'s Store) -> impl Iterator<Item = &'s Arc<Database>> {
         store.opened().filter(|database| {
             let number = database.number;
-            !self.feeds.contains_key(&number) && !self.refused.contains(&number)
+            self.sends_all && !self.feeds.contains_key(&number) && !self.refused.contains(&number)
         })
     }
 

@@ -280,6 +280,7 @@ fn unusual() -> Config {
         server-id 127\ncluster-id 00112233445566778899aabbccddeeff00112233\nboot-role waiting\n\
         double-master-ip ::2\ndouble-master-port 7002\ndouble-master-server-id 126\n\
         requirepass-previous p\nlink-secret s\nlink-secret-previous r\nprotected-mode no\n\
+        duplication-port 9122\nduplication-enabled no\n\
         metrics-port 9121\nmetrics-bind 10.0.0.2\n\
         replica-priority 0\nreplica-serve-stale-data no\nreplica-read-only no\n\
         replica-announce-ip x.example\nreplica-announce-port 7003\nrepl-timeout 61\n\

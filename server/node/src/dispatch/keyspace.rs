@@ -80,6 +80,9 @@ fn flush(
         return Ok(());
     }
     for number in numbers {
+        database(server, *number)?.check_open()?;
+    }
+    for number in numbers {
         let mut locked = database(server, *number)?.lock_all(turn.now);
         locked.load_contributors()?;
         match flush_at_once(&mut locked, session, turn) {

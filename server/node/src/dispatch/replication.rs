@@ -1,5 +1,6 @@
 //! Commands for roles, links and acknowledgements.
 
+use super::duplication;
 use super::flow::Flow;
 use crate::config::{Secret, is_host};
 use crate::info;
@@ -30,6 +31,7 @@ pub(super) fn run(
     match id {
         CommandId::Role => role(server, links, reply),
         CommandId::Tandem => return tandem(server, links, args, reply, turn),
+        CommandId::Dup => return duplication::run(links.gateway(), args, reply),
         CommandId::Failover => failover(server, args, reply),
         _ => {
             slaveof(links, args, reply);

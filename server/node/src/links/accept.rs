@@ -11,7 +11,7 @@ use super::wire::{WireError, read_frame, write_message};
 use crate::machine::now;
 use crate::meta::Target;
 use crate::newcomers::{Bounds, Newcomers, Seat};
-use crate::socket::{self, Reading, Socket};
+use crate::socket::{self, Socket};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +19,7 @@ use tandem_link::handshake::{Held, decide};
 use tandem_link::source::{Receiver, SourceSession, check_lives};
 use tandem_link::{FullMode, Hello, Message, Refusal, RefuseCode, Verdict, Welcome};
 use tandem_proto::status::LinkKind;
+use tokio::io::AsyncRead;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
@@ -29,7 +30,7 @@ const TLS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Largest message of a receiver, in bytes: its version vector after a full resync.
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// Limits of connections before the hello.
-const NEWCOMERS: Bounds = Bounds {
+pub(super) const NEWCOMERS: Bounds = Bounds {
     total: 256,
     per_address: 64,
 };
@@ -270,11 +271,11 @@ fn enter<'s>(shared: &'s Shared, attached: &Arc<Attached>) -> Entered<'s> {
 }
 
 /// Reads the receiver's messages until the link ends.
-async fn listen_to(
+pub(super) async fn listen_to(
     shared: &Shared,
     settings: &Settings,
     attached: &Attached,
-    socket: &mut Reading,
+    socket: &mut (impl AsyncRead + Unpin),
 ) -> Result<(), WireError> {
     let mut buffer = Vec::new();
     loop {

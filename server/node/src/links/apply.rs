@@ -18,7 +18,7 @@ use tandem_link::message::MessageError;
 use tandem_link::receiver::{Progress, ReceiveError, Switched};
 use tandem_link::{FullMode, Host, Message, ReceiverSession};
 use tandem_proto::status::LinkKind;
-use tandem_store::{Store, StoreError};
+use tandem_store::{SYSTEM, Store, StoreError};
 use tokio::sync::mpsc::{Receiver, UnboundedSender};
 
 /// Reason why the thread has ended.
@@ -128,6 +128,12 @@ impl Puller {
             if !progress.switched.is_empty() && !session.is_resyncing() {
                 *self.dial.requested_resync.lock() = None;
             }
+            if changed.contains(&SYSTEM) {
+                self.shared
+                    .instance
+                    .refresh_catalog()
+                    .map_err(ReceiveError::from)?;
+            }
             self.note(progress);
             if !answer.is_empty() {
                 drop(outgoing.send(answer));
@@ -139,7 +145,8 @@ impl Puller {
             if has_begun_again {
                 return Ok(());
             }
-            if let Some(number) = appended.filter(|_| self.sync_always) {
+            // A switchover between clusters waits until the catalog is durable everywhere.
+            if let Some(number) = appended.filter(|number| self.sync_always || *number == SYSTEM) {
                 self.sync(number)?;
                 let mut answer = Vec::new();
                 session.acks().durable(&mut answer);

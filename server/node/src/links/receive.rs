@@ -16,7 +16,7 @@ use crate::config::LINK_PORT_OFFSET;
 use crate::machine::{now, uptime_ms};
 use crate::memory;
 use crate::meta::StoredRole;
-use crate::socket::{self, Reading, Socket, Writing};
+use crate::socket::{self, Socket};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -30,6 +30,7 @@ use tandem_link::{
 use tandem_merge::history::Refused;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_store::StoreError;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 
@@ -50,7 +51,7 @@ pub(super) struct Ended {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Failure {
+pub(super) enum Failure {
     #[error(transparent)]
     Wire(#[from] WireError),
     #[error("failed to connect to {target}: {reason}")]
@@ -164,10 +165,21 @@ async fn session(
     if dial.wanted.kind == LinkKind::Peer {
         rival::end_others(shared, &agreed.welcome, &dial.wanted.target.to_string());
     }
+    pull(shared, dial, &settings, agreed, socket).await
+}
+
+/// Receives and applies the source's messages after the handshake, until the connection ends.
+pub(super) async fn pull(
+    shared: &Arc<Shared>,
+    dial: &Arc<Dial>,
+    settings: &Settings,
+    agreed: Agreed,
+    socket: impl AsyncRead + AsyncWrite,
+) -> Result<(), Failure> {
     let refused = first_refusal(&agreed.welcome);
     let (outgoing, to_send) = mpsc::unbounded_channel();
     let (incoming, queue) = mpsc::channel(QUEUE_FRAMES);
-    let begun = tokio::task::block_in_place(|| begin(shared, dial, &settings, agreed));
+    let begun = tokio::task::block_in_place(|| begin(shared, dial, settings, agreed));
     let (puller, session) = begun.map_err(ApplyError::from)?;
     let acks = Arc::clone(session.acks());
     let answers = outgoing.clone();
@@ -175,8 +187,8 @@ async fn session(
     let mut applying = shared.runtime.spawn_blocking(applying);
     let (mut reading, mut writing) = tokio::io::split(socket);
     let ended = tokio::select! {
-        ended = read(shared, dial, &settings, &mut reading, incoming, &outgoing) => ended,
-        ended = write(&settings, &mut writing, to_send) => ended,
+        ended = read(shared, dial, settings, &mut reading, incoming, &outgoing) => ended,
+        ended = write(settings, &mut writing, to_send) => ended,
         ended = keep_time(shared, &acks, &outgoing) => ended,
         ended = retry_refused(refused) => ended,
         applied = &mut applying => {
@@ -319,7 +331,7 @@ async fn read(
     shared: &Shared,
     dial: &Dial,
     settings: &Settings,
-    socket: &mut Reading,
+    socket: &mut (impl AsyncRead + Unpin),
     queue: mpsc::Sender<Received>,
     outgoing: &mpsc::UnboundedSender<Vec<u8>>,
 ) -> Result<(), Failure> {
@@ -363,7 +375,7 @@ async fn read(
 
 async fn write(
     settings: &Settings,
-    socket: &mut Writing,
+    socket: &mut (impl AsyncWrite + Unpin),
     mut to_send: mpsc::UnboundedReceiver<Vec<u8>>,
 ) -> Result<(), Failure> {
     loop {

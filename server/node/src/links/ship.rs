@@ -4,9 +4,9 @@ use super::attached::Attached;
 use super::shared::{PING_PERIOD, Settings, Shared};
 use super::wire::{WireError, write_bytes};
 use crate::machine::now;
-use crate::socket::Writing;
 use tandem_link::SourceSession;
 use tandem_link::source::FeedError;
+use tokio::io::AsyncWrite;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep_until};
 
@@ -30,7 +30,7 @@ pub(super) async fn ship(
     settings: &Settings,
     attached: &Attached,
     session: &mut SourceSession,
-    socket: &mut Writing,
+    socket: &mut (impl AsyncWrite + Unpin),
 ) -> Result<(), ShipError> {
     let store = &shared.instance.store;
     let mut out = Vec::new();

@@ -100,7 +100,12 @@ pub(super) async fn write_bytes(
     bytes: &[u8],
     timeout: Duration,
 ) -> Result<(), WireError> {
-    time::timeout(timeout, socket.write_all(bytes))
+    let write = async {
+        socket.write_all(bytes).await?;
+        // TLS keeps what the kernel did not take until the next write.
+        socket.flush().await
+    };
+    time::timeout(timeout, write)
         .await
         .map_err(|_| WireError::Silent(timeout))??;
     Ok(())

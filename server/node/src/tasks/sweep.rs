@@ -68,10 +68,11 @@ impl Sweeper {
                 database,
                 notifier: &instance.notifier,
                 meta: &meta,
+                members: instance.members_of(database.number),
                 now: instance.clock.now(),
                 absence_ms: absence.as_millis() as u64,
                 is_writer: instance.is_writable(),
-                is_hub,
+                is_passive: is_hub || database.check_open().is_err(),
             };
             let mut expired = Swept::default();
             let done = judge.sweep(self.hand, end, &mut expired);
@@ -121,11 +122,12 @@ struct Judge<'a> {
     database: &'a Database,
     notifier: &'a Notifier,
     meta: &'a Meta,
+    members: Vec<u32>,
     now: Stamp,
     absence_ms: u64,
     is_writer: bool,
-    /// A hub does not remove keys, but writes heartbeats for the members.
-    is_hub: bool,
+    /// A hub and a closed database do not remove keys, but write heartbeats for the members.
+    is_passive: bool,
 }
 
 impl Judge<'_> {
@@ -177,7 +179,7 @@ impl Judge<'_> {
                 let commit = self.database.commit();
                 let others = self.others(&commit);
                 for ended in &found.ended {
-                    if self.may_go(&commit, &others, ended, swept) && !self.is_hub {
+                    if self.may_go(&commit, &others, ended, swept) && !self.is_passive {
                         keys.push(&ended.key);
                     } else if self.passed_ms(ended) > AWAY_MS {
                         stays.push(&ended.key);
@@ -188,7 +190,7 @@ impl Judge<'_> {
                 self.database.put_away(key, self.now);
             }
         }
-        if self.is_writer && !self.is_hub {
+        if self.is_writer && !self.is_passive {
             keys.extend(found.hollow.iter().map(Vec::as_slice));
         } else {
             self.database.keep(found.hollow.iter().map(Vec::as_slice));
@@ -200,7 +202,7 @@ impl Judge<'_> {
             }
         }
         for key in &found.dead {
-            let dropped = self.database.drop_dead(key, &self.meta.members)?;
+            let dropped = self.database.drop_dead(key, &self.members)?;
             if dropped.is_left {
                 self.database.keep(std::iter::once(key.as_slice()));
             }
@@ -213,7 +215,7 @@ impl Judge<'_> {
 
     /// Returns the latest known life of each other member.
     fn others(&self, commit: &Commit) -> Vec<Option<OriginIndex>> {
-        let members = self.meta.members.iter();
+        let members = self.members.iter();
         members
             .filter(|member| **member != self.meta.server_id)
             .map(|member| commit.history.newest_life(*member))

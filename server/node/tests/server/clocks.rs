@@ -1,6 +1,6 @@
 //! A TTL lasts what was asked for, whatever clocks do.
 
-use crate::support::{Client, Site, converged, pair_on, until};
+use crate::support::{Client, Site, converged, pair_on, star_on, until};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use tandem_merge::steady::Reading;
@@ -121,6 +121,43 @@ fn a_ttl_lasts_although_the_other_masters_clock_is_ahead() {
         assert!(!exists(&mut client, "theirs"), "{ahead_ms}");
         assert!(!exists(&mut client, "l"), "{ahead_ms}");
     }
+}
+
+#[test]
+fn h29_a_member_whose_clock_is_ahead_raises_an_alarm_and_wins_only_until_it_is_right() {
+    const AHEAD_MS: i64 = 600_000;
+    let times = [Time::default(), Time::default()];
+    times[0].set_by(AHEAD_MS);
+    let [mut hub, ahead, right] = star_on(&[], times.each_ref().map(Time::machine));
+    let winner_of_conflict = |hub: &mut Site| {
+        hub.end();
+        ahead.client().ok(&["SET", "k", "earlier"]);
+        for time in &times {
+            time.pass(1_000);
+        }
+        right.client().ok(&["SET", "k", "later"]);
+        hub.begin();
+        converged(&ahead, &right);
+        right.client().text(&["GET", "k"])
+    };
+    assert_eq!(winner_of_conflict(&mut hub), "earlier");
+    for site in [&hub, &right] {
+        until("the skew is reported", || {
+            site.status().clock_skew_ms > 500_000
+        });
+    }
+    right.client().ok(&["SET", "k", "informed"]);
+    converged(&ahead, &right);
+    assert_eq!(ahead.client().text(&["GET", "k"]), "informed");
+
+    // The instance follows the corrected clock by 1 % of the time that passes.
+    times[0].set_by(-AHEAD_MS);
+    for time in &times {
+        time.pass(101 * AHEAD_MS);
+    }
+    until("the later write wins", || {
+        winner_of_conflict(&mut hub) == "later"
+    });
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! TLS: clients, links, and certificates that are replaced.
 
-use super::support::{Client, Site, TIMEOUT, converged, free_port, until, wait_for_replica};
+use super::support::{
+    Client, Site, TIMEOUT, bulk, converged, free_port, star_on, until, wait_for_replica,
+};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -211,6 +213,54 @@ fn certificates_are_replaced_while_the_server_runs() {
     assert_eq!(held, Some(authority.text("server.crt").as_str()));
 }
 
+#[test]
+fn h16_a_hub_relays_while_the_link_secret_and_the_certificates_change() {
+    let authority = Authority::new();
+    authority.sign("old");
+    authority.sign("new");
+    let files = authority.configuration("old");
+    let mut words: Vec<&str> = files.iter().map(String::as_str).collect();
+    words.extend(["--tls-replication", "yes", "--link-secret", "hidden-old"]);
+    let mut sites = star_on(&words, Default::default());
+    let exchange = |sites: &[Site; 3]| {
+        let before = sites[1].client().integer(&["INCR", "n"]);
+        sites[2].client().integer(&["INCR", "n"]);
+        for site in sites {
+            until("both increments arrive", || {
+                site.client().call(&["GET", "n"]) == bulk(&(before + 1).to_string())
+            });
+        }
+        let links = sites.iter().flat_map(|site| site.status().links);
+        links.map(|link| link.partial_resyncs).collect::<Vec<_>>()
+    };
+    let handshakes = exchange(&sites);
+    let (certificate, key) = (authority.text("new.crt"), authority.text("new.key"));
+    let changes: [&[&str]; 3] = [
+        &[
+            "link-secret",
+            "hidden-new",
+            "link-secret-previous",
+            "hidden-old",
+        ],
+        &["tls-cert-file", &certificate, "tls-key-file", &key],
+        &["link-secret-previous", ""],
+    ];
+    for change in changes {
+        for site in &sites {
+            site.client().ok(&[&["CONFIG", "SET"], change].concat());
+            assert_eq!(exchange(&sites), handshakes, "a link was cut by {change:?}");
+        }
+    }
+    for shown in [["INFO", "everything"], ["TANDEM", "STATUS"]] {
+        assert!(!sites[0].client().text(&shown).contains("hidden"));
+    }
+    sites[0].restart();
+    sites[0]
+        .client()
+        .ok(&["CONFIG", "SET", "link-secret", "hidden-new"]);
+    exchange(&sites);
+}
+
 /// Forwards connections, and keeps what passes.
 fn listen_in(from: u16, to: u16) -> Arc<Mutex<Vec<u8>>> {
     let passed = Arc::new(Mutex::new(Vec::new()));
@@ -284,4 +334,31 @@ fn nothing_of_a_link_is_readable_on_its_way() {
     };
     assert!(replicates("no"), "the test sees what is sent in clear");
     assert!(!replicates("yes"));
+}
+
+#[test]
+fn nothing_between_two_clusters_is_readable_on_its_way() {
+    const VALUE: &str = "kept-from/those:who.listen";
+    let (key, port, proxy) = ("5e".repeat(32), free_port(), free_port());
+    let passed = listen_in(proxy, port);
+    let east = Site::start(&["--server-id", "1"]);
+    let west = Site::start(&["--server-id", "2", "--duplication-port", &port.to_string()]);
+    let dial = ["DIAL", "127.0.0.1", &proxy.to_string()];
+    for (site, own, other, dial) in [
+        (&east, "east", "west", &dial[..]),
+        (&west, "west", "east", &[]),
+    ] {
+        let mut client = site.client();
+        client.ok(&["DUP", "CLUSTER", own]);
+        client.ok(&[&["DUP", "REMOTE", other, "KEY", &key], dial].concat());
+        client.integer(&["DUP", "ADD", "0", other]);
+        assert!(!client.text(&["TANDEM", "STATUS"]).contains(&key));
+    }
+    east.client().ok(&["SET", "k", VALUE]);
+    until("the value arrives", || {
+        west.client().call(&["GET", "k"]) == bulk(VALUE)
+    });
+    let passed = String::from_utf8_lossy(&passed.lock().expect("whole")).into_owned();
+    assert!(passed.contains("east"), "the test sees the server name");
+    assert!(!passed.contains(VALUE) && !passed.contains(&key) && !passed.contains("summaries"));
 }

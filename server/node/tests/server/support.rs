@@ -328,3 +328,23 @@ pub(crate) fn converged(one: &Site, two: &Site) {
         digest(one) == digest(two)
     });
 }
+
+/// Starts a hub and a member on each of these machines, and links them. The hub comes first.
+pub(crate) fn star_on(words: &[&str], [one, two]: [Machine; 2]) -> [Site; 3] {
+    let sites = [("100", Machine::default()), ("1", one), ("2", two)].map(|(id, machine)| {
+        let mut site = Site::prepare(words);
+        site.configure(&["--server-id", id, "--cluster-id", &"0".repeat(40)]);
+        site.begin_on(machine);
+        site.client().ok(&["TANDEM", "MEMBERS", "100", "1", "2"]);
+        site
+    });
+    let ([hub, one, two], host) = (sites.each_ref().map(Site::port_text), "127.0.0.1");
+    sites[0].client().ok(&["CONFIG", "SET", "hub", "yes"]);
+    sites[0]
+        .client()
+        .ok(&["TANDEM", "PEERS", host, &one, "1", host, &two, "2"]);
+    for member in &sites[1..] {
+        member.client().ok(&["TANDEM", "PEERS", host, &hub, "100"]);
+    }
+    sites
+}

@@ -267,7 +267,6 @@ impl Database {
         let segment_bytes = options.segment_bytes;
         let frame = Frame::resume(&recovered, LogOptions { segment_bytes });
         let last = manifest.stamp;
-        let log = Log::new(Arc::clone(disk), directory.join("log"), recovered);
         let upkeep = Upkeep {
             tree_counts: manifest.counts,
             replay_from: manifest.replay_from,
@@ -285,7 +284,7 @@ impl Database {
         let database = Self {
             number,
             cells: replay.cells,
-            log: Arc::new(log),
+            log: Log::new(Arc::clone(disk), directory.join("log"), recovered).into(),
             commit: Mutex::new(commit),
             directory: directory.to_path_buf(),
             disk: Arc::clone(disk),
@@ -308,6 +307,7 @@ impl Database {
             side_bytes: AtomicUsize::new(0),
             next_tree,
             sharing: Mutex::new(()),
+            closed: AtomicBool::new(false),
             own: AtomicU32::new(u32::MAX),
         };
         Ok((Arc::new(database), report))

@@ -490,6 +490,20 @@ pub(in super::super) static KEYS: &[Key] = &[
         |c| show::seconds_or_never(c.peer_log_max_age)
     ),
     key!(
+        "duplication-port",
+        AtStart,
+        One,
+        |c, v| c.duplication_port = value::number(v, 0..=65_535)?,
+        |c| c.duplication_port.to_string()
+    ),
+    key!(
+        "duplication-enabled",
+        AtRunTime,
+        One,
+        |c, v| c.duplication_enabled = value::flag(v)?,
+        |c| show::yes_no(c.duplication_enabled)
+    ),
+    key!(
         "on-lost-place",
         AtRunTime,
         One,

@@ -90,6 +90,10 @@ macro_rules! server_commands {
             "6.2.0" "O(1)"
             "[TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]"
             "Hands the role of primary over to a replica.",
+        Dup "dup" -2 [ADMIN NOSCRIPT STALE NO_MULTI] []
+            "0.1.0" "O(1)"
+            "subcommand [argument...]"
+            "Manages the duplication of databases to other clusters.",
         Tandem "tandem" -2 [ADMIN NOSCRIPT LOADING STALE NO_MULTI] []
             "0.1.0" "O(1)"
             "subcommand [argument...]"

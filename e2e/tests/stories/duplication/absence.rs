@@ -1,0 +1,118 @@
+//! A duplication is interrupted. It continues from the log, or with a copy beyond the limit.
+
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+use tandem_e2e::client::wait_for;
+use tandem_e2e::story::load::Load;
+use tandem_e2e::story::{Server, Story, wait_until_equal};
+
+use super::site::{KEY, Site, ask, dial};
+use crate::stage::{TIMEOUT, replica_of, wait_for_value};
+
+const SHORT_LOG: [(&str, &str); 2] = [("binlog-file-size", "1mb"), ("expire-logs-nums", "1")];
+
+/// Writes about eight segments of log.
+fn fill(site: &Site, prefix: &str) -> Result<()> {
+    Load::new(prefix, 0..8_000)
+        .with_value_bytes(1000)
+        .write(site.at(), 2)
+        .map(drop)
+}
+
+fn wait_for_purge(server: &Server, segments_max: usize) -> Result<()> {
+    wait_for("a purged log", TIMEOUT, || {
+        server.instance().ask::<String>(&["SAVE"])?;
+        let count = std::fs::read_dir(server.data().join("db0/log"))?.count();
+        ensure!(count <= segments_max, "{count} segments");
+        Ok(Some(()))
+    })
+}
+
+#[test]
+fn p5_p6_p8_a_paused_duplication_continues_from_the_log_of_a_promoted_replica() -> Result<()> {
+    let story = Story::begin("P5, P6, P8, P10");
+    let [mut east, west] = Site::two(&SHORT_LOG)?;
+    let mut replica = replica_of(east.master.port(), &SHORT_LOG)?;
+    let id = east.duplicate(&west, "")?;
+    fill(&east, "sent")?;
+    let before = east.wait_for("confirmations", |one| one.confirmed >= Some(8_000))?;
+    east.run(&format!("DUP PAUSE 0 {id}"))?;
+    west.wait_for_reason("has paused")?;
+    fill(&east, "kept")?;
+    wait_until_equal(&[east.at(), replica.instance()], TIMEOUT)?;
+    wait_for_purge(&replica, 12)?;
+    east.fail_over(&mut replica)?;
+    let paused = east.wait_for("lag", |one| one.lag_ms > 1_000 && one.pending >= 8_000)?;
+    ensure!(
+        paused.confirmed >= before.confirmed && west.at().keys()? == 8_000,
+        "{paused:?}"
+    );
+    replica.start_again()?;
+    east.run(&format!("DUP START 0 {id}"))?;
+    let (equal_ms, begun) = (east.equals(&west)?, Instant::now());
+    wait_for_purge(&east.master, 3)?;
+    story.says(format_args!(
+        "equal after {equal_ms} ms, log purged {:?} later",
+        begun.elapsed()
+    ));
+    let after = east.wait_for("no lag", |one| one.lag_ms == 0)?;
+    ensure!(after.traffic.copies == 0, "{after:?}");
+    Ok(())
+}
+
+#[test]
+fn p7_beyond_the_limit_the_log_is_purged_and_the_data_is_merged() -> Result<()> {
+    let story = Story::begin("P7");
+    let [east, west] = Site::two(&SHORT_LOG)?;
+    east.run("SET gone 1")?;
+    east.duplicate(&west, "KEEPBYTES 2000000")?;
+    west.line.cut();
+    east.run("DEL gone")?;
+    west.run("SET theirs 1")?;
+    fill(&east, "k")?;
+    wait_for_purge(&east.master, 3)?;
+    east.wait_for("the need of a copy", |one| one.needs_copy)?;
+    west.line.heal();
+    story.says(format_args!("equal after {} ms", east.equals(&west)?));
+    ensure!(ask::<Vec<Option<u8>>>(east.at(), "MGET gone theirs")? == [None, Some(1)]);
+    east.wait_for("one copy", |one| !one.needs_copy && one.traffic.copies == 1)
+        .map(drop)
+}
+
+#[test]
+fn p17_p24_p25_the_switch_and_the_keys_decide_whether_anything_is_sent() -> Result<()> {
+    let story = Story::begin("P17, P24, P25");
+    let [east, west] = Site::two(&[])?;
+    east.duplicate(&west, "")?;
+    let (new, dial) = ("f".repeat(64), dial(&west.line));
+    let interruptions = [
+        (
+            "CONFIG SET duplication-enabled no".to_owned(),
+            "duplication-enabled",
+            &east,
+            "CONFIG SET duplication-enabled yes".to_owned(),
+        ),
+        (
+            format!("DUP REMOTE west KEY {new} {dial}"),
+            "the same key",
+            &west,
+            format!("DUP REMOTE east KEY {KEY} KEY {new}"),
+        ),
+    ];
+    for (count, (change, reason, site, remedy)) in (0..).zip(interruptions) {
+        east.run(&change)?;
+        east.wait_for_reason(reason)?;
+        east.run(&format!("SET k{count} 1"))?;
+        east.wait_for("lag", |one| one.lag_ms > 500)?;
+        ensure!(west.at().keys()? == count, "after {change}");
+        site.run(&remedy)?;
+        story.says(format_args!("equal after {} ms", east.equals(&west)?));
+    }
+    west.run(&format!("DUP REMOTE east KEY {new}"))?;
+    west.run("SET back 1")?;
+    wait_for_value(east.at(), "back", "1")?;
+    ensure!(east.status()?.traffic.copies == 0);
+    ensure!(!(east.master.output() + &west.master.output()).contains(KEY));
+    Ok(())
+}

@@ -1,0 +1,129 @@
+//! The right to write moves between clusters.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use tandem_e2e::client::wait_for;
+use tandem_e2e::story::Story;
+
+use super::site::{Site, ask};
+use crate::stage::{TIMEOUT, replica_of, replica_with_id};
+
+const CLOSED: &str = "written in another cluster";
+
+/// Repeats a command until it is accepted.
+fn insist(site: &Site, command: &str) -> Result<()> {
+    wait_for(command, TIMEOUT, || site.run(command).map(Some))
+}
+
+/// Duplicates database 0 and makes `east` its only writer.
+fn begin(east: &Site, west: &Site) -> Result<()> {
+    east.duplicate(west, "")?;
+    insist(east, "DUP WRITER 0 east")?;
+    west.wait_for("a writer", |one| one.writer.epoch == 1)?;
+    west.refuses("SET k 1", CLOSED)
+}
+
+#[test]
+fn p19_p21_a_counter_never_repeats_a_value_while_the_writer_moves() -> Result<()> {
+    let story = Story::begin("P19, P21");
+    let [east, west] = Site::two(&[])?;
+    let _replicas = [
+        replica_of(east.master.port(), &[])?,
+        replica_with_id(west.master.port(), 2, &[])?,
+    ];
+    begin(&east, &west)?;
+    west.line.delay(Duration::from_millis(25));
+    let mut expected = 0;
+    for (asked, old, new) in [
+        (&east, &east, &west),
+        (&east, &west, &east),
+        (&west, &east, &west),
+    ] {
+        let command = format!("DUP WRITER 0 {}", new.name);
+        let (mut last, mut is_asked) = (Instant::now(), false);
+        wait_for("the new writer", TIMEOUT, || {
+            for site in [old, new] {
+                let Ok(value) = ask::<u64>(site.at(), "INCR n") else {
+                    continue;
+                };
+                expected += 1;
+                assert_eq!(value, expected, "in {}", site.name);
+                if site.name == new.name {
+                    return Ok(Some(()));
+                }
+                last = Instant::now();
+            }
+            is_asked = is_asked || asked.run(&command).is_ok();
+            Ok(None)
+        })?;
+        story.says(format_args!(
+            "no writer for {:?} at a round trip of 50 ms",
+            last.elapsed()
+        ));
+        old.refuses("INCR n", CLOSED)?;
+    }
+    ensure!(east.status()?.traffic.copies == 0);
+    Ok(())
+}
+
+#[test]
+fn p20_p34_a_forced_writer_opens_at_once_and_the_tail_is_merged_later() -> Result<()> {
+    let _story = Story::begin("P20, P34");
+    let [east, west] = Site::two(&[])?;
+    begin(&east, &west)?;
+    west.line.cut();
+    west.wait_for_reason("not connected")?;
+    west.refuses(
+        "DUP WRITER 0 west",
+        "east is not connected; nothing was changed",
+    )?;
+    east.run("INCR n")?;
+    west.run("DUP WRITER 0 west FORCE")?;
+    west.run("INCRBY n 2")?;
+    west.line.heal();
+    east.equals(&west)?;
+    east.wait_for("the new writer", |one| one.writer.epoch == 2)?;
+    east.refuses("INCR n", CLOSED)?;
+    ensure!(ask::<u8>(west.at(), "GET n")? == 3);
+
+    west.line.cut();
+    east.run("DUP WRITER 0 east FORCE")?;
+    west.run("DUP WRITER 0 any FORCE")?;
+    west.line.heal();
+    wait_for("one appointment", TIMEOUT, || {
+        Ok((east.status()?.writer == west.status()?.writer).then_some(()))
+    })
+}
+
+#[test]
+fn p22_p31_a_switchover_waits_for_every_instance_of_the_old_writer() -> Result<()> {
+    let _story = Story::begin("P22, P31");
+    let [mut east, mut west] = Site::two(&[])?;
+    let mut replica = replica_of(east.master.port(), &[])?;
+    begin(&east, &west)?;
+    east.run("INCR n")?;
+    // The replica still counts as present, but never confirms the appointment.
+    replica.pause()?;
+    east.run("DUP WRITER 0 west")?;
+    east.refuses("INCR n", CLOSED)?;
+    let name = format!("replica 127.0.0.1:{}", replica.port());
+    west.wait_for("the replica's name", |one| {
+        one.writer.waits_for.contains(&name)
+    })?;
+    east.refuses("DUP WRITER 0 east", &name)?;
+    west.master.kill();
+    west.master.start_again()?;
+    west.refuses("INCR n", CLOSED)?;
+
+    east.master.kill();
+    replica.resume()?;
+    east.fail_over(&mut replica)?;
+    replica.start_again()?;
+    insist(&west, "INCR n")?;
+    east.refuses("INCR n", CLOSED)?;
+    ensure!(ask::<u8>(west.at(), "GET n")? == 2);
+
+    east.run(&format!("DUP REMOVE 0 {}", east.status()?.id))?;
+    east.run("INCR n")
+}

@@ -1,0 +1,32 @@
+//! Duplication of databases between clusters that have no common control plane. This module makes
+//! the decisions; the server moves the bytes.
+//!
+//! ```text
+//! DUP commands ─▶ Catalog ─ replicated like data ─▶ every instance: members, kept log, closed databases
+//!                  │  ▲ ◀──────── GroupReport ───── every master: what all its instances have on disk
+//!          Summary ▼  │ Summary
+//!          gateways of other clusters
+//! ```
+//!
+//! Records travel over ordinary sessions, one per database and direction, as long as
+//! [`Catalog::flows`] lists them.
+
+mod advance;
+mod border;
+mod catalog;
+mod command;
+mod describe;
+mod facts;
+mod summary;
+mod topology;
+mod writer;
+
+#[cfg(test)]
+mod tests;
+
+pub use advance::Flow;
+pub use border::admit;
+pub use catalog::{Catalog, GroupReport, Key, Promise, Remote};
+pub use command::{Command, CommandError};
+pub use facts::{Facts, Holding, Holdings};
+pub use summary::Summary;

@@ -1,0 +1,209 @@
+//! The steps that a gateway takes by itself. All are repeatable, so a successor continues from the
+//! catalog alone.
+//!
+//! ```text
+//! Init ─ every instance keeps the log ─▶ Prepare ─ both sides agree, all know the members ─▶ Copy
+//!                                           ▲                                                  │
+//!                                           └─ the other side was removed ── Log ◀─ the data is there
+//! ```
+
+use super::catalog::{Catalog, Promise};
+use super::facts::{Facts, applied};
+use super::summary::{DatabaseSummary, Definition, State, Summary};
+use crate::reservations::Place;
+use std::collections::{BTreeMap, BTreeSet};
+use tandem_proto::status::duplication::{Direction, Phase};
+
+/// Largest number of clusters that a catalog knows.
+const CLUSTERS_MAX: usize = 256;
+
+/// One direction of a duplication in which records travel.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Flow {
+    /// Id of the duplication.
+    pub id: u64,
+    /// Name of the other cluster.
+    pub remote: String,
+    /// Number of the database here.
+    pub database: u32,
+    /// Number of the database there.
+    pub target: u32,
+    /// Whether this cluster is the source.
+    pub is_outgoing: bool,
+}
+
+impl Catalog {
+    /// Stores the summaries that the gateway of `remote` has sent. An error refuses that cluster.
+    pub fn receive(
+        &mut self,
+        remote: &str,
+        summaries: &[Summary],
+        facts: &Facts,
+    ) -> Result<(), String> {
+        for theirs in summaries {
+            let known = self.summaries.get(&theirs.name);
+            if known.is_some_and(|known| known.version > theirs.version || known == theirs) {
+                continue;
+            }
+            if theirs.name == self.name {
+                // A former gateway wrote it, and its catalog has not arrived here.
+                let own = self.summaries.entry(self.name.clone()).or_default();
+                own.version = theirs.version.saturating_add(1);
+            } else if known.is_none() && self.summaries.len() >= CLUSTERS_MAX {
+                return Err(format!("more than {CLUSTERS_MAX} clusters are connected"));
+            } else if known.is_none_or(|known| known.version < theirs.version) {
+                if theirs.name == remote {
+                    self.check_server_ids(theirs, facts)?;
+                }
+                self.summaries.insert(theirs.name.clone(), theirs.clone());
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes all steps that are possible now, and updates the own summary.
+    pub fn advance(&mut self, facts: &Facts) {
+        self.summarise(facts);
+        for database in self.databases() {
+            self.advance_writer(database, facts);
+        }
+        let steps = self
+            .active()
+            .filter_map(|one| Some((one.id, self.next_phase(one, facts)?)));
+        for (id, (phase, partner)) in steps.collect::<Vec<_>>() {
+            let progress = self.progress.entry(id).or_default();
+            if progress.partner != partner {
+                progress.confirmed = Place::default();
+            }
+            (progress.phase, progress.partner) = (phase, partner);
+        }
+        self.summarise(facts);
+    }
+
+    /// Returns the next phase of a duplication with its partner, or `None` if it stays as it is.
+    fn next_phase(&self, one: &Definition, facts: &Facts) -> Option<(Phase, Option<u64>)> {
+        let partner = self.partner(one.id);
+        let mirror = self.mirror(&self.name, &one.terms);
+        let mirror = mirror.filter(|mirror| Some(mirror.definition.id) == partner);
+        match (self.phase(one.id), mirror) {
+            (Phase::Init, _) => {
+                let mut reports = facts.groups.iter().map(|id| self.groups.get(id));
+                reports
+                    .all(|report| {
+                        report.is_some_and(|it| it.promise.duplications.contains(&one.id))
+                    })
+                    .then_some((Phase::Prepare, partner))
+            }
+            (Phase::Prepare, _) => {
+                let mirror = self.check_start(one).ok()?;
+                Some((Phase::Copy, Some(mirror.definition.id)))
+            }
+            (_, None) => Some((Phase::Prepare, partner)),
+            (Phase::Copy, Some(mirror)) if mirror.partner == Some(one.id) => {
+                let here = applied(&facts.own, one.terms.database);
+                let there = applied(facts.remotes.get(&one.terms.remote)?, one.terms.target);
+                (is_copied(one, here, there) && is_copied(&mirror.definition, there, here))
+                    .then_some((Phase::Log, partner))
+            }
+            _ => None,
+        }
+    }
+
+    /// Stores what other clusters hold durably, which releases log on all instances. Each change is a
+    /// record, so this is called only once a second.
+    pub fn confirm(&mut self, facts: &Facts) {
+        for (id, progress) in &mut self.progress {
+            let one = self.definitions.get(id);
+            let Some(one) = one.filter(|one| one.state != State::Removed) else {
+                continue;
+            };
+            let here = applied(&facts.own, one.terms.database);
+            let before = progress.confirmed.clone();
+            let report = facts.remotes.get(&one.terms.remote);
+            if let Some(there) = report.and_then(|report| report.get(&one.terms.target))
+                && progress.phase >= Phase::Copy
+            {
+                let mut durable = there.durable.clone();
+                durable.meet(here);
+                progress.confirmed.join(&durable);
+            }
+            let since = progress.stalled_since_ms;
+            let since = since.filter(|_| progress.confirmed == before);
+            let is_behind = progress.confirmed.lacks(here) > 0;
+            progress.stalled_since_ms = is_behind.then(|| since.unwrap_or(facts.now_ms));
+        }
+    }
+
+    fn summarise(&mut self, facts: &Facts) {
+        let reports = || facts.groups.iter().map(|id| self.groups.get(id));
+        let mut databases: BTreeMap<u32, DatabaseSummary> = BTreeMap::new();
+        for one in self.definitions.values() {
+            let database = databases.entry(one.terms.database).or_default();
+            database.edges.push(self.edge(one));
+        }
+        for (number, database) in &mut databases {
+            let promised = reports().map(|report| {
+                let members = report.and_then(|one| one.promise.members.get(number));
+                members.cloned().unwrap_or_default()
+            });
+            database.members = promised.reduce(|all, one| &all & &one).unwrap_or_default();
+            database.appointment = self.appointments.get(number).cloned();
+            database.closed_at = self.closed_at(*number, facts);
+        }
+        let missing = reports().find_map(|report| report?.missing.as_ref());
+        let obstacle = missing.map(|name| format!("{name} is not connected"));
+        let own = self.summaries.entry(self.name.clone()).or_default();
+        let summary = Summary {
+            name: self.name.clone(),
+            version: own.version,
+            groups: facts.groups.clone(),
+            obstacle,
+            databases,
+        };
+        if summary != *own {
+            let version = facts.now_ms.max(own.version.saturating_add(1));
+            *own = Summary { version, ..summary };
+        }
+    }
+
+    /// Returns what a group can promise once all its instances have this catalog on disk.
+    pub fn promise(&self) -> Promise {
+        let databases = self.databases();
+        let pending = |number: &u32| Some((*number, self.pending_appointment(*number)?.ticket));
+        let members = |number: &u32| (*number, self.remote_members(*number));
+        Promise {
+            duplications: self.active().map(|one| one.id).collect(),
+            members: databases.iter().map(members).collect(),
+            closed: databases.iter().filter_map(pending).collect(),
+        }
+    }
+
+    /// Returns the sessions that should run. A database that its source has never used needs none.
+    pub fn flows(&self, facts: &Facts) -> BTreeSet<Flow> {
+        let mut flows = BTreeSet::new();
+        for one in self.active() {
+            let terms = &one.terms;
+            let Some(there) = facts.remotes.get(&terms.remote) else {
+                continue;
+            };
+            let flow = |is_outgoing| Flow {
+                id: one.id,
+                remote: terms.remote.clone(),
+                database: terms.database,
+                target: terms.target,
+                is_outgoing,
+            };
+            let (sends, receives) = self.directions(one);
+            flows.extend((sends && facts.own.contains_key(&terms.database)).then(|| flow(true)));
+            flows.extend((receives && there.contains_key(&terms.target)).then(|| flow(false)));
+        }
+        flows
+    }
+}
+
+/// Whether the data that one side had at the start has arrived, as far as that side still has it.
+fn is_copied(side: &Definition, source: &Place, receiver: &Place) -> bool {
+    let mut goal = side.start.clone();
+    goal.meet(source);
+    side.terms.direction == Direction::In || receiver.lacks(&goal) == 0
+}

@@ -1,0 +1,42 @@
+//! The check of every message from another cluster. It confines that cluster to one database, and to
+//! messages that merge data.
+
+use crate::message::{FullMode, Message, Verdict};
+use tandem_proto::status::LinkKind;
+
+/// Renumbers a message to the own `number` of the session's database. Returns `None` for a message that
+/// another cluster must not send.
+pub fn admit(mut message: Message<'_>, number: u32) -> Option<Message<'_>> {
+    match &mut message {
+        Message::Hello(hello) => match (hello.kind, hello.databases.as_mut_slice()) {
+            (LinkKind::Peer, [only]) => only.number = number,
+            _ => return None,
+        },
+        Message::Welcome(welcome) => match welcome.databases.as_mut_slice() {
+            [only] if !discards(&only.verdict) => only.number = number,
+            _ => return None,
+        },
+        Message::Ack(ack) => ack.database = number,
+        Message::Origins { database, .. }
+        | Message::Records { database, .. }
+        | Message::Head { database, .. }
+        | Message::Held { database, .. }
+        | Message::FullBegin { database, .. }
+        | Message::FullPart { database, .. }
+        | Message::FullSlice { database, .. }
+        | Message::FullEnd { database, .. }
+        | Message::FullDone { database, .. } => *database = number,
+        Message::Ping { .. } | Message::Pong { .. } | Message::Bye { .. } => {}
+        Message::Challenge(_)
+        | Message::Proofs(_)
+        | Message::Proved(_)
+        | Message::Refuse(_)
+        | Message::Reservations { .. }
+        | Message::Publication { .. } => return None,
+    }
+    Some(message)
+}
+
+fn discards(verdict: &Verdict) -> bool {
+    matches!(verdict, Verdict::Full(mode) if *mode != FullMode::Merge)
+}

@@ -1,0 +1,231 @@
+//! Everything that a cluster stores about duplications, and its form as the fields of a hash.
+//!
+//! The hash is replicated within the cluster and merged like any other: of two concurrent writes to
+//! a field, the later one wins. Each field therefore has a single writer, except during a failover.
+//! An appointment must not be replaced by an older one even then, so each has a field of its own.
+
+use super::summary::{Appointment, Definition, State, Summary, Ticket};
+use crate::reservations::Place;
+use hmac::{Hmac, Mac as _};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
+use tandem_proto::status::duplication::Phase;
+
+/// The duplications of a cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Catalog {
+    /// Name of this cluster; empty until `DUP CLUSTER`.
+    pub name: String,
+    /// Server id of the group whose master talks to other clusters.
+    pub gateway: u32,
+    /// The address book, by name.
+    pub remotes: BTreeMap<String, Remote>,
+    /// Summaries of this cluster and of all that it has heard of, by name.
+    pub summaries: BTreeMap<String, Summary>,
+    /// Reports of the own groups, by server id.
+    pub groups: BTreeMap<u32, GroupReport>,
+    pub(super) definitions: BTreeMap<u64, Definition>,
+    pub(super) progress: BTreeMap<u64, Progress>,
+    pub(super) appointments: BTreeMap<u32, Appointment>,
+}
+
+/// An entry of the address book.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Remote {
+    /// Valid keys: one, or two during a rotation.
+    pub keys: Vec<Key>,
+    /// Hosts and ports to dial in turn; empty if the other cluster dials.
+    pub addresses: Vec<(String, u16)>,
+}
+
+/// A random secret that two clusters share.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Key(String);
+
+impl Key {
+    /// Accepts 64 hex digits. A password would not do: its public key could be used to guess it.
+    pub fn parse(text: &str) -> Option<Self> {
+        let is_valid = text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        is_valid.then(|| Self(text.to_owned()))
+    }
+
+    /// Returns a name for the key that does not reveal it.
+    pub fn id(&self) -> String {
+        let mut digest = format!("{:x}", Sha256::digest(&self.0));
+        digest.truncate(16);
+        digest
+    }
+
+    /// Derives the private key of one of the two clusters.
+    pub fn seed_of(&self, cluster: &str) -> [u8; 32] {
+        let mac = Hmac::<Sha256>::new_from_slice(self.0.as_bytes());
+        let mac = mac.expect("HMAC takes keys of any length");
+        let mac = mac.chain_update(b"tandem cluster\0").chain_update(cluster);
+        mac.finalize().into_bytes().into()
+    }
+}
+
+impl std::fmt::Debug for Key {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Key({})", self.id())
+    }
+}
+
+/// What the master of a group tells the gateway.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupReport {
+    /// Parts of the catalog that every instance of the group has on disk.
+    pub promise: Promise,
+    /// Contents of the databases that the promise calls closed.
+    pub closed_at: BTreeMap<u32, Place>,
+    /// An instance or peer that is not linked with the master.
+    pub missing: Option<String>,
+}
+
+/// Parts of the catalog that other clusters rely on.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Promise {
+    /// Duplications for which log is kept.
+    pub(super) duplications: BTreeSet<u64>,
+    /// Groups of other clusters that count as members, by database.
+    pub(super) members: BTreeMap<u32, BTreeSet<u32>>,
+    /// Databases that are closed for a switchover in progress.
+    pub(super) closed: BTreeMap<u32, Ticket>,
+}
+
+impl Promise {
+    /// Returns the databases that are closed for a switchover in progress.
+    pub fn closed(&self) -> impl Iterator<Item = u32> {
+        self.closed.keys().copied()
+    }
+}
+
+/// How far a duplication has come.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Progress {
+    /// `Init`, `Prepare`, `Copy` or `Log`.
+    pub(super) phase: Phase,
+    /// Id of the other side's definition with which it has started.
+    pub(super) partner: Option<u64>,
+    /// Records that are durable in the other cluster.
+    pub(super) confirmed: Place,
+    /// Unix milliseconds since which records are pending and `confirmed` has not moved.
+    pub(super) stalled_since_ms: Option<u64>,
+}
+
+/// Value of one field of the hash.
+#[derive(Serialize, Deserialize)]
+enum Row {
+    Cluster(String, u32),
+    Remote(String, Remote),
+    Summary(Summary),
+    Group(u32, GroupReport),
+    Definition(Definition),
+    Progress(u64, Progress),
+    Appointment(u32, Appointment),
+}
+
+impl Row {
+    fn field(&self) -> String {
+        match self {
+            Self::Cluster(..) => "cluster".to_owned(),
+            Self::Remote(name, _) => format!("remote:{name}"),
+            Self::Summary(summary) => format!("summary:{}", summary.name),
+            Self::Group(server_id, _) => format!("group:{server_id}"),
+            Self::Definition(definition) => format!("definition:{}", definition.id),
+            Self::Progress(id, _) => format!("progress:{id}"),
+            Self::Appointment(database, appointment) => {
+                let (Ticket { epoch, nonce, .. }, is_complete) = appointment.rank();
+                format!("appointment:{database}:{epoch}:{nonce}:{is_complete}")
+            }
+        }
+    }
+}
+
+impl Catalog {
+    /// Reads the values of the hash. Those of a later release are skipped.
+    pub fn decode(values: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Self {
+        let mut all = Self::default();
+        for value in values {
+            match serde_json::from_slice(value.as_ref()) {
+                Ok(Row::Cluster(name, gateway)) => (all.name, all.gateway) = (name, gateway),
+                Ok(Row::Remote(name, remote)) => drop(all.remotes.insert(name, remote)),
+                Ok(Row::Summary(one)) => drop(all.summaries.insert(one.name.clone(), one)),
+                Ok(Row::Group(server_id, report)) => drop(all.groups.insert(server_id, report)),
+                Ok(Row::Definition(one)) => drop(all.definitions.insert(one.id, one)),
+                Ok(Row::Progress(id, progress)) => drop(all.progress.insert(id, progress)),
+                Ok(Row::Appointment(database, appointment)) => all.adopt(database, appointment),
+                Err(_) => {}
+            }
+        }
+        all
+    }
+
+    /// Returns the fields that differ from `before`, with their values; `None` removes a field.
+    pub fn changes_since(&self, before: &Self) -> Vec<(String, Option<Vec<u8>>)> {
+        let mut old = before.clone().encode();
+        let mut changes = Vec::new();
+        for (field, value) in self.clone().encode() {
+            if old.remove(&field).as_ref() != Some(&value) {
+                changes.push((field, Some(value)));
+            }
+        }
+        changes.extend(old.into_keys().map(|field| (field, None)));
+        changes
+    }
+
+    fn encode(self) -> BTreeMap<String, Vec<u8>> {
+        fn rows<K, V>(map: BTreeMap<K, V>, row: fn(K, V) -> Row) -> impl Iterator<Item = Row> {
+            map.into_iter().map(move |(key, value)| row(key, value))
+        }
+        std::iter::once(Row::Cluster(self.name, self.gateway))
+            .chain(rows(self.remotes, Row::Remote))
+            .chain(self.summaries.into_values().map(Row::Summary))
+            .chain(rows(self.groups, Row::Group))
+            .chain(self.definitions.into_values().map(Row::Definition))
+            .chain(rows(self.progress, Row::Progress))
+            .chain(rows(self.appointments, Row::Appointment))
+            .map(|row| (row.field(), serde_json::to_vec(&row).unwrap_or_default()))
+            .collect()
+    }
+
+    /// Stores an appointment unless one of at least the same rank is known.
+    pub(super) fn adopt(&mut self, database: u32, appointment: Appointment) {
+        let known = self.appointments.get(&database).map(Appointment::rank);
+        if known < Some(appointment.rank()) {
+            self.appointments.insert(database, appointment);
+        }
+    }
+
+    /// Returns the duplications that were not removed.
+    pub(super) fn active(&self) -> impl Iterator<Item = &Definition> {
+        let all = self.definitions.values();
+        all.filter(|one| one.state != State::Removed)
+    }
+
+    /// Returns the duplications of a database that were not removed.
+    pub(super) fn active_in(&self, database: u32) -> impl Iterator<Item = &Definition> {
+        self.active()
+            .filter(move |one| one.terms.database == database)
+    }
+
+    /// Returns the numbers of the databases that have a duplication.
+    pub fn databases(&self) -> BTreeSet<u32> {
+        self.active().map(|one| one.terms.database).collect()
+    }
+
+    /// Whether a database has a duplication with this cluster.
+    pub fn shares(&self, database: u32, remote: &str) -> bool {
+        self.active_in(database)
+            .any(|one| one.terms.remote == remote)
+    }
+
+    pub(super) fn phase(&self, id: u64) -> Phase {
+        self.progress.get(&id).map_or(Phase::Init, |one| one.phase)
+    }
+
+    pub(super) fn partner(&self, id: u64) -> Option<u64> {
+        self.progress.get(&id)?.partner
+    }
+}

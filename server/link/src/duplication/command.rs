@@ -1,0 +1,275 @@
+//! The `DUP` commands that change the catalog. Repeating one has no further effect.
+
+use super::catalog::{Catalog, Remote};
+use super::facts::{Facts, applied};
+use super::summary::{Definition, State};
+use crate::reservations::Place;
+use tandem_proto::status::duplication::{Direction, Phase, Terms};
+
+/// A change of the catalog.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Command {
+    /// Names this cluster, and makes the own group its gateway.
+    Cluster(String),
+    /// Adds or replaces an entry of the address book.
+    Remote(String, Remote),
+    /// Removes an entry of the address book.
+    Forget(String),
+    /// Adds a duplication or updates its limits.
+    Add {
+        /// Its definition.
+        terms: Terms,
+        /// Whether a new duplication begins paused.
+        is_frozen: bool,
+    },
+    /// Moves the duplication with this database and id to `Log`, `Paused` or `Removed`.
+    Change(u32, u64, Phase),
+    /// Appoints the cluster that accepts writes.
+    Writer {
+        /// Number of the database.
+        database: u32,
+        /// Name of the cluster; `None` for all.
+        cluster: Option<String>,
+        /// Whether the new writer opens without waiting for the others.
+        is_forced: bool,
+    },
+}
+
+/// Reason why a command was refused. The text is the complete RESP error.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CommandError {
+    /// The command cannot succeed as it is.
+    #[error("ERR {0}")]
+    Invalid(String),
+    /// A switchover could not complete now.
+    #[error("TRYAGAIN {0}; nothing was changed. Repeat the command later, or force the switchover")]
+    NotNow(String),
+    /// The database has no duplication with this id.
+    #[error("ERR duplication {1} is not found in database {0}")]
+    NotFound(u32, u64),
+}
+
+macro_rules! refuse {
+    ($($text:tt)*) => {
+        return Err(CommandError::Invalid(format!($($text)*)))
+    };
+}
+
+impl Catalog {
+    /// Runs a command. Returns the id of the duplication for `Add`.
+    pub fn execute(
+        &mut self,
+        command: Command,
+        facts: &Facts,
+    ) -> Result<Option<u64>, CommandError> {
+        let mut id = None;
+        match command {
+            Command::Cluster(name) => self.rename(name, facts)?,
+            _ if self.name.is_empty() => refuse!("this cluster has no name; run DUP CLUSTER name"),
+            _ if self.gateway != facts.server_id => refuse!(
+                "the gateway is the master with server id {}; send the command there, or move the \
+                 gateway here with DUP CLUSTER {}",
+                self.gateway,
+                self.name
+            ),
+            Command::Remote(name, remote) => {
+                self.check_other(&name)?;
+                self.remotes.insert(name, remote);
+            }
+            Command::Forget(name) => {
+                if let Some(one) = self.active().find(|one| one.terms.remote == name) {
+                    refuse!(
+                        "{name} is in use; first run DUP REMOVE {} {}",
+                        one.terms.database,
+                        one.id
+                    );
+                }
+                self.remotes.remove(&name);
+            }
+            Command::Add { terms, is_frozen } => id = Some(self.add(terms, is_frozen, facts)?),
+            Command::Change(database, id, phase) => self.change(database, id, phase, facts)?,
+            Command::Writer {
+                database,
+                cluster,
+                is_forced,
+            } => self.switch_over(database, cluster.as_deref(), is_forced, facts)?,
+        }
+        self.advance(facts);
+        Ok(id)
+    }
+
+    fn check_other(&self, name: &str) -> Result<(), CommandError> {
+        if name == self.name {
+            refuse!("the remote is this data set itself");
+        }
+        Ok(())
+    }
+
+    fn rename(&mut self, name: String, facts: &Facts) -> Result<(), CommandError> {
+        if facts.server_id == 0 {
+            refuse!("a duplication needs a server id that no other cluster uses; set `server-id`");
+        }
+        if name != self.name {
+            if self.progress.values().any(|one| one.partner.is_some()) {
+                refuse!(
+                    "other clusters know this one as {}; keep that name",
+                    self.name
+                );
+            }
+            if self.remotes.contains_key(&name) {
+                refuse!("{name} is the name of another cluster; choose a different one");
+            }
+            self.summaries.remove(&self.name);
+        }
+        (self.name, self.gateway) = (name, facts.server_id);
+        Ok(())
+    }
+
+    fn add(&mut self, terms: Terms, is_frozen: bool, facts: &Facts) -> Result<u64, CommandError> {
+        self.check_terms(&terms, facts)?;
+        let existing = self.definitions.values_mut().find(|one| {
+            let (database, remote) = (one.terms.database, &one.terms.remote);
+            one.state != State::Removed && (database, remote) == (terms.database, &terms.remote)
+        });
+        if let Some(one) = existing {
+            if (one.terms.target, one.terms.direction) != (terms.target, terms.direction) {
+                refuse!(
+                    "duplication {} has another target or direction; remove it first",
+                    one.id
+                );
+            }
+            one.terms = terms;
+            return Ok(one.id);
+        }
+        let last = self.definitions.keys().next_back();
+        let id = last.map_or(0, |id| id + 1).max(facts.now_ms / 1000);
+        let start = applied(&facts.own, terms.database).clone();
+        // A database that was duplicated before and then emptied would empty the other one, too.
+        let has_history = start
+            .rows()
+            .any(|(life, _)| !facts.groups.contains(&life.server_id))
+            || self.definitions.values().any(|one| {
+                let was_shared = one.state == State::Removed && self.partner(one.id).is_some();
+                was_shared && one.terms.database == terms.database && start != Place::default()
+            });
+        let has_keys = facts
+            .own
+            .get(&terms.database)
+            .is_some_and(|one| one.has_keys);
+        let definition = Definition {
+            id,
+            terms,
+            state: if is_frozen {
+                State::Paused
+            } else {
+                State::Running
+            },
+            had_data: has_keys || has_history,
+            start,
+        };
+        self.definitions.insert(id, definition);
+        Ok(id)
+    }
+
+    fn check_terms(&self, terms: &Terms, facts: &Facts) -> Result<(), CommandError> {
+        let (database, remote, target) = (terms.database, &terms.remote, terms.target);
+        self.check_other(remote)?;
+        if !self.remotes.contains_key(remote) {
+            let known: Vec<&str> = self.remotes.keys().map(String::as_str).collect();
+            if known.is_empty() {
+                refuse!("remote cluster {remote} is unknown; add it with DUP REMOTE");
+            }
+            refuse!(
+                "remote cluster {remote} is unknown; there are: {}",
+                known.join(", ")
+            );
+        }
+        if database >= facts.database_count {
+            refuse!(
+                "database {database} does not exist in {}, which has {}; raise `databases`",
+                self.name,
+                facts.database_count
+            );
+        }
+        for other in self.active().map(|one| &one.terms) {
+            if (&other.remote, other.target) == (remote, target) && other.database != database {
+                refuse!(
+                    "database {target} there is the target of {}:{} already",
+                    self.name,
+                    other.database
+                );
+            }
+            let directions = [other.direction, terms.direction];
+            if other.database == database
+                && other.remote != *remote
+                && directions.contains(&Direction::In)
+                && !directions.contains(&Direction::Out)
+            {
+                refuse!(
+                    "database {database} receives from {} already, and a read-only copy has one \
+                     source; use DIRECTION both for all of them",
+                    other.remote
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn change(
+        &mut self,
+        database: u32,
+        id: u64,
+        phase: Phase,
+        facts: &Facts,
+    ) -> Result<(), CommandError> {
+        let one = self.definitions.get_mut(&id);
+        let one = one.filter(|one| one.terms.database == database);
+        let one = one.ok_or(CommandError::NotFound(database, id))?;
+        one.state = match phase {
+            Phase::Removed => State::Removed,
+            _ if one.state == State::Removed => {
+                refuse!("DS_REMOVED does not change to {}", phase.as_str())
+            }
+            Phase::Paused => State::Paused,
+            _ => State::Running,
+        };
+        if self.writer(database).is_some() && !self.is_exchanged(database) {
+            self.appoint(database, None, false, facts.nonce);
+        }
+        Ok(())
+    }
+
+    fn is_exchanged(&self, database: u32) -> bool {
+        self.active_in(database)
+            .any(|one| one.terms.direction == Direction::Both)
+    }
+
+    fn switch_over(
+        &mut self,
+        database: u32,
+        cluster: Option<&str>,
+        is_forced: bool,
+        facts: &Facts,
+    ) -> Result<(), CommandError> {
+        let present = self.appointments.get(&database);
+        let may_wait = present.is_some_and(|one| one.opens_at != Some(Place::default()));
+        if self.writer(database) == cluster && !(is_forced && may_wait) {
+            return Ok(());
+        }
+        if let Some(name) = cluster {
+            if !self.is_exchanged(database) {
+                refuse!("database {database} has no duplication in both directions; add one first");
+            }
+            if !is_forced && let Some(obstacle) = self.switchover_obstacle(database, facts) {
+                return Err(CommandError::NotNow(obstacle));
+            }
+            if name != self.name && !self.co_writers(database).iter().any(|node| node.0 == name) {
+                refuse!(
+                    "{name} does not exchange database {database} with this cluster; see DUP LIST"
+                );
+            }
+        }
+        self.appoint(database, cluster, is_forced, facts.nonce);
+        Ok(())
+    }
+}

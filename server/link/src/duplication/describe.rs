@@ -1,0 +1,106 @@
+//! The log that duplications keep, and their status as far as the catalog tells it.
+
+use super::catalog::Catalog;
+use super::facts::{Facts, applied};
+use super::summary::{Definition, State};
+use crate::reservations::Place;
+use tandem_proto::status::duplication::{Direction, DuplicationStatus, Phase, Traffic};
+use tandem_store::{Database, Store};
+
+impl Catalog {
+    /// Returns the LSN from which duplications need a database's log, or `None` if none does.
+    pub fn horizon(&self, database: &Database, now_ms: u64) -> Option<u64> {
+        let kept = self.active_in(database.number).filter_map(|one| {
+            let from = self.needed_from(one, database)?;
+            let bytes = database.log.written().saturating_sub(from);
+            let is_within = |value, limit| limit == 0 || value <= limit;
+            let is_kept = one.terms.direction != Direction::In
+                && is_within(bytes, one.terms.keep_bytes)
+                && is_within(self.stalled_ms(one, now_ms) / 1000, one.terms.keep_seconds);
+            is_kept.then_some(from)
+        });
+        kept.min()
+    }
+
+    /// Returns `None` if log that the other cluster needs was purged.
+    fn needed_from(&self, one: &Definition, database: &Database) -> Option<u64> {
+        let mut place = one.start.clone();
+        place.join(self.confirmed(one));
+        let held = place.vector(&database.commit().history.origins);
+        database.needed_from(&held)
+    }
+
+    fn confirmed(&self, one: &Definition) -> &Place {
+        let progress = self.progress.get(&one.id);
+        progress.map_or(Place::nothing(), |progress| &progress.confirmed)
+    }
+
+    fn stalled_ms(&self, one: &Definition, now_ms: u64) -> u64 {
+        let since = self
+            .progress
+            .get(&one.id)
+            .and_then(|it| it.stalled_since_ms);
+        since.map_or(0, |since| now_ms.saturating_sub(since))
+    }
+
+    /// Describes the duplications. The gateway adds what it knows about their sessions.
+    pub fn describe(&self, store: &Store, facts: &Facts) -> Vec<DuplicationStatus> {
+        let describe = |one: &Definition| {
+            let (terms, phase) = (&one.terms, self.phase(one.id));
+            let here = applied(&facts.own, terms.database);
+            let report = facts.remotes.get(&terms.remote);
+            let there = report.map_or(self.confirmed(one), |all| applied(all, terms.target));
+            let (sends, receives) = (
+                terms.direction != Direction::In,
+                terms.direction != Direction::Out,
+            );
+            let pending = if sends { there.lacks(here) } else { 0 };
+            let log_bytes = match store.get(terms.database).filter(|_| pending > 0) {
+                Some(database) => self
+                    .needed_from(one, database)
+                    .map(|from| database.log.written().saturating_sub(from)),
+                None => Some(0),
+            };
+            DuplicationStatus {
+                id: one.id,
+                terms: terms.clone(),
+                phase: if one.state == State::Paused {
+                    Phase::Paused
+                } else {
+                    phase
+                },
+                reason: self.reason(one).unwrap_or_default(),
+                confirmed: (phase > Phase::Init)
+                    .then(|| Place::nothing().lacks(self.confirmed(one))),
+                pending,
+                incoming: if receives { here.lacks(there) } else { 0 },
+                lag_ms: if pending > 0 {
+                    self.stalled_ms(one, facts.now_ms)
+                } else {
+                    0
+                },
+                log_bytes: log_bytes.unwrap_or(0),
+                needs_copy: log_bytes.is_none() && phase == Phase::Log,
+                writer: self.writer_status(terms.database),
+                traffic: Traffic::default(),
+            }
+        };
+        self.active().map(describe).collect()
+    }
+
+    pub(super) fn reason(&self, one: &Definition) -> Option<String> {
+        let remote = &one.terms.remote;
+        match self.phase(one.id) {
+            Phase::Init => Some(self.waiting_for(&self.name, "reserve the log")),
+            Phase::Prepare => self.check_start(one).err(),
+            _ => {
+                let mirror = self.mirror(&self.name, &one.terms)?;
+                if mirror.partner != Some(one.id) {
+                    return Some(format!("{remote} has not started yet; see its status"));
+                }
+                let is_silent = one.terms.direction != Direction::Out && !self.directions(one).1;
+                is_silent.then(|| format!("{remote} has paused its side and sends nothing"))
+            }
+        }
+    }
+}

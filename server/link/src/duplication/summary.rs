@@ -1,0 +1,94 @@
+//! What a cluster tells other clusters about itself. It contains no addresses and no keys.
+
+use crate::reservations::Place;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use tandem_proto::status::duplication::Terms;
+
+/// Description of one cluster. Only its gateway changes it; other gateways pass it on.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Summary {
+    /// Name of the cluster.
+    pub name: String,
+    /// Rises with each change. The highest version is valid.
+    pub version: u64,
+    /// Server ids of its groups.
+    pub(super) groups: BTreeSet<u32>,
+    /// Why it could not complete a switchover now.
+    pub(super) obstacle: Option<String>,
+    /// Databases that are or were duplicated.
+    pub(super) databases: BTreeMap<u32, DatabaseSummary>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct DatabaseSummary {
+    pub(super) edges: Vec<Edge>,
+    /// Groups of other clusters that all instances of this cluster count as members.
+    pub(super) members: BTreeSet<u32>,
+    pub(super) appointment: Option<Appointment>,
+    /// Present once no instance of the cluster can accept a write before a later appointment. It
+    /// includes every write that the cluster has accepted.
+    pub(super) closed_at: Option<Place>,
+}
+
+/// One side of a duplication.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Edge {
+    pub(super) definition: Definition,
+    /// Id of the other side's definition with which it has started.
+    pub(super) partner: Option<u64>,
+}
+
+impl Edge {
+    pub(super) fn has_started_with(&self, mirror: &Self) -> bool {
+        self.partner == Some(mirror.definition.id)
+    }
+}
+
+/// A duplication, as commands have defined it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Definition {
+    pub(super) id: u64,
+    pub(super) terms: Terms,
+    pub(super) state: State,
+    /// Whether the database had keys, or records of other clusters, when the duplication was added.
+    pub(super) had_data: bool,
+    /// Contents of the database at that time. The log after it is reserved.
+    pub(super) start: Place,
+}
+
+/// Requested state of a duplication.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum State {
+    Running,
+    Paused,
+    /// The definition is kept, because it says which databases share a history.
+    Removed,
+}
+
+/// Identifies and orders appointments. The fields are compared in order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Ticket {
+    pub(super) epoch: u64,
+    pub(super) is_forced: bool,
+    /// Random number that decides between concurrent appointments.
+    pub(super) nonce: u64,
+}
+
+/// Names the cluster that accepts writes to a database.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Appointment {
+    pub(super) ticket: Ticket,
+    /// `None` for all clusters.
+    pub(super) writer: Option<String>,
+    /// Records that a master needs before it accepts writes. `None` until all other clusters have
+    /// closed the database.
+    pub(super) opens_at: Option<Place>,
+}
+
+impl Appointment {
+    /// Returns its rank. The appointment with the highest rank is valid.
+    pub(super) fn rank(&self) -> (Ticket, bool) {
+        (self.ticket, self.opens_at.is_some())
+    }
+}

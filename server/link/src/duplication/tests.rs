@@ -1,0 +1,249 @@
+//! Conditions for a start, and switchovers in random worlds.
+
+mod world;
+
+use super::{Command, admit};
+use crate::message::{FullMode, Message, Verdict, Welcome, WelcomeDatabase};
+use std::collections::BTreeSet;
+use tandem_merge::{Origins, VersionVector};
+use tandem_proto::status::duplication::Phase;
+use world::{NAMES, World};
+
+/// Settles the world, and returns the phase and the reason of a duplication.
+fn outcome(world: &mut World, cluster: usize, id: u64) -> (Phase, String) {
+    world.settle();
+    let catalog = &world.instances[world.gateway(cluster)].catalog;
+    let reason = catalog.reason(&catalog.definitions[&id]);
+    (catalog.phase(id), reason.unwrap_or_default())
+}
+
+#[test]
+fn members_of_a_chain_are_known_everywhere_and_only_in_their_database() {
+    let mut world = World::new(&[&[1, 1, 2], &[3], &[4]]);
+    let [id, _] = world.duplicate((0, 0), (1, 3), false);
+    world.duplicate((1, 3), (2, 1), false);
+    assert_eq!(outcome(&mut world, 0, id), (Phase::Log, String::new()));
+    let members = |at: usize, database| world.instances[at].catalog.remote_members(database);
+    assert_eq!(members(1, 0), [3, 4].into());
+    assert_eq!(members(4, 1), [1, 2, 3].into());
+    assert_eq!(members(4, 0), [].into());
+}
+
+#[test]
+fn nothing_flows_before_every_instance_knows_the_other_cluster() {
+    let mut world = World::new(&[&[1], &[2], &[3, 3]]);
+    world.duplicate((1, 0), (2, 0), false);
+    world.settle();
+    let [id, _] = world.duplicate((0, 0), (1, 0), false);
+    world.instances[3].is_master = true;
+    world.write(0);
+    let reason = "waiting for all instances of c to learn of the new members";
+    assert_eq!(outcome(&mut world, 0, id), (Phase::Prepare, reason.into()));
+    assert_ne!(world.instances[1].data, world.instances[0].data);
+    world.instances[3].is_master = false;
+    assert_eq!(outcome(&mut world, 0, id).0, Phase::Log);
+    assert_eq!(world.instances[3].data, world.instances[0].data);
+}
+
+#[test]
+fn two_data_sets_are_merged_only_on_request_also_after_a_removal() {
+    let mut world = World::new(&[&[1], &[2]]);
+    world.write(0);
+    let [id, theirs] = world.duplicate((0, 0), (1, 0), false);
+    assert_eq!(outcome(&mut world, 0, id).0, Phase::Log);
+    world
+        .run(0, Command::Change(0, id, Phase::Removed))
+        .unwrap();
+    assert!(
+        outcome(&mut world, 1, theirs)
+            .1
+            .contains("no matching duplication")
+    );
+    let [id, _] = world.duplicate((0, 0), (1, 0), false);
+    assert!(outcome(&mut world, 0, id).1.contains("both have data"));
+    world.duplicate((0, 0), (1, 0), true);
+    assert_eq!(outcome(&mut world, 0, id).0, Phase::Log);
+}
+
+#[test]
+fn two_databases_of_one_cluster_never_share_a_history() {
+    let mut world = World::new(&[&[1], &[2]]);
+    let ids = world.duplicate((0, 0), (1, 0), false);
+    world.settle();
+    for (at, id) in ids.into_iter().enumerate() {
+        world
+            .run(at, Command::Change(0, id, Phase::Removed))
+            .unwrap();
+    }
+    let [id, _] = world.duplicate((0, 1), (1, 0), true);
+    assert!(
+        outcome(&mut world, 0, id)
+            .1
+            .contains("databases 0 and 1 of a")
+    );
+}
+
+#[test]
+fn clusters_with_the_same_server_id_do_not_start() {
+    let mut world = World::new(&[&[1, 2], &[2]]);
+    let [id, _] = world.duplicate((0, 0), (1, 0), false);
+    assert_eq!(outcome(&mut world, 0, id).0, Phase::Prepare);
+    assert!(
+        world
+            .refusals
+            .iter()
+            .any(|one| one.starts_with("server id 2 of b"))
+    );
+
+    let mut chain = World::new(&[&[1], &[2], &[1]]);
+    chain.duplicate((0, 0), (1, 0), false);
+    chain.settle();
+    let [id, _] = chain.duplicate((1, 0), (2, 0), false);
+    assert!(outcome(&mut chain, 1, id).1.starts_with("server id 1 of"));
+}
+
+#[test]
+fn another_cluster_can_neither_discard_data_nor_reach_other_databases() {
+    let welcome = |number, mode| {
+        Message::Welcome(Box::new(Welcome {
+            cluster_id: String::new(),
+            server_id: 1,
+            instance_id: String::new(),
+            run: 1,
+            epoch: 1,
+            port: 1,
+            databases: vec![WelcomeDatabase {
+                number,
+                origins: Origins::default(),
+                vv: VersionVector::new(),
+                verdict: Verdict::Full(mode),
+            }],
+        }))
+    };
+    assert_eq!(
+        admit(welcome(256, FullMode::Merge), 3),
+        Some(welcome(3, FullMode::Merge))
+    );
+    assert_eq!(admit(welcome(3, FullMode::Overwrite), 3), None);
+    let (clock_ms, all) = (0, Box::default());
+    assert_eq!(admit(Message::Reservations { clock_ms, all }, 3), None);
+}
+
+fn appoint(world: &mut World, at: usize, cluster: usize, is_forced: bool) -> bool {
+    let command = Command::Writer {
+        database: 0,
+        cluster: Some(NAMES[cluster].into()),
+        is_forced,
+    };
+    world.run(at, command).is_ok()
+}
+
+fn open_clusters(world: &World) -> BTreeSet<usize> {
+    let open = world.instances.iter().filter(|one| one.is_open());
+    open.map(|one| one.cluster).collect()
+}
+
+/// Demotes all masters of a group except one.
+fn fence(world: &mut World, master: usize) {
+    let group = world.instances[master].group;
+    for (at, one) in world.instances.iter_mut().enumerate() {
+        one.is_master &= one.group != group || at == master;
+    }
+}
+
+/// Runs switchovers among power failures, split brains and moving gateways. Returns how many were
+/// completed under these faults, or the promise that was broken.
+fn switchovers(seed: u64, is_careless: bool) -> Result<usize, &'static str> {
+    let shapes: [&[&[u32]]; 3] = [
+        &[&[1, 1], &[2, 2]],
+        &[&[1, 1, 2], &[3]],
+        &[&[1, 1], &[2], &[3]],
+    ];
+    let shape = shapes[seed as usize % shapes.len()];
+    let mut random = fastrand::Rng::with_seed(seed);
+    let mut world = World::new(shape);
+    for cluster in 1..shape.len() {
+        world.duplicate((cluster - 1, 0), (cluster, 0), false);
+    }
+    world.settle();
+    assert!(appoint(&mut world, 0, 0, false));
+    world.settle();
+    world.is_careless = is_careless;
+    let (count, mut was_forced) = (world.instances.len(), false);
+    let (mut writer, mut completed) = (0, 0);
+    for _ in 0..1_000 {
+        let (at, other) = (random.usize(..count), random.usize(..count));
+        let own = &mut world.instances[at];
+        let name = NAMES[own.cluster];
+        match random.u8(..100) {
+            0..35 => world.pass_catalog(other, at),
+            35..55 => world.pass_data(other, at),
+            55..72 => world.act(at),
+            72..82 => own.sync(),
+            82..90 if own.is_open() => world.write(at),
+            90..92 => own.lose_power(),
+            92 => own.is_master = true,
+            93..97 if own.is_master => fence(&mut world, at),
+            97 if own.is_master => drop(world.run(at, Command::Cluster(name.into()))),
+            98.. if own.is_master => {
+                let is_forced = seed.is_multiple_of(4) && random.bool();
+                was_forced |=
+                    appoint(&mut world, at, random.usize(..shape.len()), is_forced) && is_forced;
+            }
+            _ => {}
+        }
+        for open in world
+            .instances
+            .iter()
+            .filter(|one| one.is_open() && !was_forced)
+        {
+            completed += usize::from(std::mem::replace(&mut writer, open.cluster) != open.cluster);
+            for other in world
+                .instances
+                .iter()
+                .filter(|one| one.cluster != open.cluster)
+            {
+                if other.is_open() {
+                    return Err("two clusters accept writes");
+                }
+                let mut written = other
+                    .data
+                    .rows()
+                    .filter(|row| row.0.server_id == other.group);
+                if written.any(|row| {
+                    !open
+                        .data
+                        .rows()
+                        .any(|held| held.0 == row.0 && held.1 >= row.1)
+                }) {
+                    return Err("the writer lacks a write of its predecessor");
+                }
+            }
+        }
+    }
+    for at in 0..count {
+        if world.instances[at].is_master {
+            fence(&mut world, at);
+        }
+    }
+    world.settle();
+    (open_clusters(&world).len() == 1)
+        .then_some(completed)
+        .ok_or("not exactly one writer at the end")
+}
+
+#[test]
+fn never_two_clusters_write_and_in_the_end_one_does() {
+    let run =
+        |seed| switchovers(seed, false).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+    let completed: usize = (0..400).map(run).sum();
+    assert!(
+        completed > 50,
+        "only {completed} switchovers were completed"
+    );
+}
+
+#[test]
+fn two_clusters_would_write_if_masters_did_not_wait_for_their_replicas() {
+    assert!((0..2_000).any(|seed| switchovers(seed, true) == Err("two clusters accept writes")));
+}

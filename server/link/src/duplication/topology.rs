@@ -1,0 +1,199 @@
+//! The graph of databases and duplications across all clusters, and the conditions for adding an edge.
+
+use super::catalog::Catalog;
+use super::facts::Facts;
+use super::summary::{DatabaseSummary, Definition, Edge, State, Summary};
+use std::collections::{BTreeMap, BTreeSet};
+use tandem_proto::status::duplication::{Direction, Terms};
+
+/// A database of a cluster.
+pub(super) type Node<'c> = (&'c str, u32);
+
+fn far_end(terms: &Terms) -> Node<'_> {
+    (&terms.remote, terms.target)
+}
+
+/// Whether starting would merge two data sets although neither side has asked for that.
+fn would_mix(one: &Edge, other: &Edge) -> bool {
+    let has_data = |edge: &Edge, mirror: &Edge| {
+        let had_data = edge.definition.had_data || edge.partner.is_some();
+        had_data && !edge.definition.terms.merges && !edge.has_started_with(mirror)
+    };
+    has_data(one, other) && has_data(other, one)
+}
+
+impl Catalog {
+    pub(super) fn node(&self, (cluster, database): Node<'_>) -> Option<&DatabaseSummary> {
+        self.summaries.get(cluster)?.databases.get(&database)
+    }
+
+    fn edges<'c>(&'c self, node: Node<'_>) -> std::slice::Iter<'c, Edge> {
+        self.node(node).map_or(&[][..], |one| &one.edges).iter()
+    }
+
+    /// Returns the other side of a duplication of `cluster`.
+    pub(super) fn mirror(&self, cluster: &str, terms: &Terms) -> Option<&Edge> {
+        self.edges(far_end(terms)).find(|edge| {
+            let theirs = &edge.definition;
+            theirs.state != State::Removed
+                && far_end(&theirs.terms) == (cluster, terms.database)
+                && theirs.terms.direction == terms.direction.reversed()
+        })
+    }
+
+    /// Returns whether a duplication may send records now, and whether it may receive them.
+    pub(super) fn directions(&self, one: &Definition) -> (bool, bool) {
+        let sends = |side: &Definition| {
+            side.state == State::Running && side.terms.direction != Direction::In
+        };
+        let mirror = self.mirror(&self.name, &one.terms).filter(|mirror| {
+            mirror.partner == Some(one.id) && self.partner(one.id) == Some(mirror.definition.id)
+        });
+        mirror.map_or((false, false), |mirror| {
+            (sends(one), sends(&mirror.definition))
+        })
+    }
+
+    fn is_agreed(&self, cluster: &str, edge: &Edge) -> bool {
+        let mirror = self.mirror(cluster, &edge.definition.terms);
+        edge.definition.state != State::Removed
+            && mirror.is_some_and(|mirror| !would_mix(edge, mirror))
+    }
+
+    /// Returns the other databases that `start` reaches over the edges that `follows` accepts.
+    fn reach<'c>(
+        &'c self,
+        start: Node<'c>,
+        follows: impl Fn(&str, &Edge) -> bool,
+    ) -> BTreeSet<Node<'c>> {
+        let (mut found, mut open) = (BTreeSet::from([start]), vec![start]);
+        while let Some(node) = open.pop() {
+            let edges = self.edges(node).filter(|edge| follows(node.0, edge));
+            let ends = edges.map(|edge| far_end(&edge.definition.terms));
+            open.extend(ends.filter(|end| found.insert(*end)));
+        }
+        found.remove(&start);
+        found
+    }
+
+    /// Returns the databases of other clusters that exchange writes with an own one in both directions.
+    pub(super) fn co_writers(&self, database: u32) -> BTreeSet<Node<'_>> {
+        self.reach((&self.name, database), |cluster, edge| {
+            edge.definition.terms.direction == Direction::Both && self.is_agreed(cluster, edge)
+        })
+    }
+
+    /// Returns the groups of other clusters whose writes arrive in a database. They are members in
+    /// the sense of rules 9 to 11.
+    pub fn remote_members(&self, database: u32) -> BTreeSet<u32> {
+        self.members_of((&self.name, database))
+    }
+
+    fn members_of(&self, node: Node<'_>) -> BTreeSet<u32> {
+        let sources = self.reach(node, |cluster, edge| {
+            edge.definition.terms.direction != Direction::Out && self.is_agreed(cluster, edge)
+        });
+        let sources = sources.iter().filter_map(|node| self.summaries.get(node.0));
+        sources.flat_map(|one| &one.groups).copied().collect()
+    }
+
+    /// Returns the other side if the duplication can start, or else the reason and its remedy.
+    pub(super) fn check_start(&self, definition: &Definition) -> Result<&Edge, String> {
+        let Terms {
+            database,
+            remote,
+            target,
+            direction,
+            ..
+        } = &definition.terms;
+        let mirror = self.mirror(&self.name, &definition.terms).ok_or_else(|| {
+            format!(
+                "{remote} has no matching duplication; add it there (`DUP ADD {target} {} TARGET \
+                 {database} DIRECTION {}`)",
+                self.name,
+                direction.reversed().as_str()
+            )
+        })?;
+        if would_mix(&self.edge(definition), mirror) {
+            return Err(format!(
+                "database {database} here and database {target} of {remote} both have data; allow \
+                 them to be merged (`MERGE`, or `onExisting: Merge`), or use an unused database"
+            ));
+        }
+        let own = (self.name.as_str(), *database);
+        self.check_histories(own)?;
+        // An instance that did not wait for a new member could forget a life of which that member
+        // still has records to deliver (rule 10).
+        let connected = self.reach(own, |cluster, edge| self.is_agreed(cluster, edge));
+        let mut owners = BTreeMap::new();
+        for node in connected.into_iter().chain([own]) {
+            for id in self
+                .summaries
+                .get(node.0)
+                .into_iter()
+                .flat_map(|one| &one.groups)
+            {
+                if let Some(other) = owners.insert(id, node.0) {
+                    return Err(id_taken(*id, node.0, other));
+                }
+            }
+            let known = self.node(node).map(|one| &one.members);
+            if known.is_none_or(|known| !known.is_superset(&self.members_of(node))) {
+                return Err(self.waiting_for(node.0, "learn of the new members"));
+            }
+        }
+        Ok(mirror)
+    }
+
+    /// Refuses to connect two databases of one cluster, also by way of removed duplications. A master
+    /// numbers its records per database, so different records would have the same dot.
+    fn check_histories(&self, own: Node<'_>) -> Result<(), String> {
+        let mut all = self.reach(own, |cluster, edge| {
+            edge.partner.is_some() || self.is_agreed(cluster, edge)
+        });
+        all.insert(own);
+        let mut pairs = all.iter().zip(all.iter().skip(1));
+        match pairs.find(|(one, next)| one.0 == next.0) {
+            None => Ok(()),
+            Some(((cluster, one), (_, other))) => Err(format!(
+                "it would mix databases {one} and {other} of {cluster}, through present or former \
+                 duplications; choose another target database"
+            )),
+        }
+    }
+
+    /// Says that the instances of a cluster have yet to do something, and what keeps them from it.
+    pub(super) fn waiting_for(&self, cluster: &str, action: &str) -> String {
+        let summary = self.summaries.get(cluster);
+        let obstacle = summary.and_then(|one| one.obstacle.as_ref());
+        let cause = obstacle.map_or_else(String::new, |text| format!(": {text}"));
+        format!("waiting for all instances of {cluster} to {action}{cause}")
+    }
+
+    pub(super) fn edge(&self, definition: &Definition) -> Edge {
+        Edge {
+            definition: definition.clone(),
+            partner: self.partner(definition.id),
+        }
+    }
+
+    /// Refuses a cluster that has a server id of this one. A group closes the lives with its own id,
+    /// so each would close those of the other. Before the first exchange, former ids count as well.
+    pub(super) fn check_server_ids(&self, theirs: &Summary, facts: &Facts) -> Result<(), String> {
+        let mut taken = facts.groups.clone();
+        let is_new = !self.summaries.contains_key(&theirs.name);
+        if is_new {
+            let rows = facts.own.values().flat_map(|one| one.applied.rows());
+            taken.extend(rows.map(|(origin, _)| origin.server_id));
+        }
+        let shared = taken.intersection(&theirs.groups).next();
+        shared.map_or(Ok(()), |id| Err(id_taken(*id, &theirs.name, &self.name)))
+    }
+}
+
+fn id_taken(id: u32, cluster: &str, other: &str) -> String {
+    format!(
+        "server id {id} of {cluster} is or was used in {other}, too; give its group an id that \
+         neither cluster has used (`CONFIG SET server-id N`)"
+    )
+}

@@ -1,0 +1,160 @@
+//! Which cluster accepts writes to a database, and how that changes.
+//!
+//! ```text
+//! any gateway        appoints X, with the next epoch
+//! every instance     closes the database when the appointment arrives
+//! every master       reports its last write, once all instances of its group have the appointment on disk
+//! gateway of X       completes the appointment when it has the last writes of all other clusters
+//! masters of X       open when they have them, too
+//! ```
+//!
+//! Two clusters are never open together: the one with the higher appointment has waited until the
+//! other could no longer act on a lower one, even after a restart or a failover. No timeout reopens a
+//! database. A forced appointment is complete at once, and gives this guarantee up.
+
+use super::catalog::Catalog;
+use super::facts::{Facts, applied};
+use super::summary::{Appointment, Ticket};
+use crate::reservations::Place;
+use tandem_proto::status::duplication::{Direction, Phase, WriterStatus};
+
+impl Catalog {
+    /// Whether an instance has to refuse writes to a database. `holds` says whether it has the records
+    /// before a place.
+    pub fn is_closed(&self, database: u32, holds: impl FnOnce(&Place) -> bool) -> bool {
+        let mut duplications = self.active_in(database);
+        duplications.any(|one| one.terms.direction == Direction::In)
+            || self.appointments.get(&database).is_some_and(|one| {
+                let is_other = one.writer.as_ref().is_some_and(|name| *name != self.name);
+                is_other || !one.opens_at.as_ref().is_some_and(holds)
+            })
+    }
+
+    /// Whether a switchover is in progress.
+    pub fn is_switching(&self) -> bool {
+        self.appointments.values().any(|one| one.opens_at.is_none())
+    }
+
+    /// Returns the cluster that accepts writes, or will after a switchover; `None` for all.
+    pub(super) fn writer(&self, database: u32) -> Option<&str> {
+        self.appointments.get(&database)?.writer.as_deref()
+    }
+
+    /// Appoints a writer, with an epoch above all known ones.
+    pub(super) fn appoint(
+        &mut self,
+        database: u32,
+        writer: Option<&str>,
+        is_forced: bool,
+        nonce: u64,
+    ) {
+        let before = self.appointments.get(&database);
+        let epoch = before.map_or(0, |one| one.ticket.epoch).saturating_add(1);
+        // If all clusters write before or afterwards, there is no exclusion to preserve.
+        let is_complete = is_forced || writer.is_none() || self.writer(database).is_none();
+        let appointment = Appointment {
+            ticket: Ticket {
+                epoch,
+                is_forced,
+                nonce,
+            },
+            writer: writer.map(str::to_owned),
+            opens_at: is_complete.then(Place::default),
+        };
+        self.adopt(database, appointment);
+    }
+
+    /// Returns what would keep a switchover from completing, so that it is not begun.
+    pub(super) fn switchover_obstacle(&self, database: u32, facts: &Facts) -> Option<String> {
+        let duplications = self.active_in(database);
+        for one in duplications.filter(|one| one.terms.direction == Direction::Both) {
+            let remote = &one.terms.remote;
+            if !facts.remotes.contains_key(remote) {
+                return Some(format!("{remote} is not connected"));
+            }
+            if self.phase(one.id) != Phase::Log || self.directions(one) != (true, true) {
+                return Some(format!(
+                    "the duplication with {remote} is not in DS_LOG on both sides"
+                ));
+            }
+        }
+        let others = self.co_writers(database).into_iter().map(|node| node.0);
+        others.chain([self.name.as_str()]).find_map(|cluster| {
+            let obstacle = self.summaries.get(cluster)?.obstacle.as_ref()?;
+            Some(format!("in {cluster}, {obstacle}"))
+        })
+    }
+
+    /// Adopts the appointments of other clusters, and completes one that names this cluster.
+    pub(super) fn advance_writer(&mut self, database: u32, facts: &Facts) {
+        let others = self.co_writers(database).into_iter();
+        let known = others.filter_map(|node| self.node(node)?.appointment.as_ref());
+        if let Some(highest) = known.max_by_key(|one| one.rank()).cloned() {
+            self.adopt(database, highest);
+        }
+        let Some(appointment) = self.pending_appointment(database) else {
+            return;
+        };
+        if appointment.writer.as_ref() == Some(&self.name)
+            && let Ok(last_writes) = self.last_writes(database, appointment)
+            && applied(&facts.own, database).lacks(&last_writes) == 0
+        {
+            let complete = Appointment {
+                opens_at: Some(last_writes),
+                ..appointment.clone()
+            };
+            self.adopt(database, complete);
+        }
+    }
+
+    pub(super) fn pending_appointment(&self, database: u32) -> Option<&Appointment> {
+        let appointment = self.appointments.get(&database);
+        appointment.filter(|one| one.opens_at.is_none())
+    }
+
+    /// Returns the last writes of all clusters except the appointed one, or the name of a cluster that
+    /// has not closed the database yet.
+    fn last_writes(&self, database: u32, appointment: &Appointment) -> Result<Place, &str> {
+        let mut all = Place::default();
+        let nodes = self.co_writers(database).into_iter();
+        let nodes = nodes.chain([(self.name.as_str(), database)]);
+        for node in nodes.filter(|node| Some(node.0) != appointment.writer.as_deref()) {
+            let theirs = self.node(node);
+            let theirs = theirs.filter(|one| one.appointment.as_ref() == Some(appointment));
+            all.join(
+                theirs
+                    .and_then(|one| one.closed_at.as_ref())
+                    .ok_or(node.0)?,
+            );
+        }
+        Ok(all)
+    }
+
+    /// Returns the last writes of this cluster, once all its groups have closed the database.
+    pub(super) fn closed_at(&self, database: u32, facts: &Facts) -> Option<Place> {
+        let ticket = self.pending_appointment(database)?.ticket;
+        let mut all = Place::default();
+        for server_id in &facts.groups {
+            let report = self.groups.get(server_id);
+            let report = report.filter(|one| one.promise.closed.get(&database) == Some(&ticket))?;
+            all.join(report.closed_at.get(&database)?);
+        }
+        Some(all)
+    }
+
+    pub(super) fn writer_status(&self, database: u32) -> WriterStatus {
+        let waits_for = self.pending_appointment(database).map(|appointment| {
+            let awaited = match self.last_writes(database, appointment) {
+                Ok(_) => "waiting for the last writes to reach the new writer".to_owned(),
+                Err(cluster) => self.waiting_for(cluster, "stop writing"),
+            };
+            format!("{awaited}; if that cannot happen, force the switchover")
+        });
+        let appointment = self.appointments.get(&database);
+        WriterStatus {
+            cluster: self.writer(database).map(str::to_owned),
+            epoch: appointment.map_or(0, |one| one.ticket.epoch),
+            waits_for: waits_for.unwrap_or_default(),
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! The catalog of duplications as a hash in the system database, which is replicated within the
+//! cluster and never sent to another one. Reading it closes and opens databases as it says.
+
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tandem_link::Place;
+use tandem_link::duplication::Catalog;
+use tandem_merge::{Draft, EffectWriter, Kind, Stamp, VersionVector};
+use tandem_store::{Database, Locked, SYSTEM, Store, StoreError};
+use tokio::sync::Notify;
+
+const KEY: &[u8] = b"duplications";
+
+/// Access to the catalog.
+#[derive(Debug, Default)]
+pub(crate) struct StoredCatalog {
+    /// The catalog as it was read last, with the version vector of the database at that time.
+    cached: Mutex<(VersionVector, Arc<Catalog>)>,
+    is_in_use: AtomicBool,
+    /// Signalled when the catalog has changed.
+    pub(crate) changed: Notify,
+}
+
+impl StoredCatalog {
+    /// Returns the catalog as it was read last.
+    pub(crate) fn known(&self) -> Arc<Catalog> {
+        Arc::clone(&self.cached.lock().1)
+    }
+
+    /// Whether any database is duplicated.
+    #[inline]
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.is_in_use.load(Ordering::Relaxed)
+    }
+
+    /// Returns the current catalog. The databases that it closes accept no write after this call.
+    pub(crate) fn refresh(&self, store: &Store, now: Stamp) -> Result<Arc<Catalog>, StoreError> {
+        match store.get(SYSTEM) {
+            Some(system) => self.read(store, system, &mut system.lock_one(KEY, now)?),
+            None => Ok(self.known()),
+        }
+    }
+
+    /// Changes the catalog with one record, unless `change` fails. The record is not synced.
+    pub(crate) fn change<T, E>(
+        &self,
+        store: &Store,
+        now: Stamp,
+        change: impl FnOnce(&mut Catalog) -> Result<T, E>,
+    ) -> Result<Result<T, E>, StoreError> {
+        let system = store.database(SYSTEM)?.ok_or(StoreError::NotWriter)?;
+        let mut locked = system.lock_one(KEY, now)?;
+        let before = self.read(store, system, &mut locked)?;
+        let mut after = Catalog::clone(&before);
+        let result = change(&mut after);
+        if result.is_err() || after == *before {
+            return Ok(result);
+        }
+        let own = locked.own().ok_or(StoreError::NotWriter)?;
+        let (changes, mut effects) = (after.changes_since(&before), EffectWriter::default());
+        let mut draft = Draft::new(&locked, locked.origins_ref(), Some(own), now);
+        for (field, value) in &changes {
+            if let Some(value) = value {
+                draft.put(KEY, Kind::Hash, field.as_bytes(), value);
+            } else {
+                draft.remove(KEY, Kind::Hash, field.as_bytes());
+            }
+        }
+        draft.finish(&mut effects);
+        locked.commit(&effects)?;
+        self.read(store, system, &mut locked)?;
+        drop(locked);
+        system.flush_all()?;
+        Ok(result)
+    }
+
+    fn read(
+        &self,
+        store: &Store,
+        system: &Database,
+        locked: &mut Locked<'_>,
+    ) -> Result<Arc<Catalog>, StoreError> {
+        let vv = system.commit().history.vv.clone();
+        if self.cached.lock().0 != vv {
+            let catalog = {
+                let draft = Draft::new(&*locked, locked.origins_ref(), locked.own(), locked.now());
+                Catalog::decode(draft.elements(KEY, Kind::Hash).map(|(_, value)| value))
+            };
+            // An empty commit reports fields that could not be read from the disk.
+            locked.commit(&EffectWriter::default())?;
+            let is_in_use = !catalog.databases().is_empty();
+            self.is_in_use.store(is_in_use, Ordering::Relaxed);
+            *self.cached.lock() = (vv, Arc::new(catalog));
+            self.changed.notify_one();
+        }
+        let catalog = self.known();
+        let mut closed = catalog.databases();
+        closed.retain(|number| {
+            let held = || {
+                store
+                    .get(*number)
+                    .map(|one| Place::of(one))
+                    .unwrap_or_default()
+            };
+            catalog.is_closed(*number, |place| held().lacks(place) == 0)
+        });
+        store.set_closed(closed);
+        Ok(catalog)
+    }
+}

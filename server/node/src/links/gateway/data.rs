@@ -1,0 +1,150 @@
+//! The session of one database in one direction. It is that of two peers, without the agreement on a
+//! data set and its members, which the catalog has replaced.
+
+use super::state::Gateway;
+use super::tunnel::{self, Line};
+use crate::links::accept::listen_to;
+use crate::links::attached::Attached;
+use crate::links::dial::{Dial, Wanted};
+use crate::links::hello::{Adoption, Agreed, hello};
+use crate::links::receive::pull;
+use crate::links::ship::ship;
+use crate::links::wire::{read_frame, write_message};
+use crate::machine::now;
+use crate::meta::Target;
+use anyhow::{Context as _, Result, bail};
+use std::sync::Arc;
+use tandem_link::duplication::Flow;
+use tandem_link::message::{FORMAT, FRAME_BYTES_MAX};
+use tandem_link::source::{Receiver, answer_database};
+use tandem_link::{Decision, Message, SourceSession, Verdict, Welcome};
+use tandem_proto::status::LinkKind;
+use tokio::io::DuplexStream;
+use tokio::task::block_in_place;
+
+const PIPE_BYTES: usize = 256 << 10;
+
+/// Runs a session until it fails or the plan ends it.
+pub(super) async fn run(gateway: &Gateway, flow: &Flow, line: Line) -> Result<()> {
+    let (near, far) = tokio::io::duplex(PIPE_BYTES);
+    let session = async {
+        if flow.is_outgoing {
+            send(gateway, flow, near).await
+        } else {
+            receive(gateway, flow, near).await
+        }
+    };
+    let both = async { tokio::join!(session, tunnel::run(gateway, flow, line, far)) };
+    tokio::select! {
+        (session, tunnel) = both => tunnel.and(session),
+        () = gateway.until(|plan| !plan.flows.contains(flow)) => Ok(()),
+    }
+}
+
+/// Records why a session has failed, and logs a new reason.
+pub(super) fn note_failure(gateway: &Gateway, flow: &Flow, error: &anyhow::Error) {
+    let (reason, remote) = (error.to_string(), flow.remote.as_str());
+    gateway.with_sessions(flow.id, |all| {
+        all.traffic.failures += 1;
+        if all.failure != reason {
+            tracing::info!(
+                remote,
+                database = flow.database,
+                reason,
+                "duplication interrupted"
+            );
+            all.failure = reason;
+        }
+    });
+}
+
+async fn send(gateway: &Gateway, flow: &Flow, mut pipe: DuplexStream) -> Result<()> {
+    let (shared, settings) = (&gateway.shared, gateway.shared.settings());
+    let (store, meta) = (&shared.instance.store, shared.instance.meta());
+    let mut buffer = Vec::new();
+    read_frame(&mut pipe, &mut buffer, FRAME_BYTES_MAX, settings.timeout).await?;
+    let Message::Hello(hello) = Message::decode(&buffer)? else {
+        bail!("the session does not begin with a hello");
+    };
+    let theirs = hello
+        .databases
+        .first()
+        .context("the hello names no database")?;
+    let run = shared.endpoint.run();
+    let answer = block_in_place(|| answer_database(store, &hello, flow.database, theirs, false))?;
+    let verdict = answer.verdict.clone();
+    let welcome = Welcome {
+        cluster_id: meta.cluster_id,
+        server_id: meta.server_id,
+        instance_id: meta.instance_id,
+        run,
+        epoch: meta.epoch,
+        port: settings.port,
+        databases: vec![answer],
+    };
+    write_message(
+        &mut pipe,
+        &Message::Welcome(welcome.clone().into()),
+        settings.timeout,
+    )
+    .await?;
+    if let Verdict::Refused(refusal) = verdict {
+        bail!(refusal);
+    }
+    let receiver = Arc::new(Receiver::new(&hello, flow.remote.clone(), None, now()));
+    let attached = Attached::new(Arc::clone(&receiver), &hello);
+    let said = (&Arc::from(hello), &welcome);
+    let mut session = SourceSession::begin(
+        store,
+        &shared.endpoint,
+        &receiver,
+        said,
+        settings.source,
+        now(),
+    )?;
+    session.exclude_other_databases();
+    gateway.with_sessions(flow.id, |all| all.outgoing = Arc::downgrade(&receiver));
+    let (mut reading, mut writing) = tokio::io::split(pipe);
+    tokio::select! {
+        ended = ship(shared, &settings, &attached, &mut session, &mut writing) => ended?,
+        ended = listen_to(shared, &settings, &attached, &mut reading) => ended?,
+    }
+    bail!("{} has ended the session; see its status", flow.remote)
+}
+
+async fn receive(gateway: &Gateway, flow: &Flow, mut pipe: DuplexStream) -> Result<()> {
+    let (shared, settings) = (&gateway.shared, gateway.shared.settings());
+    block_in_place(|| shared.instance.store.database(flow.database))?;
+    let mut hello = hello(shared, &settings, FORMAT, LinkKind::Peer, false, None);
+    hello.merges_lost_place = true;
+    hello.databases.retain(|held| held.number == flow.database);
+    write_message(
+        &mut pipe,
+        &Message::Hello(hello.clone().into()),
+        settings.timeout,
+    )
+    .await?;
+    let mut buffer = Vec::new();
+    read_frame(&mut pipe, &mut buffer, FRAME_BYTES_MAX, settings.timeout).await?;
+    let Message::Welcome(welcome) = Message::decode(&buffer)? else {
+        bail!("the hello was not answered");
+    };
+    let wanted = Wanted {
+        kind: LinkKind::Peer,
+        target: Target {
+            host: flow.remote.clone(),
+            port: welcome.port,
+        },
+        expected: None,
+        incarnation: hello.own.map_or(0, |own| own.incarnation),
+        run: hello.run,
+    };
+    let agreed = Agreed {
+        adoption: Adoption::new(&wanted, &welcome, Decision::default()),
+        hello,
+        welcome: *welcome,
+    };
+    let dial = Dial::new(wanted, None);
+    gateway.with_sessions(flow.id, |all| all.incoming = Arc::downgrade(&dial));
+    Ok(pull(shared, &dial, &settings, agreed, pipe).await?)
+}

@@ -1,0 +1,181 @@
+//! State that the tasks of the gateway share.
+
+use crate::instance::random_u64;
+use crate::links::dial::Dial;
+use crate::links::shared::Shared;
+use crate::machine::{now, uptime_ms};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Weak};
+use tandem_link::Place;
+use tandem_link::duplication::{
+    Catalog, Command, CommandError, Facts, Flow, Holding, Holdings, Remote,
+};
+use tandem_link::source::Receiver;
+use tandem_proto::status::duplication::Traffic;
+use tandem_store::{Database, SYSTEM, StoreError};
+use tokio::sync::watch;
+
+/// Largest number of samples from which the lag of a duplication is computed.
+const SAMPLES_MAX: usize = 256;
+
+/// The duplications of an instance. It has connections only while it is the gateway of its cluster.
+#[derive(Debug)]
+pub(crate) struct Gateway {
+    pub(super) shared: Arc<Shared>,
+    pub(super) plan: watch::Sender<Plan>,
+    /// By name of the cluster.
+    pub(super) contacts: Mutex<BTreeMap<String, Contact>>,
+    /// By id of the duplication.
+    pub(super) sessions: Mutex<BTreeMap<u64, Sessions>>,
+}
+
+/// The connections that should exist. A connection ends when the plan no longer allows it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Plan {
+    /// Name of this cluster.
+    pub(super) name: String,
+    pub(super) remotes: BTreeMap<String, Remote>,
+    pub(super) flows: BTreeSet<Flow>,
+    /// Versions of the summaries, so that a change is reported at once.
+    pub(super) versions: Vec<u64>,
+}
+
+/// State of the control connection to a cluster.
+#[derive(Debug, Default)]
+pub(super) struct Contact {
+    /// Its last report. The connection owns it, so it ends with the connection.
+    pub(super) holdings: Weak<Holdings>,
+    /// Why the last attempt has failed.
+    pub(super) failure: String,
+}
+
+/// The sessions of one duplication.
+#[derive(Debug, Default)]
+pub(super) struct Sessions {
+    pub(super) outgoing: Weak<Receiver>,
+    pub(super) incoming: Weak<Dial>,
+    /// Why the last session has ended.
+    pub(super) failure: String,
+    pub(super) traffic: Traffic,
+    /// Earlier contents of the database that the other cluster has not reached, with their uptimes.
+    pub(super) samples: VecDeque<(u64, Place)>,
+}
+
+impl Sessions {
+    /// Adds a sample of the own database, and drops those that the other cluster has reached.
+    pub(super) fn sample(&mut self, here: &Place, there: &Place) {
+        if self.samples.len() >= SAMPLES_MAX {
+            self.samples = self.samples.drain(..).step_by(2).collect();
+        }
+        self.samples.push_back((uptime_ms(), here.clone()));
+        self.samples.retain(|(_, place)| there.lacks(place) > 0);
+    }
+}
+
+impl Gateway {
+    pub(in crate::links) fn new(shared: &Arc<Shared>) -> Arc<Self> {
+        Arc::new(Self {
+            shared: Arc::clone(shared),
+            plan: watch::Sender::default(),
+            contacts: Mutex::default(),
+            sessions: Mutex::default(),
+        })
+    }
+
+    /// Runs a `DUP` command and syncs its change. Blocks.
+    pub(crate) fn execute(
+        &self,
+        command: Command,
+    ) -> Result<Result<Option<u64>, CommandError>, StoreError> {
+        let facts = self.facts();
+        let result = self.change(|catalog| catalog.execute(command, &facts))?;
+        if let Some(system) = self.shared.instance.store.get(SYSTEM) {
+            system.sync()?;
+        }
+        Ok(result)
+    }
+
+    /// Changes the catalog and lets the links send the change.
+    pub(super) fn change<T, E>(
+        &self,
+        change: impl FnOnce(&mut Catalog) -> Result<T, E>,
+    ) -> Result<Result<T, E>, StoreError> {
+        let instance = &self.shared.instance;
+        let result = instance
+            .catalog
+            .change(&instance.store, instance.clock.now(), change);
+        instance.logs.written.announce();
+        result
+    }
+
+    pub(super) fn facts(&self) -> Facts {
+        let (instance, now) = (&self.shared.instance, now());
+        let meta = instance.meta();
+        let reservations = &self.shared.endpoint.reservations;
+        let holding = |database: &Arc<Database>| {
+            let holding = Holding {
+                durable: reservations.held_by_group(database, instance.is_writable(), now),
+                applied: Place::of(database),
+                has_keys: database.cells.reported_counts().keys > 0,
+            };
+            (database.number, holding)
+        };
+        let own = instance.store.selectable().map(holding).collect();
+        let contacts = self.contacts.lock();
+        let reports = contacts.iter().filter_map(|(name, contact)| {
+            Some((name.clone(), Holdings::clone(&*contact.holdings.upgrade()?)))
+        });
+        Facts {
+            now_ms: now.wall_ms,
+            nonce: random_u64(),
+            server_id: meta.server_id,
+            groups: [meta.peer_ids(), meta.members, vec![meta.server_id]]
+                .into_iter()
+                .flatten()
+                .collect(),
+            database_count: instance.store.count(),
+            own,
+            remotes: reports.collect(),
+        }
+    }
+
+    /// Returns the LSN from which duplications need a database's log. A running session can need more
+    /// than the catalog reserves: the first one reads the log from its beginning.
+    pub(in crate::links) fn horizon(&self, database: &Database) -> Option<u64> {
+        let flows = self.plan.borrow().flows.clone();
+        let flows = flows.iter().filter(|flow| flow.database == database.number);
+        let receivers =
+            flows.filter_map(|flow| self.with_sessions(flow.id, |all| all.outgoing.upgrade()));
+        let reserved = self
+            .shared
+            .instance
+            .catalog
+            .known()
+            .horizon(database, now().wall_ms);
+        receivers
+            .map(|one| one.durable_lsn(database.number))
+            .chain(reserved)
+            .min()
+    }
+
+    pub(super) fn with_sessions<T>(&self, id: u64, with: impl FnOnce(&mut Sessions) -> T) -> T {
+        with(self.sessions.lock().entry(id).or_default())
+    }
+
+    /// Records why a cluster is not connected, and logs a new reason.
+    pub(super) fn note_failure(&self, remote: &str, error: &anyhow::Error) {
+        let reason = error.to_string();
+        let mut contacts = self.contacts.lock();
+        let contact = contacts.entry(remote.to_owned()).or_default();
+        if contact.failure != reason {
+            tracing::warn!(remote, reason, "remote cluster is not connected");
+            contact.failure = reason;
+        }
+    }
+
+    /// Resolves when the plan satisfies a condition.
+    pub(super) async fn until(&self, holds: impl FnMut(&Plan) -> bool) {
+        drop(self.plan.subscribe().wait_for(holds).await);
+    }
+}

@@ -1,0 +1,125 @@
+//! Frames between clusters. Each is compressed with LZ4, and each that arrives for a session passes
+//! [`admit`].
+//!
+//! ```text
+//! session ◀─ pipe ─▶ admit, count ◀─ LZ4 ─▶ TLS
+//! ```
+
+use super::state::Gateway;
+use crate::links::wire::{read_frame, write_bytes, write_message};
+use anyhow::{Context as _, Result, ensure};
+use std::time::Duration;
+use tandem_link::Message;
+use tandem_link::duplication::{Flow, admit};
+use tandem_link::message::{FRAME_BYTES_MAX, PackedRecords, put_frame};
+use tandem_proto::status::duplication::Traffic;
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, split};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsStream;
+
+/// An authenticated connection to another cluster.
+pub(super) type Line = TlsStream<TcpStream>;
+
+/// Sends a frame. Returns its size on the line.
+pub(super) async fn send(
+    line: &mut (impl AsyncWrite + Unpin),
+    payload: &[u8],
+    timeout: Duration,
+) -> Result<usize> {
+    let mut frame = Vec::new();
+    put_frame(&mut frame, &lz4_flex::compress_prepend_size(payload));
+    write_bytes(line, &frame, timeout).await?;
+    Ok(frame.len())
+}
+
+/// Receives a frame with a payload of at most `bytes_max`.
+pub(super) async fn receive(
+    line: &mut (impl AsyncRead + Unpin),
+    bytes_max: usize,
+    timeout: Duration,
+) -> Result<Vec<u8>> {
+    let mut frame = Vec::new();
+    let frame_max = lz4_flex::block::get_maximum_output_size(bytes_max);
+    read_frame(line, &mut frame, frame_max, timeout).await?;
+    let (size, block) = lz4_flex::block::uncompressed_size(&frame).map_err(anyhow::Error::msg)?;
+    ensure!(size <= bytes_max, "a frame of {size} bytes is too large");
+    lz4_flex::decompress(block, size).map_err(anyhow::Error::msg)
+}
+
+/// Connects a session with the line until either ends. Only a failure of the line is an error.
+pub(super) async fn run(
+    gateway: &Gateway,
+    flow: &Flow,
+    line: Line,
+    pipe: DuplexStream,
+) -> Result<()> {
+    let timeout = gateway.shared.settings().timeout;
+    let ((mut from_line, mut to_line), (mut from_pipe, mut to_pipe)) = (split(line), split(pipe));
+    let outbound = async {
+        loop {
+            let mut payload = Vec::new();
+            if read_frame(&mut from_pipe, &mut payload, FRAME_BYTES_MAX, timeout)
+                .await
+                .is_err()
+            {
+                return Ok(());
+            }
+            let bytes = send(&mut to_line, &payload, timeout).await?;
+            count(
+                gateway,
+                flow,
+                &Message::decode(&payload)?,
+                |traffic, records| {
+                    traffic.shipped_records += records;
+                    traffic.read_bytes += payload.len() as u64;
+                    traffic.shipped_bytes += bytes as u64;
+                },
+            );
+        }
+    };
+    let inbound = async {
+        loop {
+            let payload = receive(&mut from_line, FRAME_BYTES_MAX, timeout).await?;
+            let message = admit(Message::decode(&payload)?, flow.database)
+                .context("it sent a message that is not allowed between clusters")?;
+            count(gateway, flow, &message, |traffic, records| {
+                traffic.received_records += records;
+            });
+            if write_message(&mut to_pipe, &message, timeout)
+                .await
+                .is_err()
+            {
+                return Ok(());
+            }
+        }
+    };
+    tokio::select! {
+        ended = outbound => ended,
+        ended = inbound => ended,
+    }
+}
+
+/// Calls `add` with the number of records in a message, if it carries data.
+fn count(
+    gateway: &Gateway,
+    flow: &Flow,
+    message: &Message<'_>,
+    add: impl FnOnce(&mut Traffic, u64),
+) {
+    let (records, copies) = match message {
+        Message::Records { packed, .. } => {
+            let mut records = PackedRecords::new(packed);
+            (
+                std::iter::from_fn(|| records.next_record().ok()?).count(),
+                0,
+            )
+        }
+        Message::FullBegin { .. } => (0, 1),
+        Message::FullPart { .. } | Message::FullSlice { .. } => (0, 0),
+        _ => return,
+    };
+    gateway.with_sessions(flow.id, |all| {
+        all.traffic.copies += copies;
+        add(&mut all.traffic, records as u64);
+    });
+}
