@@ -1,4 +1,4 @@
-//! The cases of `docs/conflicts.md`, run on two sites.
+//! The cases of `docs/conflicts.md`, run on two sites that exchange their logs or their states.
 
 use tandem_execute::{Env, execute};
 use tandem_merge::site::Site;
@@ -78,6 +78,16 @@ impl World {
             self.sites[to].apply(record).expect("records in order");
         }
     }
+
+    /// Merges the other site's state into that of one site, as a full resync does.
+    fn merge(&mut self, to: usize) {
+        let [site, source] = self
+            .sites
+            .get_disjoint_mut([to, 1 - to])
+            .expect("two sites");
+        let side = site.side_tree(source);
+        site.switch(side).expect("a state without holes");
+    }
 }
 
 fn shown(value: &Value) -> String {
@@ -101,19 +111,22 @@ fn both_sites_answer_what_the_page_about_conflicts_says() {
         let [start, one, other, question, answer] = columns[..] else {
             panic!("five columns in {case:?}");
         };
-        // The order of the pulls must not matter.
-        for first in [0, 1] {
+        // Neither the order nor the way of the exchange may make a difference.
+        for (first, by_state) in [(0, false), (1, false), (0, true), (1, true)] {
+            let exchange = if by_state { World::merge } else { World::pull };
             let mut sites = World::new();
             sites.run_all(0, start);
             sites.pull(1);
             sites.run_all(0, one);
             sites.run_all(1, other);
-            sites.pull(first);
-            sites.pull(1 - first);
+            exchange(&mut sites, first);
+            exchange(&mut sites, 1 - first);
             for at in [0, 1] {
                 let got = sites.run(at, question);
                 if got != answer {
-                    wrong.push(format!("{case}\n  site {at} (first {first}): {got}"));
+                    wrong.push(format!(
+                        "{case}\n  site {at} (first {first}, by state: {by_state}): {got}"
+                    ));
                 }
             }
         }

@@ -168,12 +168,7 @@ fn h19_conflicts_end_as_documented_with_a_hub_between_the_masters() -> Result<()
     let cases = cases
         .lines()
         .filter(|line| line.contains('|') && !line.starts_with('#'));
-    // What a random choice gives is not known in advance.
-    let cases = cases.filter(|line| !line.contains("SPOP"));
     let cases = cases.map(|line| line.split('|').map(str::trim).collect::<Vec<&str>>());
-    // A hub takes no question that writes.
-    let writes = |line: &str| line.starts_with("XREADGROUP") || line.starts_with("XGROUP");
-    let cases = cases.filter(|row| !writes(row[3]));
     let cases: Vec<Vec<&str>> = cases.collect();
     let star = Star::start(2, &[("databases", "256")])?;
     let [a, b] = [star.member(0), star.member(1)];
@@ -200,7 +195,9 @@ fn h19_conflicts_end_as_documented_with_a_hub_between_the_masters() -> Result<()
     (0..2).for_each(|at| star.heal(at));
     equal()?;
     for (number, row) in cases.iter().enumerate() {
-        for at in [a, b, star.hub.instance()] {
+        // A question that writes can be asked only once. The digests have shown that the masters agree.
+        let writes = row[3].starts_with("XREADGROUP") || row[3].starts_with("XGROUP");
+        for &at in &[a, b, star.hub.instance()][..if writes { 1 } else { 3 }] {
             let found = run(at, number, row[3])?;
             // Some seconds of a TTL have passed.
             let is_expected = found == row[4]

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! 1 | flags | [type dot] | [value dot] | [ttl dot, deadline] | [entry] | value       a string or counter
-//! 2 | types | ttls | tables: kind, count, elements by place                          all others
+//! 2 | types | ttls | tables: kind, count, elements in order                          all others
 //! element = name | cell | [what a reader sees, where that is not the value of a single write]
 //! ```
 //! The state of a large collection in a tree is of another form: see `disk`.
@@ -12,7 +12,7 @@ use super::cell::Cell;
 use super::cell::encode::{Map, put_entry, put_written, take_entry, take_written};
 use super::general::{General, TtlDot, TypeDot};
 use super::leaf::Row;
-use super::order::place;
+use super::order::key_of;
 use super::packed::{self, Scalar};
 use super::table;
 use super::{Object, Repr};
@@ -310,7 +310,7 @@ fn decode_general(
             elements.push(&name, &cell, value);
             // The order of a list depends on its origins. Nothing but a search in it relies on that.
             if kind != Kind::List {
-                let at = Some((place(&name), name));
+                let at = Some((key_of(kind, &name), name));
                 if last >= at {
                     return Err(reader.error("elements in order"));
                 }

@@ -1,5 +1,6 @@
 //! The orders that elements stand in: by a key of 64 bits, and by name where keys are equal.
 
+use crate::effect::Kind;
 use crate::origin::Origins;
 use crate::position;
 use siphasher::sip::SipHasher13;
@@ -52,8 +53,17 @@ impl Order<'_> {
     }
 }
 
+/// Returns the key by which a collection of this type orders a name.
+pub(crate) fn key_of(kind: Kind, name: &[u8]) -> u64 {
+    match kind {
+        Kind::List => position::key(name),
+        Kind::Stream => beginning(name),
+        _ => place(name),
+    }
+}
+
 /// The first eight bytes of a name, as a number that is in the order of names.
-pub(crate) fn beginning(name: &[u8]) -> u64 {
+fn beginning(name: &[u8]) -> u64 {
     let mut first = [0; 8];
     let length = name.len().min(first.len());
     first[..length].copy_from_slice(&name[..length]);

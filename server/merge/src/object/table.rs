@@ -9,18 +9,17 @@ pub(crate) use part::shown_value;
 use super::cell::Cell;
 use super::counter::Entry;
 use super::leaf::{Content, ROWS_MAX, Row};
-use super::order::{Order, Target, beginning, place};
+use super::order::{Order, Target, key_of};
 use super::rows::{self, Rows};
 use super::written::{UNWRITTEN, Written};
 use crate::context::Context;
 use crate::effect::{Kind, Watermark};
 use crate::origin::{Dot, OriginIndex, OriginSet, Origins};
-use crate::position;
 use crate::stamp::{NEVER, Stamp};
 use std::ops::Range;
 use std::sync::OnceLock;
 
-/// The elements of one type of one key: of a list by position, of others by [`place`]. A copy takes constant time.
+/// The elements of one type of one key: of a list by position, of others by place. A copy takes constant time.
 #[derive(Debug, Clone)]
 pub(crate) struct Table {
     pub(crate) kind: Kind,
@@ -522,13 +521,8 @@ impl Builder {
             &mut self.unseen
         };
         let value = value.unwrap_or_default();
-        let key = match table.kind {
-            Kind::List => position::key(name),
-            Kind::Stream => beginning(name),
-            _ => place(name),
-        };
         rows.push(
-            key,
+            key_of(table.kind, name),
             &Row {
                 name,
                 value,
