@@ -14,6 +14,7 @@ pub mod sabotage;
 pub mod world;
 
 mod checker;
+mod commands;
 mod failure;
 mod faults;
 mod instance;

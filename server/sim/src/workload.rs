@@ -1,33 +1,54 @@
 //! What clients do: contended keys at random, and elements of the life's own set for the ledger.
 
+use crate::commands::{self, Command};
 use crate::failure::Failure;
 use crate::instance::Instance;
 use crate::ledger::{Ledger, key_of};
 use crate::random::Random;
 use std::sync::Arc;
-use tandem_merge::stamp::stamp_of_ms;
-use tandem_merge::{Draft, EffectWriter, Kind, NEVER, Number, Side, Stamp};
+use tandem_execute::{Env, execute, fast};
+use tandem_merge::stamp::ms_of;
+use tandem_merge::{Draft, EffectWriter, Objects, Origin, Stamp};
+use tandem_proto::{Protocol, Reply, command};
 use tandem_store::{Database, Receipt, StoreError};
 
-const KEYS: usize = 6;
-
-fn name(number: usize) -> Vec<u8> {
-    format!("k{number}").into_bytes()
-}
-
-/// Runs one command as one record; `None` when it changed nothing or was refused for now.
-fn command(
+/// Runs commands as one record; `None` when they changed nothing or were refused for now.
+fn run(
     database: &Arc<Database>,
-    now: Stamp,
-    keys: &[Vec<u8>],
-    change: impl FnOnce(&mut Draft<'_>),
+    (life, now): (Origin, Stamp),
+    commands: &[Command],
+    random: &mut Random,
 ) -> Result<Option<Receipt>, Failure> {
-    let mut locked = database.lock_keys(keys.iter().map(Vec::as_slice), now)?;
-    let mut effects = EffectWriter::default();
-    {
-        let origins = locked.origins();
-        let mut draft = Draft::new(&locked, &origins, locked.own(), locked.now());
-        change(&mut draft);
+    let mut calls = Vec::new();
+    for words in commands {
+        let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+        let spec = command::lookup(args[0]).filter(|spec| spec.accepts(args.len()));
+        let invalid = || Failure::new("invalid command", args[0].escape_ascii().to_string());
+        calls.push((spec.ok_or_else(invalid)?, args));
+    }
+    let keys = calls.iter().flat_map(|(spec, args)| spec.keys_in(args));
+    let mut locked = database.lock_keys(keys, now)?;
+    let (mut effects, mut output) = (EffectWriter::default(), Vec::new());
+    let reply = &mut Reply::new(&mut output, Protocol::Resp2);
+    let env = &mut Env {
+        now: locked.now(),
+        wall_ms: ms_of(now),
+        life: (life.incarnation as u32).max(1),
+        random: &mut || random.bits(),
+    };
+    let (origins, own) = (locked.origins_ref(), locked.own());
+    let is_done = match &calls[..] {
+        [(spec, args)] => spec.only_key(args.len()).is_some_and(|at| {
+            let object = locked.object(args[at]);
+            fast(spec, args, object, own, origins, env, &mut effects, reply)
+        }),
+        _ => false,
+    };
+    if !is_done {
+        let mut draft = Draft::new(&locked, origins, own, env.now);
+        for (spec, args) in &calls {
+            execute(spec, args, &mut draft, env, reply);
+        }
         draft.finish(&mut effects);
     }
     answered(locked.commit(&effects))
@@ -64,35 +85,6 @@ pub(crate) fn heartbeat(instance: &Instance, now_ms: u64) -> Result<(), Failure>
     Ok(())
 }
 
-/// What clients do to lists: mostly at their ends.
-fn change_list(draft: &mut Draft<'_>, key: &[u8], value: &[u8], random: &mut Random) {
-    let length = draft.element_count(key, Kind::List);
-    let at = random.below(length + 1);
-    match random.below(12) {
-        0..3 => {
-            draft.push(key, Side::Left, value);
-        }
-        3..6 => {
-            draft.push(key, Side::Right, value);
-        }
-        6 => {
-            let _refused = draft.insert(key, at, value).is_err();
-        }
-        7 => {
-            draft.set_at(key, at, value);
-        }
-        8..10 => {
-            draft.cut(key, 0..1);
-        }
-        10 => {
-            draft.cut(key, at..at + 1);
-        }
-        _ => {
-            draft.cut(key, at..length);
-        }
-    }
-}
-
 /// One command at a writer. Returns whether it became a record.
 pub(crate) fn act(
     at: usize,
@@ -112,71 +104,16 @@ pub(crate) fn act(
     };
     let (at, now) = ((at, number), instance.now(now_ms));
     if random.below(3) == 0 {
-        let (key, number) = (key_of(life), ledger.next());
-        let element = number.to_string();
-        let receipt = command(database, now, std::slice::from_ref(&key), |draft| {
-            draft.put(&key, Kind::Set, element.as_bytes(), &[]);
-        })?;
+        let number = ledger.next();
+        let add = vec!["SADD".into(), key_of(life), number.to_string().into()];
+        let receipt = run(database, (life, now), &[add], random)?;
         if let Some(receipt) = receipt {
             ledger.tried(at, life, number, receipt.lsn);
         }
         return Ok(receipt.is_some());
     }
-    let (key, other) = (name(random.below(KEYS)), name(random.below(KEYS)));
-    let field = format!("f{}", random.below(4)).into_bytes();
-    let number = random.below(1_000);
-    let mut value = format!("{}-{number}-{}", life.server_id, ledger.next()).into_bytes();
-    if random.below(20) == 0 {
-        value.resize(random.pick(&[3_000, 40_000]), b'x');
-    }
-    let ttl = stamp_of_ms(1 + random.below(3_000) as u64);
-    let kind = random.pick(&[Kind::Hash, Kind::Set, Kind::Zset]);
-    let keys = [key.clone(), other.clone()];
-    let score = (number as f64).to_le_bytes();
-    let content = match kind {
-        Kind::Set => &[],
-        Kind::Zset => &score[..],
-        _ => &value[..],
-    };
     let receipt = match random.below(100) {
-        0..20 => command(database, now, &keys, |draft| {
-            draft.set(&key, &value, NEVER);
-        })?,
-        20..28 => command(database, now, &keys, |draft| {
-            draft.set(&key, &value, now + ttl);
-        })?,
-        28..45 => command(database, now, &keys, |draft| {
-            let by = Number::Int(number as i64);
-            let _refused = draft.add(&key, Kind::String, &[], by).is_err();
-        })?,
-        45..56 => command(database, now, &keys, |draft| {
-            draft.put(&key, kind, &field, content);
-        })?,
-        56..66 => command(database, now, &keys, |draft| {
-            change_list(draft, &key, &value, random);
-        })?,
-        66..70 => command(database, now, &keys, |draft| {
-            let by = Number::Int(number as i64);
-            let _refused = draft.add(&key, Kind::Hash, &field, by).is_err();
-        })?,
-        70..76 => command(database, now, &keys, |draft| {
-            draft.remove(&key, kind, &field);
-        })?,
-        76..84 => command(database, now, &keys, |draft| {
-            draft.delete(&key);
-        })?,
-        84..88 => command(database, now, &keys, |draft| {
-            draft.expire(&key, now + ttl);
-        })?,
-        88..90 => command(database, now, &keys, |draft| {
-            draft.persist(&key);
-        })?,
-        90..93 => command(database, now, &keys, |draft| {
-            draft.rename(&key, &other);
-        })?,
-        93..95 => command(database, now, &keys, |draft| {
-            draft.copy(&key, &other);
-        })?,
+        0..95 => run(database, (life, now), &commands::draw(random), random)?,
         95 if flushes => flush(database, now)?,
         _ => answered(database.append_heartbeat(now, false, &[]).map(Some))?,
     };
