@@ -6,9 +6,9 @@
 
 use crate::env::Env;
 use crate::one::One;
-use crate::{hash, keys, list, set, string, zset};
+use crate::{hash, keys, list, set, stream, string, zset};
 use tandem_merge::{EffectWriter, Object, OriginIndex, Origins};
-use tandem_proto::{CommandSpec, Group, Reply};
+use tandem_proto::{CommandId, CommandSpec, Group, Reply};
 
 /// Runs a command on one key if it is one of the simple ones, and says whether it did. If not,
 /// nothing was written anywhere. `object` is what the command's key holds, `own` the writer's
@@ -41,8 +41,11 @@ pub fn fast(
         Group::String => string::fast::run(&one, spec.id, args, out, reply),
         Group::Hash => hash::fast::run(&one, spec.id, args, out, reply),
         Group::List => list::fast::run(&one, spec.id, args, out, reply),
-        Group::Set => set::fast::run(&one, spec.id, args, out, reply),
+        Group::Set => set::fast::run(&one, spec.id, args, env, out, reply),
         Group::Zset => zset::fast::run(&one, spec.id, args, out, reply),
+        Group::Stream if spec.id == CommandId::XAdd => {
+            stream::xadd_fast(&one, args, env, out, reply)
+        }
         Group::Generic => keys::fast::run(&one, spec.id, args, out, reply),
         Group::Bitmap
         | Group::Geo

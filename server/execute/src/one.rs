@@ -4,7 +4,9 @@
 use crate::expiry::Present;
 use crate::refusal::Refusal;
 use std::borrow::Cow;
-use tandem_merge::{EffectWriter, Kind, Number, Object, OriginIndex, Origins, Side, Stamp, direct};
+use tandem_merge::{
+    EffectWriter, Elements, Kind, Number, Object, OriginIndex, Origins, Side, Stamp, direct,
+};
 
 /// Context of a command on one key.
 pub(crate) struct One<'a> {
@@ -87,7 +89,26 @@ impl One<'_> {
     /// Removes an element from an end of a list; `None` where a draft is needed.
     #[inline]
     pub(crate) fn pop(&self, side: Side, out: &mut EffectWriter) -> Option<&[u8]> {
-        direct::pop(self.object?, side, self.now, self.origins, out)
+        direct::pop(self.only(Kind::List)?, side, self.now, self.origins, out)
+    }
+
+    /// The object, if it holds this type and nothing else.
+    #[inline]
+    fn only(&self, kind: Kind) -> Option<&Object> {
+        self.object.filter(|object| object.is_only(kind, self.now))
+    }
+
+    /// The elements in order, at least one; `None` where a draft is needed.
+    #[inline]
+    pub(crate) fn elements(&self, kind: Kind) -> Option<Elements<'_>> {
+        Some(Elements::of(self.only(kind)?, kind, self.now, self.origins))
+    }
+
+    /// Removes an element that is there; `None` where a draft is needed.
+    #[inline]
+    pub(crate) fn remove(&self, kind: Kind, name: &[u8], out: &mut EffectWriter) -> Option<()> {
+        direct::remove(self.only(kind)?, (kind, name), self.now, self.origins, out);
+        Some(())
     }
 
     /// Adds to an element, and gives its sum; `None` where that is refused.

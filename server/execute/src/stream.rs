@@ -30,6 +30,7 @@ mod trim;
 mod unread;
 mod view;
 
+pub(crate) use add::xadd_fast;
 pub use layout::is_entry;
 pub(crate) use request::{blocks, time_limit, with_last_ids};
 

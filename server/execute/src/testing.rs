@@ -77,8 +77,9 @@ impl Site {
     /// Runs one command by both ways, holds them against each other, and keeps its effects.
     pub fn run_args(&mut self, args: &[Vec<u8>]) -> Vec<u8> {
         let stamp = self.clock.tick(stamp_of_ms(self.wall_ms));
+        let quick = self.by_fast(args, stamp);
         let (reply, effects) = self.by_draft(&[args], stamp);
-        if let Some((quick_reply, quick_effects)) = self.by_fast(args, stamp) {
+        if let Some((quick_reply, quick_effects)) = quick {
             self.fast_count += 1;
             let shown = |bytes: &[u8]| bytes.escape_ascii().to_string();
             let line: Vec<String> = args.iter().map(|arg| shown(arg)).collect();
@@ -156,7 +157,8 @@ impl Site {
         let own = (self.sequence > 0).then_some(self.own);
         let mut out = Vec::new();
         let mut effects = EffectWriter::default();
-        let mut random = || 0;
+        let mut seed = self.seed;
+        let mut random = || next_random(&mut seed);
         let mut env = Env {
             now: stamp,
             wall_ms: self.wall_ms,

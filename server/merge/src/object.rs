@@ -1,8 +1,7 @@
 //! All cells of one key at one instance (MODEL.md, rules 1, 2, 6, 9, 11 and 12).
 //!
 //! An [`Object`] is two words. A plain string or counter is one allocation that holds key, dots and
-//! value ([`packed`]); everything else is a boxed `General`. Which form a state takes depends on the
-//! state alone, so equal states have equal bytes.
+//! value ([`packed`]), and so is a [`small`] collection. Everything else is a boxed `General`.
 
 mod cell;
 pub(crate) mod counter;
@@ -16,6 +15,7 @@ mod packed;
 mod pages;
 mod part;
 mod rows;
+mod small;
 mod table;
 mod view;
 mod written;
@@ -43,6 +43,8 @@ use crate::rules::{Rule, off};
 use crate::stamp::{End, NEVER, Stamp};
 use general::{General, Source};
 use packed::Scalar;
+use small::Small;
+use std::borrow::Cow;
 
 /// All cells of one key.
 #[derive(Debug, Clone)]
@@ -50,8 +52,17 @@ pub struct Object(Repr);
 
 #[derive(Debug, Clone)]
 enum Repr {
-    Packed(Box<[u8]>),
+    /// A packed string or a small collection. A third variant would take a third word.
+    Inline(Box<[u8]>),
     General(Box<General>),
+}
+
+/// The three forms of an object, for reading.
+#[derive(Clone, Copy)]
+enum Form<'a> {
+    Packed(&'a [u8]),
+    Small(Small<'a>),
+    General(&'a General),
 }
 
 const _: () = assert!(size_of::<Object>() == 16, "an object is two words");
@@ -79,7 +90,7 @@ pub enum Observed<'a> {
 impl Object {
     /// A key without any cell.
     pub fn new(key: &[u8]) -> Self {
-        Self(Repr::Packed(Scalar::void(key).pack(0)))
+        Self(Repr::Inline(Scalar::void(key).pack(0)))
     }
 
     /// The object that an effect makes of an absent key: [`new`](Self::new) and
@@ -102,7 +113,7 @@ impl Object {
             && !off(Rule::Packing)
         {
             let scalar = Scalar::set(key, value, (*deadline).max(stamp), (dot, stamp));
-            return Ok(Self(Repr::Packed(scalar.pack(0))));
+            return Ok(Self(Repr::Inline(scalar.pack(0))));
         }
         let mut object = Self::new(key);
         object.apply(effect, dot, stamp, context, origins)?;
@@ -112,18 +123,20 @@ impl Object {
     /// The key.
     #[inline]
     pub fn key(&self) -> &[u8] {
-        match &self.0 {
-            Repr::Packed(bytes) => packed::key(bytes),
-            Repr::General(general) => &general.key,
+        match self.form() {
+            Form::Packed(bytes) => packed::key(bytes),
+            Form::Small(small) => small.key(),
+            Form::General(general) => &general.key,
         }
     }
 
     /// Whether it holds no dot and no contribution at all, and may be forgotten.
     #[inline]
     pub fn is_void(&self) -> bool {
-        match &self.0 {
-            Repr::Packed(bytes) => packed::is_void(bytes),
-            Repr::General(general) => general.is_void(),
+        match self.form() {
+            Form::Packed(bytes) => packed::is_void(bytes),
+            Form::Small(_) => false,
+            Form::General(general) => general.is_void(),
         }
     }
 
@@ -131,7 +144,7 @@ impl Object {
     #[inline]
     pub fn heap_bytes(&self) -> usize {
         match &self.0 {
-            Repr::Packed(bytes) => bytes.len(),
+            Repr::Inline(bytes) => bytes.len(),
             Repr::General(general) => general.heap_bytes(),
         }
     }
@@ -140,7 +153,7 @@ impl Object {
     #[inline]
     pub fn memory(&self) -> (*const u8, usize) {
         match &self.0 {
-            Repr::Packed(bytes) => (bytes.as_ptr(), bytes.len()),
+            Repr::Inline(bytes) => (bytes.as_ptr(), bytes.len()),
             Repr::General(general) => (
                 std::ptr::from_ref::<General>(general).cast(),
                 size_of::<General>(),
@@ -152,7 +165,7 @@ impl Object {
     #[inline]
     pub fn flags(&self) -> u8 {
         match &self.0 {
-            Repr::Packed(bytes) => bytes[1],
+            Repr::Inline(bytes) => bytes[1],
             Repr::General(general) => general.store_flags,
         }
     }
@@ -161,7 +174,7 @@ impl Object {
     #[inline]
     pub fn set_flags(&mut self, flags: u8) {
         match &mut self.0 {
-            Repr::Packed(bytes) => bytes[1] = flags,
+            Repr::Inline(bytes) => bytes[1] = flags,
             Repr::General(general) => general.store_flags = flags,
         }
     }
@@ -192,33 +205,67 @@ impl Object {
                 offset: 0,
             });
         }
-        if let Repr::Packed(bytes) = &mut self.0
+        if let Repr::Inline(bytes) = &mut self.0
+            && Small::new(bytes).is_none()
             && apply_packed(bytes, effect, from)
         {
             return Ok(());
         }
+        self.apply_to_collection(effect, from, origins)
+    }
+
+    fn apply_to_collection(
+        &mut self,
+        effect: &Effect<'_>,
+        from: Source<'_>,
+        origins: &Origins,
+    ) -> Result<(), DecodeError> {
         let mut names = [Vec::new(), Vec::new()];
-        let effect = &position::located(effect, dot, origins, &mut names)?;
+        let effect = &position::located(effect, from.dot, origins, &mut names)?;
         general::check(effect)?;
+        if let Repr::Inline(bytes) = &mut self.0
+            && small::apply(bytes, effect, from, origins).is_some()
+        {
+            return Ok(());
+        }
         let mut general = self.take_general();
         general.apply(effect, from, origins);
         *self = Self::settle(general);
         Ok(())
     }
 
+    #[inline]
+    fn form(&self) -> Form<'_> {
+        match &self.0 {
+            Repr::Inline(bytes) => Small::new(bytes).map_or(Form::Packed(bytes), Form::Small),
+            Repr::General(general) => Form::General(general),
+        }
+    }
+
+    /// Returns the state in the general form; a copy if it has another one.
+    fn general(&self) -> Cow<'_, General> {
+        match self.form() {
+            Form::Packed(bytes) => Cow::Owned(General::from_scalar(&Scalar::read(bytes), bytes[1])),
+            Form::Small(small) => Cow::Owned(small.unpack()),
+            Form::General(general) => Cow::Borrowed(general),
+        }
+    }
+
     fn take_general(&mut self) -> Box<General> {
-        match std::mem::replace(&mut self.0, Repr::Packed(Box::default())) {
-            Repr::Packed(bytes) => Box::new(General::from_scalar(&Scalar::read(&bytes), bytes[1])),
+        match std::mem::replace(&mut self.0, Repr::Inline(Box::default())) {
             Repr::General(general) => general,
+            inline @ Repr::Inline(_) => Box::new(Self(inline).general().into_owned()),
         }
     }
 
     /// The form that fits the state.
     fn settle(general: Box<General>) -> Self {
-        match general.to_scalar().filter(|_| !off(Rule::Packing)) {
-            Some(scalar) => Self(Repr::Packed(scalar.pack(general.store_flags))),
-            None => Self(Repr::General(general)),
-        }
+        let bytes = match general.to_scalar() {
+            _ if off(Rule::Packing) => None,
+            Some(scalar) => Some(scalar.pack(general.store_flags)),
+            None => Small::pack(&general),
+        };
+        Self(bytes.map_or(Repr::General(general), Repr::Inline))
     }
 
     fn from_general(general: General) -> Self {
@@ -231,17 +278,19 @@ impl Object {
 
     /// Whether any content is held, visible or not: more than type and TTL cells.
     pub fn holds_content(&self) -> bool {
-        match &self.0 {
-            Repr::Packed(bytes) => packed::holds_content(bytes),
-            Repr::General(general) => !general.tables.is_empty(),
+        match self.form() {
+            Form::Packed(bytes) => packed::holds_content(bytes),
+            Form::Small(_) => true,
+            Form::General(general) => !general.tables.is_empty(),
         }
     }
 
     /// The largest stamp of its content; removed content may still count.
     pub(crate) fn newest(&self) -> Stamp {
-        match &self.0 {
-            Repr::Packed(bytes) => Scalar::read(bytes).newest(),
-            Repr::General(general) => general.newest(),
+        match self.form() {
+            Form::Packed(bytes) => Scalar::read(bytes).newest(),
+            Form::Small(small) => small.newest().max(small.born().stamp),
+            Form::General(general) => general.newest(),
         }
     }
 
@@ -253,11 +302,12 @@ impl Object {
     /// Whether a contribution of one of these origins may be held, alive or dead.
     #[inline]
     pub fn is_counted_by(&self, origins: OriginSet) -> bool {
-        match &self.0 {
-            Repr::Packed(bytes) => {
+        match self.form() {
+            Form::Packed(bytes) => {
                 packed::contributor(bytes).is_some_and(|whose| OriginSet::of(whose).meets(origins))
             }
-            Repr::General(general) => general.is_counted_by(origins),
+            Form::Small(_) => false,
+            Form::General(general) => general.is_counted_by(origins),
         }
     }
 
@@ -281,22 +331,23 @@ impl Object {
     /// The counter of a key that is nothing else, as long as none of it has expired.
     #[inline]
     pub(crate) fn counter(&self, now: Stamp) -> Option<packed::Counter<'_>> {
-        match &self.0 {
-            Repr::Packed(bytes) if self.hidden_upto(now) == 0 => packed::counter(bytes),
+        match self.form() {
+            Form::Packed(bytes) if self.hidden_upto(now) == 0 => packed::counter(bytes),
             _ => None,
         }
     }
 
     /// Whether any dead contribution is held.
     pub fn has_dead(&self) -> bool {
-        match &self.0 {
-            Repr::Packed(bytes) => {
+        match self.form() {
+            Form::Packed(bytes) => {
                 packed::has_removed(bytes)
                     && Scalar::read(bytes)
                         .entry
                         .is_some_and(|(_, entry)| !entry.is_alive())
             }
-            Repr::General(general) => general.has_dead(),
+            Form::Small(_) => false,
+            Form::General(general) => general.has_dead(),
         }
     }
 
@@ -319,9 +370,10 @@ impl Object {
 
     /// Dots of the live deadlines.
     pub fn ttl_dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        let (one, many) = match &self.0 {
-            Repr::Packed(bytes) => (Scalar::read(bytes).ttl.map(|(dot, _, _)| dot), &[][..]),
-            Repr::General(general) => (None, &general.ttl[..]),
+        let (one, many) = match self.form() {
+            Form::Packed(bytes) => (Scalar::read(bytes).ttl.map(|(dot, _, _)| dot), &[][..]),
+            Form::Small(small) => (small.ttl().map(|ttl| ttl.dot), &[][..]),
+            Form::General(general) => (None, &general.ttl[..]),
         };
         one.into_iter().chain(many.iter().map(|one| one.dot))
     }

@@ -113,7 +113,7 @@ fn steps(position: &[u8]) -> impl Iterator<Item = Step> {
 }
 
 fn write(path: &[Step]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(8 * path.len());
+    let mut out = Vec::with_capacity(16 * path.len());
     for step in path {
         step.write(&mut out);
     }
@@ -170,35 +170,27 @@ impl Inserter<'_> {
         right: Option<&[u8]>,
         side: Side,
     ) -> Result<Vec<u8>, TooDeep> {
-        // At an end a single step goes beyond whatever stands there.
-        let length = if left.is_some() && right.is_some() {
-            usize::MAX
-        } else {
-            1
+        let (left, right) = match (left, right, side) {
+            (Some(left), Some(right), _) => (left, right),
+            (None, end @ Some(_), _) | (None, end, Side::Left) => {
+                return Ok(self.beyond(end, Side::Left));
+            }
+            (end, None, _) => return Ok(self.beyond(end, Side::Right)),
         };
-        let path = |position: &[u8]| steps(position).take(length).collect::<Path>();
-        let (left, right) = (left.map(path), right.map(path));
-        if left.is_none() && right.is_none() {
-            let number = if side == Side::Left { -1 } else { 1 };
-            return Ok(write(&[self.step(number)]));
-        }
+        let (left, right): (Path, Path) = (steps(left).collect(), steps(right).collect());
         let is_before = |one: &Path, other: &Path| {
             let (one, other) = (one.iter().copied(), other.iter().copied());
             compare_steps(one, other, self.origins) == Ordering::Less
         };
-        let fits = |path: &Path| {
-            left.as_ref().is_none_or(|left| is_before(left, path))
-                && right.as_ref().is_none_or(|right| is_before(path, right))
-        };
-        let mut ways = [(left.as_ref(), 1), (right.as_ref(), -1)];
+        let fits = |path: &Path| is_before(&left, path) && is_before(path, &right);
+        let mut ways = [(&left, 1), (&right, -1)];
         // Beside the own newer neighbour, so that what one writer inserts stands together.
-        if self.age(right.as_ref()) > self.age(left.as_ref()) {
+        if self.age(&right) > self.age(&left) {
             ways.reverse();
         }
-        let near = ways
+        let mut paths = ways
             .into_iter()
-            .filter_map(|(near, way)| Some((near?, way)));
-        let mut paths = near.flat_map(|(near, way)| self.beside(near, way, length == 1));
+            .flat_map(|(near, way)| self.beside(near, way));
         let path = paths
             .find(fits)
             .expect("a child of one neighbour stands between them");
@@ -206,6 +198,18 @@ impl Inserter<'_> {
             return Err(TooDeep);
         }
         Ok(write(&path))
+    }
+
+    /// Returns a position beyond the element at an end. A single step is always enough.
+    pub(crate) fn beyond(&self, end: Option<&[u8]>, side: Side) -> Vec<u8> {
+        let way = if side == Side::Left { -1 } else { 1 };
+        let first = end.and_then(|end| steps(end).next());
+        let number = match first.filter(|step| step.number.signum() == way) {
+            Some(step) if step.dot.origin == self.own => step.number,
+            Some(step) => step.number.saturating_add(way),
+            None => way,
+        };
+        write(&[self.step(number)])
     }
 
     fn step(&self, number: i64) -> Step {
@@ -220,15 +224,15 @@ impl Inserter<'_> {
     }
 
     /// When the own life inserted this; zeros for others.
-    fn age(&self, path: Option<&Path>) -> (u64, u64) {
-        match path.and_then(|path| path.last()) {
+    fn age(&self, path: &Path) -> (u64, u64) {
+        match path.last() {
             Some(step) if step.dot.origin == self.own => (step.dot.sequence, step.index),
             _ => (0, 0),
         }
     }
 
     /// Positions behind (1) or before (-1) a neighbour, the shortest first.
-    fn beside(&self, neighbour: &Path, way: i64, is_at_end: bool) -> SmallVec<[Path; 3]> {
+    fn beside(&self, neighbour: &Path, way: i64) -> SmallVec<[Path; 3]> {
         let mut found = SmallVec::new();
         let Some((last, above)) = neighbour.split_last() else {
             return found;
@@ -243,8 +247,6 @@ impl Inserter<'_> {
                 add(above, last.number);
             }
             add(above, last.number.saturating_add(way));
-        } else if above.is_empty() && is_at_end {
-            add(above, way);
         }
         add(neighbour, way);
         found
@@ -253,6 +255,7 @@ impl Inserter<'_> {
 
 /// Appends a position as a record has it.
 pub(crate) fn to_record(position: &[u8], origins: &Origins, out: &mut Vec<u8>) {
+    out.reserve(32);
     for step in steps(position) {
         put_varint(out, zigzag(step.number));
         put_varint(out, step.index);
@@ -326,6 +329,10 @@ pub(crate) fn located<'a>(
                 *one = from_record(name, dot, origins)?;
                 *name = one;
             }
+        }
+        Effect::Cut { first, last, .. } if first == last => {
+            *one = from_record(first, dot, origins)?;
+            (*first, *last) = (&one[..], &one[..]);
         }
         Effect::Cut { first, last, .. } => {
             (*one, *other) = (

@@ -158,7 +158,7 @@ impl World {
         {
             let mut leaves = self.leaves.lock().unwrap();
             leaves.retain(|page, _| !old.contains(page) || copy.pages().contains(page));
-            leaves.extend(new.iter().map(|new| (new.id, Arc::clone(&new.leaf))));
+            leaves.extend(new.iter().map(|new| (new.id, Arc::from(new.bytes()))));
         }
         drop(copy);
         self.stored = Some(state);

@@ -49,6 +49,16 @@ fn simple_commands_take_the_hot_path() {
         "ZADD z 2 m",
         "ZSCORE z m",
         "ZCARD z",
+        "ZADD z 3 n",
+        "ZADD z 4 o",
+        "ZPOPMAX z",
+        "ZREM z n",
+        "ZPOPMIN z",
+        "SADD t n",
+        "SADD t o",
+        "SREM t m",
+        "SPOP t",
+        "SPOP t",
     ] {
         let before = site.fast_count;
         site.run(line);

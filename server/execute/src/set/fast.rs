@@ -1,5 +1,6 @@
 //! Commands on sets that need no draft.
 
+use crate::env::Env;
 use crate::one::One;
 use tandem_merge::{EffectWriter, Kind};
 use tandem_proto::{CommandId, Reply};
@@ -10,6 +11,7 @@ pub(crate) fn run(
     one: &One<'_>,
     id: CommandId,
     args: &[&[u8]],
+    env: &mut Env<'_>,
     out: &mut EffectWriter,
     reply: &mut Reply<'_>,
 ) -> Option<()> {
@@ -24,6 +26,17 @@ pub(crate) fn run(
                 one.put(key, Kind::Set, member, &[], out);
             }
             reply.integer(is_new.into());
+        }
+        (CommandId::SPop, [_, _]) => {
+            let members = one.elements(Kind::Set)?;
+            let (member, _) = members.at(env.below(members.len()))?;
+            one.remove(Kind::Set, member, out)?;
+            reply.bulk(member);
+        }
+        (CommandId::SRem, [_, _, member]) => {
+            one.element(Kind::Set, member).ok()??;
+            one.remove(Kind::Set, member, out)?;
+            reply.integer(1);
         }
         _ => return None,
     }

@@ -8,8 +8,9 @@ use super::trim::{Options, Trim, names_at, remove_all};
 use super::view::Stream;
 use crate::argument::is;
 use crate::env::Env;
+use crate::one::One;
 use crate::refusal::{Done, Refusal};
-use tandem_merge::{Draft, Kind};
+use tandem_merge::{Draft, EffectWriter, Kind};
 use tandem_proto::Reply;
 
 /// The id that a client asks for.
@@ -146,18 +147,58 @@ pub(super) fn xadd(
         // Remove the remains of a deleted stream.
         draft.delete(key);
     }
-    let number = state.add(id);
-    state.write(key, draft);
-    if !goes {
-        let number = if writer == 0 { 0 } else { number };
-        let value = encode(writer, number, request.fields);
-        draft.put(key, Kind::Stream, &Name::entry(id), &value);
-        if writer != 0 {
-            let name = Name::written(writer, number);
-            draft.put(key, Kind::Stream, &name, &id.to_bytes());
-        }
-    }
+    let fields = (!goes).then_some(request.fields);
+    append(&mut state, (writer, id), fields, |name, value| {
+        draft.put(key, Kind::Stream, name, value);
+    });
     remove_all(key, &going, draft);
     id.answer(reply);
     Ok(())
+}
+
+/// Runs XADD without trimming on a stream that exists; `None` if it needs a draft.
+pub(crate) fn xadd_fast(
+    one: &One<'_>,
+    args: &[&[u8]],
+    env: &Env<'_>,
+    out: &mut EffectWriter,
+    reply: &mut Reply<'_>,
+) -> Option<()> {
+    let request = Request::parse(args.get(2..)?)
+        .ok()
+        .filter(|request| request.trim.is_none())?;
+    let mut state = State::read(&Stream(one.elements(Kind::Stream)?), env.life);
+    if state.numbers.is_empty() {
+        return None;
+    }
+    let id = request.id.choose(state.last, env.wall_ms, env.life).ok()?;
+    append(
+        &mut state,
+        (env.life, id),
+        Some(request.fields),
+        |name, value| {
+            one.put(args[1], Kind::Stream, name, value, out);
+        },
+    );
+    id.answer(reply);
+    Some(())
+}
+
+/// Writes the elements of a new entry in the order of their names. An entry that is trimmed at once
+/// has no `fields`.
+fn append(
+    state: &mut State,
+    (writer, id): (Writer, StreamId),
+    fields: Option<&[&[u8]]>,
+    mut put: impl FnMut(&[u8], &[u8]),
+) {
+    let number = state.add(id);
+    if let Some(fields) = fields {
+        let number = if writer == 0 { 0 } else { number };
+        put(&Name::entry(id), &encode(writer, number, fields));
+    }
+    put(&Name::writer(writer), &state.own_value());
+    if fields.is_some() && writer != 0 {
+        put(&Name::written(writer, number), &id.to_bytes());
+    }
 }

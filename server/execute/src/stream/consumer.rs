@@ -54,10 +54,12 @@ pub(super) fn note_visit(
     (now_ms, has_got): (u64, bool),
     draft: &mut Draft<'_>,
 ) {
-    let before = before.unwrap_or_default();
+    let active_ms = before.unwrap_or_default().active_ms;
     let consumer = Consumer {
         seen_ms: now_ms,
-        active_ms: if has_got { now_ms } else { before.active_ms },
+        active_ms: if has_got { now_ms } else { active_ms },
     };
-    consumer.write(group, name, draft);
+    if before != Some(consumer) {
+        consumer.write(group, name, draft);
+    }
 }

@@ -67,7 +67,7 @@ impl Group {
         let mut fields = Fields::of(value);
         let generation = fields.number();
         let start = (None, Cursor::read_from(&mut fields));
-        let cursors = stream.range(stream.below(&Name::cursors(name)));
+        let cursors = stream.starting_with(Name::cursors(name));
         let cursors = cursors.filter_map(|(name, value)| {
             let mut fields = Fields::of(value);
             let holds = fields.number() == generation;

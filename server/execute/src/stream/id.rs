@@ -107,7 +107,12 @@ impl StreamId {
 
     /// Writes it as text.
     pub(crate) fn answer(self, reply: &mut Reply<'_>) {
-        reply.bulk(self.to_string().as_bytes());
+        let (mut ms, mut number) = (itoa::Buffer::new(), itoa::Buffer::new());
+        reply.bulk(
+            [ms.format(self.ms), "-", number.format(self.number)]
+                .concat()
+                .as_bytes(),
+        );
     }
 }
 

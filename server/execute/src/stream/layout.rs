@@ -31,6 +31,9 @@ enum Part {
     Written = 7,
 }
 
+/// Bytes that most names and values do not exceed.
+const USUAL_BYTES: usize = 64;
+
 /// The number of a writer: 0 where there is only one.
 pub(super) type Writer = u32;
 
@@ -40,7 +43,7 @@ pub(super) struct Name(Vec<u8>);
 
 impl Name {
     fn new(part: Part) -> Self {
-        Self(vec![part as u8])
+        Self(Vec::with_capacity(USUAL_BYTES)).with(&[part as u8])
     }
 
     /// The name of an element that is there.
@@ -126,7 +129,22 @@ impl Name {
         Self::all_written(writer).with(&number.to_be_bytes())
     }
 
-    /// Returns the rest of a name after this prefix.
+    /// Returns the name with this beginning and an id.
+    pub(super) fn with_id(&self, id: StreamId) -> Self {
+        Self([&self.0[..], &id.to_bytes()].concat())
+    }
+
+    /// Returns the first name behind all that begin like this.
+    pub(super) fn successor(mut self) -> Self {
+        // The first byte is a part, so it stays.
+        while self.0.pop_if(|byte| *byte == u8::MAX).is_some() {}
+        if let Some(last) = self.0.last_mut() {
+            *last += 1;
+        }
+        self
+    }
+
+    /// What stands in a name behind this beginning.
     pub(super) fn rest_of<'n>(&self, name: &'n [u8]) -> Option<&'n [u8]> {
         name.strip_prefix(self.0.as_slice())
     }
@@ -191,8 +209,14 @@ impl<'v> Fields<'v> {
 }
 
 /// Writes a value.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Value(pub(super) Vec<u8>);
+
+impl Default for Value {
+    fn default() -> Self {
+        Self(Vec::with_capacity(USUAL_BYTES))
+    }
+}
 
 impl Value {
     pub(super) fn number(mut self, number: u64) -> Self {

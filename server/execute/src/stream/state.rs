@@ -54,7 +54,7 @@ impl State {
             writer,
             own: Share::default(),
         };
-        for (name, value) in stream.range(stream.below(&Name::writers())) {
+        for (name, value) in stream.starting_with(Name::writers()) {
             let share = Share::read(value);
             state.last = state.last.max(share.last);
             state.removed = state.removed.max(share.removed);
@@ -99,10 +99,19 @@ impl State {
 
     /// Writes the own share. That alone makes a stream exist.
     pub(super) fn write(&self, key: &[u8], draft: &mut Draft<'_>) {
+        draft.put(
+            key,
+            Kind::Stream,
+            &Name::writer(self.writer),
+            &self.own_value(),
+        );
+    }
+
+    /// Encodes the own share.
+    pub(super) fn own_value(&self) -> Vec<u8> {
         let own = self.own;
         let value = Value::default().id(own.last).id(own.removed);
-        let value = value.number(own.added).number(own.number);
-        draft.put(key, Kind::Stream, &Name::writer(self.writer), &value.0);
+        value.number(own.added).number(own.number).0
     }
 }
 

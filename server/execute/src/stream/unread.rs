@@ -98,7 +98,8 @@ pub(super) fn unread(stream: &Stream<'_>, state: &State, group: &Group, count: u
     let next = furthest.last.next().filter(|_| ids.len() < count);
     if let Some(next) = next {
         let new = stream.between(&Name::entries(), next, StreamId::MOST);
-        let ends = stream.ends();
+        let has_removed = state.removed != StreamId::LEAST;
+        let ends = has_removed.then(|| stream.ends()).flatten();
         for (name, _) in stream.range(new).take(count - ids.len()) {
             let id = id_in(name);
             cursor.read = match cursor.read {

@@ -1,14 +1,14 @@
 //! The elements of a stream as a command sees them.
 
 use super::id::StreamId;
-use super::layout::{Name, id_in};
+use super::layout::Name;
 use crate::collection::holds;
 use crate::refusal::Refusal;
 use std::ops::Range;
 use tandem_merge::{Draft, Elements, Kind};
 
 /// A stream; without elements where there is none.
-pub(super) struct Stream<'d>(Elements<'d>);
+pub(super) struct Stream<'d>(pub(super) Elements<'d>);
 
 impl<'d> Stream<'d> {
     /// Refuses a key of another type.
@@ -19,12 +19,18 @@ impl<'d> Stream<'d> {
 
     /// Whether there is one. What other masters have written to groups of a deleted stream is none.
     pub(super) fn exists(&self) -> bool {
-        !self.below(&Name::writers()).is_empty()
+        self.starting_with(Name::writers()).next().is_some()
+    }
+
+    /// Names and values of the elements whose names begin like this.
+    pub(super) fn starting_with(&self, start: Name) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let rest = self.range(self.0.count_before(&start)..usize::MAX);
+        rest.take_while(move |(name, _)| name.starts_with(&start))
     }
 
     /// The places of the elements whose names begin like this.
     pub(super) fn below(&self, start: &Name) -> Range<usize> {
-        self.below_while(start, |_, _| true)
+        self.0.count_before(start)..self.0.count_before(&start.clone().successor())
     }
 
     /// The same, up to the first one for which this does not hold.
@@ -33,7 +39,7 @@ impl<'d> Stream<'d> {
         start: &Name,
         mut holds: impl FnMut(&[u8], &[u8]) -> bool,
     ) -> Range<usize> {
-        let first = self.0.partition_point(|name, _| name < &**start);
+        let first = self.0.count_before(start);
         let end = self.0.partition_point(|name, value| {
             name < &**start || start.rest_of(name).is_some() && holds(name, value)
         });
@@ -42,8 +48,8 @@ impl<'d> Stream<'d> {
 
     /// The places of the entries, or pending entries, from one id to another, both inclusive.
     pub(super) fn between(&self, start: &Name, first: StreamId, last: StreamId) -> Range<usize> {
-        let from = self.below_while(start, |name, _| id_in(name) < first).end;
-        let to = self.below_while(start, |name, _| id_in(name) <= last).end;
+        let from = self.0.count_before(&start.with_id(first));
+        let to = self.0.count_before(&start.with_id(last).successor());
         from..to.max(from)
     }
 
@@ -57,7 +63,6 @@ impl<'d> Stream<'d> {
 
     /// The value of an element.
     pub(super) fn value(&self, name: &Name) -> Option<&[u8]> {
-        let (_, value) = self.0.at(self.0.rank(name)?)?;
-        Some(value)
+        self.0.value(name)
     }
 }

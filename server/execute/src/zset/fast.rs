@@ -29,6 +29,20 @@ pub(crate) fn run(
             }
             reply.integer(old.is_none().into());
         }
+        (CommandId::ZPopMin | CommandId::ZPopMax, [_, _]) => {
+            let members = one.elements(Kind::Zset)?;
+            let last = members.len() - 1;
+            let (member, value) = members.at(if id == CommandId::ZPopMin { 0 } else { last })?;
+            one.remove(Kind::Zset, member, out)?;
+            reply.array(2);
+            reply.bulk(member);
+            reply.double(score(value));
+        }
+        (CommandId::ZRem, [_, _, member]) => {
+            one.element(Kind::Zset, member).ok()??;
+            one.remove(Kind::Zset, member, out)?;
+            reply.integer(1);
+        }
         _ => return None,
     }
     Some(())

@@ -192,30 +192,20 @@ pub fn push(
         origins,
     };
     let (left, hide) = site.own(Kind::List, shown.is_some(), out);
-    let list = left.and_then(Object::list);
-    let end = list.and_then(|list| match side {
-        Side::Left => list.at(0),
-        Side::Right => list.at(list.len() - 1),
-    });
-    let end = end.map(|row| row.name);
-    let (before, behind) = match side {
-        Side::Left => (None, end),
-        Side::Right => (end, None),
-    };
+    let end = left.and_then(|object| object.list_end(side));
     let inserter = Inserter {
         own,
         index: 0,
         origins,
     };
-    let position = inserter.between(before, behind, side).ok()?;
+    let position = inserter.beyond(end.map(|row| row.name), side);
     let mut name = Vec::new();
     position::to_record(&position, origins, &mut name);
     site.put(None, CellId::Element(Kind::List, &name), value, out);
     Some(left.map_or(0, |object| object.count_after(Kind::List, hide)) + 1)
 }
 
-/// LPOP, RPOP of one element, which is returned. `None`, and nothing is written, when the key shows no list, or one of
-/// which a part has expired.
+/// LPOP, RPOP of one element, which is returned. The key must hold [only](Object::is_only) a list.
 pub fn pop<'o>(
     object: &'o Object,
     side: Side,
@@ -223,12 +213,19 @@ pub fn pop<'o>(
     origins: &Origins,
     out: &mut EffectWriter,
 ) -> Option<&'o [u8]> {
-    if object.hidden_upto(now) > 0 || object.kind(now, origins) != Some(Kind::List) {
-        return None;
-    }
-    let list = object.list()?;
-    let last = list.len() - 1;
-    let row = list.at(if side == Side::Left { 0 } else { last })?;
+    let row = object.list_end(side)?;
+    remove(object, (Kind::List, row.name), now, origins, out);
+    Some(row.value)
+}
+
+/// Removes an element that is there. The key must hold [only](Object::is_only) this type.
+pub fn remove(
+    object: &Object,
+    (kind, name): (Kind, &[u8]),
+    now: Stamp,
+    origins: &Origins,
+    out: &mut EffectWriter,
+) {
     let key = object.key();
     let site = Site {
         object: Some(object),
@@ -236,19 +233,20 @@ pub fn pop<'o>(
         now,
         origins,
     };
-    if last == 0 {
+    if object.count_after(kind, 0) == 1 {
         site.clear(out);
-        return Some(row.value);
+    } else if kind == Kind::List {
+        let mut position = Vec::new();
+        position::to_record(name, origins, &mut position);
+        let (first, last) = (&position, &position);
+        out.push(&Effect::Cut { key, first, last });
+    } else {
+        out.push(&Effect::Remove {
+            key,
+            cell: CellId::Element(kind, name),
+            watermarks: Watermarks(&site.watermarks(Observed::Element(kind, name))),
+        });
     }
-    site.own(Kind::List, true, out);
-    let mut name = Vec::new();
-    position::to_record(row.name, origins, &mut name);
-    out.push(&Effect::Cut {
-        key,
-        first: &name,
-        last: &name,
-    });
-    Some(row.value)
 }
 
 /// INCRBY, HINCRBY, ZINCRBY and their float forms. Gives the new visible value.

@@ -165,15 +165,13 @@ impl Net<'_, '_> {
             for (name, touched) in &pending.cells[kind as usize] {
                 let cell = CellId::Element(kind, name);
                 let left = !pending.gone && pending.swept & !(1 << kind as u8) == 0;
-                let held = left
-                    && pending
-                        .base
-                        .is_some_and(|base| base.has_cell(&cell, self.origins));
-                if !touched.replaced || (touched.put.is_none() && !held) {
+                let base = pending.base.filter(|_| left);
+                let is_held = || base.is_some_and(|base| base.has_cell(&cell, self.origins));
+                if !touched.replaced || (touched.put.is_none() && !is_held()) {
                     continue;
                 }
                 self.watermarks.clear();
-                if held {
+                if left {
                     self.observe(Observed::Element(kind, name));
                 }
                 let watermarks = Watermarks(self.watermarks);

@@ -10,7 +10,9 @@
 
 use super::Draft;
 use crate::effect::Kind;
-use crate::object::{Order, Row, Rows, Table, Target};
+use crate::object::{Object, Order, Row, Rows, Table, Target};
+use crate::origin::Origins;
+use crate::stamp::Stamp;
 use std::borrow::Cow;
 use std::ops::Range;
 
@@ -25,7 +27,30 @@ fn pair(row: Row<'_>) -> (&[u8], &[u8]) {
     (row.name, row.value)
 }
 
-impl Elements<'_> {
+impl<'a> Elements<'a> {
+    /// Returns the elements of an object that shows this type, in the order in which clients see them.
+    pub fn of(object: &'a Object, kind: Kind, now: Stamp, origins: &'a Origins) -> Self {
+        let table = object.view(kind, object.hidden_upto(now), origins);
+        let order = if kind == Kind::Zset {
+            Order::Score
+        } else {
+            Order::of(kind, origins)
+        };
+        Self { table, order }
+    }
+
+    /// Returns the value of an element. Not for the order by score.
+    pub fn value(&self, name: &[u8]) -> Option<&[u8]> {
+        let row = self.rows().find(&Target::new(self.order, name, &[]));
+        row.map(|row| row.value)
+    }
+
+    /// Returns the number of elements before a name, which need not exist. Not for the order by score.
+    pub fn count_before(&self, name: &[u8]) -> usize {
+        let (Ok(count) | Err(count)) = self.rows().rank(&Target::new(self.order, name, &[]));
+        count
+    }
+
     fn rows(&self) -> &Rows {
         match self.order {
             Order::Place | Order::Position(_) | Order::Name => self.table.shown(),

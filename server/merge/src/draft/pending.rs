@@ -161,6 +161,15 @@ impl<'o> Pending<'o> {
 
     /// The type the key shows.
     pub(crate) fn kind(&self, origins: &Origins) -> Option<Kind> {
+        // Writes that neither create nor shrink a key leave its type as it is.
+        if self.view.get().is_none()
+            && self.types == 0
+            && self.swept == 0
+            && !self.gone
+            && self.gain.iter().all(|gain| *gain >= 0)
+        {
+            return self.base?.kind_after(self.hide, origins);
+        }
         let mut best = None;
         for kind in Kind::ALL {
             let visible = if let Some(view) = self.view_of(kind) {
@@ -240,7 +249,7 @@ impl<'o> Pending<'o> {
         };
         change(cell);
         self.bytes += bytes_of(element, cell);
-        let after = self.is_visible(kind, element, origins);
+        let after = cell.put.is_some() || cell.addition.is_some();
         self.gain[kind as usize] += isize::from(after) - isize::from(before);
     }
 
@@ -291,6 +300,9 @@ impl<'o> Pending<'o> {
         }
         self.types &= bit(kind);
         for other in Kind::ALL.into_iter().filter(|other| *other != kind) {
+            if self.cells[other as usize].is_empty() && self.gain[other as usize] == 0 {
+                continue;
+            }
             let cells = std::mem::take(&mut self.cells[other as usize]);
             self.bytes -= cells
                 .iter()

@@ -10,7 +10,7 @@ use super::encode::{decode_key, encode_key};
 use super::leaf::Leaf;
 use super::pages::{PageId, Pages};
 use super::table::{Table, Tree};
-use super::{Object, Repr};
+use super::{Form, Object, Repr};
 use crate::codec::{DecodeError, Reader, put_varint};
 use crate::effect::Kind;
 use crate::origin::Origins;
@@ -24,9 +24,20 @@ const PAGED: u8 = 3;
 pub struct NewPage {
     /// The page's name.
     pub id: PageId,
-    /// Its content.
-    pub leaf: Arc<[u8]>,
+    leaf: Arc<[u8]>,
     place: (Kind, Tree),
+}
+
+impl NewPage {
+    /// Returns the content of the page.
+    pub fn bytes(&self) -> &[u8] {
+        Leaf::new(&self.leaf).used()
+    }
+
+    /// Whether a collection still has this leaf.
+    pub fn is_in_use(&self) -> bool {
+        Arc::strong_count(&self.leaf) > 1
+    }
 }
 
 /// Whether these bytes, which were written as a page, are a leaf.
@@ -132,15 +143,16 @@ impl Object {
     pub fn cool(&mut self, range: &Range<usize>) -> usize {
         match &mut self.0 {
             Repr::General(general) => general.tables.iter_mut().map(|one| one.cool(range)).sum(),
-            Repr::Packed(_) => 0,
+            Repr::Inline(_) => 0,
         }
     }
 
     /// How many elements its largest collection has, visible or not.
     pub fn element_bound(&self) -> usize {
-        match &self.0 {
-            Repr::General(general) => general.tables.iter().map(Table::len).max().unwrap_or(0),
-            Repr::Packed(_) => 1,
+        match self.form() {
+            Form::Packed(_) => 1,
+            Form::Small(small) => small.leaf().len(),
+            Form::General(general) => general.tables.iter().map(Table::len).max().unwrap_or(0),
         }
     }
 }

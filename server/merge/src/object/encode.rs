@@ -15,7 +15,7 @@ use super::leaf::Row;
 use super::order::key_of;
 use super::packed::{self, Scalar};
 use super::table;
-use super::{Object, Repr};
+use super::{Form, Object, Repr};
 use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use crate::effect::Kind;
 use crate::origin::OriginIndex;
@@ -37,8 +37,8 @@ const ENTRY: u8 = 32;
 impl Object {
     /// Appends the state without the key.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        match &self.0 {
-            Repr::Packed(bytes) => {
+        match self.form() {
+            Form::Packed(bytes) => {
                 let scalar = Scalar::read(bytes);
                 if packed::is_void(bytes) || (packed::is_born(bytes) && !packed::has_removed(bytes))
                 {
@@ -47,7 +47,8 @@ impl Object {
                     encode_general(&General::from_scalar(&scalar, 0), out);
                 }
             }
-            Repr::General(general) => encode_general(general, out),
+            Form::Small(small) => encode_general(&small.unpack(), out),
+            Form::General(general) => encode_general(general, out),
         }
     }
 
@@ -59,7 +60,7 @@ impl Object {
     ) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(state);
         let object = match reader.byte("object form")? {
-            PACKED => Self(Repr::Packed(decode_scalar(key, &mut reader, map)?.pack(0))),
+            PACKED => Self(Repr::Inline(decode_scalar(key, &mut reader, map)?.pack(0))),
             GENERAL => Self::from_general(decode_general(key, &mut reader, map)?),
             _ => return Err(reader.error("object form")),
         };
@@ -184,8 +185,8 @@ fn take_deadline(deadline: Stamp, reader: &Reader<'_>) -> Result<Stamp, DecodeEr
 }
 
 fn encode_row(row: &Row<'_>, out: &mut Vec<u8>) {
-    let cell = row.cell();
     put_prefixed(out, row.name);
+    let cell = row.cell();
     cell.encode(out);
     if cell.as_plain().is_none() && cell.is_visible(0) {
         put_prefixed(out, row.value);

@@ -1,4 +1,4 @@
-//! A leaf of [`Rows`](super::rows::Rows): elements in order, packed into one allocation of exactly their size.
+//! A leaf of [`Rows`](super::rows::Rows): elements in order, packed into one allocation. Unused bytes may follow.
 //!
 //! ```text
 //! flags u8 | count u8 | base: dot, stamp | key u64 × count, if keyed | end u16 or u32 × count | element × count
@@ -8,10 +8,14 @@
 //! An element that was written by the same record as the base needs no dot. A leaf that is a whole collection has
 //! no keys: they are computed when needed.
 
+mod splice;
+
+pub(crate) use splice::Splice;
+
 use super::cell::Cell;
 use super::order::{Order, Target};
 use super::written::{UNWRITTEN, WRITTEN_BYTES, Written, set_written, u32_at, u64_at, written_at};
-use crate::codec::{put_varint, take_varint, unzigzag, zigzag};
+use crate::codec::{take_varint, unzigzag, zigzag};
 use crate::origin::OriginIndex;
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -22,7 +26,12 @@ pub(crate) const ROWS_MAX: usize = 64;
 /// Bytes from which on a leaf is full, unless it has a single element.
 pub(crate) const BYTES_MAX: usize = 4096;
 
+/// Bytes that an allocation takes beside its content: the counts of references.
+pub(crate) const SHARED_BYTES: usize = 16;
+
 const HEAD: usize = 2 + WRITTEN_BYTES;
+/// Cache lines that hold the keys and ends of a full leaf.
+const FETCHED_LINES: usize = 12;
 const KEYED: u8 = 1;
 const WIDE: u8 = 2;
 
@@ -64,35 +73,37 @@ impl<'a> Row<'a> {
         }
     }
 
-    fn write(&self, base: Written, out: &mut Vec<u8>) {
-        let form = match self.content {
-            Content::Plain(written) if written == base => SAME,
-            Content::Plain((dot, _)) if dot.origin == base.0.origin => NEAR,
-            Content::Plain(_) => FAR,
-            Content::Full(_) => FULL,
+    #[inline]
+    fn encode(&self, base: Written) -> Encoded<'a> {
+        let (form, cell): (u8, &[u8]) = match self.content {
+            Content::Plain(written) if written == base => (SAME, &[]),
+            Content::Plain((dot, _)) if dot.origin == base.0.origin => (NEAR, &[]),
+            Content::Plain(_) => (FAR, &[]),
+            Content::Full(cell) => (FULL, cell),
         };
         let length = self.name.len().min(SHORT_NAME);
-        out.push(form << 6 | length as u8);
+        let mut out = Encoded {
+            head: [0; _],
+            head_len: 1,
+            rest: [self.name, self.value, cell],
+        };
+        out.head[0] = form << 6 | length as u8;
         if length == SHORT_NAME {
-            put_varint(out, (self.name.len() - SHORT_NAME) as u64);
+            out.put_varint((self.name.len() - SHORT_NAME) as u64);
         }
-        put_varint(out, self.value.len() as u64);
+        out.put_varint(self.value.len() as u64);
         if let Content::Plain((dot, stamp)) = self.content
             && form != SAME
         {
             if form == FAR {
-                put_varint(out, u64::from(dot.origin.0));
+                out.put_varint(u64::from(dot.origin.0));
             }
             let later = |new: u64, old: u64| zigzag(new.wrapping_sub(old) as i64);
-            put_varint(out, later(dot.sequence, base.0.sequence));
-            put_varint(out, later(stamp >> 16, base.1 >> 16));
-            put_varint(out, stamp & 0xffff);
+            out.put_varint(later(dot.sequence, base.0.sequence));
+            out.put_varint(later(stamp >> 16, base.1 >> 16));
+            out.put_varint(stamp & 0xffff);
         }
-        out.extend_from_slice(self.name);
-        out.extend_from_slice(self.value);
-        if let Content::Full(cell) = self.content {
-            out.extend_from_slice(cell);
-        }
+        out
     }
 
     #[inline]
@@ -128,6 +139,34 @@ impl<'a> Row<'a> {
             value,
             content,
         }
+    }
+}
+
+/// An element that is ready to be copied into a leaf.
+struct Encoded<'a> {
+    /// Form, lengths, dot and stamp.
+    head: [u8; 48],
+    head_len: usize,
+    /// Name, value and cell.
+    rest: [&'a [u8]; 3],
+}
+
+impl Encoded<'_> {
+    #[inline]
+    fn put_varint(&mut self, mut value: u64) {
+        while value >= 0x80 {
+            self.head[self.head_len] = value as u8 | 0x80;
+            self.head_len += 1;
+            value >>= 7;
+        }
+        self.head[self.head_len] = value as u8;
+        self.head_len += 1;
+    }
+
+    #[inline]
+    fn parts(&self) -> [&[u8]; 4] {
+        let [name, value, cell] = self.rest;
+        [&self.head[..self.head_len], name, value, cell]
     }
 }
 
@@ -177,8 +216,22 @@ impl<'a> Leaf<'a> {
         self.len
     }
 
+    /// Returns the bytes that are in use.
+    #[inline]
+    pub(crate) fn used(self) -> &'a [u8] {
+        self.bytes
+            .get(..self.place(0..self.len).end)
+            .unwrap_or_default()
+    }
+
+    /// Returns the write to which the dots of the elements are relative.
+    #[inline]
+    pub(crate) fn base(self) -> Written {
+        written_at(self.bytes, 2)
+    }
+
     pub(crate) fn is_full(self) -> bool {
-        self.len >= ROWS_MAX || self.bytes.len() >= BYTES_MAX
+        self.len >= ROWS_MAX || self.used().len() >= BYTES_MAX
     }
 
     #[inline]
@@ -210,10 +263,27 @@ impl<'a> Leaf<'a> {
 
     #[inline]
     pub(crate) fn row(self, index: usize) -> Row<'a> {
-        Row::read(
-            &self.bytes[self.place(index..index + 1)],
-            written_at(self.bytes, 2),
-        )
+        Row::read(&self.bytes[self.place(index..index + 1)], self.base())
+    }
+
+    /// Returns the name of an element. Mostly it is found from the end, without decoding the dot.
+    #[inline]
+    pub(crate) fn name(self, index: usize) -> &'a [u8] {
+        let bytes = &self.bytes[self.place(index..index + 1)];
+        let length = usize::from(bytes[0]) & SHORT_NAME;
+        if length == SHORT_NAME || bytes[0] >> 6 == FULL {
+            return self.row(index).name;
+        }
+        let end = bytes.len() - take_varint(bytes, &mut 1) as usize;
+        &bytes[end - length..end]
+    }
+
+    /// Finds a name by comparing all of them, which is faster than computing the keys for a search.
+    pub(crate) fn scan(self, name: &[u8]) -> Option<usize> {
+        (0..self.len).find(|index| {
+            let other = self.name(*index);
+            other.last() == name.last() && other == name
+        })
     }
 
     #[inline]
@@ -228,14 +298,22 @@ impl<'a> Leaf<'a> {
     /// The index of the element at a position, or of the first one behind it.
     pub(crate) fn search(self, target: &Target<'_>) -> Result<usize, usize> {
         let (mut low, mut high) = (0, self.len);
-        // Lists are mostly used at their ends.
+        let is_queue = target.order.is_queue();
+        if self.is_keyed() && !is_queue {
+            // One load per cache line, so that the misses overlap instead of following each other.
+            let lines = self.bytes.iter().step_by(64).take(FETCHED_LINES);
+            std::hint::black_box(lines.fold(0, |all, byte| all | byte));
+            let (keys, _) = self.bytes[HEAD..self.ends].as_chunks();
+            low = keys.partition_point(|key| u64::from_le_bytes(*key) < target.key);
+            let wanted = target.key.to_le_bytes();
+            high = low + keys[low..].iter().take_while(|key| **key == wanted).count();
+        }
         let mut ends = [self.len.wrapping_sub(1), 0].into_iter();
-        let is_list = matches!(target.order, Order::Position(_));
         while low < high {
-            let end = if is_list { ends.next() } else { None };
+            let end = if is_queue { ends.next() } else { None };
             let middle = end.unwrap_or(usize::midpoint(low, high));
             let key = self.key(middle, target.order);
-            match target.compare(key, || self.row(middle).name) {
+            match target.compare(key, || self.name(middle)) {
                 Ordering::Less => low = middle + 1,
                 Ordering::Equal => return Ok(middle),
                 Ordering::Greater => high = middle,
@@ -258,119 +336,34 @@ impl<'a> Leaf<'a> {
         low
     }
 
-    /// Returns an element as it lies in this leaf.
-    pub(crate) fn encoded(self, row: &Row<'_>) -> Vec<u8> {
-        let mut out = Vec::with_capacity(row.name.len() + row.value.len() + 24);
-        row.write(written_at(self.bytes, 2), &mut out);
-        out
-    }
-
-    /// Replaces an element in place if the new one has the same size and the leaf is not shared. Returns whether it
-    /// did.
-    pub(crate) fn overwrite(leaf: &mut Arc<[u8]>, index: usize, encoded: &[u8]) -> bool {
-        let place = Leaf::new(leaf).place(index..index + 1);
-        match Arc::get_mut(leaf) {
-            Some(bytes) if place.len() == encoded.len() => {
-                bytes[place].copy_from_slice(encoded);
-                true
-            }
-            _ => false,
-        }
-    }
-
-    /// Returns the leaf with another encoded element and its key, or none, in place of those of a range.
-    pub(crate) fn spliced(self, range: Range<usize>, new: Option<(u64, &[u8])>) -> Arc<[u8]> {
-        let added = new.map_or(&[][..], |(_, encoded)| encoded);
-        let left = &self.bytes[self.place(0..range.start)];
-        let removed = self.place(range.clone()).len();
-        let right = &self.bytes[self.place(range.end..self.len)];
-        let count = self.len - range.len() + usize::from(new.is_some());
-        let mut out = Writer::new(
-            self.is_keyed(),
-            count,
-            left.len() + added.len() + right.len(),
-        );
-        out.put(&self.bytes[2..HEAD]);
-        if self.is_keyed() {
-            let (keys, at) = (&self.bytes[HEAD..self.ends], 8 * range.start);
-            out.put(&keys[..at]);
-            if let Some((key, _)) = new {
-                out.put(&key.to_le_bytes());
-            }
-            out.put(&keys[8 * range.end..]);
-        }
-        out.put_ends((0..range.start).map(|index| self.end(index)));
-        out.put_ends(new.iter().map(|_| left.len() + added.len()));
-        out.put_ends((range.end..self.len).map(|index| self.end(index) + added.len() - removed));
-        out.put(left);
-        out.put(added);
-        out.put(right);
-        out.bytes
-    }
-
     /// Splits a leaf in two of about the same size.
     pub(crate) fn halves(self, order: Order<'_>) -> (Arc<[u8]>, Arc<[u8]>) {
         let bytes = self.place(0..self.len).len();
         let middle = (1..self.len).find(|index| self.end(*index) > bytes / 2);
         let middle = middle.unwrap_or(self.len - 1);
-        let half = |range: Range<usize>| {
-            let mut builder = Builder::default();
-            for index in range {
-                builder.push(self.key(index, order), &self.row(index));
-            }
+        let mut builder = Builder::default();
+        let mut half = |range: Range<usize>| {
+            builder.extend(self, range, order);
             builder.finish(true)
         };
         (half(0..middle), half(middle..self.len))
     }
 }
 
-/// Fills a new leaf from start to end.
-struct Writer {
-    bytes: Arc<[u8]>,
-    at: usize,
-    width: usize,
+/// Allocates a leaf and lets `fill` write it.
+fn allocate(size: usize, fill: impl FnOnce(&mut [u8])) -> Arc<[u8]> {
+    let mut leaf: Arc<[u8]> = std::iter::repeat_n(0, size).collect();
+    fill(Arc::make_mut(&mut leaf));
+    leaf
 }
 
-impl Writer {
-    fn new(is_keyed: bool, count: usize, elements: usize) -> Self {
-        let is_wide = elements > usize::from(u16::MAX);
-        let width = if is_wide { 4 } else { 2 };
-        let keys = if is_keyed { 8 } else { 0 };
-        let size = HEAD + (keys + width) * count + elements;
-        let mut out = Self {
-            bytes: std::iter::repeat_n(0, size).collect(),
-            at: 0,
-            width,
-        };
-        let flags = if is_keyed { KEYED } else { 0 } | if is_wide { WIDE } else { 0 };
-        out.put(&[flags, count as u8]);
-        out
-    }
-
-    fn space(&mut self, length: usize) -> &mut [u8] {
-        let at = self.at;
-        self.at += length;
-        let bytes =
-            Arc::get_mut(&mut self.bytes).expect("a leaf that is being written is not shared");
-        &mut bytes[at..at + length]
-    }
-
-    fn put(&mut self, part: &[u8]) {
-        self.space(part.len()).copy_from_slice(part);
-    }
-
-    fn put_ends(&mut self, ends: impl ExactSizeIterator<Item = usize>) {
-        let width = self.width;
-        let space = self.space(width * ends.len());
-        if width == 2 {
-            for (to, end) in space.chunks_exact_mut(2).zip(ends) {
-                to.copy_from_slice(&(end as u16).to_le_bytes());
-            }
-        } else {
-            for (to, end) in space.chunks_exact_mut(4).zip(ends) {
-                to.copy_from_slice(&(end as u32).to_le_bytes());
-            }
-        }
+/// Writes the end of an element to its two or four bytes.
+#[inline]
+fn set_end(to: &mut [u8], end: usize) {
+    if to.len() == 2 {
+        to.copy_from_slice(&(end as u16).to_le_bytes());
+    } else {
+        to.copy_from_slice(&(end as u32).to_le_bytes());
     }
 }
 
@@ -378,47 +371,61 @@ impl Writer {
 #[derive(Debug, Default)]
 pub(crate) struct Builder {
     base: Option<Written>,
-    keys: Vec<u64>,
-    ends: Vec<usize>,
+    /// Key and end of each element.
+    rows: Vec<(u64, usize)>,
     elements: Vec<u8>,
 }
 
 impl Builder {
     pub(crate) fn is_empty(&self) -> bool {
-        self.keys.is_empty()
+        self.rows.is_empty()
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.keys.len() >= ROWS_MAX || self.elements.len() >= BYTES_MAX - 8 * ROWS_MAX
+        self.rows.len() >= ROWS_MAX || self.elements.len() >= BYTES_MAX - 8 * ROWS_MAX
     }
 
     pub(crate) fn push(&mut self, key: u64, row: &Row<'_>) {
+        if self.is_empty() {
+            self.rows.reserve(ROWS_MAX);
+            self.elements.reserve(BYTES_MAX / 4);
+        }
         if let Content::Plain(written) = row.content {
             self.base.get_or_insert(written);
         }
-        row.write(self.base.unwrap_or(UNWRITTEN), &mut self.elements);
-        self.keys.push(key);
-        self.ends.push(self.elements.len());
+        for part in row.encode(self.base.unwrap_or(UNWRITTEN)).parts() {
+            self.elements.extend_from_slice(part);
+        }
+        self.rows.push((key, self.elements.len()));
+    }
+
+    /// Adds elements of another leaf.
+    pub(crate) fn extend(&mut self, leaf: Leaf<'_>, range: Range<usize>, order: Order<'_>) {
+        for index in range {
+            self.push(leaf.key(index, order), &leaf.row(index));
+        }
     }
 
     /// Returns the leaf and begins another one.
     pub(crate) fn finish(&mut self, is_keyed: bool) -> Arc<[u8]> {
-        let mut out = Writer::new(is_keyed, self.keys.len(), self.elements.len());
-        set_written(
-            out.space(WRITTEN_BYTES),
-            0,
-            self.base.take().unwrap_or(UNWRITTEN),
-        );
-        if is_keyed {
-            for key in &self.keys {
-                out.put(&key.to_le_bytes());
+        let is_wide = self.elements.len() > usize::from(u16::MAX);
+        let (count, width) = (self.rows.len(), if is_wide { 4 } else { 2 });
+        let ends = HEAD + if is_keyed { 8 * count } else { 0 };
+        let first = ends + width * count;
+        let leaf = allocate(first + self.elements.len(), |bytes| {
+            bytes[0] = if is_keyed { KEYED } else { 0 } | if is_wide { WIDE } else { 0 };
+            bytes[1] = count as u8;
+            set_written(bytes, 2, self.base.take().unwrap_or(UNWRITTEN));
+            for (to, (key, _)) in bytes[HEAD..ends].chunks_exact_mut(8).zip(&self.rows) {
+                to.copy_from_slice(&key.to_le_bytes());
             }
-        }
-        out.put_ends(self.ends.iter().copied());
-        out.put(&self.elements);
-        self.keys.clear();
-        self.ends.clear();
+            for (to, (_, end)) in bytes[ends..first].chunks_exact_mut(width).zip(&self.rows) {
+                set_end(to, *end);
+            }
+            bytes[first..].copy_from_slice(&self.elements);
+        });
+        self.rows.clear();
         self.elements.clear();
-        out.bytes
+        leaf
     }
 }

@@ -19,7 +19,7 @@ pub fn merge_objects(
     their_vv: &VersionVector,
     origins: &Origins,
 ) -> Option<Object> {
-    if let (Some(Object(Repr::Packed(a))), Some(Object(Repr::Packed(b)))) = (&mine, &theirs)
+    if let (Some(Object(Repr::Inline(a))), Some(Object(Repr::Inline(b)))) = (&mine, &theirs)
         && a.len() == b.len()
         && a[0] == b[0]
         && a[2..] == b[2..]

@@ -33,7 +33,23 @@ pub(crate) enum Order<'o> {
     Name,
 }
 
-impl Order<'_> {
+impl<'o> Order<'o> {
+    /// Returns the order in which a collection of this type is stored.
+    #[inline]
+    pub(crate) fn of(kind: Kind, origins: &'o Origins) -> Self {
+        match kind {
+            Kind::List => Self::Position(origins),
+            Kind::Stream => Self::Name,
+            _ => Self::Place,
+        }
+    }
+
+    /// Whether collections in this order are mostly used at their ends.
+    #[inline]
+    pub(crate) fn is_queue(self) -> bool {
+        matches!(self, Self::Position(_) | Self::Name)
+    }
+
     #[inline]
     pub(crate) fn key(self, name: &[u8], value: &[u8]) -> u64 {
         match self {
@@ -64,10 +80,8 @@ pub(crate) fn key_of(kind: Kind, name: &[u8]) -> u64 {
 
 /// The first eight bytes of a name, as a number that is in the order of names.
 fn beginning(name: &[u8]) -> u64 {
-    let mut first = [0; 8];
-    let length = name.len().min(first.len());
-    first[..length].copy_from_slice(&name[..length]);
-    u64::from_be_bytes(first)
+    let padded = || std::array::from_fn(|at| name.get(at).copied().unwrap_or(0));
+    u64::from_be_bytes(name.first_chunk().copied().unwrap_or_else(padded))
 }
 
 /// Maps scores to numbers in the same order. Both zeros are equal.

@@ -15,7 +15,7 @@ pub(crate) use change::{add, changed, put_deadline, put_value, set_string};
 use super::cell::Cell;
 use super::counter::Entry;
 use super::written::{
-    WRITTEN_BYTES as DOT_BYTES, Written, set_written, u32_at, u64_at, written_at,
+    WRITTEN_BYTES as DOT_BYTES, Written, put_written, u32_at, u64_at, written_at,
 };
 use crate::context::Context;
 use crate::effect::Number;
@@ -52,12 +52,6 @@ pub(crate) struct Scalar<'a> {
     pub(crate) entry: Option<(OriginIndex, Entry)>,
     /// The key.
     pub(crate) key: &'a [u8],
-}
-
-fn put_written(out: &mut Vec<u8>, dot: Dot, stamp: Stamp) {
-    let at = out.len();
-    out.resize(at + DOT_BYTES, 0);
-    set_written(out, at, (dot, stamp));
 }
 
 fn number_bytes(number: Number) -> [u8; 9] {

@@ -2,7 +2,7 @@
 
 use super::general::General;
 use super::table::{Builder, shown_value};
-use super::{Object, Repr};
+use super::{Form, Object};
 use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use crate::effect::Kind;
 use crate::origin::{OriginIndex, Origins};
@@ -55,7 +55,7 @@ impl Object {
         bytes_max: usize,
         origins: &Origins,
     ) -> (Self, Option<PartEnd>) {
-        let Repr::General(general) = &self.0 else {
+        if let Form::Packed(_) = self.form() {
             let is_first = from.is_none();
             let part = if is_first {
                 self.clone()
@@ -63,7 +63,8 @@ impl Object {
                 Self::new(self.key())
             };
             return (part, to.cloned());
-        };
+        }
+        let general = self.general();
         let (mut part, mut bytes) = (General::new(&general.key, 0), 0);
         if from.is_none() {
             part.types.clone_from(&general.types);

@@ -14,7 +14,7 @@ mod iter;
 
 pub(crate) use builder::Builder;
 
-use super::leaf::{Leaf, Row};
+use super::leaf::{Leaf, Row, SHARED_BYTES};
 use super::order::{Order, Target};
 use super::pages::{Page, Pages};
 use std::sync::Arc;
@@ -57,9 +57,6 @@ enum Node {
 /// Most children of an inner node.
 const CHILDREN_MAX: usize = 64;
 
-/// Bytes that an allocation takes beside its content: the counts of references.
-const SHARED_BYTES: usize = 16;
-
 /// The child below which a position lies.
 #[inline]
 fn pick(children: &[Child], target: &Target<'_>) -> usize {
@@ -67,20 +64,54 @@ fn pick(children: &[Child], target: &Target<'_>) -> usize {
         Some(name) => target.compare(child.low, || name).is_le(),
         None => child.low <= target.key,
     };
-    // Lists are mostly used at their ends.
-    if let (Order::Position(_), [_, second, .., last]) = (target.order, children) {
+    if let [_, second, .., last] = children {
         if begins_before(last) {
             return children.len() - 1;
         }
         if !begins_before(second) {
             return 0;
         }
+        if matches!(target.order, Order::Place) {
+            // Places are spread evenly, so an estimate is close and touches few cache lines.
+            let share = (target.key - second.low) * (children.len() as u64 - 2);
+            let mut at = 1 + (share / (last.low - second.low + 1)) as usize;
+            while !begins_before(&children[at]) {
+                at -= 1;
+            }
+            while begins_before(&children[at + 1]) {
+                at += 1;
+            }
+            return at;
+        }
     }
     let behind = children.partition_point(begins_before);
     behind.max(1) - 1
 }
 
+/// Number of elements before a child, of `len` below all children. Counts from the nearer end.
+fn count_before(children: &[Child], at: usize, len: usize) -> usize {
+    let sum = |some: &[Child]| some.iter().map(|child| child.len).sum::<usize>();
+    if at <= children.len() / 2 {
+        sum(&children[..at])
+    } else {
+        len - sum(&children[at..])
+    }
+}
+
 impl Rows {
+    /// Makes a tree of one leaf.
+    pub(crate) fn of_leaf(leaf: Leaf<'_>) -> Self {
+        Child::leaf(leaf.used().into()).into()
+    }
+
+    /// Returns the leaf, if there is only one.
+    pub(crate) fn only_leaf(&self) -> Option<Leaf<'_>> {
+        match &self.root {
+            Node::Leaf(leaf) => Some(Leaf::new(leaf)),
+            _ => None,
+        }
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.len
     }
@@ -113,10 +144,11 @@ impl Rows {
 
     /// The index of the element at a position, or of the first one behind it.
     pub(crate) fn rank(&self, target: &Target<'_>) -> Result<usize, usize> {
-        let (mut node, mut before) = (&self.root, 0);
+        let (mut node, mut before, mut len) = (&self.root, 0, self.len);
         while let Node::Inner(children) = node {
             let at = pick(children, target);
-            before += children[..at].iter().map(|child| child.len).sum::<usize>();
+            before += count_before(children, at, len);
+            len = children[at].len;
             node = &children[at].node;
         }
         let found = self.leaf(node).search(target);
@@ -132,12 +164,13 @@ impl Rows {
 
     /// How many elements from the first one on satisfy what holds for none behind them.
     pub(crate) fn partition_point(&self, mut before: impl FnMut(Row<'_>) -> bool) -> usize {
-        let (mut node, mut count) = (&self.root, 0);
+        let (mut node, mut count, mut len) = (&self.root, 0, self.len);
         while let Node::Inner(children) = node {
             let behind =
                 children.partition_point(|child| self.first(child).is_some_and(&mut before));
             let at = behind.max(1) - 1;
-            count += children[..at].iter().map(|child| child.len).sum::<usize>();
+            count += count_before(children, at, len);
+            len = children[at].len;
             node = &children[at].node;
         }
         count + self.leaf(node).partition_point(&mut before)

@@ -8,7 +8,7 @@ pub(crate) use part::shown_value;
 
 use super::cell::Cell;
 use super::counter::Entry;
-use super::leaf::{Content, ROWS_MAX, Row};
+use super::leaf::{Content, Leaf, ROWS_MAX, Row};
 use super::order::{Order, Target, key_of};
 use super::rows::{self, Rows};
 use super::written::{UNWRITTEN, Written};
@@ -108,6 +108,28 @@ impl Table {
         }
     }
 
+    /// Makes a table of a leaf without contributions.
+    pub(crate) fn of_leaf(kind: Kind, leaf: Leaf<'_>, newest: Stamp) -> Self {
+        let shown = Rows::of_leaf(leaf);
+        Self {
+            shown,
+            newest,
+            ..Self::new(kind)
+        }
+    }
+
+    /// Returns the leaf from which [`of_leaf`](Self::of_leaf) makes the same table, if there is one.
+    pub(crate) fn as_leaf(&self) -> Option<Leaf<'_>> {
+        self.shown
+            .only_leaf()
+            .filter(|_| self.marks.counted == 0 && !self.has_pages())
+    }
+
+    /// Whether a write with this context leaves nothing of any cell, so that it need not look at it.
+    fn is_covered(&self, context: Context<'_>) -> bool {
+        matches!(context, Context::Everything) && self.marks.counted == 0
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.shown.is_empty() && self.unseen.is_none()
     }
@@ -174,12 +196,7 @@ impl Table {
     /// The position of an element with this name.
     #[inline]
     pub(crate) fn target<'a>(&self, name: &'a [u8], origins: &'a Origins) -> Target<'a> {
-        let order = match self.kind {
-            Kind::List => Order::Position(origins),
-            Kind::Stream => Order::Name,
-            _ => Order::Place,
-        };
-        Target::new(order, name, &[])
+        Target::new(Order::of(self.kind, origins), name, &[])
     }
 
     pub(crate) fn find(&self, name: &[u8], origins: &Origins) -> Option<Row<'_>> {
@@ -296,7 +313,11 @@ impl Table {
     ) {
         self.newest = self.newest.max(written.1);
         let target = self.target(name, origins);
-        let old = self.at(&target);
+        let old = if self.is_covered(context) {
+            None
+        } else {
+            self.at(&target)
+        };
         let goes = |old: Dot| old == written.0 || context.covers(old);
         if old.is_none_or(|row| matches!(row.content, Content::Plain((dot, _)) if goes(dot))) {
             let content = Content::Plain(written);
@@ -371,8 +392,10 @@ impl Table {
 
     pub(crate) fn remove(&mut self, name: &[u8], context: Context<'_>, origins: &Origins) {
         let target = self.target(name, origins);
-        let shown = self.shown.find(&target).map(|row| row.content);
-        if matches!(shown, Some(Content::Plain((dot, _))) if context.covers(dot)) {
+        let shown = || self.shown.find(&target).map(|row| row.content);
+        if self.is_covered(context)
+            || matches!(shown(), Some(Content::Plain((dot, _))) if context.covers(dot))
+        {
             self.show(&target, None);
             return;
         }

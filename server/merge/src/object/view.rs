@@ -1,12 +1,14 @@
 //! The clients' view of a key at a time (MODEL.md, rules 1, 9, 11 and 12).
 
 use super::cell::{Cell, Rank, rank};
-use super::general::General;
-use super::rows::Rows;
+use super::general::{General, TypeDot};
+use super::leaf::Row;
+use super::small::Small;
 use super::table::{Builder, Table};
-use super::{Object, Repr, packed};
+use super::{Form, Object, packed};
 use crate::effect::{CellId, Kind};
 use crate::origin::{Dot, OriginIndex, Origins};
+use crate::position::Side;
 use crate::rules::{Rule, off};
 use crate::stamp::{NEVER, Stamp};
 use std::borrow::Cow;
@@ -16,9 +18,10 @@ impl Object {
     /// there is none.
     #[inline]
     pub fn deadline(&self) -> Stamp {
-        match &self.0 {
-            Repr::Packed(bytes) => packed::deadline(bytes),
-            Repr::General(general) => general
+        match self.form() {
+            Form::Packed(bytes) => packed::deadline(bytes),
+            Form::Small(small) => small.ttl().map_or(0, |ttl| ttl.deadline),
+            Form::General(general) => general
                 .ttl
                 .iter()
                 .map(|one| one.deadline)
@@ -43,9 +46,10 @@ impl Object {
     /// The largest stamp beside a deadline: what was seen when it was set ends with it, whatever clock
     /// had stamped it.
     fn ttl_stamp(&self) -> Stamp {
-        match &self.0 {
-            Repr::Packed(bytes) => packed::ttl_stamp(bytes),
-            Repr::General(general) => {
+        match self.form() {
+            Form::Packed(bytes) => packed::ttl_stamp(bytes),
+            Form::Small(small) => small.ttl().map_or(0, |ttl| ttl.stamp),
+            Form::General(general) => {
                 let stamps = general.ttl.iter().map(|one| one.stamp);
                 stamps.max().unwrap_or(0)
             }
@@ -64,22 +68,28 @@ impl Object {
     }
 
     pub(crate) fn kind_after(&self, hide: Stamp, origins: &Origins) -> Option<Kind> {
-        let general = match &self.0 {
-            Repr::Packed(bytes) => {
+        let general = match self.form() {
+            Form::Packed(bytes) => {
                 if let Some((stamp, _)) = packed::plain_value(bytes) {
                     return (stamp > hide).then_some(Kind::String);
                 }
                 let visible = packed::Scalar::read(bytes).cell().is_visible(hide);
                 return visible.then_some(Kind::String);
             }
-            Repr::General(general) => general,
+            Form::Small(small) => {
+                return (small.visible_count(small.kind(), hide) > 0).then(|| small.kind());
+            }
+            Form::General(general) => general,
         };
+        if let [only] = &general.tables[..] {
+            return only.is_visible(hide).then_some(only.kind);
+        }
         let mut found: Option<(Kind, Option<Rank>)> = None;
         for kind in Kind::ALL {
             if !general.has_visible(kind, hide) {
                 continue;
             }
-            let born = general.born(kind, hide, origins);
+            let born = self.born(kind, hide, origins);
             if found.is_none_or(|(_, best)| born.unwrap_or_default() > best.unwrap_or_default()) {
                 found = Some((kind, born));
             }
@@ -95,9 +105,10 @@ impl Object {
     /// Whether the key was created by this life, later than by its record of this number.
     pub fn is_created_after(&self, life: OriginIndex, sequence: u64) -> bool {
         let is_later = |dot: Dot| dot.origin == life && dot.sequence > sequence;
-        match &self.0 {
-            Repr::Packed(bytes) => packed::creation(bytes).is_some_and(is_later),
-            Repr::General(general) => {
+        match self.form() {
+            Form::Packed(bytes) => packed::creation(bytes).is_some_and(is_later),
+            Form::Small(small) => is_later(small.born().dot),
+            Form::General(general) => {
                 let mut types = general.types.iter();
                 !general.types.is_empty() && types.all(|one| is_later(one.dot))
             }
@@ -106,38 +117,59 @@ impl Object {
 
     /// The largest rank of the live writes that made the key this type.
     pub(crate) fn born(&self, kind: Kind, hide: Stamp, origins: &Origins) -> Option<Rank> {
-        match &self.0 {
-            Repr::Packed(bytes) => packed::Scalar::read(bytes)
-                .born
-                .filter(|(_, stamp)| kind == Kind::String && *stamp > hide)
-                .map(|(dot, stamp)| rank(dot, stamp, origins)),
-            Repr::General(general) => general.born(kind, hide, origins),
-        }
+        self.types()
+            .filter(|one| one.kind == kind && one.stamp > hide)
+            .map(|one| rank(one.dot, one.stamp, origins))
+            .max()
+    }
+
+    /// The live writes of the type cells.
+    fn types(&self) -> impl Iterator<Item = TypeDot> {
+        let (one, many) = match self.form() {
+            Form::Packed(bytes) => {
+                let (born, kind) = (packed::Scalar::read(bytes).born, Kind::String);
+                (
+                    born.map(|(dot, stamp)| TypeDot { kind, dot, stamp }),
+                    &[][..],
+                )
+            }
+            Form::Small(small) => (Some(small.born()), &[][..]),
+            Form::General(general) => (None, &general.types[..]),
+        };
+        one.into_iter().chain(many.iter().copied())
+    }
+
+    /// Whether the key shows this type and holds nothing else: no other type, nothing expired.
+    pub fn is_only(&self, kind: Kind, now: Stamp) -> bool {
+        self.hidden_upto(now) == 0 && self.has_visible(kind, 0) && !self.has_other_than(kind)
     }
 
     pub(crate) fn has_visible(&self, kind: Kind, hide: Stamp) -> bool {
-        match &self.0 {
-            Repr::Packed(bytes) => {
+        match self.form() {
+            Form::Packed(bytes) => {
                 kind == Kind::String && packed::Scalar::read(bytes).cell().is_visible(hide)
             }
-            Repr::General(general) => general.has_visible(kind, hide),
+            Form::Small(small) => small.visible_count(kind, hide) > 0,
+            Form::General(general) => general.has_visible(kind, hide),
         }
     }
 
     /// Whether it shows anything when expiry is left aside: what DBSIZE counts.
     #[inline]
     pub fn has_content(&self) -> bool {
-        match &self.0 {
-            Repr::Packed(bytes) => packed::has_content(bytes),
-            Repr::General(_) => self.shows_after(0),
+        match self.form() {
+            Form::Packed(bytes) => packed::has_content(bytes),
+            Form::Small(_) => true,
+            Form::General(general) => general.tables.iter().any(|table| table.is_visible(0)),
         }
     }
 
     /// Whether anything is held of other types than this one, visible or not.
     pub(crate) fn has_other_than(&self, kind: Kind) -> bool {
-        match &self.0 {
-            Repr::Packed(bytes) => kind != Kind::String && !packed::is_void(bytes),
-            Repr::General(general) => {
+        match self.form() {
+            Form::Packed(bytes) => kind != Kind::String && !packed::is_void(bytes),
+            Form::Small(small) => small.kind() != kind,
+            Form::General(general) => {
                 general.types.iter().any(|one| one.kind != kind)
                     || general.tables.iter().any(|table| table.kind != kind)
             }
@@ -146,14 +178,7 @@ impl Object {
 
     /// Every live write with the cell it wrote: what replicas of the key must agree on.
     pub fn dots(&self) -> impl Iterator<Item = (CellId<'_>, Dot)> + '_ {
-        let (born, types) = match &self.0 {
-            Repr::Packed(bytes) => (packed::Scalar::read(bytes).born, &[][..]),
-            Repr::General(general) => (None, &general.types[..]),
-        };
-        let born = born
-            .into_iter()
-            .map(|(dot, _)| (CellId::Type(Kind::String), dot));
-        let types = types.iter().map(|one| (CellId::Type(one.kind), one.dot));
+        let types = self.types().map(|one| (CellId::Type(one.kind), one.dot));
         let ttl = self.ttl_dots().map(|dot| (CellId::Ttl, dot));
         let elements = Kind::ALL.into_iter().flat_map(move |kind| {
             self.cells(kind).flat_map(move |(name, cell)| {
@@ -161,7 +186,7 @@ impl Object {
                 dots.map(move |one| (CellId::Element(kind, name), one.dot))
             })
         });
-        born.chain(types).chain(ttl).chain(elements)
+        types.chain(ttl).chain(elements)
     }
 
     /// Whether the cell holds anything, visible or not.
@@ -169,27 +194,27 @@ impl Object {
         match cell {
             CellId::Element(kind, element) => !self.cell(*kind, element, origins).is_void(),
             CellId::Ttl => self.deadline() != 0,
-            CellId::Type(kind) => match &self.0 {
-                Repr::Packed(bytes) => *kind == Kind::String && packed::is_born(bytes),
-                Repr::General(general) => general.types.iter().any(|one| one.kind == *kind),
-            },
+            CellId::Type(kind) => self.types().any(|one| one.kind == *kind),
         }
     }
 
     pub(crate) fn cell(&self, kind: Kind, element: &[u8], origins: &Origins) -> Cell<'_> {
-        match &self.0 {
-            Repr::Packed(bytes) if kind == Kind::String && element.is_empty() => {
+        match self.form() {
+            Form::Packed(bytes) if kind == Kind::String && element.is_empty() => {
                 packed::Scalar::read(bytes).cell()
             }
-            Repr::Packed(_) => Cell::default(),
-            Repr::General(general) => general.cell(kind, element, origins),
+            Form::Packed(_) => Cell::default(),
+            Form::Small(small) => small
+                .find(kind, element)
+                .map_or_else(Cell::default, |row| row.cell()),
+            Form::General(general) => general.cell(kind, element, origins),
         }
     }
 
     /// The value, when the key shows a string. Numbers are printed as Redis prints them.
     pub fn string<'a>(&'a self, now: Stamp, origins: &Origins) -> Option<Cow<'a, [u8]>> {
         let hide = self.hidden_upto(now);
-        if let Repr::Packed(bytes) = &self.0 {
+        if let Form::Packed(bytes) = self.form() {
             if let Some((stamp, value)) = packed::plain_value(bytes) {
                 return (stamp > hide).then_some(Cow::Borrowed(value));
             }
@@ -221,14 +246,15 @@ impl Object {
         hide: Stamp,
         origins: &Origins,
     ) -> Option<Cow<'a, [u8]>> {
-        if let Repr::General(general) = &self.0
-            && hide == 0
-        {
-            let table = general.table(kind)?;
-            let row = table.shown().find(&table.target(element, origins))?;
-            return Some(Cow::Borrowed(row.value));
-        }
-        self.cell(kind, element, origins).read(kind, hide, origins)
+        let row = match self.form() {
+            Form::Small(small) if hide == 0 => small.find(kind, element),
+            Form::General(general) if hide == 0 => {
+                let table = general.table(kind)?;
+                table.shown().find(&table.target(element, origins))
+            }
+            _ => return self.cell(kind, element, origins).read(kind, hide, origins),
+        };
+        row.map(|row| Cow::Borrowed(row.value))
     }
 
     /// All visible elements of a type with their values: of a list by position, of others by place.
@@ -240,25 +266,40 @@ impl Object {
     ) -> impl Iterator<Item = (&'a [u8], Cow<'a, [u8]>)> + 'a {
         let hide = self.hidden_upto(now);
         let whole = self.table(kind).filter(|_| hide == 0);
-        let cells = whole.is_none().then(|| self.cells(kind));
+        let small = self.small(kind).filter(|_| hide == 0);
+        let cells = (whole.is_none() && small.is_none()).then(|| self.cells(kind));
         let filtered = cells.into_iter().flatten().filter_map(move |(name, cell)| {
             cell.read(kind, hide, origins).map(|value| (name, value))
         });
         let rows = whole.into_iter().flat_map(|table| table.shown().iter());
-        rows.map(|row| (row.name, Cow::Borrowed(row.value)))
+        rows.chain(small.into_iter().flat_map(Small::rows))
+            .map(|row| (row.name, Cow::Borrowed(row.value)))
             .chain(filtered)
     }
 
-    /// The elements of a list when expiry is left aside; `None` when there are none.
-    pub(crate) fn list(&self) -> Option<&Rows> {
-        let list = self.table(Kind::List).map(Table::shown);
-        list.filter(|list| !list.is_empty())
+    /// The element at an end of a list when expiry is left aside.
+    pub(crate) fn list_end(&self, side: Side) -> Option<Row<'_>> {
+        let last = self.count_after(Kind::List, 0).checked_sub(1)?;
+        let index = if side == Side::Left { 0 } else { last };
+        match self.small(Kind::List) {
+            Some(small) => Some(small.leaf().row(index)),
+            None => self.table(Kind::List)?.shown().at(index),
+        }
     }
 
+    /// The elements of a type, if they are a small collection.
+    fn small(&self, kind: Kind) -> Option<Small<'_>> {
+        match self.form() {
+            Form::Small(small) if small.kind() == kind => Some(small),
+            _ => None,
+        }
+    }
+
+    /// The elements of a type, if the object has the general form.
     fn table(&self, kind: Kind) -> Option<&Table> {
-        match &self.0 {
-            Repr::Packed(_) => None,
-            Repr::General(general) => general.table(kind),
+        match self.form() {
+            Form::General(general) => general.table(kind),
+            _ => None,
         }
     }
 
@@ -268,6 +309,11 @@ impl Object {
             && let Some(table) = self.table(kind)
         {
             return Cow::Borrowed(table);
+        }
+        if hide == 0
+            && let Some(small) = self.small(kind)
+        {
+            return Cow::Owned(small.table());
         }
         let mut seen = Builder::new(kind);
         for (name, cell) in self.cells(kind) {
@@ -280,13 +326,14 @@ impl Object {
 
     /// All cells of a type in order, visible or not.
     pub(crate) fn cells(&self, kind: Kind) -> impl Iterator<Item = (&[u8], Cell<'_>)> {
-        let single = match &self.0 {
-            Repr::Packed(bytes) if kind == Kind::String => {
+        let single = match self.form() {
+            Form::Packed(bytes) if kind == Kind::String => {
                 Some((&[][..], packed::Scalar::read(bytes).cell()))
             }
             _ => None,
         };
         let rows = self.table(kind).into_iter().flat_map(Table::rows);
+        let rows = rows.chain(self.small(kind).into_iter().flat_map(Small::rows));
         single
             .into_iter()
             .filter(|(_, cell)| !cell.is_void())
@@ -299,11 +346,12 @@ impl Object {
     }
 
     pub(crate) fn count_after(&self, kind: Kind, hide: Stamp) -> usize {
-        match &self.0 {
-            Repr::General(general) => general
+        match self.form() {
+            Form::Small(small) => small.visible_count(kind, hide),
+            Form::General(general) => general
                 .table(kind)
                 .map_or(0, |table| table.visible_count(hide)),
-            Repr::Packed(_) => usize::from(self.has_visible(kind, hide)),
+            Form::Packed(_) => usize::from(self.has_visible(kind, hide)),
         }
     }
 }
@@ -311,13 +359,5 @@ impl Object {
 impl General {
     fn has_visible(&self, kind: Kind, hide: Stamp) -> bool {
         self.table(kind).is_some_and(|table| table.is_visible(hide))
-    }
-
-    fn born(&self, kind: Kind, hide: Stamp, origins: &Origins) -> Option<Rank> {
-        self.types
-            .iter()
-            .filter(|one| one.kind == kind && one.stamp > hide)
-            .map(|one| rank(one.dot, one.stamp, origins))
-            .max()
     }
 }

@@ -45,3 +45,10 @@ pub(crate) fn set_written(bytes: &mut [u8], at: usize, (dot, stamp): Written) {
     bytes[at + 4..at + 12].copy_from_slice(&dot.sequence.to_le_bytes());
     bytes[at + 12..at + 20].copy_from_slice(&stamp.to_le_bytes());
 }
+
+/// Appends what [`written_at`] reads.
+pub(crate) fn put_written(out: &mut Vec<u8>, dot: Dot, stamp: Stamp) {
+    let at = out.len();
+    out.resize(at + WRITTEN_BYTES, 0);
+    set_written(out, at, (dot, stamp));
+}

@@ -60,7 +60,7 @@ fn encoded(object: &Object) -> Vec<u8> {
 
 #[test]
 fn packed_and_full_forms_hold_the_same_whatever_is_done_to_them() {
-    for seed in 0..1500 {
+    for seed in 0..3000 {
         let mut random = Random::new(seed);
         let mut table = Table::new();
         let mut packed = Object::new(b"key");
@@ -69,7 +69,15 @@ fn packed_and_full_forms_hold_the_same_whatever_is_done_to_them() {
             Object::new(b"key")
         };
         for step in 0..random.between(1, 25) {
-            let owned = Owned::random(&mut random, &mut table, &packed);
+            // Every other key is a small hash for most of the time.
+            let owned = match (seed % 2, step) {
+                (0, 0) => Owned::hash(b"key"),
+                (0, _) if random.chance(0.6) => {
+                    let [name, value] = [(); 2].map(|()| random.pick(&["", "a", "b", "22"]));
+                    Owned::field(b"key", name.as_bytes(), value.as_bytes())
+                }
+                _ => Owned::random(&mut random, &mut table, &packed),
+            };
             let (dot, stamp) = table.next(&mut random);
             let vector = table.vector(&mut random);
             let context = if random.chance(0.6) {
@@ -314,16 +322,16 @@ fn a_small_hash_costs_little() {
     let mut table = Table::new();
     let mut random = Random::new(1);
     let mut object = Object::new(b"hash");
-    for name in [b"a", b"b", b"c"] {
+    let fields = [b"a", b"b", b"c"].map(|name| Owned::field(b"hash", name, &[b'v'; 10]));
+    for put in [Owned::hash(b"hash")].iter().chain(&fields) {
         let (dot, stamp) = table.next(&mut random);
-        let put = Owned::field(b"hash", name, &[b'v'; 10]);
         put.with(|effect| {
             object
                 .apply(effect, dot, stamp, Context::Everything, &table.origins)
                 .unwrap();
         });
     }
-    assert!(object.heap_bytes() < 600, "{}", object.heap_bytes());
+    assert!(object.heap_bytes() < 128, "{}", object.heap_bytes());
     assert_eq!(object.element_count(Kind::Hash, 1000, &table.origins), 3);
 }
 

@@ -121,6 +121,13 @@ impl Owned {
         }
     }
 
+    pub(crate) fn hash(key: &[u8]) -> Self {
+        Self {
+            kind: Kind::Hash,
+            ..Self::born(key)
+        }
+    }
+
     /// An effect that could come next. Removals mostly carry what the object shows them.
     pub(crate) fn random(random: &mut Random, table: &mut Table, object: &Object) -> Self {
         let strings = random.chance(0.6);

@@ -73,10 +73,10 @@ impl Leaves {
             let mut done = Ok(());
             pages.retain(|new| {
                 if done.is_ok() {
-                    done = sink.put_page(new.id, Some(&new.leaf));
+                    done = sink.put_page(new.id, Some(new.bytes()));
                 }
                 // One that only this run still has was changed meanwhile.
-                Arc::strong_count(&new.leaf) > 1
+                new.is_in_use()
             });
             done?;
         }

@@ -116,6 +116,7 @@ impl Child {
         let mut at = pick(shared, target);
         let children = Arc::make_mut(shared);
         if new.is_some()
+            && !matches!(target.order, Order::Place)
             && let [left, next, ..] = &mut children[at..]
             && let Some(last_key) = left.is_overtaken_by(target, pages)
         {
@@ -162,14 +163,16 @@ impl Child {
         let leaf = Leaf::new(self.node.bytes(pages));
         let last = leaf.len().checked_sub(1).filter(|_| leaf.is_full())?;
         let key = leaf.key(last, target.order);
-        let order = target.compare(key, || leaf.row(last).name);
+        let order = target.compare(key, || leaf.name(last));
         (order == Ordering::Less).then_some(key)
     }
 
     /// Whether so little is left that a neighbour should take it.
     fn is_sparse(&self) -> bool {
         match &self.node {
-            Node::Leaf(leaf) => self.len <= ROWS_MAX / 4 && leaf.len() <= BYTES_MAX / 4,
+            Node::Leaf(leaf) => {
+                self.len <= ROWS_MAX / 4 && Leaf::new(leaf).used().len() <= BYTES_MAX / 4
+            }
             Node::Inner(children) => self.len == 0 || children.len() <= CHILDREN_MAX / 4,
             Node::Page(_) => false,
             Node::Empty => true,
@@ -185,11 +188,13 @@ impl Child {
         }
         match (&self.node, &next.node) {
             (Node::Inner(one), Node::Inner(other)) => fits(one.len() + other.len(), CHILDREN_MAX),
+            _ if !fits(self.len + next.len, ROWS_MAX) => false,
             (one, other) => {
-                let (one, other) = (one.bytes(pages).len(), other.bytes(pages).len());
+                let [one, other] =
+                    [one, other].map(|node| Leaf::new(node.bytes(pages)).used().len());
                 // One without bytes could not be read.
                 let are_there = one.min(other) > 0;
-                are_there && fits(self.len + next.len, ROWS_MAX) && fits(one + other, BYTES_MAX)
+                are_there && fits(one + other, BYTES_MAX)
             }
         }
     }
@@ -208,9 +213,7 @@ impl Child {
             (one, other) => {
                 let mut builder = leaf::Builder::default();
                 for leaf in [&one, &other].map(|node| Leaf::new(node.bytes(pages))) {
-                    for index in 0..leaf.len() {
-                        builder.push(leaf.key(index, order), &leaf.row(index));
-                    }
+                    builder.extend(leaf, 0..leaf.len(), order);
                 }
                 Self::leaf(builder.finish(true))
             }
@@ -248,7 +251,7 @@ fn change_leaf(leaf: &mut Arc<[u8]>, target: &Target<'_>, new: Option<&Row<'_>>)
     let found = old.search(target);
     let Some(row) = new else {
         if let Ok(at) = found {
-            *leaf = old.spliced(at..at + 1, None);
+            Leaf::splice(leaf, at..at + 1, target, None);
         }
         return None;
     };
@@ -264,13 +267,9 @@ fn change_leaf(leaf: &mut Arc<[u8]>, target: &Target<'_>, new: Option<&Row<'_>>)
         }
         Err(at) => at..at,
     };
-    let encoded = old.encoded(row);
-    if !range.is_empty() && Leaf::overwrite(leaf, range.start, &encoded) {
-        return None;
-    }
-    *leaf = Leaf::new(leaf).spliced(range, Some((target.key, &encoded)));
+    Leaf::splice(leaf, range, target, new);
     let changed = Leaf::new(leaf);
-    if changed.len() <= ROWS_MAX && (leaf.len() <= BYTES_MAX || changed.len() == 1) {
+    if changed.len() <= ROWS_MAX && (changed.used().len() <= BYTES_MAX || changed.len() == 1) {
         return None;
     }
     let (left, right) = changed.halves(target.order);

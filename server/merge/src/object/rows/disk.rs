@@ -86,7 +86,7 @@ impl Rows {
         });
         put_varint(out, count);
         if count == 0 {
-            put_prefixed(out, self.root.bytes(None));
+            put_prefixed(out, Leaf::new(self.root.bytes(None)).used());
         }
         out.append(&mut list);
     }

@@ -76,6 +76,7 @@ fn a_tree_holds_what_a_map_holds_and_copies_stay_as_they_were() {
     for (order, names, long) in [
         (Order::Place, 3000, 5000),
         (Order::Place, 40, 5000),
+        (Order::Place, 30, 150_000),
         (Order::Place, 900, 20),
         (Order::Score, 2000, 9),
     ] {

@@ -1,0 +1,151 @@
+//! Inserts, replaces or removes one element of a leaf in place.
+
+use super::{BYTES_MAX, Builder, Encoded, HEAD, KEYED, Leaf, Row, SHARED_BYTES, allocate, set_end};
+use crate::object::order::Target;
+use crate::object::written::u32_at;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// A change of one element, planned for one leaf.
+pub(crate) struct Splice<'r> {
+    /// The element that goes, or the empty range at which the new one is inserted.
+    range: Range<usize>,
+    new: Option<(u64, Encoded<'r>)>,
+    /// Bytes of the new element.
+    added: usize,
+    /// Number of elements afterwards.
+    pub(crate) len: usize,
+    /// Bytes in use afterwards.
+    pub(crate) size: usize,
+}
+
+impl<'r> Splice<'r> {
+    /// Plans to put an element with its key, or nothing, in place of at most one other.
+    #[inline]
+    pub(crate) fn new(leaf: Leaf<'_>, range: Range<usize>, new: Option<(u64, &Row<'r>)>) -> Self {
+        let new = new.map(|(key, row)| (key, row.encode(leaf.base())));
+        let added = new.as_ref().map_or(0, |(_, row)| {
+            row.parts().iter().map(|part| part.len()).sum()
+        });
+        let len = leaf.len - range.len() + usize::from(new.is_some());
+        let kept = leaf.place(0..leaf.len).len() - leaf.place(range.clone()).len();
+        let size = HEAD + (key_width(leaf.bytes) + leaf.width) * len + kept + added;
+        Self {
+            range,
+            new,
+            added,
+            len,
+            size,
+        }
+    }
+
+    /// Changes the leaf, which must have room for [`size`](Self::size) bytes.
+    pub(crate) fn apply(&self, bytes: &mut [u8]) {
+        let (old, range, keys) = (Leaf::new(bytes), &self.range, key_width(bytes));
+        let (width, removed) = (old.width, old.place(range.clone()));
+        let left = old.place(0..range.start).len();
+        let behind = range.start + usize::from(self.new.is_some());
+        let ends = HEAD + keys * self.len;
+        let first = ends + width * self.len;
+        // What lies between the element's key, its end, and the element itself, and what follows.
+        let mut moves = [
+            (
+                HEAD + keys * range.end..old.ends + width * range.start,
+                HEAD + keys * behind,
+            ),
+            (
+                old.ends + width * range.end..removed.start,
+                ends + width * behind,
+            ),
+            (removed.end..old.used().len(), first + left + self.added),
+        ];
+        if range.is_empty() {
+            moves.swap(0, 2);
+        }
+        for (from, to) in moves {
+            if from.start != to && !from.is_empty() {
+                bytes.copy_within(from, to);
+            }
+        }
+        bytes[1] = self.len as u8;
+        let growth = self.added.wrapping_sub(removed.len());
+        let later_ends = &mut bytes[ends + width * behind..first];
+        if width == 2 {
+            for end in later_ends.as_chunks_mut().0 {
+                *end = u16::from_le_bytes(*end)
+                    .wrapping_add(growth as u16)
+                    .to_le_bytes();
+            }
+        } else {
+            for end in later_ends.chunks_exact_mut(width) {
+                set_end(end, (u32_at(end, 0) as usize).wrapping_add(growth));
+            }
+        }
+        let Some((key, row)) = &self.new else { return };
+        if keys > 0 {
+            bytes[HEAD + keys * range.start..][..8].copy_from_slice(&key.to_le_bytes());
+        }
+        set_end(
+            &mut bytes[ends + width * range.start..][..width],
+            left + self.added,
+        );
+        let mut at = first + left;
+        for part in row.parts() {
+            if !part.is_empty() {
+                bytes[at..at + part.len()].copy_from_slice(part);
+                at += part.len();
+            }
+        }
+    }
+}
+
+fn key_width(bytes: &[u8]) -> usize {
+    if bytes[0] & KEYED == 0 { 0 } else { 8 }
+}
+
+/// Rounds a size up as the allocator does anyway: to one of four steps per power of two.
+fn capacity(size: usize) -> usize {
+    if size > 2 * BYTES_MAX {
+        return size;
+    }
+    let whole = size + SHARED_BYTES;
+    whole.next_multiple_of(whole.next_power_of_two() / 8) - SHARED_BYTES
+}
+
+impl Leaf<'_> {
+    /// Puts an element, or nothing, in place of at most one other. A leaf that is shared is copied.
+    pub(crate) fn splice(
+        leaf: &mut Arc<[u8]>,
+        range: Range<usize>,
+        target: &Target<'_>,
+        new: Option<&Row<'_>>,
+    ) {
+        let old = Leaf::new(leaf);
+        let splice = Splice::new(old, range.clone(), new.map(|row| (target.key, row)));
+        if let Some(row) = new
+            && old.width == 2
+            && splice.size > usize::from(u16::MAX)
+        {
+            // The ends need more bytes.
+            let mut builder = Builder::default();
+            builder.extend(old, 0..range.start, target.order);
+            builder.push(target.key, row);
+            builder.extend(old, range.end..old.len, target.order);
+            *leaf = builder.finish(old.is_keyed());
+            return;
+        }
+        match Arc::get_mut(leaf) {
+            Some(bytes) if bytes.len() >= splice.size => splice.apply(bytes),
+            _ => {
+                let used = Leaf::new(leaf).used();
+                *leaf = allocate(capacity(splice.size.max(used.len())), |bytes| {
+                    bytes[..used.len()].copy_from_slice(used);
+                    splice.apply(bytes);
+                });
+            }
+        }
+        if leaf.len() > splice.size + splice.size / 2 + 64 {
+            *leaf = leaf[..capacity(splice.size)].into();
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! A small hash, set, sorted set or list in one allocation.
+//!
+//! ```text
+//! 255 | store flags u8 | kind and flags u8 | key length u8 | newest stamp u64 | key
+//!     | [type: dot, stamp] | [ttl: dot, stamp, deadline u64] | leaf
+//! ```
+//! The dot of the type is left out if it is the base of the leaf. There is at least one element, and
+//! no contribution. Changes other than those of [`apply`] go through a `General`.
+
+use super::general::{General, Source, TtlDot, TypeDot};
+use super::leaf::{BYTES_MAX, Content, Leaf, ROWS_MAX, Row, Splice};
+use super::order::{Order, Target};
+use super::table::Table;
+use super::written::{WRITTEN_BYTES, put_written, u64_at, written_at};
+use crate::effect::{CellId, Effect, Kind};
+use crate::origin::Origins;
+use crate::stamp::Stamp;
+
+/// The first byte. As flags of a packed string it would mean a value without a type.
+const MARK: u8 = u8::MAX;
+const KIND_MASK: u8 = 15;
+const TYPE_DOT: u8 = 16;
+const HAS_TTL: u8 = 32;
+const NEWEST_AT: usize = 4;
+const KEY_AT: usize = 12;
+const TTL_BYTES: usize = WRITTEN_BYTES + 8;
+
+/// Whether a leaf of `len` elements and `size` bytes is kept in this form.
+fn fits(kind: Kind, len: usize, size: usize) -> bool {
+    let len_max = match kind {
+        Kind::Hash | Kind::Set | Kind::List => ROWS_MAX,
+        // Each command that needs the order by score sorts the members.
+        Kind::Zset => ROWS_MAX / 2,
+        _ => 0,
+    };
+    (1..=len_max).contains(&len) && size <= BYTES_MAX
+}
+
+/// The bytes of a small collection.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Small<'a>(&'a [u8]);
+
+impl<'a> Small<'a> {
+    /// Returns `None` for the bytes of a packed string.
+    #[inline]
+    pub(crate) fn new(bytes: &'a [u8]) -> Option<Self> {
+        (bytes[0] == MARK).then_some(Self(bytes))
+    }
+
+    /// Packs a key, if this form holds everything.
+    pub(crate) fn pack(general: &General) -> Option<Box<[u8]>> {
+        let General {
+            key,
+            types,
+            ttl,
+            tables,
+            store_flags,
+        } = general;
+        let ([born], [] | [_], [table]) = (&types[..], &ttl[..], &tables[..]) else {
+            return None;
+        };
+        let (leaf, key_len) = (table.as_leaf()?, u8::try_from(key.len()).ok()?);
+        if born.kind != table.kind || !fits(table.kind, leaf.len(), leaf.used().len()) {
+            return None;
+        }
+        let has_dot = (born.dot, born.stamp) != leaf.base();
+        let flags = if has_dot { TYPE_DOT } else { 0 } | if ttl.is_empty() { 0 } else { HAS_TTL };
+        let head = [MARK, *store_flags, table.kind as u8 | flags, key_len];
+        let mut out = Vec::with_capacity(Small(&head).leaf_at() + leaf.used().len());
+        out.extend_from_slice(&head);
+        out.extend_from_slice(&table.newest().to_le_bytes());
+        out.extend_from_slice(key);
+        if has_dot {
+            put_written(&mut out, born.dot, born.stamp);
+        }
+        if let Some(ttl) = ttl.first() {
+            put_written(&mut out, ttl.dot, ttl.stamp);
+            out.extend_from_slice(&ttl.deadline.to_le_bytes());
+        }
+        out.extend_from_slice(leaf.used());
+        Some(out.into_boxed_slice())
+    }
+
+    pub(crate) fn unpack(self) -> General {
+        let mut general = General::new(self.key(), self.0[1]);
+        general.types.push(self.born());
+        general.ttl.extend(self.ttl());
+        general.tables.push(self.table());
+        general
+    }
+
+    #[inline]
+    fn key_end(self) -> usize {
+        KEY_AT + usize::from(self.0[3])
+    }
+
+    #[inline]
+    fn ttl_at(self) -> usize {
+        self.key_end()
+            + if self.0[2] & TYPE_DOT == 0 {
+                0
+            } else {
+                WRITTEN_BYTES
+            }
+    }
+
+    #[inline]
+    fn leaf_at(self) -> usize {
+        self.ttl_at()
+            + if self.0[2] & HAS_TTL == 0 {
+                0
+            } else {
+                TTL_BYTES
+            }
+    }
+
+    #[inline]
+    pub(crate) fn key(self) -> &'a [u8] {
+        &self.0[KEY_AT..self.key_end()]
+    }
+
+    #[inline]
+    pub(crate) fn kind(self) -> Kind {
+        Kind::ALL[usize::from(self.0[2] & KIND_MASK)]
+    }
+
+    /// No element is stamped later.
+    pub(crate) fn newest(self) -> Stamp {
+        u64_at(self.0, NEWEST_AT)
+    }
+
+    pub(crate) fn born(self) -> TypeDot {
+        let (dot, stamp) = if self.0[2] & TYPE_DOT == 0 {
+            self.leaf().base()
+        } else {
+            written_at(self.0, self.key_end())
+        };
+        let kind = self.kind();
+        TypeDot { kind, dot, stamp }
+    }
+
+    #[inline]
+    pub(crate) fn ttl(self) -> Option<TtlDot> {
+        (self.0[2] & HAS_TTL != 0).then(|| {
+            let (dot, stamp) = written_at(self.0, self.ttl_at());
+            let deadline = u64_at(self.0, self.ttl_at() + WRITTEN_BYTES);
+            TtlDot {
+                dot,
+                stamp,
+                deadline,
+            }
+        })
+    }
+
+    #[inline]
+    pub(crate) fn leaf(self) -> Leaf<'a> {
+        Leaf::new(&self.0[self.leaf_at()..])
+    }
+
+    /// Returns a copy of the elements.
+    pub(crate) fn table(self) -> Table {
+        Table::of_leaf(self.kind(), self.leaf(), self.newest())
+    }
+
+    pub(crate) fn rows(self) -> impl Iterator<Item = Row<'a>> {
+        let leaf = self.leaf();
+        (0..leaf.len()).map(move |index| leaf.row(index))
+    }
+
+    pub(crate) fn find(self, kind: Kind, name: &[u8]) -> Option<Row<'a>> {
+        let leaf = (kind == self.kind()).then(|| self.leaf())?;
+        Some(leaf.row(leaf.scan(name)?))
+    }
+
+    /// Number of elements of a type that are stamped after `hide`.
+    #[inline]
+    pub(crate) fn visible_count(self, kind: Kind, hide: Stamp) -> usize {
+        if kind != self.kind() {
+            0
+        } else if hide == 0 {
+            self.leaf().len()
+        } else {
+            self.rows()
+                .filter(|row| row.cell().is_visible(hide))
+                .count()
+        }
+    }
+}
+
+/// Writes or removes one element in place. Returns `None`, and changes nothing, if the effect does
+/// anything else, meets a concurrent write, or leads to another form.
+pub(crate) fn apply(
+    bytes: &mut Box<[u8]>,
+    effect: &Effect<'_>,
+    from: Source<'_>,
+    origins: &Origins,
+) -> Option<()> {
+    let (kind, name, value) = match *effect {
+        Effect::Put {
+            cell: CellId::Element(kind, name),
+            value,
+            ..
+        } => (kind, name, Some(value)),
+        Effect::Remove {
+            cell: CellId::Element(kind, name),
+            ..
+        } => (kind, name, None),
+        Effect::Cut { first, last, .. } if first == last => (Kind::List, first, None),
+        _ => return None,
+    };
+    let small = Small::new(bytes).filter(|small| small.kind() == kind)?;
+    let (leaf, leaf_at, newest) = (small.leaf(), small.leaf_at(), small.newest());
+    let target = Target::new(Order::of(kind, origins), name, &[]);
+    let scanned = if kind == Kind::List {
+        None
+    } else {
+        leaf.scan(name)
+    };
+    let range = match scanned.map_or_else(|| leaf.search(&target), Ok) {
+        Ok(at) => match leaf.row(at).content {
+            Content::Plain((dot, _)) if from.context.covers(dot) => at..at + 1,
+            _ => return None,
+        },
+        Err(at) => at..at,
+    };
+    let content = Content::Plain((from.dot, from.stamp));
+    let row = value.map(|value| Row {
+        name,
+        value,
+        content,
+    });
+    let splice = Splice::new(leaf, range, row.as_ref().map(|row| (target.key, row)));
+    if !fits(kind, splice.len, splice.size) {
+        return None;
+    }
+    let (mut changed, size) = (std::mem::take(bytes).into_vec(), leaf_at + splice.size);
+    if size > changed.len() {
+        changed.reserve_exact(size - changed.len());
+        changed.resize(size, 0);
+    }
+    splice.apply(&mut changed[leaf_at..]);
+    changed.truncate(size);
+    if value.is_some() {
+        changed[NEWEST_AT..KEY_AT].copy_from_slice(&newest.max(from.stamp).to_le_bytes());
+    }
+    *bytes = changed.into_boxed_slice();
+    Some(())
+}
