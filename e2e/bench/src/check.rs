@@ -23,14 +23,22 @@ pub fn load_range(
     numbers: std::ops::Range<u64>,
     value_bytes: usize,
 ) -> Result<f64> {
-    let requests = Requests::new(operation, value_bytes);
+    load_each(server, &Requests::new(operation, value_bytes), numbers)
+}
+
+/// Sends the request of each number once; gives commands a second.
+pub fn load_each(
+    server: &Server,
+    requests: &Requests,
+    numbers: std::ops::Range<u64>,
+) -> Result<f64> {
     let order = Order::Each {
         next: numbers.start,
         end: numbers.end,
     };
     let load = Load {
         pipeline: 16,
-        ..Load::new(server.address(), &requests, order)
+        ..Load::new(server.address(), requests, order)
     };
     Ok(load.run().with_context(|| server.name())?.rate())
 }

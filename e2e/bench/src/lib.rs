@@ -3,16 +3,20 @@
 //!
 //! ```text
 //! server (start, kill, memory)   request (bytes) ─▶ load (epoll loop) ◀─ scan (replies)
-//!      └───────────── throughput · memory · lag · resync · restart ─────────────┘
+//!      └───────────── ───────── one module per section ─────────── ─────────────┘
 //!                                       └▶ table
 //! ```
 
 pub mod check;
+pub mod collections;
+pub mod commands;
 pub mod cores;
 pub mod host;
 pub mod lag;
+pub mod latency;
 pub mod load;
 pub mod memory;
+pub mod queue;
 pub mod reference;
 pub mod request;
 pub mod restart;

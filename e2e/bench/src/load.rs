@@ -230,7 +230,7 @@ impl<'a> Driver<'a> {
                     break;
                 };
                 self.load.requests.append(number, &mut connection.out);
-                connection.waiting += 1;
+                connection.waiting += self.load.requests.commands;
                 self.sent += 1;
             }
             if connection.waiting == 0 {

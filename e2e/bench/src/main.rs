@@ -6,15 +6,22 @@ use anyhow::Result;
 use clap::Parser;
 use tandem_bench::cores::{self, Side};
 use tandem_bench::table::Table;
-use tandem_bench::{Section, Settings, host, lag, memory, restart, resync, throughput};
+use tandem_bench::{
+    Section, Settings, collections, commands, host, lag, latency, memory, queue, restart, resync,
+    throughput,
+};
 use tandem_e2e::process::clean_up_on_exit;
 
 /// Measures a section and adds its rows.
 type Run = fn(&Settings, &mut Table);
 
-const SECTIONS: [(Section, Run); 5] = [
+const SECTIONS: [(Section, Run); 9] = [
     (Section::Throughput, throughput::run),
     (Section::Memory, memory::run),
+    (Section::Commands, commands::run),
+    (Section::Latency, latency::run),
+    (Section::Collections, collections::run),
+    (Section::Queue, queue::run),
     (Section::Lag, lag::run),
     (Section::Resync, resync::run),
     (Section::Restart, restart::run),

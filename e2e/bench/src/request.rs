@@ -1,6 +1,8 @@
 //! Requests as bytes: a template of fixed length, copied into a batch, with key, field and value
 //! patched in place. The value of a key follows from the key, so that a reader can check it.
 
+use std::ops::Range;
+
 use tandem_proto::value::encode_command;
 
 /// Bytes of every key.
@@ -25,18 +27,6 @@ pub enum Operation {
     Hset,
     /// `HSET key field value` on one hash, with a random field.
     HsetOne,
-}
-
-impl Operation {
-    /// Gives the four letters in front of its keys, so that no two types share a key.
-    fn key_prefix(self) -> &'static str {
-        match self {
-            Self::Set | Self::Get => "key:",
-            Self::Incr => "cnt:",
-            Self::Hset => "hsh:",
-            Self::HsetOne => "fld:",
-        }
-    }
 }
 
 /// Values that are no two alike, and follow from a number.
@@ -71,90 +61,85 @@ impl Values {
 
 /// Gives the name of the key that a plain SET gives to number `index`.
 pub fn key_name(index: u64) -> String {
-    format!(
-        "{}{index:0digits$}",
-        Operation::Set.key_prefix(),
-        digits = KEY_DIGITS
-    )
+    format!("key:{index:0KEY_DIGITS$}")
 }
 
 /// Writes batches of requests of one kind.
 #[derive(Debug)]
 pub struct Requests {
-    operation: Operation,
     template: Vec<u8>,
-    /// Where the varying digits of the key begin; of the field for a single hash.
-    key_at: usize,
-    /// Where the field's one digit is.
-    field_at: Option<usize>,
-    value_at: Option<usize>,
+    /// The placeholders in the template.
+    gaps: Vec<Range<usize>>,
+    group: u64,
     values: Values,
+    /// Commands per request.
+    pub commands: u64,
 }
 
 impl Requests {
     /// Prepares requests with values of `value_bytes`.
     pub fn new(operation: Operation, value_bytes: usize) -> Self {
-        let values = Values::new(value_bytes);
-        let value = values.of(0).to_vec();
-        let key = format!(
-            "{}{:0digits$}",
-            operation.key_prefix(),
-            0,
-            digits = KEY_DIGITS
-        );
-        let key = key.into_bytes();
-        let args: Vec<&[u8]> = match operation {
-            Operation::Set => vec![b"SET", &key, &value],
-            Operation::Get => vec![b"GET", &key],
-            Operation::Incr => vec![b"INCR", &key],
-            Operation::Hset => vec![b"HSET", &key, b"field:0", &value],
-            Operation::HsetOne => vec![b"HSET", b"one-big-hash", &key, &value],
-        };
-        let template = encode_command(&args);
-        let digits = [b'0'; KEY_DIGITS];
-        let find = |needle: &[u8]| {
-            template
-                .windows(needle.len())
-                .position(|part| part == needle)
-        };
-        let has_value = matches!(
-            operation,
-            Operation::Set | Operation::Hset | Operation::HsetOne
-        );
-        Self {
-            operation,
-            key_at: find(&digits).unwrap_or_default(),
-            field_at: find(b"field:0").map(|at| at + 6),
-            value_at: has_value.then(|| template.len() - 2 - value_bytes),
-            values,
-            template,
+        let (key, value) = ("#".repeat(KEY_DIGITS), "?".repeat(value_bytes));
+        match operation {
+            Operation::Set => Self::parse(&format!("SET key:{key} {value}")),
+            Operation::Get => Self::parse(&format!("GET key:{key}")),
+            Operation::Incr => Self::parse(&format!("INCR cnt:{key}")),
+            Operation::Hset => {
+                Self::parse(&format!("HSET hsh:{key} field:% {value}")).in_groups(FIELDS_PER_HASH)
+            }
+            Operation::HsetOne => Self::parse(&format!("HSET one-big-hash fld:{key} {value}")),
         }
+    }
+
+    /// Prepares requests from commands that are separated by `; `. Each placeholder stands for one byte:
+    ///
+    /// - `#`: a digit of the request's number, or of its [group](Self::in_groups)
+    /// - `%`: a digit of its number within the group
+    /// - `~`: a random digit
+    /// - `?`: a byte of its value
+    pub fn parse(text: &str) -> Self {
+        let encode = |line: &str| encode_command(line.split(' ').collect::<Vec<_>>());
+        let template: Vec<u8> = text.split("; ").flat_map(encode).collect();
+        let (mut gaps, mut at) = (Vec::new(), 0);
+        for run in template.chunk_by(u8::eq) {
+            if b"#%~?".contains(&run[0]) {
+                gaps.push(at..at + run.len());
+            }
+            at += run.len();
+        }
+        Self {
+            values: Values::new(gaps.iter().map(Range::len).max().unwrap_or(0)),
+            commands: text.split("; ").count() as u64,
+            group: 1,
+            template,
+            gaps,
+        }
+    }
+
+    /// Makes `group` consecutive numbers share the digits of `#`.
+    #[must_use]
+    pub fn in_groups(self, group: u64) -> Self {
+        Self { group, ..self }
     }
 
     /// Appends the request that belongs to number `index`.
     pub fn append(&self, index: u64, out: &mut Vec<u8>) {
         let start = out.len();
         out.extend_from_slice(&self.template);
-        let request = &mut out[start..];
-        let (key, field) = match self.operation {
-            Operation::Hset => (index / FIELDS_PER_HASH, index % FIELDS_PER_HASH),
-            _ => (index, 0),
-        };
-        patch_digits(&mut request[self.key_at..self.key_at + KEY_DIGITS], key);
-        if let Some(at) = self.field_at {
-            request[at] = b'0' + field as u8;
-        }
-        if let Some(at) = self.value_at {
-            request[at..at + self.values.size()].copy_from_slice(self.values.of(index));
+        for gap in &self.gaps {
+            let gap = &mut out[start..][gap.clone()];
+            match gap[0] {
+                b'#' => patch_digits(gap, index / self.group),
+                b'%' => patch_digits(gap, index % self.group),
+                b'~' => patch_digits(gap, fastrand::u64(..)),
+                _ => gap.copy_from_slice(&self.values.of(index)[..gap.len()]),
+            }
         }
     }
 }
 
 fn patch_digits(digits: &mut [u8], mut number: u64) {
     for digit in digits.iter_mut().rev() {
-        if number == 0 {
-            break;
-        }
         *digit = b'0' + (number % 10) as u8;
         number /= 10;
     }

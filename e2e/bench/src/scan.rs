@@ -1,5 +1,5 @@
-//! The reply scanner of the load generator: counts RESP2 replies of one level (lines, integers,
-//! byte strings) without building them. One per connection; it keeps what is unfinished.
+//! The reply scanner of the load generator: counts RESP2 replies without building them. One per
+//! connection; it keeps what is unfinished.
 
 /// Longest line that is waited for: an error's text.
 const LINE_BYTES_MAX: usize = 4 << 10;
@@ -11,7 +11,9 @@ pub struct ReplyScanner {
     skip: usize,
     /// Start of a line whose end has not come.
     line: Vec<u8>,
-    /// Null replies seen.
+    /// Elements of unfinished arrays that are still to come.
+    nested: usize,
+    /// Null replies and empty arrays seen.
     pub nulls: u64,
 }
 
@@ -24,7 +26,7 @@ pub enum ScanError {
         /// The error's text.
         text: String,
     },
-    /// The bytes are no reply of one level.
+    /// The bytes are no reply.
     #[error("unexpected reply line `{line}`")]
     UnexpectedReply {
         /// The line, up to its end.
@@ -44,11 +46,11 @@ impl ReplyScanner {
                 if self.skip > 0 {
                     return Ok(replies);
                 }
-                replies += 1;
+                replies += self.end_value();
             }
             while self.line.is_empty() && bytes.starts_with(b"+OK\r\n") {
                 bytes = &bytes[5..];
-                replies += 1;
+                replies += self.end_value();
             }
             let Some(end) = bytes.iter().position(|&byte| byte == b'\n') else {
                 self.line.extend_from_slice(bytes);
@@ -69,20 +71,30 @@ impl ReplyScanner {
         }
     }
 
-    /// Takes one whole line; gives 1 if it is a reply by itself.
+    /// Notes the end of a value; gives 1 if a reply ends with it.
+    fn end_value(&mut self) -> u64 {
+        self.nested = self.nested.saturating_sub(1);
+        u64::from(self.nested == 0)
+    }
+
+    /// Takes one whole line; gives 1 if a reply ends with it.
     fn take_line(&mut self, line: &[u8]) -> Result<u64, ScanError> {
         match *line {
-            [b'+' | b':', .., b'\r', b'\n'] => Ok(1),
-            [b'$', b'-', b'1', b'\r', b'\n'] => {
+            [b'+' | b':', .., b'\r', b'\n'] => Ok(self.end_value()),
+            [b'$' | b'*', b'-', b'1', b'\r', b'\n'] | [b'*', b'0', b'\r', b'\n'] => {
                 self.nulls += 1;
-                Ok(1)
+                Ok(self.end_value())
             }
-            [b'$', ref digits @ .., b'\r', b'\n'] => {
+            [kind @ (b'$' | b'*'), ref digits @ .., b'\r', b'\n'] => {
                 let length = std::str::from_utf8(digits)
                     .ok()
                     .and_then(|text| text.parse().ok());
                 let length: usize = length.ok_or_else(|| unexpected(line))?;
-                self.skip = length + 2;
+                if kind == b'$' {
+                    self.skip = length + 2;
+                } else {
+                    self.nested = self.nested.saturating_sub(1) + length;
+                }
                 Ok(0)
             }
             [b'-', ref text @ ..] => Err(ScanError::ErrorReply {
@@ -128,7 +140,9 @@ mod tests {
     }
 
     #[test]
-    fn aggregate_is_refused() {
-        assert!(ReplyScanner::default().feed(b"*1\r\n").is_err());
+    fn nested_arrays_are_one_reply() {
+        let mut scanner = ReplyScanner::default();
+        assert_eq!(scanner.feed(b"*2\r\n*2\r\n:1\r\n+OK\r\n*1\r\n"), Ok(0));
+        assert_eq!(scanner.feed(b"$1\r\na\r\n*0\r\n"), Ok(2));
     }
 }

@@ -12,6 +12,14 @@ pub enum Section {
     Throughput,
     /// Memory and log bytes per key.
     Memory,
+    /// Throughput of the commands of each family.
+    Commands,
+    /// Latency of single commands on a million elements.
+    Latency,
+    /// Memory of small and large collections.
+    Collections,
+    /// Ten million rounds of LPUSH and RPOP.
+    Queue,
     /// Replication delay under load.
     Lag,
     /// Full resync while written to.
@@ -42,7 +50,7 @@ pub struct Settings {
     /// Shorter cells, fewer keys, no redis-benchmark beside the own load: the table of the docs
     #[arg(long)]
     pub quick: bool,
-    /// Seconds after which nothing more is begun; what is left out says so [default: 3600, with --quick 420]
+    /// Seconds after which nothing more is begun; what is left out says so [default: 3600, with --quick 720]
     #[arg(long)]
     pub time_max: Option<u64>,
     /// Leaves servers and load to the scheduler; else the load has the last core and servers the others
@@ -51,6 +59,12 @@ pub struct Settings {
     /// Only this section; may be repeated
     #[arg(long)]
     pub only: Vec<Section>,
+    /// Only the rows of `commands`, `latency` and `collections` whose names begin like this
+    #[arg(long, value_delimiter = ',')]
+    pub rows: Vec<String>,
+    /// Commands per batch in `throughput` and `commands`; may be repeated
+    #[arg(long, default_values_t = [1, 16])]
+    pub pipeline: Vec<usize>,
     /// Where the data directories are made [default: the system's temporary directory]
     #[arg(long)]
     pub dir: Option<PathBuf>,
@@ -87,7 +101,7 @@ impl Settings {
 
     /// Gives the time that is left.
     pub fn time_left(&self) -> Duration {
-        let default = if self.quick { 420 } else { 3600 };
+        let default = if self.quick { 720 } else { 3600 };
         let time_max = Duration::from_secs(self.time_max.unwrap_or(default));
         time_max.saturating_sub(self.started.elapsed())
     }
@@ -109,6 +123,11 @@ impl Settings {
     /// Tells whether a section was asked for.
     pub fn wants(&self, section: Section) -> bool {
         self.only.is_empty() || self.only.contains(&section)
+    }
+
+    /// Tells whether a row was asked for.
+    pub fn wants_row(&self, name: &str) -> bool {
+        self.rows.is_empty() || self.rows.iter().any(|start| name.starts_with(start))
     }
 
     /// Gives the server binary: as told, or the one beside this program.

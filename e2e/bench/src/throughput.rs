@@ -13,8 +13,6 @@ use super::settings::Settings;
 use super::table::{Better, Row, Table};
 use super::usage::cpu_seconds;
 
-/// Batches that are measured.
-const PIPELINES: [usize; 2] = [1, 16];
 /// Bytes of the values that are measured.
 const VALUE_BYTES: [usize; 2] = [100, 1024];
 /// Longest time to load one kind of key into one server; a slow disk gets fewer keys.
@@ -105,7 +103,7 @@ impl Group<'_> {
         if operation != Operation::Get {
             table.add(&self.preload(operation)?);
         }
-        for pipeline in PIPELINES {
+        for &pipeline in &self.settings.pipeline {
             table.add(&self.cell(operation, pipeline)?);
         }
         Ok(())

@@ -1,0 +1,148 @@
+//! Throughput of the commands of each family. Each case has fresh servers, and both get the same
+//! number of requests, so their collections have the same size.
+
+use anyhow::{Context, Result, ensure};
+
+use super::check::load_each;
+use super::load::Load;
+use super::request::{Order, Requests};
+use super::server::{Fsync, KINDS, Server};
+use super::settings::Settings;
+use super::table::{Better, Row, Table};
+use super::usage::cpu_seconds;
+use Access::{Add, Read, Take, Update};
+
+/// How the measured command uses the elements that were loaded.
+#[derive(Debug, Clone, Copy)]
+enum Access {
+    /// The command that loaded them is repeated on random ones.
+    Update,
+    /// The command that loaded them adds more.
+    Add,
+    /// This command reads random ones.
+    Read(&'static str),
+    /// This command uses one up.
+    Take(&'static str),
+}
+
+const SET: &str = "SET key:############ ????????????????????";
+const SMALL_HSET: &str = "HSET hsh:0000000##### field~ ??????????";
+const EVAL: &str = "EVAL return(redis.call('set',KEYS[1],ARGV[1])) 1 key:############ ??????????";
+/// Adds an element to one hash.
+pub const HSET: &str = "HSET k f######### ??????????";
+/// Adds an element to one set.
+pub const SADD: &str = "SADD k m#########";
+/// Adds an element to one sorted set.
+pub const ZADD: &str = "ZADD k 1~~~~~~ m#########";
+/// Adds an element to one list.
+pub const LPUSH: &str = "LPUSH k ????????????????????";
+/// Adds an entry to one stream.
+pub const XADD: &str = "XADD k * name ?????????? size 1~~";
+
+/// Name, the command that loads the data, and what is measured.
+const CASES: &[(&str, &str, Access)] = &[
+    ("SET", SET, Update),
+    ("GET", SET, Read("GET key:############")),
+    ("INCR", "INCR cnt:############", Update),
+    ("HSET, hashes of 10 fields", SMALL_HSET, Update),
+    ("HSET, one hash", HSET, Update),
+    ("HGET", HSET, Read("HGET k f#########")),
+    ("LPUSH", LPUSH, Add),
+    ("LPOP", LPUSH, Take("LPOP k")),
+    ("LRANGE of 10", LPUSH, Read("LRANGE k 0 9")),
+    ("SADD", SADD, Add),
+    ("SPOP", SADD, Take("SPOP k")),
+    ("SISMEMBER", SADD, Read("SISMEMBER k m#########")),
+    ("ZADD", ZADD, Add),
+    ("ZRANGE of 10", ZADD, Read("ZRANGE k 1####0 1####9")),
+    ("ZPOPMIN", ZADD, Take("ZPOPMIN k")),
+    ("XADD", XADD, Add),
+    (
+        "XREADGROUP",
+        XADD,
+        Take("XREADGROUP GROUP g c COUNT 1 STREAMS k >"),
+    ),
+    ("EVAL of one SET", EVAL, Update),
+    ("PUBLISH, no subscriber", "PUBLISH channel ??????????", Add),
+    ("PFADD", "PFADD k m#########", Add),
+    ("SETBIT, bitmaps of 250 B", "SETBIT bit:#### 1~~~ 1", Update),
+];
+
+/// Elements that are there at least while a command is measured.
+const ELEMENTS: u64 = 400_000;
+
+/// Measures each case at each pipeline.
+pub fn run(settings: &Settings, table: &mut Table) {
+    for case in CASES.iter().filter(|case| settings.wants_row(case.0)) {
+        if let Err(error) = measure(settings, *case, table) {
+            table.add_not_available(case.0, &error);
+        }
+    }
+}
+
+/// Gives the number of requests per round.
+fn round_size(settings: &Settings, pipeline: usize) -> u64 {
+    pipeline.min(10) as u64 * if settings.quick { 20_000 } else { 100_000 }
+}
+
+fn measure(
+    settings: &Settings,
+    (name, fill, access): (&str, &str, Access),
+    table: &mut Table,
+) -> Result<()> {
+    settings.ensure_time()?;
+    let cell_size = |pipeline: &usize| settings.rounds as u64 * round_size(settings, *pipeline);
+    let (command, mut next) = match access {
+        Update | Add => (fill, ELEMENTS),
+        Read(command) => (command, ELEMENTS),
+        Take(command) => (
+            command,
+            ELEMENTS + settings.pipeline.iter().map(cell_size).sum::<u64>(),
+        ),
+    };
+    let [redis, tandem] = KINDS.map(|kind| {
+        let server = Server::start(settings, kind, Fsync::Everysec)?;
+        load_each(&server, &Requests::parse(fill), 0..next)?;
+        if fill == XADD {
+            server.client()?.ask(["XGROUP", "CREATE", "k", "g", "0"])?;
+        }
+        anyhow::Ok(server)
+    });
+    let (redis, tandem, requests) = (redis?, tandem?, Requests::parse(command));
+    let cpu = || anyhow::Ok((cpu_seconds(redis.id())?, cpu_seconds(tandem.id())?));
+    for &pipeline in &settings.pipeline {
+        let (count_max, mut pairs) = (round_size(settings, pipeline), Vec::new());
+        // Taken over all rounds, so that background work between them counts.
+        let before = cpu()?;
+        for _ in 0..settings.rounds {
+            let order = match access {
+                Update | Read(_) => Order::random(ELEMENTS, next),
+                Add | Take(_) => Order::Each {
+                    next,
+                    end: u64::MAX,
+                },
+            };
+            next += count_max;
+            let rate = |server: &Server| {
+                let load = Load {
+                    pipeline,
+                    count_max,
+                    ..Load::new(server.address(), &requests, order.clone())
+                };
+                let report = load.run().with_context(|| server.name())?;
+                ensure!(report.nulls == 0, "{} gave empty replies", server.name());
+                Ok(report.rate())
+            };
+            pairs.push((rate(&redis)?, rate(&tandem)?));
+        }
+        let (after, scale) = (cpu()?, 1e6 / cell_size(&pipeline) as f64);
+        table.add(&Row {
+            measure: format!("{name}, pipeline {pipeline}, /s"),
+            better: Better::Higher,
+            pairs,
+            cpu_us: vec![((after.0 - before.0) * scale, (after.1 - before.1) * scale)],
+            reference: Vec::new(),
+        });
+    }
+    Ok(())
+}

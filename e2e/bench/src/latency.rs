@@ -1,0 +1,139 @@
+//! Latency of single commands on a collection of a million elements: one client, from the request to
+//! the end of the reply.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+
+use super::commands::{HSET, LPUSH, SADD, XADD, ZADD};
+use super::request::Requests;
+use super::scan::ReplyScanner;
+use super::server::{Fsync, KINDS, Kind, Server};
+use super::settings::Settings;
+use super::table::{Better, Table, median};
+
+const ELEMENTS: u64 = 1_000_000;
+/// Commands per batch while the collection grows.
+const BATCH: u64 = 100;
+/// Number of times that a command is measured.
+const REPEATS: u64 = 200;
+
+/// The commands on one type.
+struct Case {
+    name: &'static str,
+    fill: &'static str,
+    repeated: &'static [&'static str],
+    /// Commands on the whole collection.
+    once: &'static [&'static str],
+}
+
+const CASES: &[Case] = &[
+    Case {
+        name: "hash",
+        fill: HSET,
+        repeated: &[
+            "HGET k f#########",
+            HSET,
+            "HMGET k f######### f000~~~~~~",
+            "HDEL k f#########",
+            "HSCAN k 1~~~~~~~~~~~~~~~ COUNT 10",
+            "HRANDFIELD k 5",
+            "WATCH k; MULTI; HLEN k; EXEC",
+        ],
+        once: &["HGETALL k", "RENAME k l", "COPY l m", "DEL l"],
+    },
+    Case {
+        name: "set",
+        fill: SADD,
+        repeated: &["SISMEMBER k m#########", "SRANDMEMBER k 5", "SPOP k"],
+        once: &["SMEMBERS k", "DEL k"],
+    },
+    Case {
+        name: "zset",
+        fill: ZADD,
+        repeated: &[
+            ZADD,
+            "ZRANK k m#########",
+            "ZRANGE k 5####0 5####9",
+            "ZCOUNT k 0 1~~~~~~",
+            "ZPOPMIN k",
+        ],
+        once: &["DEL k"],
+    },
+    Case {
+        name: "list",
+        fill: LPUSH,
+        repeated: &[
+            "LINDEX k 5#####",
+            "LSET k 5##### v",
+            "LMOVE k k LEFT RIGHT",
+            "LTRIM k 10 -1",
+        ],
+        once: &["DEL k"],
+    },
+    Case {
+        name: "stream",
+        fill: XADD,
+        repeated: &["XREVRANGE k + - COUNT 10", "XADD k MAXLEN 1000000 * f v"],
+        once: &["DEL k"],
+    },
+];
+
+/// Measures each type in fresh servers.
+pub fn run(settings: &Settings, table: &mut Table) {
+    for case in CASES.iter().filter(|case| settings.wants_row(case.name)) {
+        let name = |line: &str| {
+            let command = line.split(' ').next().unwrap_or_default();
+            format!("{} of 1 M, {command}", case.name)
+        };
+        let growing = format!("{} x {BATCH} while it grows", name(case.fill));
+        let repeated = [growing]
+            .into_iter()
+            .chain(case.repeated.iter().copied().map(name));
+        let rows: Vec<String> = repeated
+            .flat_map(|name| [format!("{name}, median ms"), format!("{name}, worst ms")])
+            .chain(case.once.iter().map(|line| format!("{}, ms", name(line))))
+            .collect();
+        let measured = KINDS.map(|kind| measure(settings, kind, case));
+        table.add_measured(Better::Lower, &rows, &[measured]);
+    }
+}
+
+fn measure(settings: &Settings, kind: Kind, case: &Case) -> Result<Vec<f64>> {
+    settings.ensure_time()?;
+    let server = Server::start(settings, kind, Fsync::Everysec)?;
+    let stream = &mut TcpStream::connect(server.address())?;
+    stream.set_nodelay(true)?;
+    stream.set_read_timeout(Some(Duration::from_mins(1)))?;
+    let mut figures = time(stream, case.fill, ELEMENTS / BATCH, BATCH)?.to_vec();
+    for line in case.repeated {
+        figures.extend(time(stream, line, REPEATS, 1)?);
+    }
+    for line in case.once {
+        figures.push(time(stream, line, 1, 1)?[0]);
+    }
+    Ok(figures)
+}
+
+/// Sends batches whose numbers are spread over all elements. Gives the median and the longest time of
+/// a batch in milliseconds.
+fn time(stream: &mut TcpStream, line: &str, batches: u64, size: u64) -> Result<[f64; 2]> {
+    let (requests, mut scanner) = (Requests::parse(line), ReplyScanner::default());
+    let (mut times_ms, mut buffer) = (Vec::new(), vec![0; 64 << 10]);
+    for first in (0..ELEMENTS).step_by((ELEMENTS / batches) as usize) {
+        let mut batch = Vec::new();
+        (first..first + size).for_each(|number| requests.append(number, &mut batch));
+        let (start, mut replies) = (Instant::now(), 0);
+        stream.write_all(&batch)?;
+        while replies < size * requests.commands {
+            let count = stream.read(&mut buffer)?;
+            ensure!(count > 0, "the server closed the connection");
+            replies += scanner.feed(&buffer[..count])?;
+        }
+        times_ms.push(start.elapsed().as_secs_f64() * 1e3);
+    }
+    let worst = times_ms.iter().copied().fold(0.0, f64::max);
+    Ok([median(times_ms.into_iter()), worst])
+}

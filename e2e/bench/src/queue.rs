@@ -1,0 +1,50 @@
+//! A queue through ten million rounds of LPUSH and RPOP: time, memory and disk must stay level.
+
+use anyhow::Result;
+use tandem_e2e::story::ports;
+
+use super::check::load_each;
+use super::commands::LPUSH;
+use super::request::Requests;
+use super::server::{Fsync, KINDS, Kind, Server};
+use super::settings::Settings;
+use super::table::{Better, Table};
+use super::usage::resident_bytes;
+
+/// Elements that wait in the queue.
+const BACKLOG: u64 = 10_000;
+const STRETCHES: u64 = 5;
+/// Rounds per stretch.
+const ROUNDS: u64 = 2_000_000;
+
+/// Measures each stretch.
+pub fn run(settings: &Settings, table: &mut Table) {
+    let rows = (1..=STRETCHES).flat_map(|stretch| {
+        let millions = stretch * ROUNDS / 1_000_000;
+        ["us per round", "resident MB", "MB on disk"]
+            .map(|unit| format!("queue, up to {millions} M rounds, {unit}"))
+    });
+    let measured = KINDS.map(|kind| measure(settings, kind));
+    table.add_measured(Better::Lower, &rows.collect::<Vec<_>>(), &[measured]);
+}
+
+fn measure(settings: &Settings, kind: Kind) -> Result<Vec<f64>> {
+    // Both keep about 64 MB of log.
+    let bound = match kind {
+        Kind::Redis => "--auto-aof-rewrite-percentage 100",
+        Kind::Tandem => "--binlog-file-size 16mb --expire-logs-nums 4",
+    };
+    let more: Vec<String> = bound.split(' ').map(str::to_owned).collect();
+    let server = Server::start_on(settings, kind, Fsync::Everysec, ports::free()?, &more)?;
+    load_each(&server, &Requests::parse(LPUSH), 0..BACKLOG)?;
+    let round = Requests::parse(&format!("{LPUSH}; RPOP k"));
+    let mut figures = Vec::new();
+    for _ in 0..STRETCHES {
+        settings.ensure_time()?;
+        let rate = load_each(&server, &round, 0..ROUNDS)?;
+        figures.push(round.commands as f64 * 1e6 / rate);
+        figures.push(resident_bytes(server.id())? as f64 / 1e6);
+        figures.push(server.data_bytes()? as f64 / 1e6);
+    }
+    Ok(figures)
+}
