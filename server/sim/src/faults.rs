@@ -7,8 +7,8 @@ use crate::sabotage::Sabotage;
 use crate::world::World;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tandem_link::Owner;
 use tandem_link::reservation_table::Membership;
+use tandem_link::{FullMode, Owner};
 use tandem_store::Database;
 use tandem_store::database::Retention;
 
@@ -49,6 +49,9 @@ impl World {
         }
         if settings.remove > 0 && self.random.in_thousand(settings.remove) {
             self.remove_group();
+        }
+        if settings.overwrite > 0 && self.random.in_thousand(settings.overwrite) {
+            self.overwrite();
         }
         if self.random.in_thousand(settings.disk_fault) {
             self.spoil_disk();
@@ -145,6 +148,25 @@ impl World {
         let text = format!("{to} is promoted after {from}");
         self.say(|| text);
         Ok(())
+    }
+
+    /// Makes an instance of the last group discard its data for that of its only source.
+    fn overwrite(&mut self) {
+        let (at, group) = (
+            self.random.below(self.instances.len()),
+            self.writers.len() - 1,
+        );
+        let peers = (0..group).filter(|other| self.settings.shape.has(group, *other));
+        if self.instances[at].group != group || peers.count() != 1 || self.settings.remove > 0 {
+            return;
+        }
+        self.instances[at].requested_resync = Some(FullMode::Overwrite);
+        self.ledger.excuse(self.instances[at].identity.server_id);
+        for link in self.links.iter_mut().filter(|link| link.receiver == at) {
+            link.close();
+        }
+        self.report.overwrites += 1;
+        self.say(|| format!("{at} discards its data"));
     }
 
     fn spoil_disk(&mut self) {

@@ -24,6 +24,8 @@ pub(crate) struct Ledger {
     due: BTreeMap<Origin, BTreeSet<u64>>,
     /// All that was ever tried.
     tried: BTreeMap<Origin, BTreeSet<u64>>,
+    /// Group whose writes a person has given up.
+    excused: Option<u32>,
     next: u64,
 }
 
@@ -66,6 +68,11 @@ impl Ledger {
         self.whole.retain(|(there, _), _| *there != at);
     }
 
+    /// Allows the writes of a group to be missing.
+    pub(crate) fn excuse(&mut self, server_id: u32) {
+        self.excused = Some(server_id);
+    }
+
     /// Nothing more is lost: what was answered in any way has to be there.
     pub(crate) fn close(&mut self) {
         for write in std::mem::take(&mut self.whole).into_values().flatten() {
@@ -81,7 +88,11 @@ impl Ledger {
     /// Compares the elements found for a life with the ledger.
     pub(crate) fn compare(&self, life: Origin, found: &BTreeSet<u64>) -> Option<String> {
         let none = BTreeSet::new();
-        let due = self.due.get(&life).unwrap_or(&none);
+        let due = self
+            .due
+            .get(&life)
+            .filter(|_| self.excused != Some(life.server_id));
+        let due = due.unwrap_or(&none);
         let tried = self.tried.get(&life).unwrap_or(&none);
         let missing: Vec<_> = due.difference(found).take(5).collect();
         let invented: Vec<_> = found.difference(tried).take(5).collect();

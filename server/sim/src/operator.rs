@@ -132,7 +132,9 @@ impl World {
             return;
         }
         let (writes, requested) = (instance.own().is_some(), instance.requested_resync);
-        if obstacle == Some(Obstacle::Holes) || requested.is_some() {
+        if obstacle == Some(Obstacle::Holes)
+            || requested.is_some_and(|mode| mode != FullMode::Overwrite)
+        {
             // Merge for writers, replace for replicas.
             instance.requested_resync = Some(if is_chosen {
                 FullMode::Merge

@@ -63,6 +63,8 @@ pub(crate) struct Settings {
     pub(crate) damage: usize,
     pub(crate) jump: usize,
     pub(crate) remove: usize,
+    /// `SLAVEOF host port FORCE` in the last group.
+    pub(crate) overwrite: usize,
 }
 
 impl Settings {
@@ -127,6 +129,8 @@ impl Settings {
             jump,
             remove: if has_hub { later.pick(&[0, 10, 30]) } else { 0 },
             large_bytes: later.pick(&[300, 64 << 10]),
+            // A damaged instance counts on records that an overwrite may discard.
+            overwrite: if damage == 0 { later.pick(&[0, 10]) } else { 0 },
         }
     }
 }

@@ -41,6 +41,8 @@ pub struct Report {
     pub deaths: u64,
     /// Groups that were removed.
     pub removals: u64,
+    /// Instances that were told to discard their data.
+    pub overwrites: u64,
     /// Chunks' parts received.
     pub parts: u64,
     /// Instances promoted.

@@ -77,6 +77,7 @@ fn add(sum: &mut Report, one: &Report) {
     sum.damages += one.damages;
     sum.deaths += one.deaths;
     sum.removals += one.removals;
+    sum.overwrites += one.overwrites;
     sum.parts += one.parts;
     sum.promotions += one.promotions;
     sum.checkpoints += one.checkpoints;
