@@ -20,7 +20,7 @@ use tandem_link::endpoint::Slots;
 use tandem_link::source::{BatchSizes, SourceSettings};
 use tandem_merge::Origin;
 
-pub(super) struct Shared {
+pub(crate) struct Shared {
     pub(super) instance: Arc<Instance>,
     pub(super) endpoint: Arc<Endpoint>,
     pub(super) runtime: tokio::runtime::Handle,

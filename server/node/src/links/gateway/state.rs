@@ -74,7 +74,7 @@ impl Sessions {
 }
 
 impl Gateway {
-    pub(in crate::links) fn new(shared: &Arc<Shared>) -> Arc<Self> {
+    pub(crate) fn new(shared: &Arc<Shared>) -> Arc<Self> {
         Arc::new(Self {
             shared: Arc::clone(shared),
             plan: watch::Sender::default(),
@@ -142,7 +142,7 @@ impl Gateway {
 
     /// Returns the LSN from which duplications need a database's log. A running session can need more
     /// than the catalog reserves: the first one reads the log from its beginning.
-    pub(in crate::links) fn horizon(&self, database: &Database) -> Option<u64> {
+    pub(crate) fn horizon(&self, database: &Database) -> Option<u64> {
         let flows = self.plan.borrow().flows.clone();
         let flows = flows.iter().filter(|flow| flow.database == database.number);
         let receivers =

@@ -19,7 +19,7 @@ const SWITCHOVER_PERIOD: Duration = Duration::from_millis(20);
 const CONFIRM_PERIOD: Duration = Duration::from_secs(1);
 
 /// Runs until the task is dropped.
-pub(in crate::links) async fn supervise(gateway: Arc<Gateway>) {
+pub(crate) async fn supervise(gateway: Arc<Gateway>) {
     let (shared, catalog) = (&gateway.shared, &gateway.shared.instance.catalog);
     let (mut listeners, mut diallers) = (Tasks::new(), Tasks::new());
     let mut confirmed = Instant::now();
