@@ -12,6 +12,7 @@ use tandem::runtime::process::enter_own_session;
 use tandem::status::Format;
 use tandem::{kinds, operator, plugin, telemetry, view};
 use tandem_hub::HubConfig;
+use tandem_node::import;
 
 /// A replicated key-value server with the Redis protocol, and its Kubernetes operator
 #[derive(Debug, Parser)]
@@ -55,6 +56,26 @@ enum Command {
         /// Configuration file, and configuration keys with their values
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         words: Vec<String>,
+    },
+    /// Import an RDB file of Redis or Valkey into a running server
+    #[command(
+        after_help = "Keys with the same names are replaced. The password is read from TANDEM_PASSWORD."
+    )]
+    Import {
+        /// RDB file
+        file: PathBuf,
+        /// Host of the server
+        #[arg(long, default_value = "127.0.0.1")]
+        host: String,
+        /// Port of the server
+        #[arg(long, default_value_t = 6379)]
+        port: u16,
+        /// Name of the user
+        #[arg(long, default_value = "default")]
+        user: String,
+        /// Print the commands for `redis-cli --pipe` instead of sending them
+        #[arg(long, conflicts_with_all = ["host", "port", "user"])]
+        print: bool,
     },
     /// Run the masters and replicas of a resource on this machine, with automatic failover
     Local {
@@ -135,6 +156,22 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
             let config = HubConfig::load(&words)?;
             telemetry::for_server(&config.server)?;
             tandem_hub::run(config)?;
+        }
+        Command::Import { file, print, .. } if print => import::file::print(&file)?,
+        Command::Import {
+            file,
+            host,
+            port,
+            user,
+            ..
+        } => {
+            let credentials = match std::env::var(PASSWORD_VARIABLE) {
+                Ok(password) => vec![user, password],
+                Err(_) if user == "default" => Vec::new(),
+                Err(_) => anyhow::bail!("--user needs a password; set {PASSWORD_VARIABLE}"),
+            };
+            let keys = import::file::send(&file, (&host, port), &credentials)?;
+            view::put(&format!("imported {keys} keys\n"));
         }
         Command::Operator(options) => {
             telemetry::to_stderr();

@@ -6,26 +6,28 @@
 //! 0     "hello"                             2 bytes  8 bytes
 //! 2     3 "a" "b" "c"
 //! ```
-//! Written are only the plain types 0 to 5, which every Redis since 4.0 reads. Redis itself writes
-//! packed forms: `dump/packed.rs`.
+//! DUMP writes the oldest encoding that can hold the value. RESTORE and `dump/file.rs` read all encodings.
 
 mod checksum;
+pub(crate) mod file;
 mod footer;
-mod length;
+pub(crate) mod length;
 pub(crate) mod libraries;
-mod packed;
-mod read;
-mod reader;
+pub(crate) mod packed;
+pub(crate) mod piece;
+pub(crate) mod reader;
+mod stream;
+mod value;
 
 use crate::argument::{integer, is};
 use crate::expiry::{Present, TimeForm, has_come};
 use crate::refusal::{Done, Refusal};
 use length::{put_length, put_string};
-use read::Content;
-use reader::Room;
+use piece::Piece;
+use reader::{RdbError, Reader};
 use tandem_merge::record::{RECORD_BYTES_MAX, TooLarge};
 use tandem_merge::stamp::deadline_of_ms;
-use tandem_merge::{Draft, Kind, NEVER, Side};
+use tandem_merge::{Draft, Kind};
 use tandem_proto::Reply;
 
 /// `DUMP key`
@@ -34,21 +36,19 @@ pub(crate) fn dump(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> 
         reply.null();
         return Ok(());
     };
-    let number = match kind {
-        Kind::String => 0,
-        Kind::List => 1,
-        Kind::Set => 2,
-        Kind::Hash => 4,
-        Kind::Zset => 5,
-        Kind::Stream => {
-            return Err(Refusal::Message(
-                "DUMP does not support streams; use COPY or XRANGE",
-            ));
-        }
+    let (number, version) = match kind {
+        Kind::String => (0, footer::VERSION),
+        Kind::List => (1, footer::VERSION),
+        Kind::Set => (2, footer::VERSION),
+        Kind::Hash => (4, footer::VERSION),
+        Kind::Zset => (5, footer::VERSION),
+        Kind::Stream => (19, 10),
     };
     let mut out = vec![number];
     if kind == Kind::String {
         put_string(&draft.string(args[1]).unwrap_or_default(), &mut out);
+    } else if kind == Kind::Stream {
+        crate::stream::dump::dump(draft, args[1], &mut out)?;
     } else {
         put_length(draft.element_count(args[1], kind), &mut out);
         for (name, value) in draft.elements(args[1], kind) {
@@ -63,7 +63,7 @@ pub(crate) fn dump(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> 
             }
         }
     }
-    footer::put(&mut out);
+    footer::put(version, &mut out);
     reply.bulk(&out);
     Ok(())
 }
@@ -133,46 +133,44 @@ pub(crate) fn restore(
     };
     let end_ms = end_ms.map(|form| form.moment_ms(ttl, present, "restore"));
     let end_ms = end_ms.transpose()?;
-    let content = read_payload(payload)?;
+    let content = check_payload(payload)?;
     draft.delete(key);
-    if end_ms.is_none_or(|end_ms| !has_come(end_ms, present)) {
-        let deadline = end_ms.map_or(NEVER, |end_ms| deadline_of_ms(end_ms as u64));
-        write(key, content, deadline, draft);
+    if end_ms.is_none_or(|end_ms| !has_come(end_ms, draft.now())) {
+        read_content(content, &mut |piece| {
+            piece.write(key, draft);
+            Ok(())
+        })?;
+        if let Some(end_ms) = end_ms {
+            draft.expire(key, deadline_of_ms(end_ms as u64));
+        }
     }
     reply.ok();
     Ok(())
 }
 
-fn read_payload(payload: &[u8]) -> Result<Content, Refusal> {
+const BAD_FORMAT: Refusal = Refusal::Message("Bad data format");
+
+/// Returns the content of a payload if it is valid and fits in a record. A small payload can unpack to more than
+/// there is memory, so nothing of it is kept.
+fn check_payload(payload: &[u8]) -> Result<&[u8], Refusal> {
     let content = footer::split(payload).ok_or(Refusal::Message(footer::DAMAGED))?;
-    let room = Room::new();
-    let content = Content::read(content, &room).filter(|content| !content.is_empty());
-    content.ok_or_else(|| {
-        if room.is_exceeded() {
-            let bytes = RECORD_BYTES_MAX + 1;
-            Refusal::TooLarge(TooLarge { bytes })
-        } else {
-            Refusal::Message("Bad data format")
-        }
-    })
+    let mut bytes = 0;
+    read_content(content, &mut |piece| {
+        bytes += piece.bytes();
+        (bytes <= RECORD_BYTES_MAX)
+            .then_some(())
+            .ok_or(RdbError::TooLarge(bytes))
+    })?;
+    (bytes > 0).then_some(content).ok_or(BAD_FORMAT)
 }
 
-fn write(key: &[u8], content: Content, deadline: u64, draft: &mut Draft<'_>) {
-    match content {
-        Content::String(value) => return draft.set(key, &value, deadline),
-        Content::List(values) => {
-            for value in values {
-                draft.push(key, Side::Right, &value);
-            }
-        }
-        Content::Named(kind, elements) => {
-            for (name, value) in elements {
-                draft.put(key, kind, &name, &value);
-            }
-        }
-    }
-    if deadline != NEVER {
-        draft.expire(key, deadline);
+fn read_content(content: &[u8], take: &mut dyn FnMut(Piece) -> Result<(), RdbError>) -> Done {
+    let (number, bytes) = content.split_first().ok_or(BAD_FORMAT)?;
+    let mut reader = Reader::new(bytes);
+    match value::read(&mut reader, *number, take) {
+        Ok(()) if reader.input.is_empty() => Ok(()),
+        Err(RdbError::TooLarge(bytes)) => Err(Refusal::TooLarge(TooLarge { bytes })),
+        _ => Err(BAD_FORMAT),
     }
 }
 

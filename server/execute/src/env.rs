@@ -6,7 +6,8 @@ use tandem_merge::stamp::ms_of;
 
 /// Inputs of a command other than its arguments and keys.
 pub struct Env<'e> {
-    /// The clock reading at which the command reads and writes; that of its draft.
+    /// The clock reading at which the command runs. The time of its draft decides what has expired: it is the same,
+    /// except for commands from the replication stream of Redis.
     pub now: Stamp,
     /// The wall clock in Unix milliseconds, for times of day that clients name.
     pub wall_ms: u64,
@@ -28,6 +29,11 @@ impl Env<'_> {
             now_ms: ms_of(self.now),
             wall_ms: self.wall_ms,
         }
+    }
+
+    /// Returns the deadline for a Unix time in milliseconds.
+    pub fn deadline_at(&self, unix_ms: i64) -> Stamp {
+        self.present().deadline_at(unix_ms)
     }
 
     /// Draws a number below `end`.

@@ -3,6 +3,7 @@
 
 use crate::argument::integer;
 use crate::refusal::Refusal;
+use tandem_merge::stamp::{Stamp, deadline_of_ms, ms_of};
 
 /// The present by both clocks, in Unix milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,6 +19,11 @@ impl Present {
     fn moment_ms(self, unix_ms: i64) -> Option<i64> {
         let ahead_ms = self.now_ms as i64 - self.wall_ms as i64;
         unix_ms.checked_add(ahead_ms)
+    }
+
+    /// Returns the deadline for a Unix time.
+    pub(crate) fn deadline_at(self, unix_ms: i64) -> Stamp {
+        deadline_of_ms(self.moment_ms(unix_ms).unwrap_or(unix_ms).max(0) as u64)
     }
 
     /// The Unix time of a moment, as a client is told.
@@ -92,8 +98,8 @@ impl TimeForm {
 }
 
 /// Whether a moment has come, so that a key with this end is removed instead.
-pub(crate) fn has_come(moment_ms: i64, present: Present) -> bool {
-    u64::try_from(moment_ms).map_or(true, |moment| moment <= present.now_ms)
+pub(crate) fn has_come(moment_ms: i64, now: Stamp) -> bool {
+    u64::try_from(moment_ms).map_or(true, |moment| moment <= ms_of(now))
 }
 
 #[cfg(test)]
@@ -138,7 +144,8 @@ mod tests {
 
     #[test]
     fn a_moment_comes_with_its_own_millisecond() {
-        let come = |moment_ms| has_come(moment_ms, PRESENT);
+        let come =
+            |moment_ms| has_come(moment_ms, tandem_merge::stamp::stamp_of_ms(PRESENT.now_ms));
         assert!(come(-1));
         assert!(come(1_700_000_000_000));
         assert!(!come(1_700_000_000_001));

@@ -41,12 +41,15 @@ mod zset;
 #[cfg(test)]
 extern crate self as tandem_execute;
 
+pub use dump::file::{RdbFile, RdbItem, RdbKey};
 pub use dump::libraries::{dump_libraries, read_libraries};
+pub use dump::piece::Piece;
+pub use dump::reader::RdbError;
 pub use env::Env;
 pub use fast::fast;
 pub use keys::copy::{CopyRequest, copy_across};
 pub use keys::sort::keys_by_content;
-pub use stream::is_entry;
+pub use stream::{StreamId, StreamPiece, is_entry};
 pub use time_limit::{may_wait, time_limit, waiting_args};
 
 use tandem_merge::Draft;

@@ -13,6 +13,7 @@ mod add;
 mod claim;
 pub(crate) mod commands;
 mod consumer;
+pub(crate) mod dump;
 mod entry;
 mod group;
 mod groups;
@@ -20,6 +21,7 @@ mod id;
 mod info;
 mod layout;
 mod pending;
+mod piece;
 mod range;
 mod read;
 mod refuse;
@@ -31,7 +33,9 @@ mod unread;
 mod view;
 
 pub(crate) use add::xadd_fast;
+pub use id::StreamId;
 pub use layout::is_entry;
+pub use piece::StreamPiece;
 pub(crate) use request::{blocks, time_limit, with_last_ids};
 
 /// The encoding that Redis would use.

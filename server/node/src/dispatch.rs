@@ -22,6 +22,7 @@ mod eval;
 mod failure;
 mod flow;
 mod functions;
+mod import;
 mod keyspace;
 mod latency;
 mod paused;

@@ -1,6 +1,7 @@
 //! `INFO`: sections and fields of Redis, and fields that tools for Pika read.
 
 mod commands;
+mod import;
 mod pair;
 mod peers;
 mod replication;

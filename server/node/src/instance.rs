@@ -7,6 +7,7 @@ use crate::catalog::StoredCatalog;
 use crate::clock::InstanceClock;
 use crate::config::{Config, Secret};
 use crate::failures::Failures;
+use crate::import::state::Import;
 use crate::keyspace_events::Notifier;
 use crate::log_notifier::LogNotifier;
 use crate::machine::{Machine, wall_ms};
@@ -59,6 +60,8 @@ pub struct Instance {
     pub failures: Failures,
     /// Clients that are blocked on keys.
     pub blocked: Blocked,
+    /// State of an import from Redis.
+    pub(crate) import: Import,
     pub clock: InstanceClock,
     /// Memory pressure, which throttles writers.
     pub(crate) pressure: Pressure,
@@ -164,6 +167,7 @@ impl Instance {
             started: Instant::now(),
             failures: Failures::default(),
             blocked: Blocked::default(),
+            import: Import::default(),
             clock,
             pressure: Pressure::default(),
             notifier: Notifier::new(Arc::clone(&pubsub)),

@@ -64,6 +64,7 @@ impl Keeper<'_> {
             }
         }
         server.judge_links();
+        crate::import::control::review(server);
         if server.sweeping.load(Ordering::Relaxed) && server.paused().is_none() {
             let begun = Instant::now();
             let swept = self.sweeper.round(instance, period / SWEEP_PART);

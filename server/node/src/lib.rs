@@ -19,6 +19,7 @@ pub mod dispatch;
 pub mod failover;
 pub mod failures;
 pub mod functions;
+pub mod import;
 pub mod info;
 pub mod instance;
 pub mod interpreter;

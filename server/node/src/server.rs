@@ -60,7 +60,7 @@ pub struct Server {
     /// Whether expired keys are removed (`DEBUG SET-ACTIVE-EXPIRE`).
     pub sweeping: AtomicBool,
     links: std::sync::OnceLock<Arc<Links>>,
-    runtime: tokio::runtime::Handle,
+    pub(crate) runtime: tokio::runtime::Handle,
     inboxes: Vec<Arc<Inbox>>,
     tuning: Tuning,
     stop: tokio::sync::Notify,
@@ -263,6 +263,7 @@ impl Server {
         let tuning = &self.tuning;
         if self.instance.is_writable()
             && tuning.replicas_needed.load(Ordering::Relaxed) == 0
+            && !self.instance.import.is_active()
             && !tuning.is_hub.load(Ordering::Relaxed)
         {
             return Ok(());
@@ -276,6 +277,10 @@ impl Server {
             if self.tuning.is_hub.load(Ordering::Relaxed) {
                 let refusal =
                     "READONLY This is a hub, which only forwards writes; write to a member";
+                return Err(refusal.to_owned());
+            }
+            if self.instance.import.is_active() {
+                let refusal = "READONLY You can't write during an import from Redis; end it with TANDEM IMPORT STOP";
                 return Err(refusal.to_owned());
             }
             let needed = self.tuning.replicas_needed.load(Ordering::Relaxed);

@@ -122,7 +122,8 @@ fn serve_key(
         let Some(request) = instance.blocked.get(client) else {
             continue;
         };
-        if !has_content(locked, key, request.spec) {
+        let is_refused = request.spec.is_write() && instance.import.is_active();
+        if is_refused || !has_content(locked, key, request.spec) {
             continue;
         }
         let args: Vec<&[u8]> = request.args.iter().map(Vec::as_slice).collect();

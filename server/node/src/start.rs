@@ -4,6 +4,7 @@ use crate::boot;
 use crate::config::{BindAddress, Config};
 use crate::damage;
 use crate::descriptors::Descriptors;
+use crate::import::control::{Control, watch_primary};
 use crate::instance::Instance;
 use crate::io::{Acceptor, Door, Inbox, Message, Worker, poll_with_inbox};
 use crate::keeper;
@@ -128,6 +129,7 @@ impl Running {
         for thread in self.serving {
             drop(thread.join());
         }
+        Control::lock(&self.server).interrupt();
         self.server.upkeep.stop();
         drop(self.keeping.join());
         self.server.instance.pressure.stop();
@@ -245,6 +247,10 @@ fn serve(
     let links = runtime.block_on(Links::start(Arc::clone(instance), &link_addresses))?;
     server.set_links(links);
     server.judge_links();
+    if let Err(error) = Control::lock(&server).resume() {
+        tracing::error!(error = error.into_line(), "failed to resume the import");
+    }
+    server.spawn(watch_primary(Arc::clone(&server)));
     let stop_accepting = Box::new(acceptor.stopper());
     let mut serving = Vec::new();
     for (poll, inbox) in inbox_polls {

@@ -19,15 +19,15 @@ const fn table() -> [u64; 256] {
     table
 }
 
-/// Returns the checksum of some bytes.
-pub(super) fn crc64(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0, |sum, byte| {
+/// Continues a checksum over more bytes.
+pub(super) fn crc64(sum: u64, bytes: &[u8]) -> u64 {
+    bytes.iter().fold(sum, |sum, byte| {
         TABLE[usize::from(sum as u8 ^ byte)] ^ (sum >> 8)
     })
 }
 
 #[test]
 fn the_checksum_is_that_of_redis() {
-    assert_eq!(crc64(b"123456789"), 0xe9c6_d914_c4b8_d9ca);
-    assert_eq!(crc64(b""), 0);
+    assert_eq!(crc64(0, b"123456789"), 0xe9c6_d914_c4b8_d9ca);
+    assert_eq!(crc64(0, b""), 0);
 }

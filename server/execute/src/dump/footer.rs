@@ -2,20 +2,23 @@
 
 use super::checksum::crc64;
 
-/// The version that is written.
-const VERSION: u16 = 8;
-/// The latest one that is read: that of Redis 8.
-const VERSION_MAX: u16 = 12;
-/// Bytes of both.
+/// The version of Redis 4.0, which is written unless a value needs a later one.
+pub(super) const VERSION: u16 = 8;
+/// Size of version and checksum.
 const BYTES: usize = 10;
 
 /// Error for a dump with an invalid footer.
 pub(super) const DAMAGED: &str = "DUMP payload version or checksum are wrong";
 
+/// Whether a version can be read: those up to Redis 8.8, and that of Valkey 9.
+pub(super) fn is_known(version: u16) -> bool {
+    matches!(version, 0..=14 | 80)
+}
+
 /// Ends a dump.
-pub(super) fn put(out: &mut Vec<u8>) {
-    out.extend_from_slice(&VERSION.to_le_bytes());
-    let checksum = crc64(out);
+pub(super) fn put(version: u16, out: &mut Vec<u8>) {
+    out.extend_from_slice(&version.to_le_bytes());
+    let checksum = crc64(0, out);
     out.extend_from_slice(&checksum.to_le_bytes());
 }
 
@@ -24,6 +27,6 @@ pub(super) fn split(payload: &[u8]) -> Option<&[u8]> {
     let length = payload.len().checked_sub(BYTES)?;
     let (content, footer) = payload.split_at(length);
     let version = u16::from_le_bytes([footer[0], footer[1]]);
-    let checksum = crc64(&payload[..length + 2]).to_le_bytes();
-    (version <= VERSION_MAX && checksum == footer[2..]).then_some(content)
+    let checksum = crc64(0, &payload[..length + 2]).to_le_bytes();
+    (is_known(version) && checksum == footer[2..]).then_some(content)
 }

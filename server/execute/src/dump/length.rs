@@ -1,6 +1,10 @@
 //! Writes lengths and strings as Redis does.
 
-pub(super) fn put_length(length: usize, out: &mut Vec<u8>) {
+pub(crate) fn put_length(length: usize, out: &mut Vec<u8>) {
+    put_number(length as u64, out);
+}
+
+pub(crate) fn put_number(length: u64, out: &mut Vec<u8>) {
     match length {
         0..0x40 => out.push(length as u8),
         0x40..0x4000 => out.extend_from_slice(&(length as u16 | 0x4000).to_be_bytes()),
@@ -10,12 +14,12 @@ pub(super) fn put_length(length: usize, out: &mut Vec<u8>) {
         }
         _ => {
             out.push(0x81);
-            out.extend_from_slice(&(length as u64).to_be_bytes());
+            out.extend_from_slice(&length.to_be_bytes());
         }
     }
 }
 
-pub(super) fn put_string(text: &[u8], out: &mut Vec<u8>) {
+pub(crate) fn put_string(text: &[u8], out: &mut Vec<u8>) {
     put_length(text.len(), out);
     out.extend_from_slice(text);
 }

@@ -2,10 +2,11 @@
 
 use super::footer;
 use super::length::put_string;
-use super::reader::{Reader, Room};
+use super::reader::Reader;
+use tandem_merge::record::RECORD_BYTES_MAX;
 
 /// Stands before the text of a library (`RDB_OPCODE_FUNCTION2` in Redis' `rdb.h`).
-const LIBRARY: u8 = 245;
+pub(super) const LIBRARY: u8 = 245;
 
 /// Returns the texts of libraries as FUNCTION DUMP does.
 pub fn dump_libraries<'c>(codes: impl IntoIterator<Item = &'c [u8]>) -> Vec<u8> {
@@ -14,7 +15,7 @@ pub fn dump_libraries<'c>(codes: impl IntoIterator<Item = &'c [u8]>) -> Vec<u8> 
         out.push(LIBRARY);
         put_string(code, &mut out);
     }
-    footer::put(&mut out);
+    footer::put(footer::VERSION, &mut out);
     out
 }
 
@@ -24,14 +25,16 @@ pub fn dump_libraries<'c>(codes: impl IntoIterator<Item = &'c [u8]>) -> Vec<u8> 
 /// Returns Redis' error message for an invalid dump.
 pub fn read_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, &'static str> {
     let bytes = footer::split(payload).ok_or(footer::DAMAGED)?;
-    let room = Room::new();
-    let mut reader = Reader { bytes, room: &room };
-    let mut codes = Vec::new();
-    while let Some(kind) = reader.take(1) {
-        if kind != [LIBRARY] {
+    let mut reader = Reader::new(bytes);
+    let (mut codes, mut total) = (Vec::new(), 0);
+    while let Ok(kind) = reader.byte() {
+        if kind != LIBRARY {
             return Err("given type is not a function");
         }
-        let code = reader.string();
+        let code = reader.string().ok().filter(|code| {
+            total += size_of_val(code) + code.len();
+            total <= RECORD_BYTES_MAX
+        });
         codes.push(code.ok_or("failed loading the given functions payload")?);
     }
     Ok(codes)

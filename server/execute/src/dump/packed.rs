@@ -1,122 +1,213 @@
-//! The forms in which Redis keeps small collections in one piece: ziplist (up to 6.2), listpack (from
-//! 7.0) and intset. Each gives its elements as text.
+//! The encodings in which Redis keeps small collections in one string: zipmap (up to 2.4), ziplist (up to 6.2),
+//! listpack and intset. Elements are read one at a time, as text.
 
-use super::reader::{Reader, Room};
+use super::reader::RdbError;
+use tandem_proto::number::parse_i64;
 
-type Bytes = Vec<u8>;
-
-/// The byte behind the last element.
+/// The byte after the last element.
 const END: u8 = 0xff;
 
-/// An integer of up to eight bytes, the lowest first.
-fn integer(bytes: &[u8]) -> Bytes {
-    let sign = bytes.last().map_or(0, |byte| (*byte as i8 >> 7) as u8);
-    let mut whole = [sign; 8];
-    whole[..bytes.len()].copy_from_slice(bytes);
-    i64::from_le_bytes(whole).to_string().into_bytes()
+const INVALID: RdbError = RdbError::Invalid("packed collection");
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Encoding {
+    Zipmap,
+    Ziplist,
+    Listpack,
+    Intset,
 }
 
-/// Reads elements up to the end of the list, which has to be the end of the bytes.
-fn elements(
-    mut reader: Reader<'_>,
-    read: impl Fn(&mut Reader<'_>, u8) -> Option<Bytes>,
-) -> Option<Vec<Bytes>> {
-    let mut elements = Vec::new();
-    loop {
-        match reader.array()? {
-            [END] => return reader.bytes.is_empty().then_some(elements),
-            [first] => {
-                let element = read(&mut reader, first)?;
-                elements.push(reader.room.hold(element)?);
-            }
-        }
+/// The unread elements of a packed collection.
+pub(super) struct Packed<'a> {
+    bytes: &'a [u8],
+    encoding: Encoding,
+    /// Size of an integer in an intset.
+    width: usize,
+    /// Whether the next element of a zipmap is a value.
+    is_value: bool,
+}
+
+impl<'a> Packed<'a> {
+    pub(super) fn open(bytes: &'a [u8], encoding: Encoding) -> Result<Self, RdbError> {
+        let mut packed = Self {
+            bytes,
+            encoding,
+            width: 0,
+            is_value: false,
+        };
+        packed.header().ok_or(INVALID)?;
+        Ok(packed)
     }
-}
 
-/// Reads a header whose first number is the size of all of it.
-fn header<'a>(bytes: &'a [u8], header: usize, room: &'a Room) -> Option<Reader<'a>> {
-    let mut reader = Reader { bytes, room };
-    let size = u32::from_le_bytes(reader.array()?);
-    reader.take(header - 4)?;
-    (size as usize == bytes.len()).then_some(reader)
-}
+    pub(super) fn is_empty(&self) -> bool {
+        self.bytes.is_empty()
+    }
 
-/// Reads a ziplist (`ziplist.c`).
-pub(super) fn ziplist(bytes: &[u8], room: &Room) -> Option<Vec<Bytes>> {
-    elements(header(bytes, 10, room)?, |reader, previous| {
-        // The length of the element before, for the way back.
-        if previous == 0xfe {
-            reader.take(4)?;
+    pub(super) fn text(&mut self) -> Result<Vec<u8>, RdbError> {
+        match self.encoding {
+            Encoding::Zipmap => self.zipmap_element(),
+            Encoding::Ziplist => self.ziplist_element(),
+            Encoding::Listpack => self.listpack_element(),
+            Encoding::Intset => self.digits(self.width),
         }
-        let [first] = reader.array()?;
-        let low = first & 0x3f;
-        let length = match first {
-            0..0x40 => low.into(),
-            0x40..0x80 => {
-                let [second] = reader.array()?;
-                u16::from_be_bytes([low, second]).into()
+        .ok_or(INVALID)
+    }
+
+    pub(super) fn integer(&mut self) -> Result<i64, RdbError> {
+        parse_i64(&self.text()?).ok_or(INVALID)
+    }
+
+    /// Checks and removes the header and the end marker.
+    fn header(&mut self) -> Option<()> {
+        let size = self.bytes.len();
+        let rest = match self.encoding {
+            Encoding::Intset => {
+                self.width = self.size()?;
+                let is_whole = self.size()? * self.width == self.bytes.len();
+                return (is_whole && matches!(self.width, 2 | 4 | 8)).then_some(());
             }
-            0x80..0xc0 => u32::from_be_bytes(reader.array()?),
-            0xc0 => return reader.take(2).map(integer),
-            0xd0 => return reader.take(4).map(integer),
-            0xe0 => return reader.take(8).map(integer),
-            0xf0 => return reader.take(3).map(integer),
-            0xfe => return reader.take(1).map(integer),
+            Encoding::Zipmap => 1,
+            Encoding::Ziplist => (self.size()? == size).then_some(6)?,
+            Encoding::Listpack => (self.size()? == size).then_some(2)?,
+        };
+        self.bytes = self.bytes.get(rest..)?.strip_suffix(&[END])?;
+        Some(())
+    }
+
+    fn take(&mut self, count: usize) -> Option<&'a [u8]> {
+        self.bytes.split_off(..count)
+    }
+
+    fn byte(&mut self) -> Option<u8> {
+        self.bytes.split_off_first().copied()
+    }
+
+    fn size(&mut self) -> Option<usize> {
+        Some(u32::from_le_bytes(self.take(4)?.try_into().ok()?) as usize)
+    }
+
+    /// Reads a signed little-endian integer of up to eight bytes.
+    fn digits(&mut self, width: usize) -> Option<Vec<u8>> {
+        let bytes = self.take(width)?;
+        let mut whole = [(*bytes.last()? as i8 >> 7) as u8; 8];
+        whole[..width].copy_from_slice(bytes);
+        Some(i64::from_le_bytes(whole).to_string().into_bytes())
+    }
+
+    /// See `zipmap.c` in Redis.
+    fn zipmap_element(&mut self) -> Option<Vec<u8>> {
+        let length = match self.byte()? {
+            0xfe => self.size()?,
+            length => length.into(),
+        };
+        let padding = if self.is_value { self.byte()? } else { 0 };
+        self.is_value = !self.is_value;
+        Some(self.take(length + usize::from(padding))?[..length].to_vec())
+    }
+
+    /// See `ziplist.c` in Redis.
+    fn ziplist_element(&mut self) -> Option<Vec<u8>> {
+        // The length of the previous element.
+        if self.byte()? == 0xfe {
+            self.take(4)?;
+        }
+        let first = self.byte()?;
+        let length = match first {
+            0..0x40 => first.into(),
+            0x40..0x80 => u16::from_be_bytes([first & 0x3f, self.byte()?]).into(),
+            0x80..0xc0 => u32::from_be_bytes(self.take(4)?.try_into().ok()?) as usize,
+            0xc0 => return self.digits(2),
+            0xd0 => return self.digits(4),
+            0xe0 => return self.digits(8),
+            0xf0 => return self.digits(3),
+            0xfe => return self.digits(1),
             0xf1..=0xfd => return Some((first - 0xf1).to_string().into_bytes()),
             _ => return None,
         };
-        reader.take(length as usize).map(<[u8]>::to_vec)
-    })
-}
+        self.take(length).map(<[u8]>::to_vec)
+    }
 
-/// Reads a listpack (`listpack.c`).
-pub(super) fn listpack(bytes: &[u8], room: &Room) -> Option<Vec<Bytes>> {
-    elements(header(bytes, 6, room)?, |reader, first| {
-        let before = reader.bytes.len() + 1;
-        let element = listpack_element(reader, first)?;
-        // The length of the element follows it, for the way back: seven bits a byte.
-        let back = match before - reader.bytes.len() {
-            0..=127 => 1,
-            128..16_383 => 2,
-            16_383..2_097_151 => 3,
-            2_097_151..268_435_455 => 4,
-            _ => 5,
-        };
-        reader.take(back)?;
+    /// See `listpack.c` in Redis.
+    fn listpack_element(&mut self) -> Option<Vec<u8>> {
+        let before = self.bytes.len();
+        let element = self.listpack_content()?;
+        self.take(trailer_bytes(before - self.bytes.len()))?;
         Some(element)
-    })
+    }
+
+    fn listpack_content(&mut self) -> Option<Vec<u8>> {
+        let first = self.byte()?;
+        let length = match first {
+            0..0x80 => return Some(first.to_string().into_bytes()),
+            0x80..0xc0 => (first & 0x3f).into(),
+            0xc0..0xe0 => {
+                // Thirteen bits with a sign.
+                let value = i16::from_be_bytes([first, self.byte()?]) << 3 >> 3;
+                return Some(value.to_string().into_bytes());
+            }
+            0xe0..0xf0 => u16::from_be_bytes([first & 0x0f, self.byte()?]).into(),
+            0xf0 => self.size()?,
+            0xf1 => return self.digits(2),
+            0xf2 => return self.digits(3),
+            0xf3 => return self.digits(4),
+            0xf4 => return self.digits(8),
+            _ => return None,
+        };
+        self.take(length).map(<[u8]>::to_vec)
+    }
 }
 
-fn listpack_element(reader: &mut Reader<'_>, first: u8) -> Option<Bytes> {
-    let length = match first {
-        0..0x80 => return Some(first.to_string().into_bytes()),
-        0x80..0xc0 => (first & 0x3f).into(),
-        0xc0..0xe0 => {
-            let [second] = reader.array()?;
-            // Thirteen bits with a sign.
-            let value = (i16::from_be_bytes([first << 3, 0]) >> 3) | i16::from(second);
-            return Some(value.to_string().into_bytes());
-        }
-        0xe0..0xf0 => {
-            let [second] = reader.array()?;
-            u16::from_be_bytes([first & 0x0f, second]).into()
-        }
-        0xf0 => u32::from_le_bytes(reader.array()?),
-        0xf1 => return reader.take(2).map(integer),
-        0xf2 => return reader.take(3).map(integer),
-        0xf3 => return reader.take(4).map(integer),
-        0xf4 => return reader.take(8).map(integer),
-        _ => return None,
-    };
-    reader.take(length as usize).map(<[u8]>::to_vec)
+/// Returns the size of the trailer that repeats the length of a listpack element, with seven bits in a byte.
+fn trailer_bytes(length: usize) -> usize {
+    match length {
+        0..=127 => 1,
+        128..16_383 => 2,
+        16_383..2_097_151 => 3,
+        2_097_151..268_435_455 => 4,
+        _ => 5,
+    }
 }
 
-/// Reads a set of integers (`intset.c`).
-pub(super) fn intset(bytes: &[u8], room: &Room) -> Option<Vec<Bytes>> {
-    let mut reader = Reader { bytes, room };
-    let width = u32::from_le_bytes(reader.array()?) as usize;
-    let count = u32::from_le_bytes(reader.array()?) as usize;
-    let is_whole = matches!(width, 2 | 4 | 8) && reader.bytes.len() == width * count;
-    let numbers = is_whole.then(|| reader.bytes.chunks_exact(width))?;
-    numbers.map(|number| room.hold(integer(number))).collect()
+/// Writes a listpack.
+#[derive(Debug, Default)]
+pub(crate) struct Listpack {
+    elements: Vec<u8>,
+    count: u16,
+}
+
+impl Listpack {
+    pub(crate) fn integer(&mut self, value: u64) {
+        match value {
+            0..0x80 => self.element(&[value as u8], &[]),
+            _ => self.element(&[0xf4], &value.to_le_bytes()),
+        }
+    }
+
+    pub(crate) fn text(&mut self, text: &[u8]) {
+        let size = (text.len() as u32).to_le_bytes();
+        match text.len() {
+            0..0x40 => self.element(&[0x80 | size[0]], text),
+            0x40..0x1000 => self.element(&[0xe0 | size[1], size[0]], text),
+            _ => self.element(&[&[0xf0][..], &size].concat(), text),
+        }
+    }
+
+    fn element(&mut self, head: &[u8], body: &[u8]) {
+        self.elements.extend_from_slice(head);
+        self.elements.extend_from_slice(body);
+        let length = head.len() + body.len();
+        let mut continues = 0;
+        for at in (0..trailer_bytes(length)).rev() {
+            self.elements
+                .push((length >> (7 * at)) as u8 & 0x7f | continues);
+            continues = 0x80;
+        }
+        // The largest count means "unknown".
+        self.count = self.count.saturating_add(1);
+    }
+
+    pub(crate) fn finish(self) -> Vec<u8> {
+        let size = (self.elements.len() as u32 + 7).to_le_bytes();
+        [&size[..], &self.count.to_le_bytes(), &self.elements, &[END]].concat()
+    }
 }

@@ -1,194 +1,165 @@
-//! Reads lengths, strings and scores, as Redis writes them into a dump.
+//! Reads the lengths, strings and scores of the RDB format. No length in the input is trusted: a string takes memory
+//! only as its bytes arrive, and never more than a record holds.
 
-use std::cell::Cell;
+use super::checksum::crc64;
+use std::io::{self, Read};
 use tandem_merge::record::RECORD_BYTES_MAX;
 use tandem_proto::number;
 
-type Bytes = Vec<u8>;
+/// Reason why data in the RDB format cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum RdbError {
+    /// The input failed or ended early.
+    #[error("failed to read the RDB data")]
+    Read(#[from] io::Error),
+    /// The named part contradicts the format.
+    #[error("the RDB data has an invalid {0}; check it with `redis-check-rdb`")]
+    Invalid(&'static str),
+    /// The format is newer than the reader.
+    #[error("RDB version {0} is not supported; see docs/migration/redis.md")]
+    Version(u16),
+    /// A value belongs to a module or to a newer Redis.
+    #[error("RDB type {0} belongs to a module or a newer Redis; delete the key at the source")]
+    Type(u8),
+    /// A string or an element of this many bytes does not fit in a record.
+    #[error("a value of {0} bytes exceeds the limit of {RECORD_BYTES_MAX}; split it at the source")]
+    TooLarge(usize),
+}
 
-/// Bytes that a record has beside each element.
-const ELEMENT_BYTES: usize = 4;
-
-/// Bytes of content that one record can still hold. A small dump can unpack to more than there is memory.
+/// An input with the checksum of all bytes that were read from it.
 #[derive(Debug)]
-pub(super) struct Room(Cell<usize>);
-
-impl Room {
-    pub(super) fn new() -> Self {
-        Self(Cell::new(RECORD_BYTES_MAX))
-    }
-
-    /// Whether something did not fit.
-    pub(super) fn is_exceeded(&self) -> bool {
-        self.0.get() == 0
-    }
-
-    /// Takes room for an element.
-    pub(super) fn hold(&self, element: Bytes) -> Option<Bytes> {
-        let left = self.0.get().checked_sub(element.len() + ELEMENT_BYTES);
-        self.0.set(left.unwrap_or(0));
-        left.map(|_| element)
-    }
-
-    /// Whether this many bytes may be unpacked.
-    fn admits(&self, bytes: usize) -> bool {
-        let fits = bytes <= RECORD_BYTES_MAX;
-        if !fits {
-            self.0.set(0);
-        }
-        fits
-    }
+pub(super) struct Reader<R> {
+    pub(super) input: R,
+    pub(super) checksum: u64,
 }
 
-/// The unread part of a dump.
-pub(super) struct Reader<'a> {
-    pub(super) bytes: &'a [u8],
-    pub(super) room: &'a Room,
-}
-
-/// A length, or a form in which a string is kept.
+/// A length, or the encoding of a string.
 enum Length {
-    Bytes(usize),
-    Form(u8),
+    Bytes(u64),
+    Encoding(u8),
 }
 
-impl<'a> Reader<'a> {
-    /// Takes bytes from the front.
-    pub(super) fn take(&mut self, count: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.bytes.split_at_checked(count)?;
-        self.bytes = rest;
-        Some(taken)
+impl<R: Read> Reader<R> {
+    pub(super) fn new(input: R) -> Self {
+        Self { input, checksum: 0 }
     }
 
-    /// The same for a number of bytes that is known.
-    pub(super) fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        self.take(N)?.try_into().ok()
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], RdbError> {
+        let mut bytes = [0; N];
+        self.input.read_exact(&mut bytes)?;
+        self.checksum = crc64(self.checksum, &bytes);
+        Ok(bytes)
     }
 
-    fn length_or_form(&mut self) -> Option<Length> {
-        let [first] = self.array()?;
+    pub(super) fn byte(&mut self) -> Result<u8, RdbError> {
+        self.array().map(|[byte]| byte)
+    }
+
+    /// Reads a Unix time in milliseconds.
+    pub(super) fn time(&mut self) -> Result<i64, RdbError> {
+        self.array().map(i64::from_le_bytes)
+    }
+
+    fn take(&mut self, count: u64) -> Result<Vec<u8>, RdbError> {
+        let count = bounded(count)?;
+        let mut bytes = Vec::new();
+        while bytes.len() < count {
+            let start = bytes.len();
+            bytes.resize(count.min(start + (64 << 10)), 0);
+            self.input.read_exact(&mut bytes[start..])?;
+        }
+        self.checksum = crc64(self.checksum, &bytes);
+        Ok(bytes)
+    }
+
+    fn length_or_encoding(&mut self) -> Result<Length, RdbError> {
+        let first = self.byte()?;
         let low = first & 0x3f;
-        let length = match first >> 6 {
+        Ok(Length::Bytes(match first >> 6 {
             0 => low.into(),
-            1 => {
-                let [second] = self.array()?;
-                u16::from_be_bytes([low, second]).into()
-            }
+            1 => u16::from_be_bytes([low, self.byte()?]).into(),
             2 if low == 0 => u32::from_be_bytes(self.array()?).into(),
             2 if low == 1 => u64::from_be_bytes(self.array()?),
-            2 => return None,
-            _ => return Some(Length::Form(low)),
-        };
-        usize::try_from(length).ok().map(Length::Bytes)
+            2 => return Err(RdbError::Invalid("length")),
+            _ => return Ok(Length::Encoding(low)),
+        }))
     }
 
-    pub(super) fn length(&mut self) -> Option<usize> {
-        match self.length_or_form()? {
-            Length::Bytes(length) => Some(length),
-            Length::Form(_) => None,
+    pub(super) fn length(&mut self) -> Result<u64, RdbError> {
+        match self.length_or_encoding()? {
+            Length::Bytes(length) => Ok(length),
+            Length::Encoding(_) => Err(RdbError::Invalid("length")),
         }
     }
 
-    pub(super) fn string(&mut self) -> Option<Bytes> {
-        let integer = |value: i32| Some(value.to_string().into_bytes());
-        match self.length_or_form()? {
-            Length::Bytes(length) => self.take(length).map(<[u8]>::to_vec),
-            Length::Form(0) => integer(i8::from_le_bytes(self.array()?).into()),
-            Length::Form(1) => integer(i16::from_le_bytes(self.array()?).into()),
-            Length::Form(2) => integer(i32::from_le_bytes(self.array()?)),
-            Length::Form(3) => {
-                let (packed, length) = (self.length()?, self.length()?);
-                let packed = self.take(packed)?;
-                let fits = self.room.admits(length);
-                fits.then(|| self.decompress(packed, length))?
+    pub(super) fn skip_lengths(&mut self, count: usize) -> Result<(), RdbError> {
+        (0..count).try_for_each(|_| self.length().map(drop))
+    }
+
+    pub(super) fn string(&mut self) -> Result<Vec<u8>, RdbError> {
+        let integer = |value: i32| Ok(value.to_string().into_bytes());
+        match self.length_or_encoding()? {
+            Length::Bytes(length) => self.take(length),
+            Length::Encoding(0) => integer(i8::from_le_bytes(self.array()?).into()),
+            Length::Encoding(1) => integer(i16::from_le_bytes(self.array()?).into()),
+            Length::Encoding(2) => integer(i32::from_le_bytes(self.array()?)),
+            Length::Encoding(3) => {
+                let (packed, length) = (self.length()?, bounded(self.length()?)?);
+                let string = decompress(&self.take(packed)?, length);
+                string.ok_or(RdbError::Invalid("compressed string"))
             }
-            Length::Form(_) => None,
+            Length::Encoding(_) => Err(RdbError::Invalid("string encoding")),
         }
     }
 
-    /// Reads a string that is an element by itself.
-    pub(super) fn element(&mut self) -> Option<Bytes> {
-        let element = self.string()?;
-        self.room.hold(element)
+    pub(super) fn binary_score(&mut self) -> Result<f64, RdbError> {
+        let score = Some(f64::from_le_bytes(self.array()?));
+        let score = score.filter(|score| !score.is_nan());
+        score.ok_or(RdbError::Invalid("score"))
     }
 
-    /// Reads a count, and that many groups of strings.
-    pub(super) fn strings(&mut self, group: usize) -> Option<Vec<Bytes>> {
-        let count = self.length()?.checked_mul(group)?;
-        // Not collected by its size: the count is not to be trusted.
-        let mut strings = Vec::new();
-        for _ in 0..count {
-            strings.push(self.element()?);
-        }
-        Some(strings)
-    }
-
-    /// Reads a count, and that many parts of a list.
-    pub(super) fn nodes(
-        &mut self,
-        read: impl Fn(&mut Self) -> Option<Vec<Bytes>>,
-    ) -> Option<Vec<Bytes>> {
-        let mut values = Vec::new();
-        for _ in 0..self.length()? {
-            values.extend(read(self)?);
-        }
-        Some(values)
-    }
-
-    /// Reads a count, and that many members with their scores.
-    pub(super) fn members(
-        &mut self,
-        score: impl Fn(&mut Self) -> Option<f64>,
-    ) -> Option<Vec<(Bytes, Bytes)>> {
-        let mut members = Vec::new();
-        for _ in 0..self.length()? {
-            let member = self.element()?;
-            let score = score(self).filter(|score| !score.is_nan())?;
-            members.push((member, score.to_le_bytes().to_vec()));
-        }
-        Some(members)
-    }
-
-    pub(super) fn score(&mut self) -> Option<f64> {
-        self.array().map(f64::from_le_bytes)
-    }
-
-    /// Reads a score as digits behind their number.
-    pub(super) fn short_score(&mut self) -> Option<f64> {
-        match self.array()? {
-            [253] => None,
-            [254] => Some(f64::INFINITY),
-            [255] => Some(f64::NEG_INFINITY),
-            [length] => number::parse_f64(self.take(length.into())?),
+    pub(super) fn text_score(&mut self) -> Result<f64, RdbError> {
+        match self.byte()? {
+            253 => Err(RdbError::Invalid("score")),
+            254 => Ok(f64::INFINITY),
+            255 => Ok(f64::NEG_INFINITY),
+            length => parse_score(&self.take(length.into())?),
         }
     }
+}
 
-    /// Decompresses LZF data into `length` bytes.
-    fn decompress(&self, packed: &[u8], length: usize) -> Option<Bytes> {
-        let mut reader = Reader {
-            bytes: packed,
-            room: self.room,
-        };
-        let mut out = Bytes::new();
-        while !reader.bytes.is_empty() {
-            let [control] = reader.array()?;
-            let run = usize::from(control >> 5);
-            if run == 0 {
-                out.extend_from_slice(reader.take(usize::from(control) + 1)?);
-                continue;
-            }
-            // Bytes that came before, maybe up to what is written here.
-            let more = if run == 7 { reader.array()? } else { [0] };
-            let [low] = reader.array()?;
-            let distance = (usize::from(control & 0x1f) << 8) | usize::from(low);
-            let start = out.len().checked_sub(distance + 1)?;
-            for at in start..start + run + usize::from(more[0]) + 2 {
-                out.push(out[at]);
-            }
-            if out.len() > length {
-                return None;
-            }
-        }
-        (out.len() == length).then_some(out)
+pub(super) fn parse_score(text: &[u8]) -> Result<f64, RdbError> {
+    number::parse_f64(text).ok_or(RdbError::Invalid("score"))
+}
+
+fn bounded(length: u64) -> Result<usize, RdbError> {
+    match usize::try_from(length).unwrap_or(usize::MAX) {
+        length @ ..=RECORD_BYTES_MAX => Ok(length),
+        length => Err(RdbError::TooLarge(length)),
     }
+}
+
+/// Decompresses LZF data that has to result in `length` bytes.
+fn decompress(mut packed: &[u8], length: usize) -> Option<Vec<u8>> {
+    let mut out = Vec::new();
+    while let Some(&control) = packed.split_off_first() {
+        let mut run = usize::from(control >> 5);
+        if run == 0 {
+            out.extend_from_slice(packed.split_off(..=usize::from(control))?);
+            continue;
+        }
+        if run == 7 {
+            run += usize::from(*packed.split_off_first()?);
+        }
+        let distance = u16::from_be_bytes([control & 0x1f, *packed.split_off_first()?]);
+        let start = out.len().checked_sub(usize::from(distance) + 1)?;
+        // The source may overlap the bytes that are being written.
+        for at in start..start + run + 2 {
+            out.push(out[at]);
+        }
+        if out.len() > length {
+            return None;
+        }
+    }
+    (out.len() == length).then_some(out)
 }

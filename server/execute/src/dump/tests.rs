@@ -1,8 +1,9 @@
 //! Claims about DUMP and RESTORE.
 
-use super::{footer, read_payload};
+use super::{check_payload, footer};
 use crate::refusal::Refusal;
 use crate::testing::{Site, run_cases, shown, split};
+use crate::{RdbError, RdbFile, RdbItem};
 use tandem_proto::value::decode;
 
 #[test]
@@ -69,8 +70,8 @@ fn damaged_content_is_refused_or_read() {
             let random = crate::testing::next_random(&mut seed) as usize;
             damaged[random / 256 % content] = random as u8;
             damaged.truncate(content);
-            footer::put(&mut damaged);
-            read += usize::from(read_payload(&damaged).is_ok());
+            footer::put(footer::VERSION, &mut damaged);
+            read += usize::from(check_payload(&damaged).is_ok());
         }
     }
     assert!(read > 1000, "{read} were read all the same");
@@ -79,7 +80,7 @@ fn damaged_content_is_refused_or_read() {
 /// A payload of a type with this content, as DUMP would give it.
 fn payload(number: u8, content: &[u8]) -> Vec<u8> {
     let mut payload = [&[number][..], content].concat();
-    footer::put(&mut payload);
+    footer::put(footer::VERSION, &mut payload);
     payload
 }
 
@@ -95,13 +96,64 @@ fn packed_zeros(rounds: usize) -> Vec<u8> {
 #[test]
 fn a_dump_that_unpacks_to_more_than_a_record_holds_is_refused_before_it_fills_the_memory() {
     let whole = packed_zeros(1_000);
-    assert!(read_payload(&payload(0, &whole)).is_ok());
+    assert!(check_payload(&payload(0, &whole)).is_ok());
     let one = packed_zeros(300_000);
     let mut many = vec![0x80];
     many.extend(100_000_u32.to_be_bytes());
     many.extend(whole.repeat(100_000 / 100));
     for (number, content) in [(0, one), (1, many)] {
-        let refusal = read_payload(&payload(number, &content)).expect_err("it is too large");
+        let refusal = check_payload(&payload(number, &content)).expect_err("it is too large");
         assert!(matches!(refusal, Refusal::TooLarge(_)), "{refusal}");
+    }
+}
+
+#[test]
+fn a_zipmap_of_redis_2_4_is_restored() {
+    let mut site = Site::new();
+    let mut args = split("RESTORE k 0");
+    args.push(payload(9, b"\x0f\x02\x01a\x02\x02xy..\x01b\x01\x00z\xff"));
+    assert_eq!(shown(&site.run_args(&args)), "+OK");
+    assert_eq!(shown(&site.run("HMGET k a b")), "*2|$2|xy|$1|z");
+}
+
+/// Returns the number of pieces in a file.
+fn read_file(bytes: &[u8]) -> Result<usize, RdbError> {
+    let (mut file, mut pieces) = (RdbFile::open(bytes)?, 0);
+    while let Some(item) = file.next_item()? {
+        if let RdbItem::Key(key) = item {
+            file.read_value::<RdbError>(&key, &mut |_| {
+                pieces += 1;
+                Ok(())
+            })?;
+        }
+    }
+    Ok(pieces)
+}
+
+#[test]
+fn a_file_that_is_cut_or_damaged_anywhere_is_refused() {
+    let mut site = Site::new();
+    for line in [
+        "XADD s 1-5 f v",
+        "XADD s 900-1 g w",
+        "XGROUP CREATE s g 0",
+        "XREADGROUP GROUP g c STREAMS s >",
+    ] {
+        site.run(line);
+    }
+    let payload = dump(&mut site, "s");
+    let value = &footer::split(&payload).expect("a footer")[1..];
+    let mut file = [b"REDIS0010\xfe\x00\x13\x01s", value, b"\xff"].concat();
+    file.extend(super::checksum::crc64(0, &file).to_le_bytes());
+    assert_eq!(read_file(&file).expect("a valid file"), 7);
+    for at in 0..file.len() {
+        assert!(read_file(&file[..at]).is_err(), "cut at {at}");
+    }
+    for at in "REDIS0010".len()..file.len() {
+        for bits in 1..=u8::MAX {
+            let mut damaged = file.clone();
+            damaged[at] ^= bits;
+            assert!(read_file(&damaged).is_err(), "{bits:#x} at {at}");
+        }
     }
 }

@@ -90,7 +90,7 @@ pub(crate) fn expire(
     };
     let end_ms = form.moment_ms(args[2], present, command)?;
     let holds = draft.kind(key).is_some() && conditions.hold(end_of(draft, key), end_ms);
-    if holds && has_come(end_ms, present) {
+    if holds && has_come(end_ms, draft.now()) {
         draft.delete(key);
     } else if holds {
         draft.expire(key, deadline_of_ms(end_ms as u64));

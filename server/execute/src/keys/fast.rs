@@ -50,7 +50,7 @@ fn expire(
     out: &mut EffectWriter,
 ) -> Option<bool> {
     let end_ms = form.moment_ms(time, one.present, "").ok()?;
-    if has_come(end_ms, one.present) {
+    if has_come(end_ms, one.now) {
         return None;
     }
     let deadline = deadline_of_ms(end_ms as u64);

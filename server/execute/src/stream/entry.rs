@@ -31,7 +31,7 @@ impl<'v> Entry<'v> {
     }
 
     /// Fields and values in turn.
-    fn texts(&self) -> impl Iterator<Item = &'v [u8]> {
+    pub(super) fn texts(&self) -> impl Iterator<Item = &'v [u8]> {
         let mut fields = Fields::of(self.value);
         fields.writer();
         fields.number();

@@ -43,7 +43,7 @@ impl Cursor {
         Self { last, read, seen }
     }
 
-    fn encode(&self, generation: u64) -> Vec<u8> {
+    pub(super) fn encode(&self, generation: u64) -> Vec<u8> {
         let value = Value::default().number(generation).id(self.last);
         let value = value.number(self.read.map_or(0, |read| read + 1));
         let seen = self.seen.iter();

@@ -5,7 +5,7 @@ use tandem_proto::Reply;
 
 /// The id of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub(crate) struct StreamId {
+pub struct StreamId {
     pub(crate) ms: u64,
     pub(crate) number: u64,
 }
@@ -81,7 +81,7 @@ impl StreamId {
     }
 
     /// The id before; `None` before the first one.
-    fn previous(self) -> Option<Self> {
+    pub(crate) fn previous(self) -> Option<Self> {
         match self.number.checked_sub(1) {
             Some(number) => Some(Self { number, ..self }),
             None => Some(Self {

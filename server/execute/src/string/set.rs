@@ -142,7 +142,7 @@ pub(crate) fn set(
     };
     if holds {
         match end_ms {
-            Some(end_ms) => set_until(key, value, end_ms, present, draft),
+            Some(end_ms) => set_until(key, value, end_ms, draft),
             None if options.end == End::Keep => set_keeping_end(key, value, kind, draft),
             None => draft.set(key, value, NEVER),
         }
@@ -154,11 +154,11 @@ pub(crate) fn set(
 }
 
 /// Sets a string that ends; one whose end has passed leaves nothing behind.
-fn set_until(key: &[u8], value: &[u8], end_ms: i64, present: Present, draft: &mut Draft<'_>) {
+fn set_until(key: &[u8], value: &[u8], end_ms: i64, draft: &mut Draft<'_>) {
     // Redis keeps a string through the millisecond of its end, and so does a deadline.
     match u64::try_from(end_ms) {
-        Ok(end_ms) if end_ms >= present.now_ms => draft.set(key, value, deadline_of_ms(end_ms)),
-        _ => {
+        Ok(end_ms) => draft.set(key, value, deadline_of_ms(end_ms)),
+        Err(_) => {
             draft.delete(key);
         }
     }
@@ -183,7 +183,7 @@ pub(crate) fn set_ending(
     reply: &mut Reply<'_>,
 ) -> Done {
     let end_ms = form.moment_ahead_ms(args[2], present, command)?;
-    set_until(args[1], args[3], end_ms, present, draft);
+    set_until(args[1], args[3], end_ms, draft);
     reply.ok();
     Ok(())
 }
@@ -208,7 +208,7 @@ pub(crate) fn getex(
     reply.bulk(&value);
     drop(value);
     match end_ms {
-        Some(end_ms) if has_come(end_ms, present) => {
+        Some(end_ms) if has_come(end_ms, draft.now()) => {
             draft.delete(key);
         }
         Some(end_ms) => {

@@ -6,6 +6,7 @@ use std::process::{Child, Command, Stdio};
 use tandem_proto::Protocol;
 use tandem_proto::value::decode;
 
+/// The server, unless `TANDEM_REDIS_SERVER` names another one.
 const PROGRAM: &str = "/usr/bin/redis-server";
 
 /// A running Redis and a connection to it.
@@ -27,14 +28,20 @@ pub struct Connection {
 impl Redis {
     /// Starts one; `None`, with a notice, where there is none to start.
     pub fn start() -> Option<Self> {
-        if !std::path::Path::new(PROGRAM).exists() {
-            eprintln!("skipped: {PROGRAM} is not there");
+        Self::start_with(&[])
+    }
+
+    /// Starts one with more options.
+    pub fn start_with(options: &[&str]) -> Option<Self> {
+        let program = std::env::var("TANDEM_REDIS_SERVER").unwrap_or_else(|_| PROGRAM.to_owned());
+        if !std::path::Path::new(&program).exists() {
+            eprintln!("skipped: {program} is not there");
             return None;
         }
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let port = listener.local_addr().expect("its address").port();
         drop(listener);
-        let mut child = Command::new(PROGRAM)
+        let mut child = Command::new(program)
             .args([
                 "--bind",
                 "127.0.0.1",
@@ -46,6 +53,7 @@ impl Redis {
                 "/tmp",
             ])
             .args(["--port", &port.to_string()])
+            .args(options)
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()

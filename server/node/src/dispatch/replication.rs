@@ -3,6 +3,9 @@
 use super::duplication;
 use super::flow::Flow;
 use crate::config::{Secret, is_host};
+use crate::import::control::Control;
+use crate::import::error::ImportError;
+use crate::import::state::Phase;
 use crate::info;
 use crate::io::{Message, Turn};
 use crate::links::Links;
@@ -34,7 +37,7 @@ pub(super) fn run(
         CommandId::Dup => return duplication::run(links.gateway(), args, reply),
         CommandId::Failover => failover(server, args, reply),
         _ => {
-            slaveof(links, args, reply);
+            slaveof(server, links, args, reply);
             server.judge_links();
         }
     }
@@ -47,6 +50,20 @@ fn role(server: &Server, links: &Links, reply: &mut Reply<'_>) {
     let (dialled, receivers) = links.status();
     let held = info::offset(server);
     if meta.role == StoredRole::Writer {
+        let import = &server.instance.import;
+        if let Some(marker) = import
+            .marker()
+            .filter(|one| one.server_id == meta.server_id)
+        {
+            let progress = import.progress.lock();
+            let state = match progress.phase {
+                Phase::Streaming => "connected",
+                Phase::Loading => "sync",
+                Phase::Connecting => "connecting",
+                Phase::Interrupted | Phase::Failed => "connect",
+            };
+            return replica_role(&marker.source, state, progress.offset, reply);
+        }
         let replicas: Vec<_> = receivers
             .iter()
             .filter(|one| one.kind == LinkKind::Replica)
@@ -75,13 +92,16 @@ fn role(server: &Server, links: &Links, reply: &mut Reply<'_>) {
         host: String::new(),
         port: 0,
     };
-    let primary = meta.follow.unwrap_or(nowhere);
+    replica_role(&meta.follow.unwrap_or(nowhere), state, held, reply);
+}
+
+fn replica_role(primary: &Target, state: &str, offset: u64, reply: &mut Reply<'_>) {
     reply.array(5);
     reply.bulk(b"slave");
     reply.bulk(primary.host.as_bytes());
     reply.integer(i64::from(primary.port));
     reply.bulk(state.as_bytes());
-    reply.integer(held as i64);
+    reply.integer(offset as i64);
 }
 
 /// FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]
@@ -153,11 +173,19 @@ fn settle<E: std::fmt::Display>(result: Result<(), E>, reply: &mut Reply<'_>) {
     }
 }
 
-fn slaveof(links: &Links, args: &[&[u8]], reply: &mut Reply<'_>) {
+fn slaveof(server: &Arc<Server>, links: &Links, args: &[&[u8]], reply: &mut Reply<'_>) {
+    let (mut import, instance) = (Control::lock(server), &server.instance);
+    let is_importing = instance.is_writable() && instance.import.is_active();
     if args.len() == 3
         && args[1].eq_ignore_ascii_case(b"no")
         && args[2].eq_ignore_ascii_case(b"one")
     {
+        if is_importing {
+            return settle(
+                import.cut_over(false).map_err(ImportError::into_reply),
+                reply,
+            );
+        }
         return settle(links.slaveof_no_one(), reply);
     }
     let force = match args.get(3) {
@@ -166,6 +194,13 @@ fn slaveof(links: &Links, args: &[&[u8]], reply: &mut Reply<'_>) {
         Some(_) => return reply.error("ERR syntax error; use SLAVEOF host port [force]"),
     };
     match (host(args[1]), port(args[2])) {
+        (Some(host), Some(port)) if is_importing && !instance.is_shared() => {
+            if force {
+                import.interrupt();
+            }
+            let started = import.replicate(Target { host, port });
+            settle(started.map_err(ImportError::into_reply), reply);
+        }
         (Some(host), Some(port)) => settle(links.slaveof(&host, port, force), reply),
         (None, _) => reply.error("ERR Invalid master host"),
         (_, None) => reply.error("ERR Invalid master port"),
@@ -228,6 +263,7 @@ fn tandem(
                 Err(refusal) => reply.error(&refusal),
             }
         }
+        (b"import", words) => settle(super::import::run(server, words), reply),
         (b"resync", []) => settle(links.resync(None), reply),
         (b"resync", [id]) => match server_id(id) {
             Ok(id) => settle(links.resync(Some(id)), reply),
@@ -259,7 +295,7 @@ fn tandem(
             }
         }
         _ => reply.error(
-            "ERR unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, RESYNC, INSTANCES, DISCONNECT, DIGEST",
+            "ERR unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, RESYNC, INSTANCES, DISCONNECT, DIGEST, IMPORT",
         ),
     }
     Flow::Next

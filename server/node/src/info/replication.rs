@@ -39,7 +39,7 @@ pub(super) fn about(server: &Server, out: &mut String) {
     let held = offset(server);
     line(out, "# Replication");
     if meta.role == StoredRole::Writer {
-        field(out, "role", "master");
+        super::import::about_master(&server.instance, out);
     } else {
         let link = dialled.iter().find(|one| one.kind == LinkKind::Replica);
         about_link(server, &meta, link, held, out);

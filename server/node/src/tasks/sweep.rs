@@ -72,7 +72,7 @@ impl Sweeper {
                 now: instance.clock.now(),
                 absence_ms: absence.as_millis() as u64,
                 is_writer: instance.is_writable(),
-                is_passive: is_hub || database.check_open().is_err(),
+                is_passive: is_hub || database.check_open().is_err() || instance.import.is_active(),
             };
             let mut expired = Swept::default();
             let done = judge.sweep(self.hand, end, &mut expired);
@@ -126,7 +126,8 @@ struct Judge<'a> {
     now: Stamp,
     absence_ms: u64,
     is_writer: bool,
-    /// A hub and a closed database do not remove keys, but write heartbeats for the members.
+    /// A hub and a closed database do not remove keys, but write heartbeats for the members. During an import, Redis
+    /// removes them.
     is_passive: bool,
 }
 

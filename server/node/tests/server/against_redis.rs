@@ -12,7 +12,7 @@ use tandem_proto::value::Value;
 
 #[path = "../../../execute/tests/against_redis/generator.rs"]
 #[expect(unreachable_pub, reason = "shared with the execute crate")]
-mod generator;
+pub(super) mod generator;
 #[path = "../../../execute/tests/against_redis/redis.rs"]
 #[expect(dead_code, unreachable_pub, reason = "shared with the execute crate")]
 pub(super) mod redis;

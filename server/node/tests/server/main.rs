@@ -11,6 +11,7 @@ mod commands;
 mod encrypted;
 mod failover;
 mod gate;
+mod import;
 mod info;
 mod keyspace_events;
 mod large;

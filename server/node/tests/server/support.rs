@@ -157,7 +157,10 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn connect(port: u16) -> Self {
-        let socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("connects");
+        Self::over(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("connects"))
+    }
+
+    pub(crate) fn over(socket: TcpStream) -> Self {
         socket.set_nodelay(true).expect("nodelay");
         socket
             .set_read_timeout(Some(TIMEOUT))

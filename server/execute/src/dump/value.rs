@@ -1,0 +1,96 @@
+//! Reads a value of any type and encoding (`rdbLoadObject` in Redis' `rdb.c`).
+
+use super::packed::{Encoding, Packed};
+use super::piece::Piece;
+use super::reader::{RdbError, Reader, parse_score};
+use super::stream;
+use std::io::Read;
+
+/// Reads a value of the RDB type `number`, and passes its pieces to `take`.
+pub(super) fn read<R: Read, E: From<RdbError>>(
+    reader: &mut Reader<R>,
+    number: u8,
+    take: &mut dyn FnMut(Piece) -> Result<(), E>,
+) -> Result<(), E> {
+    use Encoding::{Intset, Listpack, Ziplist, Zipmap};
+    let mut value = Value { reader, take };
+    match number {
+        0 => value.string(Piece::String),
+        1 => value.each(|from| from.string().map(Piece::Item)),
+        2 => value.each(|from| from.string().map(Piece::Member)),
+        3 => value.each(|from| Ok(Piece::Scored(from.string()?, from.text_score()?))),
+        4 => value.each(|from| Ok(Piece::Field(from.string()?, from.string()?))),
+        5 => value.each(|from| Ok(Piece::Scored(from.string()?, from.binary_score()?))),
+        9 => value.packed(Zipmap, field),
+        10 => value.packed(Ziplist, item),
+        11 => value.packed(Intset, member),
+        12 => value.packed(Ziplist, scored),
+        13 => value.packed(Ziplist, field),
+        14 => (0..value.reader.length()?).try_for_each(|_| value.packed(Ziplist, item)),
+        15 => value.stream(1),
+        16 => value.packed(Listpack, field),
+        17 => value.packed(Listpack, scored),
+        18 => (0..value.reader.length()?).try_for_each(|_| match value.reader.length()? {
+            1 => value.string(Piece::Item),
+            2 => value.packed(Listpack, item),
+            _ => Err(RdbError::Invalid("list node").into()),
+        }),
+        19 => value.stream(2),
+        20 => value.packed(Listpack, member),
+        21 => value.stream(3),
+        26 => value.stream(4),
+        27 => value.stream(5),
+        _ => Err(RdbError::Type(number).into()),
+    }
+}
+
+struct Value<'v, R, E> {
+    reader: &'v mut Reader<R>,
+    take: &'v mut dyn FnMut(Piece) -> Result<(), E>,
+}
+
+impl<R: Read, E: From<RdbError>> Value<'_, R, E> {
+    fn string(&mut self, piece: fn(Vec<u8>) -> Piece) -> Result<(), E> {
+        (self.take)(piece(self.reader.string()?))
+    }
+
+    /// Reads a count and that many elements.
+    fn each(&mut self, read: impl Fn(&mut Reader<R>) -> Result<Piece, RdbError>) -> Result<(), E> {
+        (0..self.reader.length()?).try_for_each(|_| (self.take)(read(self.reader)?))
+    }
+
+    /// Reads a string and the elements that are packed in it.
+    fn packed(
+        &mut self,
+        encoding: Encoding,
+        read: fn(&mut Packed<'_>) -> Result<Piece, RdbError>,
+    ) -> Result<(), E> {
+        let bytes = self.reader.string()?;
+        let mut packed = Packed::open(&bytes, encoding)?;
+        while !packed.is_empty() {
+            (self.take)(read(&mut packed)?)?;
+        }
+        Ok(())
+    }
+
+    fn stream(&mut self, revision: u8) -> Result<(), E> {
+        let mut take = |piece| (self.take)(Piece::Stream(piece));
+        stream::read(self.reader, revision, &mut take)
+    }
+}
+
+fn item(from: &mut Packed<'_>) -> Result<Piece, RdbError> {
+    from.text().map(Piece::Item)
+}
+
+fn member(from: &mut Packed<'_>) -> Result<Piece, RdbError> {
+    from.text().map(Piece::Member)
+}
+
+fn scored(from: &mut Packed<'_>) -> Result<Piece, RdbError> {
+    Ok(Piece::Scored(from.text()?, parse_score(&from.text()?)?))
+}
+
+fn field(from: &mut Packed<'_>) -> Result<Piece, RdbError> {
+    Ok(Piece::Field(from.text()?, from.text()?))
+}

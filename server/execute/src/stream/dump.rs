@@ -1,0 +1,103 @@
+//! Writes a stream in the RDB format of Redis 7.0. `dump/stream.rs` describes and reads it.
+
+use super::entry::Entry;
+use super::group::Group;
+use super::id::StreamId;
+use super::layout::{Name, id_in};
+use super::state::State;
+use super::unread::unread;
+use super::view::Stream;
+use crate::dump::length::{put_length, put_number, put_string};
+use crate::dump::packed::Listpack;
+use crate::refusal::Done;
+use std::collections::BTreeMap;
+use tandem_merge::Draft;
+
+/// Entries in a node (`stream-node-max-entries`).
+const NODE_ENTRIES: usize = 100;
+
+pub(crate) fn dump(draft: &Draft<'_>, key: &[u8], out: &mut Vec<u8>) -> Done {
+    let stream = Stream::open(draft, key)?;
+    let entries: Vec<_> = stream.range(stream.below(&Name::entries())).collect();
+    put_length(entries.len().div_ceil(NODE_ENTRIES), out);
+    for node in entries.chunks(NODE_ENTRIES) {
+        put_node(node, out);
+    }
+    let state = State::read(&stream, 0);
+    put_length(entries.len(), out);
+    put_id(state.last, out);
+    put_id(stream.ends().unwrap_or_default().0, out);
+    put_id(state.removed, out);
+    put_number(state.added, out);
+    put_length(stream.groups().len(), out);
+    for (name, group) in stream.groups() {
+        put_string(name, out);
+        put_position(&stream, &state, &group, out);
+        put_consumers(&stream, name, out);
+    }
+    Ok(())
+}
+
+fn put_id(id: StreamId, out: &mut Vec<u8>) {
+    put_number(id.ms, out);
+    put_number(id.number, out);
+}
+
+/// Writes a node without shared field names.
+fn put_node(entries: &[(&[u8], &[u8])], out: &mut Vec<u8>) {
+    let base = id_in(entries[0].0);
+    let mut node = Listpack::default();
+    for number in [entries.len() as u64, 0, 0, 0] {
+        node.integer(number);
+    }
+    for (name, value) in entries {
+        let (id, entry) = (id_in(name), Entry::read(value));
+        let texts = entry.texts().count() as u64;
+        for number in [
+            0,
+            id.ms - base.ms,
+            id.number.wrapping_sub(base.number),
+            texts / 2,
+        ] {
+            node.integer(number);
+        }
+        entry.texts().for_each(|text| node.text(text));
+        node.integer(texts + 4);
+    }
+    put_string(&base.to_bytes(), out);
+    put_string(&node.finish(), out);
+}
+
+/// Writes how far a group has read. Redis knows only one id, so the position is moved back before entries of other
+/// masters that arrived late: they must not be skipped.
+fn put_position(stream: &Stream<'_>, state: &State, group: &Group, out: &mut Vec<u8>) {
+    let cursor = group.furthest();
+    let (last, read) = match unread(stream, state, group, 1).ids[..] {
+        [late] if late <= cursor.last => (late.previous().unwrap_or_default(), None),
+        _ => (cursor.last, cursor.read),
+    };
+    put_id(last, out);
+    put_number(read.unwrap_or(u64::MAX), out);
+}
+
+/// Writes the pending entries of a group, and its consumers with their share of them.
+fn put_consumers(stream: &Stream<'_>, group: &[u8], out: &mut Vec<u8>) {
+    let mut consumers: BTreeMap<Vec<u8>, (u64, Vec<StreamId>)> = stream
+        .consumers(group)
+        .map(|(name, consumer)| (name.to_vec(), (consumer.seen_ms, Vec::new())))
+        .collect();
+    put_length(stream.pending_count(group), out);
+    for (id, pending) in stream.pending_between(group, None, (StreamId::LEAST, StreamId::MOST)) {
+        out.extend(id.to_bytes());
+        out.extend(pending.delivered_ms.to_le_bytes());
+        put_number(pending.count, out);
+        consumers.entry(pending.consumer).or_default().1.push(id);
+    }
+    put_length(consumers.len(), out);
+    for (name, (seen_ms, ids)) in consumers {
+        put_string(&name, out);
+        out.extend(seen_ms.to_le_bytes());
+        put_length(ids.len(), out);
+        out.extend(ids.into_iter().flat_map(StreamId::to_bytes));
+    }
+}

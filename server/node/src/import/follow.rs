@@ -1,0 +1,234 @@
+//! The thread of an import: the replica's side of `PSYNC` (`syncWithMaster` in Redis' `replication.c`).
+//!
+//! ```text
+//! connecting ─ FULLRESYNC ─▶ loading ─▶ streaming ─ data that cannot be applied ─▶ failed
+//!   ▲      └── CONTINUE ──────────────────▲   │
+//!   └──────────── connection lost ────────────┘
+//! ```
+
+use super::connection::{Blocking, Connection};
+use super::error::ImportError;
+use super::state::{Marker, Phase, Position, Progress, Source};
+use super::writer::Writer;
+use super::{replay, snapshot};
+use crate::config::Secret;
+use crate::io::Durability;
+use crate::server::Server;
+use bytes::Buf;
+use parking_lot::MutexGuard;
+use std::convert::Infallible;
+use std::io::{self, Read};
+use std::time::Duration;
+use tandem_execute::{RdbError, RdbFile};
+use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
+
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Largest command or transaction (`client-query-buffer-limit` in Redis).
+const TRANSACTION_BYTES_MAX: usize = 1 << 30;
+
+pub(super) struct Follower<'f> {
+    pub(super) server: &'f Server,
+    pub(super) source: Source,
+    pub(super) blocking: &'f Blocking,
+    pub(super) marker: Marker,
+    /// `None` unless the data is exactly that of a position.
+    pub(super) position: Option<Position>,
+}
+
+impl Follower<'_> {
+    /// Follows the source until the import is cancelled or fails. Returns the position in the first case.
+    pub(super) fn run(mut self) -> Option<Position> {
+        while !self.blocking.cancel.is_cancelled() {
+            let Err(error) = self.session();
+            let is_transient = matches!(error, ImportError::Connection(_));
+            let error = error.into_line();
+            if !is_transient {
+                tracing::error!(source = %self.source.target, error, "import failed");
+                // If this cannot be written, a cut-over cannot be written either.
+                drop(self.set_incomplete(true));
+                self.enter(Phase::Failed, Some(error));
+                return None;
+            }
+            if !self.blocking.cancel.is_cancelled()
+                && self.progress().error.as_ref() != Some(&error)
+            {
+                tracing::warn!(source = %self.source.target, error, "import disconnected, retrying");
+            }
+            self.enter(Phase::Connecting, Some(error));
+            drop(
+                self.blocking
+                    .wait::<()>(RETRY_DELAY, std::future::pending()),
+            );
+        }
+        self.position
+    }
+
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.server.instance.import.progress.lock()
+    }
+
+    fn enter(&self, phase: Phase, error: Option<String>) {
+        let mut progress = self.progress();
+        (progress.phase, progress.error) = (phase, error);
+    }
+
+    fn set_incomplete(&mut self, is_incomplete: bool) -> Result<(), ImportError> {
+        // Another master may have ended the import.
+        let current = self.server.instance.import.marker();
+        if current.is_none_or(|current| current.instance_id != self.marker.instance_id) {
+            return Err(ImportError::Elsewhere);
+        }
+        self.marker.is_incomplete = is_incomplete;
+        Writer::new(self.server).set_marker(Some(&self.marker))
+    }
+
+    fn session(&mut self) -> Result<Infallible, ImportError> {
+        let mut connection = Connection::open(&self.server.instance, self.blocking, &self.source)?;
+        let answer = self.handshake(&mut connection)?;
+        let words: Vec<&str> = answer.split(' ').collect();
+        let mut position = match (&words[..], self.position.take()) {
+            (["CONTINUE", new_id @ ..], Some(mut position)) => {
+                if let [id] = new_id {
+                    (*id).clone_into(&mut position.replication_id);
+                }
+                self.progress().partial_syncs += 1;
+                position
+            }
+            (["FULLRESYNC", id, offset], _) if let Ok(offset @ 0..) = offset.parse::<i64>() => {
+                Position {
+                    replication_id: (*id).to_owned(),
+                    offset: offset as u64,
+                    database: self.load(&mut connection)?,
+                }
+            }
+            _ => return Err(io::Error::other(format!("it answered PSYNC with `{answer}`")).into()),
+        };
+        tracing::info!(source = %self.source.target, position = position.offset, "import is streaming");
+        self.enter(Phase::Streaming, None);
+        let ended = self.stream(&mut connection, &mut position);
+        self.position = Some(position);
+        ended
+    }
+
+    /// Returns the answer to `PSYNC`.
+    fn handshake(&self, connection: &mut Connection<'_>) -> io::Result<String> {
+        let config = self.server.instance.config.read().clone();
+        let credentials = self
+            .source
+            .credentials
+            .as_deref()
+            .unwrap_or(config.masterauth.as_slice());
+        if !credentials.is_empty() {
+            let words = ["AUTH"]
+                .into_iter()
+                .chain(credentials.iter().map(Secret::expose));
+            connection.call(&words.collect::<Vec<_>>())?;
+        }
+        connection.call(&[
+            "REPLCONF",
+            "listening-port",
+            &config.client_port().to_string(),
+        ])?;
+        connection.call(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
+        match &self.position {
+            Some(at) => {
+                connection.call(&["PSYNC", &at.replication_id, &(at.offset + 1).to_string()])
+            }
+            None => connection.call(&["PSYNC", "?", "-1"]),
+        }
+    }
+
+    /// Loads a snapshot, which is preceded by its size or enclosed in a delimiter. Returns the selected database.
+    fn load(&mut self, connection: &mut Connection<'_>) -> Result<u32, ImportError> {
+        tracing::info!(source = %self.source.target, "import is loading a snapshot");
+        self.enter(Phase::Loading, None);
+        self.progress().keys = 0;
+        let line = connection.line()?;
+        let delimiter = line.strip_prefix("$EOF:");
+        let size = line.strip_prefix('$').and_then(|size| size.parse().ok());
+        if size.is_none() && delimiter.is_none() {
+            return Err(io::Error::other(format!("it sent `{line}` instead of a snapshot")).into());
+        }
+        let mut input = Read::take(connection, size.unwrap_or(u64::MAX));
+        let mut file = RdbFile::open(&mut input)?;
+        self.set_incomplete(true)?;
+        let mut writer = Writer::new(self.server);
+        snapshot::load(&mut file, &mut writer)?;
+        let database = writer.select(file.stream_database)?;
+        let mut end = vec![0; delimiter.map_or(0, str::len)];
+        input.read_exact(&mut end)?;
+        if delimiter.map_or(input.limit() > 0, |delimiter| end != delimiter.as_bytes()) {
+            return Err(RdbError::Invalid("end").into());
+        }
+        self.set_incomplete(false)?;
+        self.progress().full_syncs += 1;
+        Ok(database)
+    }
+
+    fn stream(
+        &self,
+        connection: &mut Connection<'_>,
+        position: &mut Position,
+    ) -> Result<Infallible, ImportError> {
+        let mut writer = Writer::new(self.server);
+        let limits = Limits {
+            args_max: 1 << 26,
+            ..Limits::default()
+        };
+        let invalid = |reason: String| ImportError::Command {
+            command: "a request".to_owned(),
+            reason,
+        };
+        let (mut args, mut commands) = (Args::new(), Vec::new());
+        // After a snapshot without a disk, the source waits for an acknowledgement.
+        let (mut owes_ack, mut is_in_transaction, mut unapplied) = (true, false, 0);
+        loop {
+            let parsed = parse_command(&connection.input, &limits, &mut args);
+            let consumed = match parsed.map_err(|error| invalid(error.to_string()))? {
+                Parsed::Complete { consumed } => consumed,
+                Parsed::Incomplete { need } => {
+                    match self.server.durability() {
+                        Durability::Written => writer.flush()?,
+                        Durability::Durable => writer.sync()?,
+                    }
+                    self.progress().offset = position.offset;
+                    connection.applied = Some(position.offset);
+                    if std::mem::take(&mut owes_ack) {
+                        connection.send_heartbeat()?;
+                    }
+                    let need = need.max(connection.input.len() + 1);
+                    if unapplied + need > TRANSACTION_BYTES_MAX {
+                        return Err(invalid("it is larger than 1 GiB".to_owned()));
+                    }
+                    while connection.input.len() < need {
+                        connection.receive()?;
+                    }
+                    continue;
+                }
+            };
+            let words: Vec<Vec<u8>> = args
+                .view(&connection.input)
+                .iter()
+                .map(<[u8]>::to_vec)
+                .collect();
+            connection.input.advance(consumed);
+            unapplied += consumed;
+            match words
+                .first()
+                .map(|name| name.to_ascii_lowercase())
+                .as_deref()
+            {
+                None => {}
+                Some(b"multi") => is_in_transaction = true,
+                Some(b"exec") => is_in_transaction = false,
+                Some(b"replconf") => owes_ack = true,
+                Some(_) => commands.push(words),
+            }
+            if !is_in_transaction {
+                replay::apply(&mut writer, &commands, &mut position.database)?;
+                commands.clear();
+                position.offset += std::mem::take(&mut unapplied) as u64;
+            }
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! Applies the commands of a replication stream. Redis sends only commands that have succeeded, so an error means
+//! that the data would differ from now on, and ends the import.
+
+use super::error::ImportError;
+use super::writer::{Writer, draft, finish};
+use crate::functions;
+use crate::info::REDIS_VERSION;
+use crate::interpreter::{Interpreter, Limit};
+use crate::publication::Topic;
+use std::time::{Duration, Instant};
+use tandem_execute::{CopyRequest, copy_across, execute, is_data_command, read_libraries};
+use tandem_merge::Kind;
+use tandem_proto::command::{CommandId, CommandSpec, lookup};
+use tandem_proto::number::parse_i64;
+use tandem_proto::reply::{Protocol, Reply};
+use tandem_store::{SYSTEM, StoreError};
+
+/// Timeout for compiling libraries of functions.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(10);
+
+struct Command<'a> {
+    spec: &'static CommandSpec,
+    args: Vec<&'a [u8]>,
+}
+
+impl<'a> Command<'a> {
+    fn parse(words: &'a [Vec<u8>]) -> Result<Self, ImportError> {
+        let spec = lookup(&words[0]).filter(|spec| spec.accepts(words.len()));
+        let spec = spec.ok_or_else(|| unsupported(&words[0]))?;
+        let mut args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+        if matches!(spec.id, CommandId::XAdd | CommandId::XTrim) {
+            remove_trim_limit(&mut args);
+        }
+        Ok(Self { spec, args })
+    }
+
+    /// Returns the request and the target of a `COPY` or `MOVE` into another database.
+    fn transfer(&self, database: u32) -> Option<(CopyRequest<'a>, u32)> {
+        let request = CopyRequest::parse(self.spec.id, &self.args)?;
+        let target = request.database? as u32;
+        (target != database).then_some((request, target))
+    }
+}
+
+fn unsupported(name: &[u8]) -> ImportError {
+    let name = name[..name.len().min(64)].to_ascii_uppercase();
+    ImportError::Unsupported(name.escape_ascii().to_string())
+}
+
+fn failed(command: &str, reason: &dyn std::fmt::Display) -> ImportError {
+    let (command, reason) = (command.to_uppercase(), reason.to_string());
+    ImportError::Command { command, reason }
+}
+
+/// Runs a command and fails if its reply is an error.
+fn checked(name: &str, run: impl FnOnce(&mut Reply<'_>)) -> Result<(), ImportError> {
+    let mut reply = Vec::new();
+    run(&mut Reply::new(&mut reply, Protocol::Resp2));
+    match reply.strip_prefix(b"-") {
+        Some(error) => Err(failed(name, &String::from_utf8_lossy(error.trim_ascii()))),
+        None => Ok(()),
+    }
+}
+
+/// Redis turns approximate trimming into exact trimming, but leaves `LIMIT` for its replicas to ignore.
+fn remove_trim_limit(args: &mut Vec<&[u8]>) {
+    let mut at = 2;
+    while let [option, next, ..] = args.get(at..).unwrap_or_default() {
+        match option.to_ascii_lowercase().as_slice() {
+            b"nomkstream" => at += 1,
+            b"maxlen" | b"minid" => at += if matches!(*next, b"=" | b"~") { 3 } else { 2 },
+            b"limit" => drop(args.drain(at..at + 2)),
+            _ => break,
+        }
+    }
+}
+
+/// Applies a single command or the commands of a transaction. `database` is the selected one.
+pub(super) fn apply(
+    writer: &mut Writer<'_>,
+    commands: &[Vec<Vec<u8>>],
+    database: &mut u32,
+) -> Result<(), ImportError> {
+    let commands = commands.iter().map(|words| Command::parse(words));
+    let (mut record, mut messages) = (Vec::new(), Vec::new());
+    for command in commands.collect::<Result<Vec<_>, _>>()? {
+        match command.spec.id {
+            CommandId::Publish => messages.push((Topic::Channel, command.args)),
+            CommandId::SPublish => messages.push((Topic::ShardChannel, command.args)),
+            // The effects of scripts are replicated, so their cache is not needed.
+            CommandId::Ping | CommandId::Script => {}
+            id if is_data_command(id) && command.transfer(*database).is_none() => {
+                record.push(command);
+            }
+            _ => {
+                write(writer, &std::mem::take(&mut record), *database)?;
+                apply_alone(writer, &command, database)?;
+            }
+        }
+    }
+    write(writer, &record, *database)?;
+    for (topic, args) in messages {
+        writer
+            .server
+            .instance
+            .pubsub
+            .publish(topic, args[1], args[2]);
+        if let Some(links) = writer.server.links() {
+            links.publish(*database, topic, (args[1], args[2]));
+        }
+    }
+    Ok(())
+}
+
+/// Writes commands on the keys of one database as one record, or as several if they do not fit.
+fn write(
+    writer: &mut Writer<'_>,
+    commands: &[Command<'_>],
+    database: u32,
+) -> Result<(), ImportError> {
+    if commands.is_empty() {
+        return Ok(());
+    }
+    let keys = commands.iter().flat_map(|one| one.spec.keys_in(&one.args));
+    let keys: Vec<&[u8]> = keys.collect();
+    let mut locked = writer.lock(database, &keys)?;
+    // SORT reads keys that its arguments do not name.
+    if commands.iter().any(|one| one.spec.id == CommandId::Sort) {
+        drop(locked);
+        locked = writer.lock_all(database)?;
+        keys.iter().try_for_each(|key| locked.load(key))?;
+    }
+    let written = writer.write(locked, |draft, env| {
+        commands.iter().try_for_each(|Command { spec, args }| {
+            checked(spec.name, |reply| execute(spec, args, draft, env, reply))
+        })
+    });
+    match written {
+        Err(ImportError::Store(StoreError::TooLarge { .. })) if commands.len() > 1 => {
+            let mut halves = commands.chunks(commands.len().div_ceil(2));
+            halves.try_for_each(|half| write(writer, half, database))
+        }
+        written => written,
+    }
+}
+
+fn apply_alone(
+    writer: &mut Writer<'_>,
+    command: &Command<'_>,
+    database: &mut u32,
+) -> Result<(), ImportError> {
+    if let Some((request, target)) = command.transfer(*database) {
+        return transfer(writer, &request, *database, writer.select(target)?);
+    }
+    match command.spec.id {
+        CommandId::Select => {
+            let number = parse_i64(command.args[1]).and_then(|number| number.try_into().ok());
+            *database = writer.select(number.unwrap_or(u32::MAX))?;
+            Ok(())
+        }
+        CommandId::FlushDb => writer.clear(*database),
+        CommandId::FlushAll => writer.clear_all(),
+        CommandId::Function => change_libraries(writer, &command.args[1..]),
+        _ => Err(unsupported(command.args[0])),
+    }
+}
+
+fn transfer(
+    writer: &mut Writer<'_>,
+    request: &CopyRequest<'_>,
+    from: u32,
+    to: u32,
+) -> Result<(), ImportError> {
+    // Databases are locked in the order of their numbers.
+    let keys = [request.source, request.target];
+    let mut source = writer.lock(from.min(to), &keys)?;
+    let mut target = writer.lock(from.max(to), &keys)?;
+    if from > to {
+        std::mem::swap(&mut source, &mut target);
+    }
+    let mut removal = draft(&source);
+    writer.write(target, |copy, _| {
+        let name = if request.moves { "move" } else { "copy" };
+        checked(name, |reply| {
+            copy_across(request, &mut removal, copy, reply);
+        })
+    })?;
+    let effects = finish(removal);
+    Ok(writer.commit(&mut source, &effects)?)
+}
+
+/// Applies a subcommand of `FUNCTION`. The source has already checked it for conflicts.
+pub(super) fn change_libraries(writer: &mut Writer<'_>, args: &[&[u8]]) -> Result<(), ImportError> {
+    let failed = |reason: &dyn std::fmt::Display| failed("function", reason);
+    let (mut codes, mut deleted, mut flushes) = (Vec::new(), None, false);
+    match (args[0].to_ascii_lowercase().as_slice(), &args[1..]) {
+        (b"load", [.., code]) => codes.push(code.to_vec()),
+        (b"restore", [payload, policy @ ..]) => {
+            codes = read_libraries(payload).map_err(|reason| failed(&reason))?;
+            flushes = policy
+                .iter()
+                .any(|word| word.eq_ignore_ascii_case(b"flush"));
+        }
+        (b"delete", [name]) => deleted = Some(name),
+        (b"flush", _) => flushes = true,
+        (other, _) => return Err(unsupported(&[b"function ", other].concat())),
+    }
+    let mut interpreter = Interpreter::new(REDIS_VERSION, 0).map_err(|error| failed(&error))?;
+    interpreter.set_limit(Limit::At(Instant::now() + LOAD_TIMEOUT));
+    let libraries = codes.iter().map(|code| interpreter.machine.load(code));
+    let libraries = libraries
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(|error| failed(&error))?;
+    writer.write(writer.lock(SYSTEM, &[functions::KEY])?, |draft, _| {
+        if flushes {
+            draft.delete(functions::KEY);
+        }
+        if let Some(name) = deleted {
+            draft.remove(functions::KEY, Kind::Hash, name);
+        }
+        for library in libraries {
+            draft.put(
+                functions::KEY,
+                Kind::Hash,
+                library.name.as_bytes(),
+                &library.code,
+            );
+        }
+        Ok(())
+    })
+}

@@ -1,0 +1,174 @@
+//! Writes imported data as ordinary records.
+//!
+//! An import lags behind its source. A key whose time has passed here may have got a later expiry there, so the
+//! drafts of an import see expired keys, as a Redis replica does for its master. Clients do not see them.
+
+use super::error::ImportError;
+use super::state::{MARKER_KEY, Marker};
+use crate::server::Server;
+use crate::serving::serve;
+use std::sync::Arc;
+use tandem_execute::Env;
+use tandem_merge::{Draft, EffectWriter, NEVER, Stamp};
+use tandem_store::hash::KEY_BYTES_MAX;
+use tandem_store::{Database, Locked, SYSTEM, StoreError};
+
+/// Returns a draft for which nothing has expired.
+pub(super) fn draft<'l>(locked: &'l Locked<'_>) -> Draft<'l> {
+    Draft::new(locked, locked.origins_ref(), locked.own(), 0)
+}
+
+/// Returns the effects of a draft.
+pub(super) fn finish(mut draft: Draft<'_>) -> EffectWriter {
+    // Content that is written after the expiry would outlive it (rule 11), unless the expiry is written again.
+    let expiring = |key: &[u8]| draft.deadline(key).map(|end| (key.to_vec(), end));
+    for (key, deadline) in draft.touched().filter_map(expiring).collect::<Vec<_>>() {
+        draft.expire(&key, deadline);
+    }
+    let mut effects = EffectWriter::default();
+    draft.finish(&mut effects);
+    effects
+}
+
+pub(super) struct Writer<'s> {
+    pub(super) server: &'s Server,
+    /// Bytes of records since the last flush.
+    unflushed: usize,
+}
+
+impl<'s> Writer<'s> {
+    pub(super) fn new(server: &'s Server) -> Self {
+        Self {
+            server,
+            unflushed: 0,
+        }
+    }
+
+    /// Checks the number of a database that the source selects.
+    pub(super) fn select(&self, number: u32) -> Result<u32, ImportError> {
+        let exists = number < self.server.instance.store.count();
+        exists
+            .then_some(number)
+            .ok_or(ImportError::Database(number))
+    }
+
+    fn database(&self, number: u32) -> Result<&'s Arc<Database>, ImportError> {
+        let database = self.server.instance.store.database(number)?;
+        database.ok_or(ImportError::Database(number))
+    }
+
+    pub(super) fn lock(&self, number: u32, keys: &[&[u8]]) -> Result<Locked<'s>, ImportError> {
+        if let Some(key) = keys.iter().find(|key| key.len() > KEY_BYTES_MAX) {
+            return Err(ImportError::LongKey(key.len()));
+        }
+        let now = self.server.instance.clock.now();
+        Ok(self
+            .database(number)?
+            .lock_keys(keys.iter().copied(), now)?)
+    }
+
+    pub(super) fn lock_all(&self, number: u32) -> Result<Locked<'s>, ImportError> {
+        Ok(self
+            .database(number)?
+            .lock_all(self.server.instance.clock.now()))
+    }
+
+    /// Writes the changes to locked keys as one record, or nothing if `change` fails.
+    pub(super) fn write(
+        &mut self,
+        mut locked: Locked<'s>,
+        change: impl FnOnce(&mut Draft<'_>, &mut Env<'_>) -> Result<(), ImportError>,
+    ) -> Result<(), ImportError> {
+        let present = self.server.instance.clock.present();
+        let mut env = Env {
+            now: present.now,
+            wall_ms: present.wall_ms,
+            // No other master writes during an import.
+            life: 0,
+            random: &mut || fastrand::u64(..),
+        };
+        let mut draft = draft(&locked);
+        change(&mut draft, &mut env)?;
+        let effects = finish(draft);
+        self.commit(&mut locked, &effects)?;
+        // Only clients that read are served, and they are answered at once.
+        let (database, ready) = (self.database(locked.number())?, locked.take_ready());
+        serve(&self.server.instance, database, locked, ready)?;
+        Ok(())
+    }
+
+    pub(super) fn commit(
+        &mut self,
+        locked: &mut Locked<'_>,
+        effects: &EffectWriter,
+    ) -> Result<(), StoreError> {
+        locked.keep_read()?;
+        locked.commit(effects)?;
+        self.unflushed += effects.bytes().len();
+        Ok(())
+    }
+
+    /// Deletes all keys of a database.
+    pub(super) fn clear(&mut self, number: u32) -> Result<(), ImportError> {
+        let mut locked = self.lock_all(number)?;
+        locked.load_contributors()?;
+        // The watermarks of all counters may not fit in one record.
+        let counters: Vec<Vec<u8>> = locked
+            .contributors()
+            .map(|one| one.key().to_vec())
+            .collect();
+        locked.remove_in_batches(counters.iter().map(|key| (key.as_slice(), Stamp::MAX)))?;
+        let mut draft = draft(&locked);
+        draft.flush(locked.contributors());
+        let effects = finish(draft);
+        Ok(self.commit(&mut locked, &effects)?)
+    }
+
+    pub(super) fn clear_all(&mut self) -> Result<(), ImportError> {
+        let mut databases = self.server.instance.store.selectable();
+        databases.try_for_each(|database| self.clear(database.number))
+    }
+
+    /// Writes the logs, and pauses if writers are throttled.
+    pub(super) fn flush(&mut self) -> Result<(), StoreError> {
+        let bytes = std::mem::take(&mut self.unflushed);
+        if bytes > 0 {
+            let instance = &self.server.instance;
+            instance
+                .store
+                .opened()
+                .try_for_each(|one| one.flush_all())?;
+            self.server.log_grew();
+            instance.pressure.wrote(bytes as u64);
+        }
+        Ok(())
+    }
+
+    pub(super) fn sync(&mut self) -> Result<(), StoreError> {
+        self.flush()?;
+        let instance = &self.server.instance;
+        instance
+            .store
+            .opened()
+            .try_for_each(|one| one.sync().map(drop))?;
+        instance.logs.announce_durable();
+        Ok(())
+    }
+
+    /// Writes or removes the marker. It reaches the disk after all earlier writes and before all later ones.
+    pub(super) fn set_marker(&mut self, marker: Option<&Marker>) -> Result<(), ImportError> {
+        self.sync()?;
+        let text = marker.map(serde_json::to_vec).transpose();
+        let text = text.map_err(|error| ImportError::System(error.into()))?;
+        self.write(self.lock(SYSTEM, &[MARKER_KEY])?, |draft, _| {
+            match text {
+                Some(text) => draft.set(MARKER_KEY, &text, NEVER),
+                None => _ = draft.delete(MARKER_KEY),
+            }
+            Ok(())
+        })?;
+        self.sync()?;
+        let instance = &self.server.instance;
+        Ok(instance.import.refresh(&instance.store)?)
+    }
+}

@@ -1,0 +1,408 @@
+//! Imports from a real Redis, and from a scripted one where the moment of a failure matters.
+
+mod scripted;
+
+use super::against_redis::generator::{Generator, PATTERNS};
+use super::against_redis::redis::Redis;
+use super::support::{Client, Site, bulk, converged, pair, primary_with_replica, until};
+use std::collections::BTreeMap;
+use tandem_node::import::file;
+use tandem_proto::value::Value;
+use tempfile::TempDir;
+
+const LIBRARY: &str =
+    "#!lua name=library\nredis.register_function('answer', function() return 42 end)";
+
+/// Creates every type in its small and its large encoding.
+const FILL: &str = "
+    for _, size in ipairs({3, 700}) do
+        for i = 1, size do
+            local text = i % 2 == 0 and string.rep('ab', i * 7) or string.format('%d', (-i) ^ 5)
+            redis.call('SET', 'string' .. i % 9, text, 'EX', 100000)
+            redis.call('RPUSH', 'list' .. size, text)
+            redis.call('SADD', 'set' .. size, text)
+            redis.call('SADD', 'integers' .. size, -i * i)
+            redis.call('ZADD', 'zset' .. size, i == 1 and '-inf' or i / 4, text)
+            redis.call('HSET', 'hash' .. size, i, text)
+            redis.call('XADD', 'stream' .. size, i .. '-' .. 1000 - i, 'f' .. i % 3, text)
+        end
+        local stream = 'stream' .. size
+        redis.call('XDEL', stream, '2-998')
+        redis.call('XGROUP', 'CREATE', stream, 'group', 0)
+        redis.call('XGROUP', 'CREATECONSUMER', stream, 'group', 'idle')
+        redis.call('XREADGROUP', 'GROUP', 'group', 'busy', 'COUNT', 150, 'STREAMS', stream, '>')
+        redis.call('EXPIRE', 'hash' .. size, 100000)
+    end
+    redis.call('SELECT', 1)
+    redis.call('XGROUP', 'CREATE', 'empty', 'group', '$', 'MKSTREAM')
+    return 1";
+
+/// Deletes the keys that could expire during a comparison.
+const DELETE_SHORT_LIVED: &str = "
+    for database = 0, 1 do
+        redis.call('SELECT', database)
+        for _, key in ipairs(redis.call('KEYS', '*')) do
+            local ttl = redis.call('TTL', key)
+            if ttl ~= -1 and ttl < 1000 then redis.call('DEL', key) end
+        end
+    end
+    return 1";
+
+/// Commands that Redis rewrites for its replicas, or that concern more than the keys of one database.
+const MORE_PATTERNS: &[&str] = &[
+    "MULTI",
+    "EXEC",
+    "EXEC",
+    "SELECT 0",
+    "SELECT 0",
+    "SELECT 1",
+    "MOVE K 1",
+    "COPY K K DB 0 REPLACE",
+    "SPOP set700 2",
+    "PUBLISH K V",
+    "XADD stream700 MAXLEN ~ 500 LIMIT 100 * F V",
+    "XREADGROUP GROUP group F COUNT 2 STREAMS stream700 >",
+    "XAUTOCLAIM stream700 group F 0 - COUNT 1",
+];
+
+struct Source {
+    client: Client,
+    port: String,
+    _redis: Redis,
+    directory: TempDir,
+}
+
+impl Source {
+    /// Starts a Redis with data of every kind.
+    fn start() -> Option<Self> {
+        let directory = TempDir::new().expect("a directory");
+        let path = directory.path().to_str().expect("a path");
+        let redis = Redis::start_with(&["--dir", path, "--repl-diskless-sync-delay", "0"])?;
+        let mut client = Client::connect(redis.port);
+        client.integer(&["EVAL", FILL, "0"]);
+        client.text(&["FUNCTION", "LOAD", LIBRARY]);
+        Some(Self {
+            client,
+            port: redis.port.to_string(),
+            _redis: redis,
+            directory,
+        })
+    }
+
+    fn write_randomly(&mut self, seed: u64) {
+        let mut generator = Generator::new(seed, &[PATTERNS, &MORE_PATTERNS.repeat(3)].concat());
+        for _ in 0..300 {
+            self.client.call(&generator.command());
+        }
+        self.client.call(&["EXEC"]);
+        self.client.integer(&["EVAL", DELETE_SHORT_LIVED, "0"]);
+    }
+
+    fn wait_for(&mut self, site: &Site) {
+        let mut client = site.client();
+        until("the import has caught up", || {
+            let mut info = |field| client.info("replication", field);
+            let state = info("import_state").unwrap_or_default();
+            assert_ne!(state, "failed", "{:?}", info("import_error"));
+            state == "streaming"
+                && info("slave_repl_offset")
+                    == self.client.info("replication", "master_repl_offset")
+        });
+    }
+
+    #[track_caller]
+    fn assert_same(&mut self, site: &Site) {
+        let (theirs, ours) = (contents(&mut self.client), contents(&mut site.client()));
+        for key in theirs.keys().chain(ours.keys()) {
+            assert_eq!(ours.get(key), theirs.get(key), "{key}");
+        }
+    }
+}
+
+fn list(value: &Value) -> Vec<Value> {
+    value
+        .as_elements()
+        .unwrap_or_else(|| panic!("not an array: {value:?}"))
+        .to_vec()
+}
+
+/// Describes a key in a form that does not depend on the server.
+fn describe(client: &mut Client, key: &[u8]) -> Vec<String> {
+    let mut ask = |line: &str| {
+        let words = line
+            .split(' ')
+            .map(|word| if word == "K" { key } else { word.as_bytes() });
+        client.call(&words.collect::<Vec<_>>())
+    };
+    let rows = |value: Value, width| -> Vec<String> {
+        list(&value)
+            .chunks(width)
+            .map(|row| format!("{row:?}"))
+            .collect()
+    };
+    let mut lines = match ask("TYPE K").as_str().expect("a type") {
+        "string" => match ask("PFCOUNT K") {
+            Value::Integer(count) => vec![count.to_string()],
+            _ => vec![format!("{:?}", ask("GET K"))],
+        },
+        "list" => rows(ask("LRANGE K 0 -1"), usize::MAX),
+        "set" => rows(ask("SMEMBERS K"), 1),
+        "hash" => rows(ask("HGETALL K"), 2),
+        "zset" => {
+            let score = |text: &Value| text.as_str()?.parse::<f32>().ok().map(|score| score + 0.0);
+            let members = list(&ask("ZRANGE K 0 -1 WITHSCORES"));
+            members
+                .chunks(2)
+                .map(|row| format!("{:?} {:?}", row[0], score(&row[1])))
+                .collect()
+        }
+        _ => {
+            let mut lines = rows(ask("XRANGE K - +"), 1);
+            // Ids and counts, but no times and sizes.
+            lines.push(format!("{:?}", &list(&ask("XINFO STREAM K"))[6..12]));
+            let groups = list(&ask("XINFO GROUPS K"));
+            lines.extend(
+                groups
+                    .iter()
+                    .map(|group| format!("{:?}", &list(group)[..8])),
+            );
+            let pending = ask("XPENDING K group - + 9999");
+            for row in pending.as_elements().unwrap_or_default().iter().map(list) {
+                lines.push(format!("{:?} {:?}", &row[..2], row[3]));
+            }
+            lines
+        }
+    };
+    lines.sort();
+    lines.push(format!("expires: {}", ask("TTL K").as_integer() > Some(0)));
+    lines
+}
+
+fn contents(client: &mut Client) -> BTreeMap<String, Vec<String>> {
+    let functions = format!("{:?}", client.call(&["FUNCTION", "LIST", "WITHCODE"]));
+    let mut all = BTreeMap::from([("functions".to_owned(), vec![functions])]);
+    for database in ["1", "0"] {
+        client.ok(&["SELECT", database]);
+        for key in list(&client.call(&["KEYS", "*"])) {
+            let key = key.as_bytes().expect("a key");
+            all.insert(
+                format!("{database} {}", key.escape_ascii()),
+                describe(client, key),
+            );
+        }
+    }
+    all
+}
+
+fn wait_for_state(site: &Site, state: &str) {
+    let mut client = site.client();
+    until(state, || {
+        client.info("replication", "import_state").as_deref() == Some(state)
+    });
+}
+
+#[test]
+fn replicaof_follows_redis_until_the_cut_over() {
+    for (seed, diskless) in [(0, "no"), (100, "yes")] {
+        let Some(mut source) = Source::start() else {
+            return;
+        };
+        source.client.ok(&[
+            "CONFIG",
+            "SET",
+            "repl-diskless-sync",
+            diskless,
+            "requirepass",
+            "secret",
+        ]);
+        let (site, replica) = primary_with_replica(&[]);
+        let mut client = site.client();
+        client.ok(&["SET", "old", "1"]);
+        client.ok(&["REPLICAOF", "127.0.0.1", &source.port]);
+        client.ok(&["CONFIG", "SET", "masterauth", "secret"]);
+        for round in 0..6 {
+            if round == 3 {
+                source
+                    .client
+                    .integer(&["CLIENT", "KILL", "TYPE", "replica"]);
+            }
+            source.write_randomly(seed + round);
+            source.wait_for(&site);
+            source.assert_same(&site);
+        }
+        assert_eq!(
+            source.client.info("stats", "sync_full").as_deref(),
+            Some("1")
+        );
+        assert_eq!(
+            source.client.info("stats", "sync_partial_ok").as_deref(),
+            Some("1")
+        );
+        source.client.ok(&["FUNCTION", "DELETE", "library"]);
+        assert_eq!(source.client.integer(&["WAIT", "1", "15000"]), 1);
+        source.assert_same(&site);
+        assert!(client.error(&["SET", "new", "1"]).starts_with("READONLY"));
+        client.ok(&["REPLICAOF", "NO", "ONE"]);
+        client.ok(&["SET", "new", "1"]);
+        converged(&site, &replica);
+    }
+}
+
+#[test]
+fn a_restart_resumes_the_import_but_not_after_the_cut_over() {
+    let Some(mut source) = Source::start() else {
+        return;
+    };
+    let mut site = Site::start(&[]);
+    site.client()
+        .ok(&["TANDEM", "IMPORT", "127.0.0.1", &source.port]);
+    for _ in 0..2 {
+        source.wait_for(&site);
+        source.client.integer(&["RPUSH", "once", "x"]);
+        site.restart();
+    }
+    source.wait_for(&site);
+    source.assert_same(&site);
+    site.client().ok(&["TANDEM", "IMPORT", "STOP"]);
+    site.restart();
+    assert_eq!(site.client().integer(&["RPUSH", "once", "x"]), 3);
+}
+
+#[test]
+fn an_import_reaches_the_other_master() {
+    let Some(mut source) = Source::start() else {
+        return;
+    };
+    source.client.ok(&[
+        "ACL",
+        "SETUSER",
+        "copier",
+        "on",
+        ">secret",
+        "+psync",
+        "+replconf",
+    ]);
+    source.client.ok(&["CONFIG", "SET", "requirepass", "other"]);
+    let (mut one, two) = pair(&[]);
+    two.client().integer(&["INCR", "old"]);
+    converged(&one, &two);
+    let port = source.port.clone();
+    let import = [
+        "TANDEM",
+        "IMPORT",
+        "127.0.0.1",
+        &port,
+        "REPLACE",
+        "AUTH",
+        "copier",
+        "secret",
+    ];
+    assert!(one.client().error(&import[..4]).contains("add REPLACE"));
+    one.client().ok(&import[..5]);
+    until("the password is missed", || {
+        one.client()
+            .info("replication", "import_error")
+            .is_some_and(|error| error.contains("NOAUTH"))
+    });
+    one.client().ok(&import);
+    source.wait_for(&one);
+    wait_for_state(&two, "elsewhere");
+    assert!(
+        two.client()
+            .error(&["SET", "k", "v"])
+            .starts_with("READONLY")
+    );
+    assert!(
+        two.client()
+            .error(&["TANDEM", "IMPORT", "STOP"])
+            .contains("another instance")
+    );
+    one.restart();
+    wait_for_state(&one, "interrupted");
+    one.client().ok(&import);
+    source.wait_for(&one);
+    let read = [
+        "XREADGROUP",
+        "GROUP",
+        "group",
+        "c",
+        "COUNT",
+        "1",
+        "STREAMS",
+        "stream700",
+        ">",
+    ];
+    source.client.call(&read);
+    source.wait_for(&one);
+    one.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    converged(&one, &two);
+    until("the other master accepts writes", || {
+        two.client().info("replication", "import_state").is_none()
+    });
+    source.assert_same(&two);
+    assert_eq!(two.client().call(&read), source.client.call(&read));
+    converged(&one, &two);
+}
+
+#[test]
+fn a_file_is_imported_unless_it_is_damaged() {
+    let Some(mut source) = Source::start() else {
+        return;
+    };
+    source.client.ok(&["SAVE"]);
+    let site = Site::start(&[]);
+    let [whole, cut] = ["dump.rdb", "cut.rdb"].map(|name| source.directory.path().join(name));
+    let bytes = std::fs::read(&whole).unwrap();
+    std::fs::write(&cut, &bytes[..bytes.len() - 1]).unwrap();
+    file::send(&cut, ("127.0.0.1", site.port), &[]).unwrap_err();
+    assert_eq!(site.client().integer(&["DBSIZE"]), 0);
+    for _ in 0..2 {
+        assert_eq!(
+            file::send(&whole, ("127.0.0.1", site.port), &[]).unwrap(),
+            22
+        );
+        source.assert_same(&site);
+    }
+}
+
+#[test]
+fn a_collection_that_exceeds_a_record_is_imported() {
+    let Some(mut source) = Source::start() else {
+        return;
+    };
+    let fill = "for i = 1, 70 do redis.call('RPUSH', 'large', string.rep('x', 2^20) .. i) end";
+    source.client.call(&["EVAL", fill, "0"]);
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    client.ok(&["TANDEM", "IMPORT", "127.0.0.1", &source.port]);
+    source.wait_for(&site);
+    assert_eq!(client.integer(&["LLEN", "large"]), 70);
+    assert!(client.call(&["LINDEX", "large", "-1"]) == bulk(&("x".repeat(1 << 20) + "70")));
+}
+
+#[test]
+fn dumps_move_to_tandem_and_back() {
+    let Some(mut source) = Source::start() else {
+        return;
+    };
+    source
+        .client
+        .call(&["CONFIG", "SET", "sanitize-dump-payload", "yes"]);
+    let site = Site::start(&[]);
+    let (mut from, mut to) = (&mut source.client, &mut site.client());
+    for key in [&b"stream3"[..], b"stream700", b"hash3", b"hash700"] {
+        from.call(&[b"PERSIST", key]);
+        for _ in 0..2 {
+            let payload = from.call(&[b"DUMP", key]);
+            to.ok(&[
+                b"RESTORE",
+                key,
+                b"0",
+                payload.as_bytes().unwrap(),
+                b"REPLACE",
+            ]);
+            assert_eq!(describe(to, key), describe(from, key));
+            std::mem::swap(&mut from, &mut to);
+        }
+    }
+}

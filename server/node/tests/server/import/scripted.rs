@@ -1,0 +1,165 @@
+//! A source that sends exactly what the test says.
+
+use super::wait_for_state;
+use crate::support::{Client, Site, bulk, until};
+use std::net::TcpListener;
+use tandem_proto::value::{Value, encode_command};
+
+/// A snapshot without a checksum. Its key `session` has expired in 1970.
+const SNAPSHOT: &[u8] = b"REDIS0009\xfc\x01\0\0\0\0\0\0\0\0\x07session\x01v\xff\0\0\0\0\0\0\0\0";
+
+struct Scripted {
+    site: Site,
+    listener: TcpListener,
+    link: Client,
+    offset: usize,
+}
+
+/// Accepts a replica, and returns its connection and its `PSYNC`.
+fn accept(listener: &TcpListener) -> (Client, Value) {
+    let mut socket = None;
+    until("the replica connects", || {
+        socket = listener.accept().ok();
+        socket.is_some()
+    });
+    let mut link = Client::over(socket.expect("a socket").0);
+    // The answers are sent first, so that no heartbeat comes between the requests.
+    link.send(b"+OK\r\n+OK\r\n");
+    let [_, _, request] = [(); 3].map(|()| link.reply());
+    (link, request)
+}
+
+fn encode(lines: &[&str]) -> Vec<u8> {
+    let command = |line: &&str| encode_command(line.split(' ').collect::<Vec<_>>());
+    lines.iter().flat_map(command).collect()
+}
+
+impl Scripted {
+    /// Starts an import and sends these bytes of [`SNAPSHOT`].
+    fn start(sent: &[u8]) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        listener.set_nonblocking(true).expect("nonblocking");
+        let port = listener
+            .local_addr()
+            .expect("an address")
+            .port()
+            .to_string();
+        let site = Site::start(&[]);
+        site.client().ok(&["TANDEM", "IMPORT", "127.0.0.1", &port]);
+        let (mut link, _) = accept(&listener);
+        link.send(format!("+FULLRESYNC id 0\r\n\n${}\r\n", SNAPSHOT.len()).as_bytes());
+        link.send(sent);
+        Self {
+            site,
+            listener,
+            link,
+            offset: 0,
+        }
+    }
+
+    /// Sends commands and waits until they are applied.
+    fn apply(&mut self, lines: &[&str]) {
+        let bytes = encode(lines);
+        self.link.send(&bytes);
+        self.offset += bytes.len();
+        let mut client = self.site.client();
+        until("the commands are applied", || {
+            client.info("replication", "slave_repl_offset") == Some(self.offset.to_string())
+        });
+    }
+}
+
+#[test]
+fn a_transaction_that_is_cut_is_applied_once() {
+    let mut source = Scripted::start(SNAPSHOT);
+    source.apply(&["SELECT 2", "INCR n"]);
+    let transaction = ["MULTI", "INCR n", "SELECT 3", "INCR n", "EXEC"];
+    source.link.send(&encode(&transaction[..4]));
+    source
+        .link
+        .socket
+        .shutdown(std::net::Shutdown::Write)
+        .unwrap();
+    let (link, request) = accept(&source.listener);
+    let next = (source.offset + 1).to_string();
+    assert_eq!(
+        request,
+        Value::Array(["PSYNC", "id", &next].map(bulk).to_vec())
+    );
+    source.link = link;
+    source.link.send(b"+CONTINUE\r\n");
+    source.apply(&transaction);
+    let mut client = source.site.client();
+    for (database, count) in [("2", "2"), ("3", "1")] {
+        client.ok(&["SELECT", database]);
+        assert_eq!(client.text(&["GET", "n"]), count);
+    }
+}
+
+#[test]
+fn only_the_source_decides_that_a_key_has_expired() {
+    let mut source = Scripted::start(SNAPSHOT);
+    let mut client = source.site.client();
+    source.apply(&["HSET hash f v", "PEXPIREAT hash 1", "SET limit 1 PXAT 1"]);
+    until("the expired keys were looked at", || {
+        client.integer(&["DBSIZE"]) == 0
+    });
+    source.apply(&[
+        "PEXPIREAT session 9000000000000",
+        "HSET hash g w",
+        "PERSIST hash",
+        "INCR limit",
+    ]);
+    assert_eq!(client.text(&["GET", "session"]), "v");
+    assert_eq!(client.integer(&["HLEN", "hash"]), 2);
+    client.ok(&["REPLICAOF", "NO", "ONE"]);
+    until("the late increment has expired, too", || {
+        client.integer(&["EXISTS", "limit"]) == 0 && client.integer(&["DBSIZE"]) == 2
+    });
+}
+
+#[test]
+fn a_command_that_cannot_be_applied_stops_the_import() {
+    for (line, reason) in [("JSON.SET k . 1", "JSON.SET"), ("LPUSH n x", "WRONGTYPE")] {
+        let mut source = Scripted::start(SNAPSHOT);
+        source.link.send(&encode(&[
+            "INCR n", "MULTI", "INCR n", line, "EXEC", "INCR n",
+        ]));
+        wait_for_state(&source.site, "failed");
+        let mut client = source.site.client();
+        assert!(
+            client
+                .info("replication", "import_error")
+                .unwrap()
+                .contains(reason)
+        );
+        assert!(
+            client
+                .error(&["REPLICAOF", "NO", "ONE"])
+                .contains("incomplete")
+        );
+        client.ok(&["TANDEM", "IMPORT", "STOP", "FORCE"]);
+        assert_eq!(client.integer(&["INCR", "n"]), 2);
+    }
+}
+
+#[test]
+fn half_a_snapshot_is_remembered_across_a_restart() {
+    let mut source = Scripted::start(&SNAPSHOT[..SNAPSHOT.len() - 9]);
+    until("a key is loaded", || {
+        source
+            .site
+            .client()
+            .info("replication", "import_loaded_keys")
+            .as_deref()
+            == Some("1")
+    });
+    source.site.restart();
+    assert!(
+        source
+            .site
+            .client()
+            .error(&["REPLICAOF", "NO", "ONE"])
+            .contains("incomplete")
+    );
+}
