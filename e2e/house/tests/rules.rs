@@ -31,6 +31,7 @@ const NAMES: &[&str] = &["MANAGER"];
 /// For each crate of the workspace, the others that it may use.
 const MAY_USE: &[(&str, &[&str])] = &[
     ("tandem-proto", &[]),
+    ("tandem-acl", &["tandem-proto"]),
     ("tandem-merge", &["tandem-proto"]),
     ("tandem-execute", &["tandem-proto", "tandem-merge"]),
     ("tandem-script", &["tandem-proto"]),
@@ -43,6 +44,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         "tandem-node",
         &[
             "tandem-proto",
+            "tandem-acl",
             "tandem-merge",
             "tandem-execute",
             "tandem-link",
@@ -84,6 +86,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
 /// Crates that take time, randomness and files as arguments.
 const PURE: &[&str] = &[
     "server/proto",
+    "server/acl",
     "server/merge",
     "server/execute",
     "server/link",

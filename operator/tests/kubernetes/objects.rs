@@ -127,6 +127,28 @@ fn with_tls_a_pod_has_no_port_that_is_not_encrypted() {
     assert_eq!(spec["containers"][0]["volumeMounts"][2], mount);
 }
 
+#[test]
+fn the_secret_with_users_is_the_acl_file_of_new_pods() {
+    let pod_with = |auth| {
+        let wanted = wanted(&json!({ "auth": auth }));
+        serde_json::to_value(pod(&wanted, &instance(&wanted, "dm-a-0"))).unwrap()
+    };
+    let (before, pod) = (
+        pod_with(json!({})),
+        pod_with(json!({"usersSecretName": "people"})),
+    );
+    assert_ne!(
+        before["metadata"]["annotations"],
+        pod["metadata"]["annotations"]
+    );
+    let container = &pod["spec"]["containers"][0];
+    let setting = r#""--aclfile","/etc/tandem-users/users.acl""#;
+    assert!(container["args"].to_string().contains(setting));
+    assert_eq!(pod["spec"]["volumes"][2]["secret"]["secretName"], "people");
+    let mount = json!({"name": "users", "mountPath": "/etc/tandem-users", "readOnly": true});
+    assert_eq!(container["volumeMounts"][2], mount);
+}
+
 /// The revisions of pods that earlier releases made. A line that changes here restarts every pod of
 /// every user whose specification is like it, when the operator is upgraded: never change one.
 #[test]

@@ -4,12 +4,13 @@
 //! worker when its timeout expires, `CLIENT UNBLOCK`, or the end of the connection.
 
 use crate::io::{Inbox, Message, Ticket};
+use crate::users::{Account, Users};
 use crate::write::Write;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use tandem_proto::command::CommandSpec;
+use tandem_proto::command::{CommandSpec, Named};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_store::Receipt;
 
@@ -27,9 +28,24 @@ pub struct Request {
     pub peer: SocketAddr,
     /// Name that the client has given itself.
     pub name: Vec<u8>,
+    /// The user at the time when the command blocked.
+    pub account: Arc<Account>,
 }
 
 impl Request {
+    /// Checks whether the user may still run the command. The error is the text of the reply.
+    pub fn authorize(&self, users: &Users, args: &[&[u8]]) -> Result<(), String> {
+        let account = users
+            .renew(&self.account)
+            .ok_or("NOPERM The user was deleted")?;
+        if Arc::ptr_eq(&account, &self.account) {
+            return Ok(());
+        }
+        let command = (Named::of(self.spec, args), args);
+        let client = || format!("id={} addr={}", self.ticket.client, self.peer);
+        users.denials.check(&account, command, "toplevel", client)
+    }
+
     /// Returns the reply for a timeout.
     pub fn nothing(&self) -> Vec<u8> {
         let mut reply = Vec::new();

@@ -5,13 +5,15 @@
 //! commands, so other clients gain nothing from it, and idle occupants are disconnected when it is
 //! needed.
 
-use crate::io::{Inbox, Message};
+use crate::io::{Inbox, Message, Ticket};
+use crate::tracking::{Mailbox, Mode, Tracking};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
+use tandem_acl::DEFAULT_USER;
 use tandem_proto::command::Named;
 
 /// Places for administrators beyond `maxclients`.
@@ -39,6 +41,10 @@ pub struct Client {
     /// Fields that change with each command.
     pub live: Arc<Live>,
     pub inbox: Arc<Inbox>,
+    pub mailbox: Arc<Mailbox>,
+    pub tracking: Option<Arc<Tracking>>,
+    /// Name of the user.
+    pub user: String,
 }
 
 /// Connection state that the worker updates after each turn, for readers on other threads.
@@ -110,6 +116,25 @@ impl Client {
         self.live.is_postponed.load(Relaxed)
     }
 
+    /// Returns the field `flags` of `CLIENT LIST`.
+    fn flags(&self, is_blocked: bool) -> String {
+        let tracking = self.tracking.as_ref();
+        let flags = [
+            ('P', self.is_listening()),
+            ('x', self.live.queued.load(Relaxed) >= 0),
+            ('b', is_blocked || self.is_postponed()),
+            ('t', tracking.is_some()),
+            ('B', tracking.is_some_and(|one| one.mode == Mode::Broadcast)),
+        ];
+        let set = flags.into_iter().filter(|(_, is_set)| *is_set);
+        let flags: String = set.map(|(flag, _)| flag).collect();
+        if flags.is_empty() {
+            "N".to_owned()
+        } else {
+            flags
+        }
+    }
+
     /// Formats the client as a line of `CLIENT LIST`.
     pub fn line(&self, id: u64, is_blocked: bool) -> String {
         let live = &self.live;
@@ -121,7 +146,7 @@ impl Client {
         format!(
             "id={id} addr={} laddr={} fd={} name={} age={} idle={} flags={} db={} sub={} psub={} \
              ssub={} multi={} qbuf={buffered} qbuf-free=0 argv-mem=0 multi-mem={queued_bytes} rbs={unsent} \
-             rbp={unsent} obl={unsent} oll=0 omem=0 tot-mem={} events=r cmd={} user=default redir=-1 \
+             rbp={unsent} obl={unsent} oll=0 omem=0 tot-mem={} events=r cmd={} user={} redir={} \
              resp={} lib-name={} lib-ver={}\n",
             self.address.peer,
             self.address
@@ -132,11 +157,7 @@ impl Client {
             text(&self.name),
             age.as_secs(),
             idle_ms / 1000,
-            match (is_blocked || self.is_postponed(), self.is_listening()) {
-                (true, _) => "b",
-                (false, true) => "P",
-                (false, false) => "N",
-            },
+            self.flags(is_blocked),
             live.database.load(Relaxed),
             live.subscriptions[0].load(Relaxed),
             live.subscriptions[1].load(Relaxed),
@@ -144,6 +165,8 @@ impl Client {
             live.queued.load(Relaxed),
             buffered + unsent + queued_bytes,
             live.command(),
+            self.user,
+            Tracking::redirect_id(self.tracking.as_deref()),
             if live.is_resp3.load(Relaxed) { 3 } else { 2 },
             text(&self.library.0),
             text(&self.library.1),
@@ -222,8 +245,9 @@ impl Clients {
         &self,
         address: Address,
         inbox: &Arc<Inbox>,
+        slot: usize,
         max: usize,
-    ) -> Option<(u64, Arc<Live>, Place)> {
+    ) -> Option<(u64, Client, Place)> {
         let mut table = self.table.lock();
         let place = if table.clients.len() - table.administrators.len() < max {
             Place::Ordinary
@@ -240,12 +264,15 @@ impl Clients {
             library: (Vec::new(), Vec::new()),
             live: Arc::clone(&live),
             inbox: Arc::clone(inbox),
+            mailbox: Mailbox::new(inbox, Ticket { slot, client: id }),
+            tracking: None,
+            user: DEFAULT_USER.to_owned(),
         };
         if place == Place::Administrator {
             table.administrators.insert(id, (false, live.since));
         }
-        table.clients.insert(id, client);
-        Some((id, live, place))
+        table.clients.insert(id, client.clone());
+        Some((id, client, place))
     }
 
     /// Removes a client.
@@ -289,6 +316,11 @@ impl Clients {
         if let Some(client) = self.table.lock().clients.get_mut(&id) {
             change(client);
         }
+    }
+
+    /// Returns the public information about a client.
+    pub fn get(&self, id: u64) -> Option<Client> {
+        self.table.lock().clients.get(&id).cloned()
     }
 
     /// Whether a client is connected.

@@ -18,6 +18,7 @@ mod events;
 mod ignored;
 mod keys;
 mod nearest;
+mod output;
 mod rewrite;
 mod runtime;
 mod secret;
@@ -28,6 +29,7 @@ pub use address::{Address, BindAddress};
 pub use error::{ConfigError, Origin, SetError};
 pub use events::EventClasses;
 pub use keys::{applies_live, is_key};
+pub use output::{OutputBufferLimit, OutputBufferLimits};
 pub use runtime::{Effect, KeyRefusal, TakeKey};
 pub use secret::{LinkSecrets, Secret, is_secret};
 pub use tandem_proto::status::SERVER_ID_MAX;
@@ -35,6 +37,7 @@ pub use tandem_proto::status::SERVER_ID_MAX;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tandem_acl::DefaultChannels;
 
 /// Offset from the client port to the port for links, as in Pika 4.
 pub const LINK_PORT_OFFSET: u16 = 2000;
@@ -88,6 +91,8 @@ pub struct Config {
     pub client_query_buffer_limit: u64,
     /// Limits of replies that wait for a client.
     pub client_output_buffer_limit: OutputBufferLimits,
+    /// Largest number of keys that are tracked for clients; 0 for no limit.
+    pub tracking_table_max_keys: usize,
 
     /// Data directory.
     pub dir: PathBuf,
@@ -120,6 +125,11 @@ pub struct Config {
     pub requirepass_previous: Option<Secret>,
     /// File with `requirepass` and, on a second line, `requirepass-previous`.
     pub requirepass_file: Option<PathBuf>,
+    /// File with users.
+    pub aclfile: Option<PathBuf>,
+    /// Number of entries in `ACL LOG`.
+    pub acllog_max_len: u32,
+    pub acl_pubsub_default: DefaultChannels,
     /// Password for connections to other instances.
     pub masterauth: Option<Secret>,
     /// File with `masterauth`.
@@ -244,6 +254,7 @@ impl Default for Config {
             proto_max_bulk_len: 512 * MIB,
             client_query_buffer_limit: GIB,
             client_output_buffer_limit: OutputBufferLimits::default(),
+            tracking_table_max_keys: 1_000_000,
             dir: PathBuf::from("./tandem-data"),
             databases: 16,
             maxmemory: 0,
@@ -257,6 +268,9 @@ impl Default for Config {
             requirepass: None,
             requirepass_previous: None,
             requirepass_file: None,
+            aclfile: None,
+            acllog_max_len: 128,
+            acl_pubsub_default: DefaultChannels::None,
             masterauth: None,
             masterauth_file: None,
             link_secret: None,
@@ -539,42 +553,6 @@ impl LogLevel {
             Self::Debug | Self::Verbose => "debug",
             Self::Notice => "info",
             Self::Warning => "warn",
-        }
-    }
-}
-
-/// Limits of replies that wait for a client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct OutputBufferLimit {
-    /// Size at which the client is disconnected at once; 0 for no limit.
-    pub hard_bytes: u64,
-    /// Size at which the client is disconnected after `soft_duration`; 0 for no limit.
-    pub soft_bytes: u64,
-    pub soft_duration: Duration,
-}
-
-/// Limits of waiting replies by class of client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct OutputBufferLimits {
-    /// Ordinary clients. The default is 1 GiB; Redis has none.
-    pub normal: OutputBufferLimit,
-    /// Receivers of links.
-    pub replica: OutputBufferLimit,
-    /// Clients with subscriptions.
-    pub pubsub: OutputBufferLimit,
-}
-
-impl Default for OutputBufferLimits {
-    fn default() -> Self {
-        let limit = |hard_bytes, soft_bytes, seconds| OutputBufferLimit {
-            hard_bytes,
-            soft_bytes,
-            soft_duration: Duration::from_secs(seconds),
-        };
-        Self {
-            normal: limit(GIB, 0, 0),
-            replica: limit(256 * MIB, 64 * MIB, 60),
-            pubsub: limit(32 * MIB, 8 * MIB, 60),
         }
     }
 }

@@ -9,10 +9,12 @@
 //! ```
 
 mod account;
+mod acl;
 mod admin;
 mod ahead;
 mod atomic;
 mod blocking;
+mod caching;
 mod client;
 mod compile;
 mod connection;
@@ -25,6 +27,7 @@ mod functions;
 mod import;
 mod keyspace;
 mod latency;
+mod memory;
 mod paused;
 mod pubsub;
 mod replication;
@@ -41,7 +44,7 @@ pub use flow::{Flow, Job, Wait};
 use crate::clients::Place;
 use crate::io::Turn;
 use crate::server::Server;
-use crate::session::{FULL, Session};
+use crate::session::{FULL, Login, Session};
 use failure::refuse;
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -71,7 +74,8 @@ pub fn run(
     let args: Words<'_> = args.iter().collect();
     let spec = turn.ahead.spec;
     turn.is_quick = false;
-    let flow = match admit(server, session, spec, &args, &mut reply) {
+    let is_tracking = session.tracking.is_some();
+    let flow = match admit(server, session, spec, &args, &mut reply, turn) {
         Admission::Postponed => {
             session.postpone_command();
             return Flow::Later;
@@ -99,6 +103,9 @@ pub fn run(
             Flow::Next
         }
         Admission::Granted(named) => {
+            if is_tracking {
+                caching::begin(server, session, named.spec, &args);
+            }
             let flow = carry_out(server, session, named.spec, &args, &mut reply, turn);
             account::ran(server, session, named, &args, turn);
             if reply.written().get(before) == Some(&b'-') {
@@ -107,6 +114,9 @@ pub fn run(
             flow
         }
     };
+    if is_tracking {
+        caching::end(session, spec);
+    }
     if reply.is_cut() {
         return Flow::Abort;
     }
@@ -144,6 +154,7 @@ fn admit(
     spec: Option<&'static CommandSpec>,
     args: &[&[u8]],
     reply: &mut Reply<'_>,
+    turn: &mut Turn,
 ) -> Admission {
     let Some(spec) = spec else {
         refuse_unknown(args.iter().copied(), reply);
@@ -164,15 +175,17 @@ fn admit(
         return Admission::Refused;
     }
     if server.scripts.is_busy() && !scripting::runs_while_busy(spec.id, args) {
-        refuse_while_busy(server, spec, reply);
+        let is_function = server.scripts.busy().is_some_and(|busy| busy.is_function);
+        reject(spec, scripting::busy_reason(is_function), reply);
         return Admission::Refused;
     }
     if let Some(long) = spec.keys_in(args).find(|key| key.len() > KEY_BYTES_MAX) {
         data::refuse_long(long, reply);
         return Admission::Refused;
     }
-    if !session.authenticated && !spec.flags.contains(Flags::NO_AUTH) {
-        reply.error("NOAUTH Authentication required.");
+    if session.login != Login::Unrestricted
+        && refuse_unauthorized(server, session, named, args, reply)
+    {
         return Admission::Refused;
     }
     if pubsub::is_listening_in_resp2(session) && !pubsub::is_allowed_while_listening(spec.id) {
@@ -192,7 +205,7 @@ fn admit(
     }
     if server
         .paused()
-        .is_some_and(|paused| paused::has_to_wait(server, session, paused, spec, args))
+        .is_some_and(|paused| paused::has_to_wait(server, session, paused, spec, args, turn))
     {
         return Admission::Postponed;
     }
@@ -210,11 +223,29 @@ fn admit(
     Admission::Granted(named)
 }
 
-/// A script runs for long.
+/// Rejects a command that the user may not run. Returns whether it did.
+#[inline(never)]
+fn refuse_unauthorized(
+    server: &Server,
+    session: &Session,
+    named: Named,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+) -> bool {
+    let context = if session.transaction.is_some() {
+        "multi"
+    } else {
+        "toplevel"
+    };
+    let result = session.authorize(server, (named, args), context);
+    result
+        .inspect_err(|reason| reject(named.spec, reason, reply))
+        .is_err()
+}
+
+/// Writes an error. A rejected `EXEC` discards its transaction.
 #[cold]
-fn refuse_while_busy(server: &Server, spec: &CommandSpec, reply: &mut Reply<'_>) {
-    let is_function = server.scripts.busy().is_some_and(|busy| busy.is_function);
-    let reason = scripting::busy_reason(is_function);
+fn reject(spec: &CommandSpec, reason: &str, reply: &mut Reply<'_>) {
     if spec.id == CommandId::Exec {
         reply.error_display(format_args!(
             "EXECABORT Transaction discarded because of: {reason}"

@@ -128,6 +128,7 @@ fn about_clients(server: &Server, out: &mut String) {
     field(out, "blocked_clients", blocked);
     let listening = clients.iter().filter(|(_, client)| client.is_listening());
     field(out, "pubsub_clients", listening.count());
+    field(out, "tracking_clients", server.tracker.totals().clients);
 }
 
 fn about_memory(server: &Server, out: &mut String) {
@@ -221,6 +222,14 @@ fn about_stats(server: &Server, out: &mut String) {
     field(out, "rejected_connections", get(&stats.rejected));
     let failures = server.instance.failures.count();
     field(out, "acl_access_denied_auth", failures);
+    let denials = &server.instance.users.denials;
+    field(out, "acl_access_denied_cmd", denials.total("command"));
+    field(out, "acl_access_denied_key", denials.total("key"));
+    field(out, "acl_access_denied_channel", denials.total("channel"));
+    let tracked = server.tracker.totals();
+    field(out, "tracking_total_keys", tracked.keys);
+    field(out, "tracking_total_items", tracked.items);
+    field(out, "tracking_total_prefixes", tracked.prefixes);
     let errors: u64 = stats.commands.errors().values().sum();
     field(out, "total_error_replies", errors);
     field(out, "sync_full", full);

@@ -15,6 +15,7 @@ use crate::memory::Pressure;
 use crate::meta::{Meta, MetaFile, Peer, Sibling, StoredRole, Target};
 use crate::pubsub::PubSub;
 use crate::tls::Tls;
+use crate::users::Users;
 use parking_lot::{Mutex, RwLock};
 use std::fmt::Write as _;
 use std::io;
@@ -58,6 +59,7 @@ pub struct Instance {
     pub started: Instant,
     /// Failed authentications of clients and links.
     pub failures: Failures,
+    pub users: Users,
     /// Clients that are blocked on keys.
     pub blocked: Blocked,
     /// State of an import from Redis.
@@ -104,7 +106,7 @@ pub fn random_u64() -> u64 {
     u64::from_le_bytes(bytes)
 }
 
-fn random_hex(digits: usize) -> String {
+pub(crate) fn random_hex(digits: usize) -> String {
     let mut text = String::new();
     while text.len() < digits {
         // Writing to a String cannot fail.
@@ -166,6 +168,7 @@ impl Instance {
             config: RwLock::new(config),
             started: Instant::now(),
             failures: Failures::default(),
+            users: Users::default(),
             blocked: Blocked::default(),
             import: Import::default(),
             clock,

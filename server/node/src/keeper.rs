@@ -15,6 +15,8 @@ const SECOND: Duration = Duration::from_secs(1);
 const DAY: Duration = Duration::from_hours(24);
 /// Fraction of a round's period that expiry may use.
 const SWEEP_PART: u32 = 5;
+/// Largest number of keys that a round evicts from the tracking table.
+const EVICTED_PER_ROUND: usize = 10_000;
 
 /// Runs until stopped.
 pub(crate) fn run(server: &Arc<Server>) {
@@ -65,6 +67,7 @@ impl Keeper<'_> {
         }
         server.judge_links();
         crate::import::control::review(server);
+        server.tracker.evict(EVICTED_PER_ROUND);
         if server.sweeping.load(Ordering::Relaxed) && server.paused().is_none() {
             let begun = Instant::now();
             let swept = self.sweeper.round(instance, period / SWEEP_PART);
@@ -96,6 +99,9 @@ impl Keeper<'_> {
         }
         let config = instance.config.read().clone();
         instance.tls.refresh(&config);
+        instance
+            .users
+            .refresh(&config, &instance.store, instance.clock.now());
         server.upkeep.watch_clocks(instance);
         meet_siblings(server);
         for database in instance.store.opened() {

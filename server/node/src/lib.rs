@@ -52,6 +52,8 @@ pub mod stats;
 pub mod switchover;
 pub mod tasks;
 pub mod tls;
+pub mod tracking;
+pub mod users;
 pub mod write;
 pub mod writes;
 

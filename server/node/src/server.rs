@@ -17,6 +17,7 @@ use crate::scripts::Scripts;
 use crate::slowlog::Slowlog;
 use crate::stats::Stats;
 use crate::tasks::{Syncer, Upkeep, heartbeats};
+use crate::tracking::Tracker;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::pin::Pin;
@@ -53,6 +54,8 @@ pub struct Server {
     pub scripts: Scripts,
     /// Libraries of functions.
     pub functions: Functions,
+    /// Keys that clients have cached.
+    pub tracker: Arc<Tracker>,
     /// State of `CLIENT PAUSE`.
     pub pause: Pause,
     /// State of `FAILOVER`.
@@ -71,7 +74,6 @@ pub struct Server {
 struct Tuning {
     always: AtomicBool,
     never: AtomicBool,
-    password: AtomicBool,
     clients_max: AtomicUsize,
     /// Limits for ordinary clients and for clients with subscriptions.
     output: [OutputTuning; 2],
@@ -139,6 +141,7 @@ impl Server {
             observers: Observers::default(),
             scripts: Scripts::default(),
             functions: Functions::default(),
+            tracker: Arc::default(),
             pause: Pause::default(),
             failover: Failover::default(),
             sweeping: AtomicBool::new(true),
@@ -157,6 +160,7 @@ impl Server {
                 server.wake_workers();
             }
         };
+        server.instance.users.set_on_change(Box::new(wake.clone()));
         server.instance.logs.set_on_durable(Box::new(wake));
         server
     }
@@ -200,15 +204,10 @@ impl Server {
         self.instance.logs.announce_durable();
     }
 
-    /// Whether clients have to authenticate.
-    pub fn needs_password(&self) -> bool {
-        self.tuning.password.load(Ordering::Relaxed)
-    }
-
     /// Whether protected mode rejects clients from this address.
     pub fn denies(&self, address: IpAddr) -> bool {
-        let config = self.instance.config.read();
-        config.denies(address, config.requirepass.is_some())
+        let is_open = self.instance.users.default_account().user.is_open();
+        self.instance.config.read().denies(address, !is_open)
     }
 
     /// Returns the largest number of clients.
@@ -443,9 +442,8 @@ impl Server {
         tuning
             .never
             .store(config.appendfsync == AppendFsync::No, Ordering::Relaxed);
-        tuning
-            .password
-            .store(config.requirepass.is_some(), Ordering::Relaxed);
+        self.instance.users.configure(&config);
+        self.tracker.set_keys_max(config.tracking_table_max_keys);
         tuning
             .slow_us
             .store(config.slowlog_log_slower_than, Ordering::Relaxed);

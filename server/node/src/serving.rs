@@ -127,6 +127,12 @@ fn serve_key(
             continue;
         }
         let args: Vec<&[u8]> = request.args.iter().map(Vec::as_slice).collect();
+        if let Err(refusal) = request.authorize(&instance.users, &args) {
+            if instance.blocked.take(client).is_some() {
+                request.answer(format!("-{refusal}\r\n").into_bytes(), None);
+            }
+            continue;
+        }
         let args = narrow(request.spec, &args, key);
         for needed in request.spec.keys_in(&args) {
             if !locked.reach(needed)? {

@@ -4,6 +4,8 @@ use crate::clients::{Address, Live, Place};
 use crate::io::{Inbox, Ticket};
 use crate::publication::{Subscriptions, Topic};
 use crate::server::Server;
+use crate::tracking::{Mailbox, Tracking};
+use crate::users::Account;
 use crate::writes::Writes;
 use std::io::Write;
 use std::net::SocketAddr;
@@ -11,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
-use tandem_proto::command::Named;
+use tandem_proto::command::{Flags, Named};
 use tandem_proto::reply::Protocol;
 
 #[derive(Debug, Default)]
@@ -48,6 +50,37 @@ pub enum Replies {
     Skipping,
 }
 
+/// State of authentication.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Login {
+    /// The user may do everything, so commands are not checked.
+    Unrestricted,
+    /// Each command is checked against the rules of the user.
+    Restricted,
+    /// The client has to authenticate first.
+    Required,
+    /// The user was deleted or has lost a subscribed channel. The connection is being closed.
+    Revoked,
+}
+
+impl Login {
+    fn of(account: &Account, is_authenticated: bool) -> Self {
+        match (
+            is_authenticated || account.user.is_open(),
+            account.user.is_unrestricted(),
+        ) {
+            (false, _) => Self::Required,
+            (true, false) => Self::Restricted,
+            (true, true) => Self::Unrestricted,
+        }
+    }
+
+    /// Whether the client has authenticated or need not.
+    pub fn is_valid(self) -> bool {
+        matches!(self, Self::Unrestricted | Self::Restricted)
+    }
+}
+
 #[derive(Debug)]
 pub struct Session {
     /// Unique id, as in `CLIENT ID`.
@@ -63,8 +96,15 @@ pub struct Session {
     pub name: Vec<u8>,
     pub database: u32,
     pub protocol: Protocol,
-    /// Whether the client has authenticated or need not.
-    pub authenticated: bool,
+    pub login: Login,
+    pub account: Arc<Account>,
+    /// Generation of the users at the last [`Session::review`].
+    reviewed: u64,
+    /// Options of `CLIENT TRACKING`; `None` if it is off.
+    pub tracking: Option<Arc<Tracking>>,
+    /// Whether `CLIENT CACHING` applies to the current command.
+    pub has_opted: bool,
+    pub mailbox: Arc<Mailbox>,
     pub transaction: Option<Transaction>,
     pub watched: Vec<Watched>,
     /// `None` if there are none.
@@ -95,12 +135,16 @@ impl Session {
         inbox: &Arc<Inbox>,
         slot: usize,
     ) -> Option<Self> {
-        let entered = server.clients.enter(address, inbox, server.clients_max());
-        let Some((id, live, place)) = entered else {
+        let entered = server
+            .clients
+            .enter(address, inbox, slot, server.clients_max());
+        let Some((id, client, place)) = entered else {
             server.stats.rejected.fetch_add(1, Relaxed);
             return None;
         };
         server.stats.connections.fetch_add(1, Relaxed);
+        let reviewed = server.instance.users.generation();
+        let account = server.instance.users.default_account();
         Some(Self {
             id,
             inbox: Arc::clone(inbox),
@@ -110,7 +154,12 @@ impl Session {
             name: Vec::new(),
             database: 0,
             protocol: Protocol::Resp2,
-            authenticated: !server.needs_password(),
+            login: Login::of(&account, false),
+            account,
+            reviewed,
+            tracking: None,
+            has_opted: false,
+            mailbox: client.mailbox,
             transaction: None,
             watched: Vec::new(),
             subscriptions: None,
@@ -121,8 +170,8 @@ impl Session {
             unsent: 0,
             is_postponed: false,
             last_command: None,
-            last_at: live.since,
-            live,
+            last_at: client.live.since,
+            live: client.live,
         })
     }
 
@@ -131,6 +180,91 @@ impl Session {
         Ticket {
             slot: self.slot,
             client: self.id,
+        }
+    }
+
+    /// Changes the user. Unless the client has authenticated, it is only logged in if the user needs no
+    /// password.
+    pub fn set_account(&mut self, server: &Server, account: Arc<Account>, is_authenticated: bool) {
+        if account.name != self.account.name {
+            server
+                .clients
+                .update(self.id, |client| client.user.clone_from(&account.name));
+        }
+        self.login = Login::of(&account, is_authenticated);
+        self.account = account;
+    }
+
+    /// Applies changes of the user.
+    #[inline]
+    pub fn review(&mut self, server: &Server) {
+        let generation = server.instance.users.generation();
+        if self.reviewed != generation && self.login != Login::Revoked {
+            self.reviewed = generation;
+            self.renew_account(server);
+        }
+    }
+
+    #[cold]
+    fn renew_account(&mut self, server: &Server) {
+        let current = server.instance.users.renew(&self.account);
+        if let Some(account) = current.filter(|one| self.keeps_subscriptions(one)) {
+            self.set_account(server, account, self.login.is_valid());
+        } else {
+            self.stop_listening(server);
+            self.login = Login::Revoked;
+        }
+    }
+
+    /// Whether a user may use all subscribed channels.
+    fn keeps_subscriptions(&self, account: &Account) -> bool {
+        let allows = |topic, name: &[u8]| {
+            account.user.selectors().iter().any(|one| match topic {
+                Topic::Pattern => one.allows_pattern(name),
+                Topic::Channel | Topic::ShardChannel => one.allows_channel(name),
+            })
+        };
+        self.subscriptions.as_ref().is_none_or(|all| {
+            let keeps = |topic| all.of(topic).iter().all(|name| allows(topic, name));
+            Topic::ALL.into_iter().all(keeps)
+        })
+    }
+
+    /// Checks whether the client may run a command. A denial is logged with `context`, and the error is
+    /// the text of the reply.
+    #[inline]
+    pub fn authorize(
+        &self,
+        server: &Server,
+        command: (Named, &[&[u8]]),
+        context: &'static str,
+    ) -> Result<(), String> {
+        match self.login {
+            Login::Unrestricted => Ok(()),
+            Login::Restricted => {
+                let denials = &server.instance.users.denials;
+                denials.check(&self.account, command, context, || self.describe(server))
+            }
+            _ if command.0.spec.flags.contains(Flags::NO_AUTH) => Ok(()),
+            _ => Err("NOAUTH Authentication required.".to_owned()),
+        }
+    }
+
+    /// Returns the line of `CLIENT INFO`.
+    pub fn describe(&self, server: &Server) -> String {
+        self.show();
+        let client = server.clients.get(self.id);
+        client.map_or_else(String::new, |client| client.line(self.id, false))
+    }
+
+    /// Sets the options of `CLIENT TRACKING`.
+    pub fn set_tracking(&mut self, server: &Server, tracking: Option<Arc<Tracking>>) {
+        if self.tracking.is_some() || tracking.is_some() {
+            server.tracker.set(self.id, tracking.as_ref());
+            server
+                .clients
+                .update(self.id, |client| client.tracking.clone_from(&tracking));
+            (self.tracking, self.has_opted) = (tracking, false);
         }
     }
 
@@ -178,6 +312,9 @@ impl Session {
             inbox: Arc::clone(&self.inbox),
             name: self.name.clone(),
             live: Arc::clone(&self.live),
+            account: Arc::clone(&self.account),
+            tracking: self.tracking.clone(),
+            mailbox: Arc::clone(&self.mailbox),
             transaction: None,
             watched: Vec::new(),
             subscriptions: None,
@@ -189,11 +326,13 @@ impl Session {
     /// Releases everything that belongs to the connection.
     pub fn leave(&mut self, server: &Server) {
         self.stop_listening(server);
+        self.mailbox.close();
         server.clients.leave(self.id);
     }
 
-    /// Removes all subscriptions and ends `MONITOR`.
+    /// Removes all subscriptions and ends `MONITOR` and tracking.
     fn stop_listening(&mut self, server: &Server) {
+        self.set_tracking(server, None);
         let ticket = self.ticket();
         if server.observers.are_any() {
             server.observers.remove(ticket);
@@ -253,7 +392,7 @@ impl Session {
         self.stop_listening(server);
         self.database = 0;
         self.protocol = Protocol::Resp2;
-        self.authenticated = !server.needs_password();
+        self.set_account(server, server.instance.users.default_account(), false);
         self.transaction = None;
         self.watched.clear();
         self.name.clear();

@@ -216,6 +216,10 @@ fn serve(
     let (threads, doors, link_addresses, backlog) = {
         let config = instance.config.read();
         instance.tls.load(&config)?;
+        instance.users.load_file(&config)?;
+        instance
+            .users
+            .load_stored(&instance.store, instance.clock.now())?;
         let link = |bind: &BindAddress| {
             let address = SocketAddr::new(bind.ip, config.link_port());
             (address, bind.is_optional)

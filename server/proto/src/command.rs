@@ -4,6 +4,7 @@
 //! Every question about a command is answered from its [`CommandSpec`], so that sessions,
 //! transactions, replicas and `COMMAND` never disagree.
 
+mod category;
 mod describe;
 mod index;
 mod keys;
@@ -12,6 +13,7 @@ mod subcommand;
 mod syntax;
 mod table;
 
+pub use category::Category;
 pub use describe::{answer_command, refuse_arity, refuse_subcommand, refuse_unknown, write_help};
 pub use index::lookup;
 pub use keys::{Access, KeySpec, Place};

@@ -34,6 +34,9 @@ pub trait Host {
     /// reply was written.
     fn call(&mut self, args: &[&[u8]], protocol: Protocol, reply: &mut Vec<u8>) -> bool;
 
+    /// Whether the user may run a command; `None` if the command or its arity is invalid.
+    fn allows(&self, args: &[&[u8]]) -> Option<bool>;
+
     /// Writes a line to the server's log.
     fn log(&mut self, level: LogLevel, text: &[u8]);
 }

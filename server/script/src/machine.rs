@@ -96,6 +96,7 @@ impl Machine {
         let state = Rc::new(State {
             is_over: Box::new(is_over),
             is_stopped: Cell::new(false),
+            is_dry_run: Cell::new(false),
             protocol: Cell::new(Protocol::Resp2),
             random: Cell::new(seed),
             cjson: Rc::default(),
@@ -214,6 +215,7 @@ impl Machine {
         let start = reply.written().len();
         let state = Rc::clone(&self.state);
         state.protocol.set(Protocol::Resp2);
+        state.is_dry_run.set(false);
         state.cjson.set(cjson::Settings::default());
         let ran = (|| {
             let (keys, arguments) = (list(&self.lua, keys)?, list(&self.lua, arguments)?);
@@ -308,6 +310,10 @@ fn run_command(
     encoded: &mut Vec<u8>,
 ) -> mlua::Result<(Value, bool)> {
     let args: Option<Vec<&[u8]>> = words.iter().map(|word| word.0.as_deref()).collect();
+    if state.is_dry_run.take() {
+        let is_allowed = args.and_then(|args| host.allows(&args));
+        return Ok((is_allowed.map_or(Value::Nil, Value::Boolean), false));
+    }
     encoded.clear();
     let protocol = state.protocol.get();
     let mut refuse = |reason| {

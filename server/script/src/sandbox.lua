@@ -158,7 +158,9 @@ function redis.debug() end
 
 function redis.acl_check_cmd(...)
   if select('#', ...) == 0 then fail('Please specify at least one argument for this redis lib call') end
-  local is_allowed = native.allows(...)
+  if not run then fail('redis.acl_check_cmd can only be called inside a script invocation') end
+  native.dry_run()
+  local is_allowed = run(...)
   if is_allowed == nil then fail('Invalid command passed to redis.acl_check_cmd()') end
   return is_allowed
 end

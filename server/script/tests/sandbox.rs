@@ -14,6 +14,10 @@ impl Host for Agreeing {
         true
     }
 
+    fn allows(&self, _: &[&[u8]]) -> Option<bool> {
+        Some(true)
+    }
+
     fn log(&mut self, _: LogLevel, _: &[u8]) {}
 }
 

@@ -17,7 +17,7 @@ pub fn step_back() {
 }
 
 /// Frees something large while the caller goes on.
-pub(crate) fn free(large: impl Send + 'static) {
+pub fn free(large: impl Send + 'static) {
     let thread = std::thread::Builder::new().name("tandem-free".to_owned());
     // Where no thread can be started, the caller frees it here.
     drop(thread.spawn(move || {

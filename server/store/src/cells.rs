@@ -13,12 +13,13 @@ pub use guards::Guards;
 use crate::counts::Counts;
 use crate::error::StoreError;
 use crate::hash::{SHARDS, SLICES, hash_key, shard_of, slice_of, slice_range};
+use crate::listener::Listener;
 use crate::shard::{Place, Shard, WARMED};
 use crate::tree::{Stored, Tree, check_read};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use smallvec::SmallVec;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tandem_merge::{
     Context, Dot, Effect, EffectReader, NEVER, Object, OriginIndex, OriginSet, Origins, Stamp,
@@ -35,6 +36,8 @@ pub struct Cells {
     remembers: AtomicBool,
     /// Whether records of others wrote content that clients wait for.
     pub(crate) has_ready: AtomicBool,
+    /// Set when a client first enables tracking.
+    pub(crate) listener: OnceLock<Arc<dyn Listener>>,
     /// Hash of the large object that was found touched last, and when.
     last_large: Mutex<Option<(u64, Instant)>>,
     /// Size from which on collections are written leaf by leaf.
@@ -64,6 +67,7 @@ impl Cells {
             contributors: AtomicU64::new(if counted { OriginSet::ALL.0 } else { 0 }),
             remembers: AtomicBool::new(counted),
             has_ready: AtomicBool::new(false),
+            listener: OnceLock::new(),
             last_large: Mutex::new(None),
             large_bytes,
             reported: Mutex::default(),
@@ -88,6 +92,9 @@ impl Cells {
 
     /// Puts another tree in force and returns the old one. All shards must be locked.
     pub fn replace_tree(&self, tree: Arc<Tree>) -> Arc<Tree> {
+        if let Some(listener) = self.listener.get() {
+            listener.replaced();
+        }
         std::mem::replace(&mut *self.tree.write(), tree)
     }
 
@@ -112,6 +119,17 @@ impl Cells {
             }
         } else if !effect.watermarks().is_empty() {
             self.remembers.store(true, Ordering::Release);
+        }
+    }
+
+    /// Reports an effect to the listener, unless it removes a key whose expiry was reported.
+    #[inline]
+    fn announce(&self, shard: &Shard, (hash, key): (u64, &[u8]), effect: &Effect<'_>) {
+        if let Some(listener) = self.listener.get()
+            && !(matches!(effect, Effect::Expire { .. } | Effect::Clear { .. })
+                && shard.has_ended(hash))
+        {
+            listener.changed(hash, key);
         }
     }
 
@@ -252,6 +270,7 @@ impl Cells {
                 continue;
             };
             let place = shard.place(hash, key);
+            self.announce(shard, (hash, key), &effect);
             shard.apply((hash, key), place, &effect, (dot, stamp), context)?;
         }
         Ok(old_tree)

@@ -11,6 +11,7 @@ pub mod error;
 pub mod flags;
 pub mod hash;
 mod interests;
+mod listener;
 pub mod log;
 pub mod manifest;
 pub mod prefetch;
@@ -24,5 +25,6 @@ mod unsaved;
 
 pub use database::{Database, Locked, LockedKey, Options, Receipt};
 pub use error::StoreError;
+pub use listener::Listener;
 pub use store::{SYSTEM, Store};
 pub use unsaved::Unsaved;

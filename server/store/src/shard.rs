@@ -315,6 +315,11 @@ impl Shard {
         self.ended.insert(hash);
     }
 
+    /// Whether the expiry of a key was noted.
+    pub(crate) fn has_ended(&self, hash: u64) -> bool {
+        self.ended.contains(&hash)
+    }
+
     /// Notes that a key's leftovers have to stay until others were heard.
     pub(crate) fn note_leftovers(&mut self, hash: u64) {
         self.leftovers.push(hash);

@@ -3,6 +3,7 @@
 use crate::database::{Database, OpenReport, Options};
 use crate::disk::{Disk, Space};
 use crate::error::StoreError;
+use crate::listener::Listener;
 use crate::tree::Engine;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -10,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use tandem_merge::Origin;
 
-/// Number of the database that holds what belongs to the server and is replicated: libraries of functions.
+/// Number of the database that holds what belongs to the server and is replicated: functions and users.
 /// Clients cannot select it.
 pub const SYSTEM: u32 = 256;
 
@@ -25,6 +26,7 @@ pub struct Store {
     opening: Mutex<Option<Origin>>,
     /// Numbers of the databases that refuse local writes.
     closed: Mutex<BTreeSet<u32>>,
+    listener: Mutex<Option<Arc<dyn Listener>>>,
 }
 
 impl std::fmt::Debug for Store {
@@ -57,6 +59,7 @@ impl Store {
             system: OnceLock::new(),
             opening,
             closed: Mutex::default(),
+            listener: Mutex::new(None),
         };
         for number in (0..count).chain([SYSTEM]) {
             let directory = store.directory(number);
@@ -129,9 +132,23 @@ impl Store {
             }
             let closed = self.closed.lock();
             database.set_closed(closed.contains(&number));
+            // Locked until the database is visible to `listen`.
+            let listener = self.listener.lock();
+            if let Some(listener) = listener.as_ref().filter(|_| number != SYSTEM) {
+                drop(database.cells.listener.set(Arc::clone(listener)));
+            }
             drop(slot.set(database));
         }
         Ok(slot.get())
+    }
+
+    /// Reports the changes of all selectable databases from now on. Only the first listener is used.
+    pub fn listen(&self, listener: Arc<dyn Listener>) {
+        let mut current = self.listener.lock();
+        let listener = current.get_or_insert(listener);
+        for database in self.selectable() {
+            drop(database.cells.listener.set(Arc::clone(listener)));
+        }
     }
 
     /// All open databases in order, the one of the server's own last.

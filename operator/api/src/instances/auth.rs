@@ -22,6 +22,14 @@ pub struct Auth {
         regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$")
     )]
     pub secret_name: Option<String>,
+    /// Secret with ACL users under the key `users.acl`, one line `user NAME RULE...` for each. Changes of
+    /// the Secret apply without a restart. `tandem local` uses a file of this name under `secrets/`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(min = 1, max = 253),
+        regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$")
+    )]
+    pub users_secret_name: Option<String>,
 }
 
 impl Default for Auth {
@@ -29,6 +37,7 @@ impl Default for Auth {
         Self {
             enabled: true,
             secret_name: None,
+            users_secret_name: None,
         }
     }
 }

@@ -3,7 +3,7 @@
 /// Keys that the operator sets itself, that name a file, or that would cut the operator off; in every
 /// spelling. Together with [`LIVE_KEYS`] and [`START_KEYS`] these are all keys of the server, which a
 /// test of the operator compares with the server's own table.
-pub const OPERATOR_KEYS: [&str; 44] = [
+pub const OPERATOR_KEYS: [&str; 45] = [
     "port",
     "bind",
     "dir",
@@ -13,6 +13,7 @@ pub const OPERATOR_KEYS: [&str; 44] = [
     "requirepass",
     "requirepass-previous",
     "requirepass-file",
+    "aclfile",
     "masterauth",
     "link-secret",
     "link-secret-previous",
@@ -92,7 +93,9 @@ const fn also(name: &'static str, alias: &'static str, default: &'static str) ->
 }
 
 /// Keys that apply live, besides those of the operator.
-pub const LIVE_KEYS: [LiveKey; 24] = [
+pub const LIVE_KEYS: [LiveKey; 27] = [
+    live("acl-pubsub-default", "resetchannels"),
+    live("acllog-max-len", "128"),
     live("appendfsync", "everysec"),
     live("binlog-size-max", "0"),
     live("binlog-space-percent", "50"),
@@ -120,6 +123,7 @@ pub const LIVE_KEYS: [LiveKey; 24] = [
     live("sync-window-bytes", "67108864"),
     live("throttle-bytes-per-second", "0"),
     live("timeout", "0"),
+    live("tracking-table-max-keys", "1000000"),
 ];
 
 /// Returns all keys that users may set, in every spelling.

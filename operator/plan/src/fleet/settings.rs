@@ -75,6 +75,8 @@ impl Settings<'_> {
         check_intervals(&timing)?;
         let password = auth.and_then(|auth| auth.secret_name.as_ref());
         check_secret("spec.auth.secretName", password)?;
+        let users = auth.and_then(|auth| auth.users_secret_name.as_ref());
+        check_secret("spec.auth.usersSecretName", users)?;
         check_secret("spec.tls.secretName", tls.map(|tls| &tls.secret_name))?;
         Ok(Fleet {
             name,
@@ -86,6 +88,7 @@ impl Settings<'_> {
             derived_config,
             secret_name: secret_name(meta, auth),
             link_secret: link_secret_name(meta),
+            users_secret: users.cloned(),
             tls: tls.cloned(),
             timing,
             services,

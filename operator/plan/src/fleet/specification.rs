@@ -119,6 +119,8 @@ pub struct Fleet {
     pub secret_name: Option<String>,
     /// Secret with the link secret, or `None` if links use the client password.
     pub link_secret: Option<String>,
+    /// Secret with the ACL file.
+    pub users_secret: Option<String>,
     /// Encryption of all connections, or `None` without.
     pub tls: Option<Tls>,
     /// Server configuration from other fields of the specification. It applies live.

@@ -30,6 +30,12 @@ pub(super) fn arguments(
     for (key, value) in fixed {
         arguments.extend([format!("--{key}"), value]);
     }
+    if let Some(name) = &valid.users_secret {
+        arguments.extend([
+            "--aclfile".into(),
+            layout.secret(name).display().to_string(),
+        ]);
+    }
     let group = valid.group_of(&instance.name);
     if group.is_some_and(|group| group.part == Part::Hub) {
         arguments.extend([format!("--{HUB_KEY}"), "yes".into()]);

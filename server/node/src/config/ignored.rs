@@ -188,7 +188,7 @@ static GROUPS: &[Group] = &[
         "db-sync-speed rate-limiter-bandwidth",
     ),
     ignored(
-        "there are no user names; use `masterauth`",
+        "links have no user names; use `masterauth`",
         &[("masteruser", "")],
         "",
     ),
@@ -210,9 +210,9 @@ static GROUPS: &[Group] = &[
          log-retention-time log-net-activities",
     ),
     ignored(
-        "modules and client tracking are not supported",
+        "modules are not supported",
         &[("enable-module-command", "no")],
-        "tracking-table-max-keys",
+        "",
     ),
     ignored(
         "latencies are always counted; use `INFO latencystats` or the metrics",
@@ -276,15 +276,13 @@ static GROUPS: &[Group] = &[
         "root-connection-num",
     ),
     ignored(
-        "every client that has the password can use DEBUG and CONFIG",
+        "restrict DEBUG and CONFIG with ACL rules, such as `-@admin`",
         &[],
-        "enable-debug-command enable-protected-configs ignore-warnings acllog-max-len \
-         acl-pubsub-default",
+        "enable-debug-command enable-protected-configs ignore-warnings",
     ),
     refused(
-        "there is only one password, which allows everything; set `requirepass`, and restrict \
-         access by other means",
-        &[("aclfile", ""), ("userpass", ""), ("userblacklist", "")],
+        "define users and their permissions in `aclfile` or with `ACL SETUSER`",
+        &[("userpass", ""), ("userblacklist", "")],
         "user acl-file rename-command",
     ),
     refused(

@@ -3,6 +3,7 @@
 mod read;
 mod show;
 mod table;
+mod words;
 
 pub(super) use table::KEYS;
 

@@ -6,7 +6,7 @@ use crate::config::Effect;
 use crate::info;
 use crate::io::Turn;
 use crate::server::Server;
-use crate::session::Session;
+use crate::session::{Login, Session};
 use std::sync::Arc;
 use tandem_proto::command::{CommandId, CommandSpec, Flags, answer_command, write_help};
 use tandem_proto::number::parse_i64;
@@ -19,7 +19,7 @@ pub(super) fn serves_administrator(server: &Server, session: &Session, spec: &Co
     use CommandId as Id;
     let looks_after =
         spec.flags.contains(Flags::ADMIN) || matches!(spec.id, Id::Tandem | Id::Info | Id::Role);
-    if looks_after && session.authenticated {
+    if looks_after && session.login == Login::Unrestricted {
         server.clients.administers(session.id);
     }
     let is_preliminary = matches!(
@@ -39,8 +39,14 @@ pub(super) fn run(
 ) -> Result<Flow, StoreError> {
     match id {
         CommandId::Command => answer_command(args, reply),
-        CommandId::Cluster if args[1].eq_ignore_ascii_case(b"help") => write_help(id.spec(), reply),
-        CommandId::Cluster => reply.error("ERR This instance has cluster support disabled"),
+        CommandId::Acl => super::acl::run(server, session, args, reply, turn)?,
+CommandId::Cluster | CommandId::Module if args[1].eq_ignore_ascii_case(b"help") => write_help(id.spec(), reply),
+        CommandId::Module => reply.array(0),
+CommandId::SwapDb => reply.error(
+            "ERR SWAPDB is not supported, because each database has its own log; let clients SELECT \
+             the other database, or RENAME keys in a transaction",
+),
+CommandId::Cluster | CommandId::Asking | CommandId::ReadOnly | CommandId::ReadWrite => reply.error("ERR This instance has cluster support disabled"),
         CommandId::Info => {
             let sections: Vec<String> = args[1..]
                 .iter()
@@ -184,6 +190,17 @@ fn set(server: &Server, pairs: &[(&str, &str)]) -> Result<Effect, String> {
     Ok(effect)
 }
 
+const DEBUG_HELP: [&str; 8] = [
+    "DEBUG <subcommand> [<arg> ...]. Subcommands are:",
+    "CHECKPOINT: writes a checkpoint of all databases.",
+    "DIGEST: returns a hash of all data.",
+    "ERROR text: returns this error.",
+    "LOG text: writes a line to the server's log.",
+    "OBJECT key: describes how a key is stored.",
+    "SET-ACTIVE-EXPIRE 0|1: disables or enables the removal of expired keys.",
+    "SLEEP seconds: delays the reply.",
+];
+
 /// `DEBUG` subcommands that tools and tests of Redis use.
 fn debug(
     server: &Arc<Server>,
@@ -221,8 +238,9 @@ fn debug(
             }
         }
         (b"sleep", [seconds]) => {
-            let seconds: Option<f64> =
-                std::str::from_utf8(seconds).ok().and_then(|text| text.parse().ok());
+            let seconds: Option<f64> = std::str::from_utf8(seconds)
+                .ok()
+                .and_then(|text| text.parse().ok());
             let Some(seconds) = seconds.filter(|s| (0.0..=600.0).contains(s)) else {
                 reply.error("ERR value is not a valid float between 0 and 600");
                 return Ok(Flow::Next);
@@ -233,12 +251,23 @@ fn debug(
             })));
         }
         (b"set-active-expire", [mode]) => {
-            server.sweeping.store(*mode != b"0", std::sync::atomic::Ordering::Relaxed);
+            server
+                .sweeping
+                .store(*mode != b"0", std::sync::atomic::Ordering::Relaxed);
             reply.ok();
         }
-        _ => reply.error(
-            "ERR unknown DEBUG subcommand; there are DIGEST, CHECKPOINT, OBJECT key, SLEEP seconds, SET-ACTIVE-EXPIRE 0|1",
-        ),
+        (b"log", [line]) => {
+            tracing::warn!(line = %line.escape_ascii(), "DEBUG LOG");
+            reply.ok();
+        }
+        (b"error", [text]) => reply.error_display(text.escape_ascii()),
+        (b"help", []) => {
+            reply.array(DEBUG_HELP.len());
+            for line in DEBUG_HELP {
+                reply.simple(line);
+            }
+        }
+        _ => reply.error("ERR unknown DEBUG subcommand. Try DEBUG HELP."),
     }
     Ok(Flow::Next)
 }

@@ -17,6 +17,8 @@ pub(super) use needs::Needs;
 pub(super) use step::Step;
 
 use super::data::{database, note};
+use super::flow::Flow;
+use super::{caching, memory};
 use crate::io::Turn;
 use crate::publication::Topic;
 use crate::server::Server;
@@ -335,6 +337,9 @@ impl Running<'_, '_, '_, '_> {
     /// Carries out a command, and notes its events.
     fn run_step(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), Stop> {
         self.check_size()?;
+        if self.session.tracking.is_some() && caching::reads(step.spec) {
+            caching::remember(self.server, self.session, step.spec.keys_in(step.args));
+        }
         let start = reply.written().len();
         let notifier = &self.server.instance.notifier;
         let before = self.drafts.get(&step.database).and_then(|draft| {
@@ -376,8 +381,13 @@ impl Running<'_, '_, '_, '_> {
             // EXEC has already cleared the watched keys.
             Some(Manner::Connection) if id == CommandId::Unwatch => reply.ok(),
             Some(Manner::Connection) => {
-                super::connection::run(server, self.session, id, step.args, reply);
+                let flow = super::connection::run(server, self.session, id, step.args, reply);
+                // The reply to a wrong password cannot be delayed here.
+                if matches!(flow, Flow::Elsewhere(_)) {
+                    reply.error(super::connection::WRONG_PASSWORD);
+                }
             }
+            _ if memory::is_about_server(id, step.args) => memory::run(server, step.args, reply),
             manner => return self.carry_out_on_data(manner, step, reply),
         }
         Ok(())

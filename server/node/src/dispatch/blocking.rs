@@ -60,6 +60,7 @@ pub(super) fn run(
         ticket: session.ticket(),
         peer: session.peer,
         name: session.name.clone(),
+        account: Arc::clone(&session.account),
     });
     let keys: Vec<Vec<u8>> = spec.keys_in(args).map(<[u8]>::to_vec).collect();
     for key in &keys {

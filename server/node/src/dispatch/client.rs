@@ -1,9 +1,11 @@
 //! `CLIENT` and its subcommands.
 
+use super::caching;
 use crate::clients::Client;
 use crate::pause::Paused;
 use crate::server::Server;
 use crate::session::{Replies, Session};
+use crate::tracking::Tracking;
 use std::time::Duration;
 use tandem_proto::command::{CommandId, write_help};
 use tandem_proto::number::parse_i64;
@@ -25,7 +27,17 @@ pub(super) fn run(server: &Server, session: &mut Session, args: &[&[u8]], reply:
             Err(refusal) => reply.error(&refusal),
         },
         (b"setinfo", [what, value]) => set_info(server, session, what, value, reply),
-        (b"info" | b"list", filters) => list(server, session, &sub, filters, reply),
+        (b"info", _) => reply.verbatim(*b"txt", session.describe(server).as_bytes()),
+        (b"list", filters) => list(server, session, filters, reply),
+        (b"tracking", [switch, options @ ..]) => {
+            match caching::set_tracking(server, session, switch, options) {
+                Ok(()) => reply.ok(),
+                Err(refusal) => reply.error(&refusal),
+            }
+        }
+        (b"caching", [word]) => caching::opt(session, word, reply),
+        (b"getredir", _) => reply.integer(Tracking::redirect_id(session.tracking.as_deref())),
+        (b"trackinginfo", _) => caching::describe(session, reply),
         (b"unblock", [id, reason @ ..]) => unblock(server, id, reason, reply),
         (b"pause", [milliseconds, mode @ ..]) => pause(server, milliseconds, mode, reply),
         (b"unpause", _) => {
@@ -128,18 +140,11 @@ fn set_info(server: &Server, session: &Session, what: &[u8], value: &[u8], reply
     reply.ok();
 }
 
-/// CLIENT INFO, and CLIENT LIST [TYPE type] [ID id ...]
-fn list(
-    server: &Server,
-    session: &mut Session,
-    sub: &[u8],
-    filters: &[&[u8]],
-    reply: &mut Reply<'_>,
-) {
+/// CLIENT LIST [TYPE type] [ID id ...]
+fn list(server: &Server, session: &Session, filters: &[&[u8]], reply: &mut Reply<'_>) {
     session.show();
     let mut clients = server.clients.list();
     match filters {
-        [] if sub == b"info" => clients.retain(|(id, _)| *id == session.id),
         [] => {}
         [option, kind] if option.eq_ignore_ascii_case(b"type") => match of_type(kind) {
             Ok(is_meant) => clients.retain(|(_, client)| is_meant(client)),
@@ -211,7 +216,9 @@ fn kill(server: &Server, own: u64, words: &[&[u8]], reply: &mut Reply<'_>) {
                 Ok(is_meant) => clients.retain(|(_, client)| is_meant(client)),
                 Err(refusal) => return reply.error(&refusal),
             },
-            b"user" if *value == b"default" => {}
+            b"user" if server.instance.users.find(value).is_some() => {
+                clients.retain(|(_, client)| client.user.as_bytes() == *value);
+            }
             b"user" => {
                 let value = String::from_utf8_lossy(value);
                 return reply.error_display(format_args!("ERR No such user '{value}'"));

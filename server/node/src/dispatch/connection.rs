@@ -5,8 +5,10 @@ use super::flow::Flow;
 use super::pubsub;
 use crate::info::REDIS_VERSION;
 use crate::server::Server;
-use crate::session::Session;
+use crate::session::{Login, Session};
+use crate::users::{Account, Attempt};
 use std::sync::Arc;
+use tandem_acl::DEFAULT_USER;
 use tandem_proto::command::{CommandId, refuse_arity};
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::{Protocol, Reply};
@@ -71,22 +73,32 @@ pub(super) fn chosen_database(word: &[u8], count: u32) -> Result<u32, String> {
     }
 }
 
-/// Checks a password; `None` if no password is set. The only user is `default`.
-fn passes(server: &Server, user: Option<&[u8]>, password: &[u8]) -> Option<bool> {
-    if user.is_some_and(|user| user != b"default") {
-        return Some(false);
-    }
-    server.instance.config.read().takes_password(password)
+/// Returns the user if the password is valid.
+fn authenticate(server: &Server, user: &[u8], password: &[u8]) -> Option<Arc<Account>> {
+    let account = server.instance.users.find(user)?;
+    let is_valid = match server.instance.config.read().takes_password(password) {
+        Some(is_valid) if account.name == DEFAULT_USER => is_valid,
+        _ => account.user.accepts(password),
+    };
+    is_valid.then_some(account)
 }
 
-const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
+pub(super) const WRONG_PASSWORD: &str =
+    "WRONGPASS invalid username-password pair or user is disabled.";
 
 /// Rejects a password, with a delay that grows with the number of failures from the address.
-/// Clients that have authenticated before get no delay: they have nothing to guess, and may be in a
-/// transaction, which cannot wait.
-fn refuse_password(server: &Server, session: &Session, reply: &mut Reply<'_>) -> Flow {
+/// Clients with all permissions get no delay, because they have nothing to gain.
+fn refuse_password(server: &Server, session: &Session, user: &[u8], reply: &mut Reply<'_>) -> Flow {
+    let attempt = Attempt {
+        reason: "auth",
+        context: "toplevel",
+        object: "AUTH".to_owned(),
+        username: String::from_utf8_lossy(user).into_owned(),
+    };
+    let denials = &server.instance.users.denials;
+    denials.note(attempt, session.describe(server));
     let delay = server.instance.failures.note(session.peer, "client");
-    if delay.is_zero() || session.authenticated {
+    if delay.is_zero() || session.login == Login::Unrestricted {
         reply.error(WRONG_PASSWORD);
         return Flow::Next;
     }
@@ -98,96 +110,87 @@ fn refuse_password(server: &Server, session: &Session, reply: &mut Reply<'_>) ->
 
 fn auth(server: &Server, session: &mut Session, words: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
     let (user, password) = match words {
-        [password] => (None, *password),
-        [user, password] => (Some(*user), *password),
+        [_] if server.instance.users.default_account().user.is_open() => {
+            reply.error(
+                "ERR AUTH <password> called without any password configured for the default user. \
+                 Are you sure your configuration is correct?",
+            );
+            return Flow::Next;
+        }
+        [password] => (DEFAULT_USER.as_bytes(), *password),
+        [user, password] => (*user, *password),
         _ => {
             reply.error("ERR syntax error");
             return Flow::Next;
         }
     };
-    match passes(server, user, password) {
-        None if user.is_some() => reply.ok(),
-        None => reply.error(
-            "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
-        ),
-        Some(true) => {
-            session.authenticated = true;
-            reply.ok();
-        }
-        Some(false) => return refuse_password(server, session, reply),
-    }
+    let Some(account) = authenticate(server, user, password) else {
+        return refuse_password(server, session, user, reply);
+    };
+    session.set_account(server, account, true);
+    reply.ok();
     Flow::Next
+}
+
+/// Arguments of `HELLO`.
+#[derive(Default)]
+struct Hello<'a> {
+    protocol: Option<Protocol>,
+    /// User and password.
+    credentials: Option<(&'a [u8], &'a [u8])>,
+    name: Option<&'a [u8]>,
+}
+
+impl<'a> Hello<'a> {
+    fn parse(args: &[&'a [u8]]) -> Result<Self, String> {
+        let mut hello = Self::default();
+        let mut words = args[1..].iter().copied();
+        if let Some(version) = words.next() {
+            hello.protocol = Some(match parse_i64(version) {
+                Some(2) => Protocol::Resp2,
+                Some(3) => Protocol::Resp3,
+                Some(_) => return Err("NOPROTO unsupported protocol version".into()),
+                None => return Err("ERR Protocol version is not an integer or out of range".into()),
+            });
+        }
+        while let Some(word) = words.next() {
+            let option = String::from_utf8_lossy(word);
+            let refusal = || format!("ERR Syntax error in HELLO option '{option}'");
+            let mut value = || words.next().ok_or_else(refusal);
+            match word.to_ascii_lowercase().as_slice() {
+                b"auth" => hello.credentials = Some((value()?, value()?)),
+                b"setname" => client::check_text(hello.name.insert(value()?), "Client names")?,
+                _ => return Err(refusal()),
+            }
+        }
+        Ok(hello)
+    }
 }
 
 fn hello(server: &Server, session: &mut Session, args: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
-    if let Some((user, password)) = credentials(args)
-        && passes(server, Some(user), password) == Some(false)
-    {
-        return refuse_password(server, session, reply);
+    let Ok(hello) = Hello::parse(args).inspect_err(|refusal| reply.error(refusal)) else {
+        return Flow::Next;
+    };
+    if let Some((user, password)) = hello.credentials {
+        let Some(account) = authenticate(server, user, password) else {
+            return refuse_password(server, session, user, reply);
+        };
+        session.set_account(server, account, true);
     }
-    greet(server, session, args, reply);
+    greet(server, session, &hello, reply);
     Flow::Next
 }
 
-/// Returns the user and password in the arguments of `HELLO`.
-fn credentials<'a>(args: &[&'a [u8]]) -> Option<(&'a [u8], &'a [u8])> {
-    let mut words = args.iter().skip(2).copied();
-    loop {
-        let word = words.next()?;
-        if word.eq_ignore_ascii_case(b"auth") {
-            return words.next().zip(words.next());
-        }
-        // Skips the value of another option.
-        words.next()?;
-    }
-}
-
-fn greet(server: &Server, session: &mut Session, args: &[&[u8]], reply: &mut Reply<'_>) {
-    let mut protocol = session.protocol;
-    let mut name = None;
-    let mut words = args[1..].iter();
-    if let Some(version) = words.next() {
-        protocol = match parse_i64(version) {
-            Some(2) => Protocol::Resp2,
-            Some(3) => Protocol::Resp3,
-            Some(_) => return reply.error("NOPROTO unsupported protocol version"),
-            None => {
-                return reply.error("ERR Protocol version is not an integer or out of range");
-            }
-        };
-    }
-    while let Some(word) = words.next() {
-        let option = String::from_utf8_lossy(word);
-        let refusal = format!("ERR Syntax error in HELLO option '{option}'");
-        match word.to_ascii_lowercase().as_slice() {
-            b"auth" => {
-                let (Some(user), Some(password)) = (words.next(), words.next()) else {
-                    return reply.error(&refusal);
-                };
-                match passes(server, Some(user), password) {
-                    Some(true) | None => session.authenticated = true,
-                    Some(false) => return reply.error(WRONG_PASSWORD),
-                }
-            }
-            b"setname" => match words
-                .next()
-                .map(|name| (client::check_text(name, "Client names"), name))
-            {
-                Some((Ok(()), given)) => name = Some(*given),
-                Some((Err(refusal), _)) => return reply.error(&refusal),
-                None => return reply.error(&refusal),
-            },
-            _ => return reply.error(&refusal),
-        }
-    }
-    if !session.authenticated {
+fn greet(server: &Server, session: &mut Session, hello: &Hello<'_>, reply: &mut Reply<'_>) {
+    if !session.login.is_valid() {
         return reply.error(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time",
         );
     }
-    if let Some(name) = name {
+    if let Some(name) = hello.name {
         client::set_name(server, session, name);
     }
+    let protocol = hello.protocol.unwrap_or(session.protocol);
     session.protocol = protocol;
     reply.set_protocol(protocol);
     reply.map(7);

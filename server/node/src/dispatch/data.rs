@@ -1,5 +1,6 @@
 //! Commands on keys: lock, execute, commit.
 
+use super::memory;
 use super::waiters::serve_waiting;
 use crate::io::Turn;
 use crate::keyspace_events::{Ran, transfer};
@@ -207,6 +208,10 @@ fn several(
     reply: &mut Reply<'_>,
     turn: &mut Turn,
 ) -> Result<(), StoreError> {
+    if memory::is_about_server(spec.id, args) {
+        memory::run(server, args, reply);
+        return Ok(());
+    }
     if let Some(request) = CopyRequest::parse(spec.id, args)
         && let Some(target) = request.database
         && i64::from(target) != i64::from(session.database)
@@ -225,6 +230,9 @@ fn several(
         args,
         has_changed: !turn.effects.is_empty(),
     };
+    if spec.id == CommandId::MSet && ran.has_changed {
+        server.tracker.invalidate_in_order(keys());
+    }
     match commit(&mut locked, session, turn) {
         Err(StoreError::TooLarge { .. }) if is_removal(spec.id) => {
             remove_in_parts(&mut locked, keys(), session, turn)?;

@@ -1,11 +1,13 @@
 //! Whether a command waits until CLIENT PAUSE is over.
 
+use super::acl;
 use super::atomic::Step;
 use super::eval;
+use crate::io::Turn;
 use crate::pause::Paused;
 use crate::server::Server;
 use crate::session::Session;
-use tandem_proto::command::{CommandId, CommandSpec, Flags, lookup};
+use tandem_proto::command::{CommandId, CommandSpec, Flags, Named, lookup};
 
 /// Whether a command waits during a pause.
 #[cold]
@@ -15,6 +17,7 @@ pub(super) fn has_to_wait(
     paused: Paused,
     spec: &'static CommandSpec,
     args: &[&[u8]],
+    turn: &mut Turn,
 ) -> bool {
     use CommandId::{Auth, Client, Exec, Hello};
     let is_ordinary =
@@ -23,17 +26,17 @@ pub(super) fn has_to_wait(
         return true;
     }
     match &session.transaction {
-        None => writes(server, spec, args),
+        None => writes(server, spec, args, turn),
         Some(transaction) if spec.id == Exec => transaction.commands.iter().any(|words| {
             let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-            lookup(words[0]).is_some_and(|spec| writes(server, spec, &words))
+            lookup(words[0]).is_some_and(|spec| writes(server, spec, &words, turn))
         }),
         Some(_) => false,
     }
 }
 
 /// Whether a command writes or publishes. A script does unless it says that it does not.
-fn writes(server: &Server, spec: &'static CommandSpec, args: &[&[u8]]) -> bool {
+fn writes(server: &Server, spec: &'static CommandSpec, args: &[&[u8]], turn: &mut Turn) -> bool {
     use CommandId::{Eval, EvalSha, FCall, Publish, SPublish};
     match spec.id {
         Publish | SPublish => true,
@@ -44,7 +47,11 @@ fn writes(server: &Server, spec: &'static CommandSpec, args: &[&[u8]]) -> bool {
                 args,
                 database: 0,
             },
+            turn,
         ),
-        _ => spec.is_write(),
+        _ => {
+            let named = Named::of(spec, args);
+            named.is_write() || acl::changes_users(named)
+        }
     }
 }

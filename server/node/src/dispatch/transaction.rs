@@ -1,13 +1,14 @@
 //! `MULTI`, `EXEC`, `DISCARD` and `WATCH`. A transaction writes one record per database.
 
+use super::acl::changes_users;
 use super::atomic::{self, Bundle, Ended, Step, runs_script};
 use super::data::database;
 use super::eval::{reached_by, run_script, set_limit};
 use crate::io::Turn;
 use crate::server::Server;
-use crate::session::{Session, Transaction, Watched};
+use crate::session::{Login, Session, Transaction, Watched};
 use std::sync::Arc;
-use tandem_proto::command::{CommandId, CommandSpec, Flags, lookup};
+use tandem_proto::command::{CommandId, CommandSpec, Flags, Named, lookup};
 use tandem_proto::reply::Reply;
 use tandem_store::StoreError;
 
@@ -34,7 +35,11 @@ pub(super) fn queue(
     let Some(transaction) = &mut session.transaction else {
         return;
     };
-    if spec.flags.contains(Flags::NO_MULTI) {
+    // A transaction would let a user guess passwords without any delay.
+    let guesses = session.login == Login::Restricted && spec.flags.contains(Flags::NO_AUTH);
+    // Users are changed before the watched keys are checked.
+    let is_conditional = !session.watched.is_empty() && changes_users(Named::of(spec, args));
+    if spec.flags.contains(Flags::NO_MULTI) || guesses || is_conditional {
         transaction.broken = true;
         reply.error("ERR Command not allowed inside a transaction");
         return;
@@ -124,9 +129,20 @@ fn exec(
         .map(|command| command.iter().map(Vec::as_slice).collect())
         .collect();
     let steps = steps(&words, session.database, server.instance.store.count());
-    if steps.iter().any(|step| step.spec.is_write())
-        && let Err(refusal) = server.accepts_writes()
-    {
+    // The role and the permissions may have changed since the commands were queued.
+    let admit = |step: &Step<'_>| {
+        session.authorize(
+            server,
+            (Named::of(step.spec, step.args), step.args),
+            "multi",
+        )?;
+        if step.spec.is_write() {
+            server.accepts_writes()
+        } else {
+            Ok(())
+        }
+    };
+    if let Err(refusal) = steps.iter().try_for_each(admit) {
         reply.error_display(format_args!(
             "EXECABORT Transaction discarded because of: {refusal}"
         ));

@@ -3,6 +3,7 @@
 use crate::io::Turn;
 use crate::server::Server;
 use crate::serving::serve;
+use crate::tracking::set_writer;
 use std::sync::Arc;
 use tandem_store::{Database, Locked, StoreError};
 
@@ -18,6 +19,8 @@ pub(super) fn serve_waiting<'d>(
     if ready.is_empty() {
         return Ok(());
     }
+    // The following writes are those of other clients.
+    set_writer(None);
     for answer in serve(&server.instance, database, locked, ready)? {
         let (number, receipt) = &answer.write;
         turn.wrote(*number, receipt);

@@ -101,6 +101,7 @@ impl Batch {
                     return false;
                 }
                 Flow::Apart => {
+                    connection.runs_script = true;
                     connection.hold = Hold::Elsewhere;
                     return false;
                 }
@@ -126,7 +127,7 @@ impl Batch {
         session.buffered = input.len();
         // `AUTH` changes the limits for the requests after it.
         let queued = session.transaction.as_ref().map_or(0, |queue| queue.bytes);
-        let (bounds, most) = if session.authenticated {
+        let (bounds, most) = if session.login.is_valid() {
             (*limits, COMMANDS_MAX)
         } else {
             (Limits::unauthenticated(), 1)

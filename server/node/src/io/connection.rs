@@ -3,9 +3,11 @@
 use super::socket::Socket;
 use super::turn::Turn;
 use crate::dispatch::Wait;
-use crate::session::Session;
+use crate::server::Server;
+use crate::session::{Login, Session};
 use std::io::{self, Read, Write};
 use std::time::{Duration, Instant};
+use tandem_proto::reply::Reply;
 
 /// Size of a read. Connections that have sent more than this get a larger buffer.
 const READ_BYTES: usize = 64 << 10;
@@ -78,6 +80,8 @@ pub(crate) struct Connection {
     pub hold: Hold,
     /// Keys and timeout of a blocked command.
     pub wait: Option<Wait>,
+    /// Whether a script of the client runs on another thread.
+    pub runs_script: bool,
     /// Whether to close the connection after all replies were sent.
     pub closing: bool,
     /// Whether to close the connection as soon as it is idle, because its client should connect to
@@ -113,6 +117,7 @@ impl Connection {
             session,
             hold: Hold::Open,
             wait: None,
+            runs_script: false,
             closing: false,
             leaving: false,
             is_withheld: false,
@@ -133,6 +138,25 @@ impl Connection {
     /// Whether the connection waits for a reply or for the log.
     pub(crate) fn is_held(&self) -> bool {
         self.hold != Hold::Open || self.is_withheld
+    }
+
+    /// Applies changes of the user and writes waiting invalidations. Called between commands.
+    #[inline]
+    pub(crate) fn catch_up(&mut self, server: &Server) {
+        let session = &mut self.session;
+        session.review(server);
+        self.closing |= session.login == Login::Revoked;
+        if !session.mailbox.has_pending() {
+            return;
+        }
+        // An invalidation must not overtake the reply that it concerns.
+        let is_served = self.wait.is_some() && server.instance.blocked.get(session.id).is_none();
+        if !self.runs_script && !is_served {
+            let mut reply = Reply::new(&mut self.output, session.protocol);
+            session
+                .mailbox
+                .deliver(session.subscriptions.is_some(), &mut reply);
+        }
     }
 
     /// Notes that the client has closed its end. It may still read replies.

@@ -19,6 +19,8 @@ pub enum Message {
     Publication(Arc<Publication>, Arc<Vec<Ticket>>),
     /// A command to be shown to a client that has sent `MONITOR`.
     Shown(Ticket, Arc<[u8]>),
+    /// Invalidations wait in the mailbox of a connection.
+    Invalidated(Ticket),
     /// Closes the connection with this id (`CLIENT KILL`).
     Kill(u64),
     /// Disconnects clients that have written, each between two commands.

@@ -60,6 +60,8 @@ pub struct Worker {
     turn: Turn,
     limits: Limits,
     housekept: Instant,
+    /// Generation of the users that was applied to all connections.
+    reviewed: u64,
 }
 
 impl std::fmt::Debug for Worker {
@@ -96,6 +98,7 @@ impl Worker {
             turn: Turn::new(counts),
             limits: Limits::default(),
             housekept: Instant::now(),
+            reviewed: 0,
         }
     }
 
@@ -163,7 +166,10 @@ impl Worker {
 
     fn drain_inbox(&mut self) -> bool {
         let mut stop = false;
-        for message in self.inbox.take() {
+        let messages = self.inbox.take();
+        // Before any publication is delivered to a user that has lost its channel.
+        self.review_users();
+        for message in messages {
             match message {
                 Message::Connection(socket, is_encrypted) => self.admit(socket, is_encrypted),
                 Message::Reply(ticket, reply, writes) => self.unblock(ticket, &reply, writes),
@@ -171,6 +177,12 @@ impl Worker {
                     self.deliver(&publication, &listeners);
                 }
                 Message::Shown(ticket, line) => self.show(ticket, &line),
+                Message::Invalidated(ticket) => {
+                    if let Some(connection) = self.connections.get_mut(ticket.slot) {
+                        connection.catch_up(&self.server);
+                        self.sending.push(ticket.slot);
+                    }
+                }
                 Message::Kill(id) => {
                     let found = self.connections.iter().find(|(_, c)| c.session.id == id);
                     if let Some(slot) = found.map(|(slot, _)| slot) {
@@ -191,6 +203,17 @@ impl Worker {
             }
         }
         stop
+    }
+
+    /// Applies changes of users to idle connections, too.
+    fn review_users(&mut self) {
+        let generation = self.server.instance.users.generation();
+        if std::mem::replace(&mut self.reviewed, generation) != generation {
+            for (slot, connection) in &mut self.connections {
+                connection.catch_up(&self.server);
+                self.sending.push(slot);
+            }
+        }
     }
 
     fn admit(&mut self, socket: std::net::TcpStream, is_encrypted: bool) {
@@ -287,7 +310,7 @@ impl Worker {
             if connection.session.takes_reply() {
                 connection.output.extend_from_slice(reply);
             }
-            connection.hold = Hold::Open;
+            (connection.hold, connection.runs_script) = (Hold::Open, false);
             self.serve(ticket.slot);
         }
     }
@@ -342,6 +365,8 @@ impl Worker {
             self.close(slot);
             return;
         }
+        // After the read, so that a request sees all changes that were acknowledged before it.
+        connection.catch_up(&self.server);
         let unsent = connection.unsent();
         connection.session.touch_at(self.turn.clock);
         while connection.may_run() && connection.worth_parsing() {
@@ -357,6 +382,7 @@ impl Worker {
             }
         }
         connection.return_unused(&mut self.input);
+        connection.catch_up(&self.server);
         connection.session.buffered = 0;
         connection.session.show();
         if connection.hold == Hold::Paused {

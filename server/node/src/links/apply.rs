@@ -128,11 +128,15 @@ impl Puller {
             if !progress.switched.is_empty() && !session.is_resyncing() {
                 *self.dial.requested_resync.lock() = None;
             }
+
+            // Before the ack, so that `WAIT` also waits until changed users are in effect.
             if changed.contains(&SYSTEM) {
-                self.shared
-                    .instance
-                    .refresh_catalog()
-                    .map_err(ReceiveError::from)?;
+                let instance = &self.shared.instance;
+                instance.refresh_catalog().map_err(ReceiveError::from)?;
+                let loaded = instance
+                    .users
+                    .load_stored(&instance.store, instance.clock.now());
+                loaded.map_err(ReceiveError::from)?;
             }
             self.note(progress);
             if !answer.is_empty() {

@@ -185,3 +185,22 @@ fn statistics_count_traffic_and_commands_until_they_are_reset() {
     let hits = client.info("stats", "keyspace_hits");
     assert_eq!(hits.as_deref(), Some("0"));
 }
+
+#[test]
+fn memory_modules_and_cluster_commands_answer_as_a_standalone_server() {
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    let disabled = "ERR This instance has cluster support disabled";
+    client.expect(&[
+        ("MSET a 1 b 2", "OK"),
+        ("MODULE LIST", "[]"),
+        ("READONLY", disabled),
+        ("CLUSTER KEYSLOT a", disabled),
+        ("MULTI", "OK"),
+        ("MEMORY PURGE", "QUEUED"),
+        ("EXEC", "[OK]"),
+    ]);
+    assert!(client.line("MEMORY STATS").contains(" keys.count 2 "));
+    assert!(client.line("MEMORY DOCTOR").contains("not throttled"));
+    assert!(client.error(&["SWAPDB", "0", "1"]).contains("SELECT"));
+}

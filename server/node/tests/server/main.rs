@@ -3,6 +3,7 @@
 #![expect(clippy::panic, reason = "what cannot go on fails the test")]
 
 mod acknowledged;
+mod acl;
 mod against_redis;
 mod basics;
 mod blocking;
@@ -26,4 +27,5 @@ mod replicas;
 mod restart;
 mod scripts;
 mod support;
+mod tracking;
 mod upkeep;

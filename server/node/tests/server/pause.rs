@@ -164,3 +164,26 @@ fn slow_commands_are_kept_by_the_latency_monitor() {
     );
     assert_eq!(histogram(&mut client, &["x", "CLIENT"]), ["client|list"]);
 }
+
+#[test]
+fn a_pause_of_writes_uses_the_current_flags_of_a_function() {
+    let site = Site::start(&[]);
+    let mut admin = site.client();
+    let mut load_and_pause = |flags: &str| {
+        let function =
+            format!("function_name='f', callback=function() return 7 end, flags={{{flags}}}");
+        let code = format!("#!lua name=l\nredis.register_function{{{function}}}");
+        admin.ok(&["CLIENT", "UNPAUSE"]);
+        admin.text(&["FUNCTION", "LOAD", "REPLACE", &code]);
+        admin.ok(&["CLIENT", "PAUSE", "100000", "WRITE"]);
+    };
+    load_and_pause("'no-writes'");
+    site.client().expect(&[("FCALL f 0", "7")]);
+    load_and_pause("");
+    let _waiting = ["FCALL f 0", "FUNCTION FLUSH", "ACL SETUSER u"].map(|line| {
+        let mut client = site.client();
+        client.send(format!("{line}\r\n").as_bytes());
+        client
+    });
+    wait_for_blocked(&mut admin, "3");
+}

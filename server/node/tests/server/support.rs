@@ -249,6 +249,25 @@ impl Client {
         assert_eq!(self.call(args), Value::Simple("OK".to_owned()));
     }
 
+    /// Runs a command whose words are separated by spaces, and returns the next message as text.
+    pub(crate) fn line(&mut self, line: &str) -> String {
+        self.ask(&line.split_whitespace().collect::<Vec<_>>());
+        self.next_line()
+    }
+
+    /// Returns the next message as text, such as `[invalidate [k]]`.
+    pub(crate) fn next_line(&mut self) -> String {
+        flatten(&self.reply())
+    }
+
+    /// Runs commands and compares their replies.
+    #[track_caller]
+    pub(crate) fn expect(&mut self, exchanges: &[(&str, &str)]) {
+        for (line, expected) in exchanges {
+            assert_eq!(self.line(line), *expected, "{line}");
+        }
+    }
+
     /// One field of INFO.
     pub(crate) fn info(&mut self, section: &str, field: &str) -> Option<String> {
         let text = self.text(&["INFO", section]);
@@ -256,6 +275,26 @@ impl Client {
         text.lines()
             .find_map(|line| line.strip_prefix(&wanted).map(ToOwned::to_owned))
     }
+}
+
+fn flatten(value: &Value) -> String {
+    let parts: Vec<String> = match value {
+        Value::Array(all) | Value::Set(all) | Value::Push(all) => all.iter().map(flatten).collect(),
+        Value::Map(pairs) => pairs
+            .iter()
+            .flat_map(|(k, v)| [k, v])
+            .map(flatten)
+            .collect(),
+        Value::Null => return "nil".to_owned(),
+        Value::Integer(number) => return number.to_string(),
+        Value::Error(text) => return text.clone(),
+        _ => {
+            return value
+                .as_str()
+                .map_or_else(|| format!("{value:?}"), Into::into);
+        }
+    };
+    format!("[{}]", parts.join(" "))
 }
 
 /// A byte string as a reply.

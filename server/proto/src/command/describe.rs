@@ -1,7 +1,7 @@
 //! The answers of `COMMAND` and its subcommands, from the table.
 
 use super::keys::{KeySpec, Place, legacy_range};
-use super::{Access, Chosen, CommandId, CommandSpec, Flags, Group, Named, all, lookup, syntax};
+use super::{Access, Category, Chosen, CommandId, CommandSpec, Flags, Named, all, lookup, syntax};
 use crate::glob;
 use crate::reply::Reply;
 
@@ -135,8 +135,9 @@ fn write_info(named: Named, reply: &mut Reply<'_>) {
     reply.integer(first.into());
     reply.integer(last.into());
     reply.integer(step.into());
-    reply.set(categories(spec).count());
-    categories(spec).for_each(|name| reply.simple(name));
+    let categories = Category::ALL.iter().filter(|one| one.contains(named));
+    reply.set(categories.clone().count());
+    categories.for_each(|one| reply.simple(&format!("@{}", one.name)));
     reply.array(0);
     write_key_specifications(spec.keys, reply);
     let subs = if named.sub.is_some() {
@@ -149,44 +150,6 @@ fn write_info(named: Named, reply: &mut Reply<'_>) {
         let sub = Some(sub);
         write_info(Named { spec, sub }, reply);
     }
-}
-
-/// The categories that Redis' access lists would put the command in, derived from its flags.
-fn categories(spec: &CommandSpec) -> impl Iterator<Item = &'static str> {
-    use CommandId::{Command, FlushAll, FlushDb, Info, Keys, Role, Wait, WaitAof};
-    let has = |flag| spec.flags.contains(flag);
-    let of_data = has(Flags::WRITE) || has(Flags::READONLY);
-    let is_admin = has(Flags::ADMIN) || spec.id == Role;
-    let is_dangerous = is_admin || matches!(spec.id, Keys | FlushDb | FlushAll | Info);
-    let is_connection =
-        spec.group == Group::Connection || matches!(spec.id, Command | Wait | WaitAof);
-    [
-        (
-            of_data && !spec.group.is_typed() && spec.group != Group::Scripting,
-            "@keyspace",
-        ),
-        (has(Flags::READONLY), "@read"),
-        (has(Flags::WRITE), "@write"),
-        (spec.group == Group::Hash, "@hash"),
-        (spec.group == Group::Set, "@set"),
-        (spec.group == Group::Zset, "@sortedset"),
-        (spec.group == Group::List, "@list"),
-        (spec.group == Group::Geo, "@geo"),
-        (spec.group == Group::String, "@string"),
-        (spec.group == Group::Bitmap, "@bitmap"),
-        (spec.group == Group::HyperLogLog, "@hyperloglog"),
-        (spec.group == Group::Stream, "@stream"),
-        (is_admin, "@admin"),
-        (has(Flags::FAST), "@fast"),
-        (!has(Flags::FAST), "@slow"),
-        (has(Flags::BLOCKING), "@blocking"),
-        (is_dangerous, "@dangerous"),
-        (is_connection, "@connection"),
-        (spec.group == Group::Transactions, "@transaction"),
-        (spec.group == Group::Scripting, "@scripting"),
-    ]
-    .into_iter()
-    .filter_map(|(holds, name)| holds.then_some(name))
 }
 
 /// Writes key specifications: flags, where the search begins, how the keys are found from there.
@@ -337,7 +300,7 @@ fn list(filter: &[&[u8]], reply: &mut Reply<'_>) {
         return match kind.to_ascii_lowercase().as_slice() {
             b"module" => reply.array(0),
             b"aclcat" => write_names(reply, |named| {
-                categories(named.spec).any(|name| name.as_bytes()[1..].eq_ignore_ascii_case(value))
+                Category::find(value).is_some_and(|category| category.contains(named))
             }),
             b"pattern" => write_names(reply, |named| {
                 glob::matches_ignoring_case(value, named.name().as_bytes())

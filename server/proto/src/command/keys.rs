@@ -179,11 +179,25 @@ fn find_behind(words: &[&str], from: usize, args: &[&[u8]]) -> usize {
     found
 }
 
+/// Returns the index after `word`, or the number of arguments. A group or consumer of that name is
+/// not the word.
+fn find_streams(word: &str, args: &[&[u8]]) -> usize {
+    let mut at = 1;
+    while at < args.len() && !args[at].eq_ignore_ascii_case(word.as_bytes()) {
+        at += if args[at].eq_ignore_ascii_case(b"group") {
+            3
+        } else {
+            1
+        };
+    }
+    args.len().min(at + 1)
+}
+
 impl KeySpec {
     /// Returns the indexes of these keys among `args`: none where the arguments are not as the command
     /// takes them.
     #[inline]
-    pub(super) fn indexes(&self, args: &[&[u8]]) -> StepBy<Range<usize>> {
+    pub fn indexes(&self, args: &[&[u8]]) -> StepBy<Range<usize>> {
         let (first, end, step) = match self.place {
             Place::Range { first, last, step } => {
                 let end = if last < 0 {
@@ -204,12 +218,8 @@ impl KeySpec {
                 let found = find_behind(words, from.into(), args);
                 (found, found + usize::from(found > 0), 1)
             }
-            Place::Halved { word, from } => {
-                let is_word = |arg: &&[u8]| arg.eq_ignore_ascii_case(word.as_bytes());
-                let mut rest = args.iter().skip(from.into());
-                let first = rest
-                    .position(is_word)
-                    .map_or(args.len(), |at| at + usize::from(from) + 1);
+            Place::Halved { word, .. } => {
+                let first = find_streams(word, args);
                 (first, first + (args.len() - first) / 2, 1)
             }
             Place::Content => (0, 0, 1),

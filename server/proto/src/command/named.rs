@@ -1,6 +1,6 @@
 //! A command or one of its subcommands: `config` as well as `config|get`.
 
-use super::{Chosen, CommandSpec, Subcommand, all, lookup};
+use super::{Chosen, CommandId, CommandSpec, Flags, Subcommand, all, lookup};
 use std::borrow::Cow;
 
 /// A command, or one of its subcommands.
@@ -62,6 +62,23 @@ impl Named {
                 place.unwrap_or(self.spec.id as usize)
             }
         }
+    }
+
+    /// Whether it is a subcommand with one of these names.
+    pub fn is_one_of(self, names: &[&str]) -> bool {
+        self.sub.is_some_and(|sub| names.contains(&sub.name))
+    }
+
+    /// Whether a flag of the command applies. None applies to `HELP`.
+    pub(super) fn has(self, flag: Flags) -> bool {
+        self.spec.flags.contains(flag) && !self.is_one_of(&["help"])
+    }
+
+    /// Whether it changes keys or functions.
+    pub fn is_write(self) -> bool {
+        self.has(Flags::WRITE)
+            || (self.spec.id == CommandId::Function
+                && self.is_one_of(&["delete", "flush", "load", "restore"]))
     }
 
     /// Returns the name in lower case.

@@ -35,6 +35,7 @@ impl CommandSpec {
     /// Returns the subcommands, empty for a command without.
     pub fn subcommands(&self) -> &'static [Subcommand] {
         match self.id {
+            CommandId::Acl => ACL,
             CommandId::Client => CLIENT,
             CommandId::Cluster => CLUSTER,
             CommandId::Command => COMMAND,
@@ -42,6 +43,7 @@ impl CommandSpec {
             CommandId::Function => FUNCTION,
             CommandId::Latency => LATENCY,
             CommandId::Memory => MEMORY,
+            CommandId::Module => MODULE,
             CommandId::Object => OBJECT,
             CommandId::PubSub => PUBSUB,
             CommandId::Script => SCRIPT,
@@ -84,8 +86,25 @@ macro_rules! subcommands {
     };
 }
 
+subcommands! { ACL:
+    "cat" -2 "6.0.0" "[category]" "Returns the categories, or the commands in one of them.",
+    "deluser" -3 "6.0.0" "username..." "Removes users and closes their connections.",
+    "dryrun" -4 "7.0.0" "username command [arg...]" "Checks whether a user may run a command.",
+    "genpass" -2 "6.0.0" "[bits]" "Returns a random password.",
+    "getuser" 3 "6.0.0" "username" "Describes a user.",
+    "list" 2 "6.0.0" "" "Returns all users in the format of an ACL file.",
+    "load" 2 "6.0.0" "" "Reads the ACL file now.",
+    "log" -2 "6.0.0" "[count | RESET]" "Returns or removes denied commands and failed logins.",
+    "save" 2 "6.0.0" "" "Syncs the changes of users to disk.",
+    "setuser" -3 "6.0.0" "username [rule...]" "Creates or changes a user.",
+    "users" 2 "6.0.0" "" "Returns the names of all users.",
+    "whoami" 2 "6.0.0" "" "Returns the user of the connection.",
+}
+
 subcommands! { CLIENT:
+    "caching" 3 "6.0.0" "(YES | NO)" "Sets whether the keys of the next command are tracked.",
     "getname" 2 "2.6.9" "" "Returns the name of the connection.",
+    "getredir" 2 "6.0.0" "" "Returns the id of the connection that receives invalidations.",
     "id" 2 "5.0.0" "" "Returns the id of the connection.",
     "info" 2 "6.2.0" "" "Describes the connection.",
     "kill" -3 "2.4.0"
@@ -104,16 +123,27 @@ subcommands! { CLIENT:
     "setinfo" 4 "7.2.0" "(LIB-NAME libname | LIB-VER libver)"
         "Sets the name or the version of the client library.",
     "setname" 3 "2.6.9" "connection-name" "Names the connection.",
+    "tracking" -3 "6.0.0"
+        "(ON | OFF) [REDIRECT client-id] [(PREFIX prefix)...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]"
+        "Enables or disables invalidations for client-side caching.",
+    "trackinginfo" 2 "6.2.0" "" "Returns the tracking options of the connection.",
     "unblock" -3 "5.0.0" "client-id [TIMEOUT | ERROR]"
         "Ends the wait of a client that a blocking command holds.",
     "unpause" 2 "6.2.0" "" "Ends a pause.",
 }
 
 subcommands! { CLUSTER:
+    "countkeysinslot" 3 "3.0.0" "slot" "Returns an error: there is no slot cluster.",
+    "getkeysinslot" 4 "3.0.0" "slot count" "Returns an error: there is no slot cluster.",
     "info" 2 "3.0.0" "" "Returns an error: there is no slot cluster.",
+    "keyslot" 3 "3.0.0" "key" "Returns an error: there is no slot cluster.",
+    "links" 2 "7.0.0" "" "Returns an error: there is no slot cluster.",
     "myid" 2 "3.0.0" "" "Returns an error: there is no slot cluster.",
+    "myshardid" 2 "7.2.0" "" "Returns an error: there is no slot cluster.",
     "nodes" 2 "3.0.0" "" "Returns an error: there is no slot cluster.",
+    "replicas" 3 "5.0.0" "node-id" "Returns an error: there is no slot cluster.",
     "shards" 2 "7.0.0" "" "Returns an error: there is no slot cluster.",
+    "slaves" 3 "3.0.0" "node-id" "Returns an error: there is no slot cluster.",
     "slots" 2 "3.0.0" "" "Returns an error: there is no slot cluster.",
 }
 
@@ -160,7 +190,15 @@ subcommands! { LATENCY:
 }
 
 subcommands! { MEMORY:
+    "doctor" 2 "4.0.0" "" "Reports whether the memory budget is sufficient.",
+    "malloc-stats" 2 "4.0.0" "" "Reports that the allocator has no statistics.",
+    "purge" 2 "4.0.0" "" "Has no effect: the allocator returns unused memory by itself.",
+    "stats" 2 "4.0.0" "" "Returns figures about the use of memory.",
     "usage" -3 "4.0.0" "key [SAMPLES count]" "Returns the bytes of memory that a key takes.",
+}
+
+subcommands! { MODULE:
+    "list" 2 "4.0.0" "" "Returns an empty list: modules are not supported.",
 }
 
 subcommands! { OBJECT:

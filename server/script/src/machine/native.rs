@@ -9,7 +9,6 @@ use crate::script::digest;
 use mlua::{Lua, LuaString, Table, Value, Variadic};
 use std::rc::Rc;
 use tandem_proto::Protocol;
-use tandem_proto::command::lookup;
 
 /// The place of the function that is not of the sandbox: what called or raised.
 const SANDBOX: &str = "=sandbox";
@@ -35,11 +34,12 @@ pub(super) fn create(lua: &Lua, state: &Rc<State>, version: &str) -> mlua::Resul
         "position",
         lua.create_function(|lua, ()| Ok(position(lua)))?,
     )?;
-    let allows = |_: &Lua, words: Variadic<Value>| match words.first() {
-        Some(Value::String(name)) => Ok(lookup(&name.as_bytes()).map(|_| true)),
-        _ => Ok(None),
+    let shared = Rc::clone(state);
+    let dry_run = move |_: &Lua, ()| {
+        shared.is_dry_run.set(true);
+        Ok(())
     };
-    native.raw_set("allows", lua.create_function(allows)?)?;
+    native.raw_set("dry_run", lua.create_function(dry_run)?)?;
     let shared = Rc::clone(state);
     let log = move |lua: &Lua, (level, words): (i64, Variadic<Value>)| {
         let Some(level) = LogLevel::of(level) else {

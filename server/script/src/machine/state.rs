@@ -11,6 +11,8 @@ pub(super) struct State {
     /// Whether the script that runs has to end.
     pub(super) is_over: Box<dyn Fn() -> bool>,
     pub(super) is_stopped: Cell<bool>,
+    /// Whether the next command is only checked, for `redis.acl_check_cmd`.
+    pub(super) is_dry_run: Cell<bool>,
     /// Chosen by `redis.setresp`.
     pub(super) protocol: Cell<Protocol>,
     /// Of `math.random`.

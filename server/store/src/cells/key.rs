@@ -59,6 +59,7 @@ impl Cells {
         while let Some(effect) = reader.next_effect()? {
             debug_assert!(effect.key() == Some(key), "effects of a command on one key");
             self.note(&effect, dot.origin);
+            self.announce(shard, (hash, key), &effect);
             place = shard.apply((hash, key), place, &effect, (dot, stamp), context)?;
         }
         Ok(place)

@@ -5,6 +5,7 @@
 //! slice, which is done once in a while.
 
 use super::Database;
+use crate::cells::Cells;
 use crate::counts::has_end;
 use crate::error::StoreError;
 use crate::hash::{SHARDS, SLICES, hash_key, shard_of, slice_range};
@@ -82,9 +83,14 @@ impl Found {
     }
 
     /// Takes the keys that are past their end out of what is counted.
-    fn note(&self, shard: &mut Shard) {
+    fn note(&self, shard: &mut Shard, cells: &Cells) {
         for ended in &self.ended {
             let hash = hash_key(&ended.key);
+            if let Some(listener) = cells.listener.get()
+                && !shard.has_ended(hash)
+            {
+                listener.changed(hash, &ended.key);
+            }
             if ended.is_shown {
                 shard.note_leftovers(hash);
             } else {
@@ -125,7 +131,7 @@ impl Database {
         for (end, hash) in ahead {
             shard.enter(end, hash);
         }
-        found.note(&mut shard);
+        found.note(&mut shard, &self.cells);
         found
     }
 
@@ -167,7 +173,7 @@ impl Database {
             next = next.max(now + stamp_of_ms(WALK_MS * count));
         }
         shard.cold_due[slice] = next;
-        found.note(&mut shard);
+        found.note(&mut shard, &self.cells);
         Ok(found)
     }
 

@@ -36,8 +36,11 @@ const DATA: &str = "/data";
 const CONFIG: &str = "/etc/tandem";
 /// Where the Secret of `spec.tls` is mounted. The kubelet renews the files, and the server reads them again.
 const CERTIFICATE: &str = "/etc/tandem-tls";
+/// Mount point of the Secret of `spec.auth.usersSecretName`, which is renewed in the same way.
+const USERS: &str = "/etc/tandem-users";
+const USERS_KEY: &str = "users.acl";
 /// Permissions of these files: the group is that of the server.
-const CERTIFICATE_MODE: i32 = 0o440;
+const SECRET_MODE: i32 = 0o440;
 const HOST: &str = "kubernetes.io/hostname";
 const ZONE: &str = "topology.kubernetes.io/zone";
 const HEX_DIGITS: usize = 16;
@@ -61,12 +64,13 @@ pub const LINK_SECRET_KEY: &str = "link-secret";
 /// Hash of each part of what is wanted of a pod. A part that nobody wrote is left out, so that a new
 /// one changes nothing for those who do not use it.
 pub fn revision_parts(wanted: &Wanted, template: &Template) -> BTreeMap<&'static str, String> {
-    let parts: [(&'static str, Value); 6] = [
+    let parts: [(&'static str, Value); 7] = [
         // Without an image of its own a resource takes the operator's for new pods, and keeps old ones.
         ("image", json!(template.image)),
         ("resources", value(&template.resources)),
         ("config", value(&wanted.at_start)),
         ("auth", value(&wanted.valid.secret_name)),
+        ("users", value(&wanted.valid.users_secret)),
         ("tls", value(&wanted.valid.tls)),
         ("scheduling", value(&template.scheduling)),
     ];
@@ -183,6 +187,9 @@ fn container(wanted: &Wanted, template: &Template, instance: &DesiredInstance) -
     let mut mounts = vec![mount("data", DATA, false), mount("config", CONFIG, true)];
     if wanted.valid.tls.is_some() {
         mounts.push(mount("tls", CERTIFICATE, true));
+    }
+    if wanted.valid.users_secret.is_some() {
+        mounts.push(mount("users", USERS, true));
     }
     Container {
         name: CONTAINER.into(),
@@ -305,7 +312,9 @@ fn arguments(wanted: &Wanted, instance: &DesiredInstance) -> Vec<String> {
         .filter(|(key, _)| !is_said(key))
         .map(|(key, value)| (key, value.to_string()));
     let given = fixed.into_iter().chain(tls.into_iter().flatten());
-    let given = given.chain(hub).chain(open);
+    let users = wanted.valid.users_secret.as_ref();
+    let users = users.map(|_| ("aclfile", format!("{USERS}/{USERS_KEY}")));
+    let given = given.chain(hub).chain(open).chain(users);
     let all = given.chain(silence).chain(at_start);
     for (key, value) in all {
         arguments.extend([format!("--{key}"), value]);
@@ -357,15 +366,18 @@ fn secrets(wanted: &Wanted) -> Option<Vec<EnvVar>> {
 }
 
 fn volumes(wanted: &Wanted, instance: &DesiredInstance) -> Vec<Volume> {
-    let tls = wanted.valid.tls.as_ref().map(|tls| Volume {
-        name: "tls".into(),
+    let secret = |name: &str, secret: &str| Volume {
+        name: name.into(),
         secret: Some(SecretVolumeSource {
-            secret_name: Some(tls.secret_name.clone()),
-            default_mode: Some(CERTIFICATE_MODE),
+            secret_name: Some(secret.into()),
+            default_mode: Some(SECRET_MODE),
             ..SecretVolumeSource::default()
         }),
         ..Volume::default()
-    });
+    };
+    let valid = &wanted.valid;
+    let tls = valid.tls.iter().map(|tls| secret("tls", &tls.secret_name));
+    let users = valid.users_secret.iter().map(|name| secret("users", name));
     let volumes = [
         Volume {
             name: "data".into(),
@@ -384,7 +396,7 @@ fn volumes(wanted: &Wanted, instance: &DesiredInstance) -> Vec<Volume> {
             ..Volume::default()
         },
     ];
-    volumes.into_iter().chain(tls).collect()
+    volumes.into_iter().chain(tls).chain(users).collect()
 }
 
 /// Away from the others of its group first, from the other groups next; on a small cluster together

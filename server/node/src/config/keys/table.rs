@@ -1,11 +1,12 @@
 //! The table of keys.
 
 use super::super::value::{self, SECONDS_MAX};
-use super::super::{
-    AppendFsync, AuthClients, BootRole, EventClasses, GIB, LogLevel, MIB, OnLostPlace,
-    SERVER_ID_MAX, Secret,
-};
+use super::super::{EventClasses, GIB, MIB, SERVER_ID_MAX, Secret};
 use super::Change::{AtRunTime, AtStart, ByCommand};
+use super::words::{
+    AUTH_CLIENTS_WORDS, BOOT_ROLE_WORDS, CHANNEL_WORDS, FSYNC_WORDS, LOG_LEVEL_WORDS,
+    LOST_PLACE_WORDS,
+};
 use super::{Key, Read, read, show};
 use std::time::Duration;
 
@@ -25,35 +26,6 @@ macro_rules! key {
         }
     };
 }
-
-const FSYNC_WORDS: &[(&str, AppendFsync)] = &[
-    ("always", AppendFsync::Always),
-    ("everysec", AppendFsync::EverySec),
-    ("no", AppendFsync::No),
-];
-const AUTH_CLIENTS_WORDS: &[(&str, AuthClients)] = &[
-    ("yes", AuthClients::Yes),
-    ("no", AuthClients::No),
-    ("optional", AuthClients::Optional),
-];
-const BOOT_ROLE_WORDS: &[(&str, BootRole)] = &[
-    ("auto", BootRole::Auto),
-    ("resume", BootRole::Resume),
-    ("waiting", BootRole::Waiting),
-];
-const LOST_PLACE_WORDS: &[(&str, OnLostPlace)] = &[
-    ("merge", OnLostPlace::Merge),
-    ("report", OnLostPlace::Report),
-];
-/// Names of Redis, then those of Pika.
-const LOG_LEVEL_WORDS: &[(&str, LogLevel)] = &[
-    ("debug", LogLevel::Debug),
-    ("verbose", LogLevel::Verbose),
-    ("notice", LogLevel::Notice),
-    ("warning", LogLevel::Warning),
-    ("info", LogLevel::Notice),
-    ("error", LogLevel::Warning),
-];
 
 /// All keys, in the order of a new configuration file.
 pub(in super::super) static KEYS: &[Key] = &[
@@ -188,6 +160,13 @@ pub(in super::super) static KEYS: &[Key] = &[
         |c| show::output_limits(&c.client_output_buffer_limit)
     ),
     key!(
+        "tracking-table-max-keys",
+        AtRunTime,
+        One,
+        |c, v| c.tracking_table_max_keys = value::number(v, 0..=usize::MAX)?,
+        |c| c.tracking_table_max_keys.to_string()
+    ),
+    key!(
         "dir" | "db-path",
         AtStart,
         One,
@@ -277,6 +256,27 @@ pub(in super::super) static KEYS: &[Key] = &[
         One,
         |c, v| c.requirepass_file = read::path(v),
         |c| show::path(c.requirepass_file.as_ref())
+    ),
+    key!(
+        "aclfile",
+        AtStart,
+        One,
+        |c, v| c.aclfile = read::path(v),
+        |c| show::path(c.aclfile.as_ref())
+    ),
+    key!(
+        "acllog-max-len",
+        AtRunTime,
+        One,
+        |c, v| c.acllog_max_len = value::number(v, 0..=1_000_000)?,
+        |c| c.acllog_max_len.to_string()
+    ),
+    key!(
+        "acl-pubsub-default",
+        AtRunTime,
+        One,
+        |c, v| c.acl_pubsub_default = value::choice(v, CHANNEL_WORDS)?,
+        |c| show::word(CHANNEL_WORDS, c.acl_pubsub_default)
     ),
     key!(
         "masterauth-file",

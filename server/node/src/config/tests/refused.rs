@@ -116,8 +116,8 @@ fn wrong_arguments_are_named_with_their_remedy() {
         ),
         (
             &["--rename-command", "FLUSHALL", ""],
-            "command line: `rename-command` is not supported: there is only one password, which allows \
-             everything; set `requirepass`, and restrict access by other means",
+            "command line: `rename-command` is not supported: define users and their permissions in \
+             `aclfile` or with `ACL SETUSER`",
         ),
         (
             &["--tls-ciphers", "DEFAULT"],

@@ -32,6 +32,11 @@ pub(crate) fn manner(id: CommandId) -> Option<Manner> {
         Id::Time
         | Id::Info
         | Id::Command
+        | Id::Acl
+        | Id::Module
+        | Id::Asking
+        | Id::ReadOnly
+        | Id::ReadWrite
         | Id::Cluster
         | Id::Config
         | Id::SlowLog

@@ -1,6 +1,7 @@
 //! A script that takes long: it runs on a thread of its own, while other clients are told so.
 
 use super::super::atomic::Ended;
+use super::super::caching;
 use super::super::compile::interpreter;
 use super::super::data::settle;
 use super::super::failure::refuse;
@@ -69,6 +70,7 @@ fn run(
     if let Ok(interpreter) = interpreter(turn) {
         interpreter.set_limit(Limit::Asked(is_killed));
     }
+    caching::begin(server, session, spec, &args);
     match run_alone(server, session, spec, &args, &mut reply, turn) {
         Ok(Ended::Slow) => {
             reply.rewind(0);
@@ -88,6 +90,7 @@ fn run(
             refuse(&error, &mut reply);
         }
     }
+    caching::end(session, Some(spec));
     write_logs(server, turn);
     settle(server, turn);
     server.scripts.set_busy(None);

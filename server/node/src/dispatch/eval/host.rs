@@ -1,10 +1,11 @@
 //! Runs the commands of a script.
 
 use super::super::atomic::{Manner, Running, Step, Stop, manner};
-use super::super::{connection, data, pubsub};
+use super::super::{caching, connection, data, pubsub};
+use super::invocation::Invocation;
 use std::time::Instant;
 use tandem_execute::may_wait;
-use tandem_proto::command::{CommandId, CommandSpec, Flags, Group, Named, lookup};
+use tandem_proto::command::{CommandId, Flags, Group, Named, lookup};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_script::{Host, LogLevel};
 use tandem_store::hash::KEY_BYTES_MAX;
@@ -15,6 +16,8 @@ pub(super) struct ScriptHost<'h, 'r, 'q, 'l, 'd> {
     /// The database that it has selected.
     database: u32,
     is_read_only: bool,
+    /// Declared keys, which are tracked from the first read on, because clients cache results under them.
+    untracked: &'h [&'h [u8]],
     /// Why it was told to end.
     pub(super) stop: Option<Stop>,
 }
@@ -23,21 +26,26 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
     pub(super) fn new(
         running: &'h mut Running<'r, 'q, 'l, 'd>,
         database: u32,
-        is_read_only: bool,
+        invocation: &Invocation<'h>,
     ) -> Self {
         Self {
             running,
             database,
-            is_read_only,
+            is_read_only: invocation.is_read_only,
+            untracked: invocation.keys,
             stop: None,
         }
     }
 
     /// Why a command is refused before it runs, in the order and the words of Redis (`scriptCall`).
-    fn refusal(&mut self, spec: &CommandSpec, args: &[&[u8]]) -> Option<String> {
-        let server = self.running.server;
+    fn refusal(&mut self, named: Named, args: &[&[u8]]) -> Option<String> {
+        let (server, spec) = (self.running.server, named.spec);
         if spec.flags.contains(Flags::NOSCRIPT) || manner(spec.id).is_none() {
             return Some("ERR This Redis command is not allowed from script".to_owned());
+        }
+        if let Err(refusal) = self.running.session.authorize(server, (named, args), "lua") {
+            let (_code, reason) = refusal.split_once(' ').unwrap_or_default();
+            return Some(format!("ERR ACL failure in script: {reason}"));
         }
         if spec.group == Group::Stream
             && spec.flags.contains(Flags::BLOCKING)
@@ -77,6 +85,10 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
             }
             return Ok(());
         }
+        if self.running.session.tracking.is_some() && caching::reads(named.spec) {
+            let keys = std::mem::take(&mut self.untracked).iter().copied();
+            caching::remember(self.running.server, self.running.session, keys);
+        }
         let step = Step {
             spec: named.spec,
             args,
@@ -99,7 +111,7 @@ impl Host for ScriptHost<'_, '_, '_, '_, '_> {
             return true;
         }
         let named = Named::of(spec, args);
-        if let Some(refusal) = self.refusal(spec, args) {
+        if let Some(refusal) = self.refusal(named, args) {
             reply.error(&refusal);
             self.running.turn.counts.rejected(named.number());
             return true;
@@ -132,6 +144,12 @@ impl Host for ScriptHost<'_, '_, '_, '_, '_> {
             turn.counts.failed(named.number());
         }
         true
+    }
+
+    fn allows(&self, args: &[&[u8]]) -> Option<bool> {
+        let spec = lookup(args.first()?).filter(|spec| spec.accepts(args.len()))?;
+        let user = &self.running.session.account.user;
+        Some(user.check(Named::of(spec, args), args).is_ok())
     }
 
     fn log(&mut self, level: LogLevel, text: &[u8]) {

@@ -50,7 +50,15 @@ pub(super) fn run_alone(
 }
 
 /// Whether a script or a function says that it writes nothing.
-pub(crate) fn only_reads(server: &Server, step: Step<'_>) -> bool {
+pub(crate) fn only_reads(server: &Server, step: Step<'_>, turn: &mut Turn) -> bool {
+    if step.spec.id == CommandId::FCall {
+        // The libraries may have changed since the last call.
+        set_limit(server, turn);
+        let (store, now) = (&server.instance.store, turn.now);
+        if !interpreter(turn).is_ok_and(|one| server.functions.present(store, one, now).is_ok()) {
+            return false;
+        }
+    }
     let flags = match Body::known(server, step) {
         Some(body) => body.flags(),
         None if step.spec.id == CommandId::Eval => {
@@ -117,7 +125,7 @@ fn run_in(
             return Ok(());
         }
     };
-    let mut host = ScriptHost::new(running, step.database, invocation.is_read_only);
+    let mut host = ScriptHost::new(running, step.database, &invocation);
     let words = (invocation.keys, invocation.arguments);
     let machine = &mut interpreter.machine;
     let ended = match &invocation.body {

@@ -26,6 +26,18 @@ macro_rules! connection_commands {
             "1.0.0" "O(1)"
             "[username] password"
             "Says who the client is.",
+        Asking "asking" 1 [FAST] []
+            "3.0.0" "O(1)"
+            ""
+            "Returns an error: there is no slot cluster.",
+        ReadOnly "readonly" 1 [LOADING STALE FAST] []
+            "3.0.0" "O(1)"
+            ""
+            "Returns an error: there is no slot cluster.",
+        ReadWrite "readwrite" 1 [LOADING STALE FAST] []
+            "3.0.0" "O(1)"
+            ""
+            "Returns an error: there is no slot cluster.",
         Quit "quit" -1 [NOSCRIPT LOADING STALE FAST NO_AUTH] []
             "1.0.0" "O(1)"
             ""

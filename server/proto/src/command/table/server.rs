@@ -14,6 +14,18 @@ macro_rules! server_commands {
             "1.0.0" "O(1); the keys are freed in the background"
             "[ASYNC | SYNC]"
             "Removes all keys of all databases.",
+        SwapDb "swapdb" 3 [WRITE FAST NO_MULTI] []
+            "4.0.0" "O(1)"
+            "index1 index2"
+            "Returns an error: two databases cannot be changed atomically.",
+        Acl "acl" -2 [ADMIN NOSCRIPT LOADING STALE CONTAINER] []
+            "6.0.0" "O(N) for N users"
+            ""
+            "Manages users and their permissions, which are replicated as data is.",
+        Module "module" -2 [ADMIN NOSCRIPT CONTAINER] []
+            "4.0.0" "O(1)"
+            ""
+            "Reports that there are no modules.",
         Command "command" -1 [LOADING STALE CONTAINER] []
             "2.8.13" "O(1)"
             ""
@@ -61,7 +73,7 @@ macro_rules! server_commands {
         Memory "memory" -2 [READONLY CONTAINER] [at(2, Look)]
             "4.0.0" "O(1)"
             ""
-            "Tells how much memory a key takes.",
+            "Reports the memory usage of a key or of the server.",
         Latency "latency" -2 [ADMIN NOSCRIPT LOADING STALE CONTAINER] []
             "2.8.13" "O(1)"
             ""

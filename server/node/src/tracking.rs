@@ -1,0 +1,283 @@
+//! Client-side caching: which clients may have cached which keys.
+//!
+//! ```text
+//! read ─ remember ─▶ table ◀─ changed ─ store: commands, links, expiry, flush, full resync
+//!                      └─▶ mailbox of a connection ─▶ its worker, between two replies
+//! ```
+//! A key is remembered before it is read, and a change is reported while the key is locked. So a
+//! change is either part of the reply or followed by an invalidation, possibly both. As in Redis,
+//! keys of the same name in different databases are not distinguished.
+
+mod mailbox;
+
+pub use mailbox::Mailbox;
+
+use indexmap::IndexMap;
+use parking_lot::{Mutex, RwLock};
+use smallvec::SmallVec;
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use tandem_store::Listener;
+use tandem_store::background::free;
+use tandem_store::hash::{SHARDS, hash_key, shard_of};
+
+/// Largest number of keys that a read evicts. After the limit was lowered, the maintenance thread
+/// evicts the rest.
+const EVICTED_BY_READ: usize = 2;
+/// Number of keys above which a cleared table is freed by another thread.
+const FREED_INLINE_MAX: usize = 1000;
+
+thread_local! {
+    /// The client with `NOLOOP` whose command this thread runs.
+    static WRITER: Cell<Option<u64>> = const { Cell::new(None) };
+}
+
+/// Sets the client that is not notified of the changes that this thread makes from now on.
+pub fn set_writer(client: Option<u64>) {
+    WRITER.set(client);
+}
+
+/// Selection of the keys that are tracked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    /// All keys that the client reads.
+    Reads,
+    /// Keys that it reads after `CLIENT CACHING YES`.
+    OptIn,
+    /// Keys that it reads, except after `CLIENT CACHING NO`.
+    OptOut,
+    /// All keys with its prefixes.
+    Broadcast,
+}
+
+/// Options of a client that has tracking enabled.
+#[derive(Debug)]
+pub struct Tracking {
+    pub mode: Mode,
+    /// `NOLOOP`
+    pub skips_own_writes: bool,
+    /// No prefix begins with another one.
+    pub prefixes: BTreeSet<Vec<u8>>,
+    pub mailbox: Arc<Mailbox>,
+    /// The connection that receives the invalidations instead.
+    pub redirect: Option<Arc<Mailbox>>,
+}
+
+impl Tracking {
+    /// Returns the reply of `CLIENT GETREDIR`.
+    pub fn redirect_id(tracking: Option<&Self>) -> i64 {
+        let redirect = tracking.map(|one| one.redirect.as_ref());
+        redirect.map_or(-1, |target| target.map_or(0, |one| one.client() as i64))
+    }
+
+    fn notify(&self, send: impl FnOnce(&Mailbox)) {
+        match &self.redirect {
+            Some(target) if target.is_closed() => self.mailbox.redirect_broke(target.client()),
+            Some(target) => send(target),
+            None => send(&self.mailbox),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Clients {
+    by_id: HashMap<u64, Arc<Tracking>>,
+    by_prefix: BTreeMap<Vec<u8>, BTreeMap<u64, Arc<Tracking>>>,
+}
+
+impl Clients {
+    fn invalidate(&self, key: &[u8], readers: impl IntoIterator<Item = u64>) {
+        let readers = readers.into_iter().filter_map(|id| self.by_id.get(&id));
+        for tracking in readers.filter(|one| one.mode != Mode::Broadcast) {
+            tracking.notify(|mailbox| mailbox.invalidate(key));
+        }
+    }
+}
+
+/// Tracked keys of one shard.
+#[derive(Debug, Default)]
+struct Shard {
+    /// Sorted ids of clients, which may have left.
+    readers: IndexMap<Box<[u8]>, SmallVec<[u64; 2]>>,
+    /// Total number of these ids.
+    items: usize,
+}
+
+/// Numbers for `INFO`.
+#[derive(Debug, Clone, Copy)]
+pub struct Totals {
+    pub clients: usize,
+    pub keys: usize,
+    pub items: usize,
+    pub prefixes: usize,
+}
+
+/// The tracking table of a server. `clients` is locked before a shard.
+#[derive(Debug)]
+pub struct Tracker {
+    clients: RwLock<Clients>,
+    has_clients: AtomicBool,
+    shards: Vec<Mutex<Shard>>,
+    key_count: AtomicUsize,
+    keys_max: AtomicUsize,
+}
+
+impl Default for Tracker {
+    fn default() -> Self {
+        Self {
+            clients: RwLock::default(),
+            has_clients: AtomicBool::new(false),
+            shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
+            key_count: AtomicUsize::new(0),
+            keys_max: AtomicUsize::new(usize::MAX),
+        }
+    }
+}
+
+impl Tracker {
+    /// Sets the largest number of keys; 0 for no limit.
+    pub fn set_keys_max(&self, max: usize) {
+        self.keys_max
+            .store(if max == 0 { usize::MAX } else { max }, Relaxed);
+    }
+
+    /// Sets the options of a client; `None` disables tracking.
+    pub fn set(&self, id: u64, tracking: Option<&Arc<Tracking>>) {
+        let mut clients = self.clients.write();
+        let before = clients.by_id.remove(&id);
+        for prefix in before.iter().flat_map(|one| &one.prefixes) {
+            let others = clients.by_prefix.entry(prefix.clone()).or_default();
+            others.remove(&id);
+            if others.is_empty() {
+                clients.by_prefix.remove(prefix);
+            }
+        }
+        if let Some(tracking) = tracking {
+            clients.by_id.insert(id, Arc::clone(tracking));
+            for prefix in &tracking.prefixes {
+                let others = clients.by_prefix.entry(prefix.clone()).or_default();
+                others.insert(id, Arc::clone(tracking));
+            }
+        }
+        self.has_clients.store(!clients.by_id.is_empty(), Relaxed);
+        if clients.by_id.is_empty() {
+            self.clear();
+        }
+    }
+
+    /// Notes that a client is about to read a key.
+    pub fn remember(&self, id: u64, key: &[u8]) {
+        {
+            let clients = self.clients.read();
+            let shard = &mut *self.shards[shard_of(hash_key(key))].lock();
+            let at = shard.readers.get_index_of(key).unwrap_or_else(|| {
+                self.key_count.fetch_add(1, Relaxed);
+                shard.readers.insert_full(key.into(), SmallVec::new()).0
+            });
+            let readers = &mut shard.readers[at];
+            let Err(place) = readers.binary_search(&id) else {
+                return;
+            };
+            shard.items -= readers.len();
+            readers.insert(place, id);
+            if readers.len() > 2 * clients.by_id.len() {
+                readers.retain(|id| clients.by_id.contains_key(id));
+            }
+            shard.items += readers.len();
+        }
+        self.evict(EVICTED_BY_READ);
+    }
+
+    /// Invalidates up to `count` random keys while there are too many.
+    pub fn evict(&self, mut count: usize) {
+        while count > 0 && self.key_count.load(Relaxed) > self.keys_max.load(Relaxed) {
+            let clients = self.clients.read();
+            let mut shard = self.shards[fastrand::usize(..SHARDS)].lock();
+            let at = fastrand::usize(..shard.readers.len().max(1));
+            if let Some((key, readers)) = shard.readers.swap_remove_index(at) {
+                shard.items -= readers.len();
+                self.key_count.fetch_sub(1, Relaxed);
+                clients.invalidate(&key, readers);
+                count -= 1;
+            }
+        }
+    }
+
+    /// Invalidates locked keys in this order. The store reports the keys of a record sorted by name.
+    pub fn invalidate_in_order<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
+        if self.has_clients.load(Relaxed) {
+            keys.for_each(|key| self.invalidate_readers(&self.clients.read(), hash_key(key), key));
+        }
+    }
+
+    fn invalidate_readers(&self, clients: &Clients, hash: u64, key: &[u8]) {
+        let mut shard = self.shards[shard_of(hash)].lock();
+        let Some((owned, mut readers)) = shard.readers.swap_remove_entry(key) else {
+            return;
+        };
+        match WRITER.get().and_then(|id| readers.binary_search(&id).ok()) {
+            // The writer is not notified, so it may keep the key in its cache.
+            Some(at) => drop(
+                shard
+                    .readers
+                    .insert(owned, readers.drain(at..=at).collect()),
+            ),
+            None => drop(self.key_count.fetch_sub(1, Relaxed)),
+        }
+        shard.items -= readers.len();
+        clients.invalidate(key, readers);
+    }
+
+    fn clear(&self) {
+        let take = |shard: &Mutex<Shard>| {
+            let mut shard = shard.lock();
+            self.key_count.fetch_sub(shard.readers.len(), Relaxed);
+            std::mem::take(&mut *shard)
+        };
+        let is_large = self.key_count.load(Relaxed) > FREED_INLINE_MAX;
+        let shards: Vec<Shard> = self.shards.iter().map(take).collect();
+        if is_large {
+            free(shards);
+        }
+    }
+
+    pub fn totals(&self) -> Totals {
+        let clients = self.clients.read();
+        Totals {
+            clients: clients.by_id.len(),
+            keys: self.key_count.load(Relaxed),
+            items: self.shards.iter().map(|shard| shard.lock().items).sum(),
+            prefixes: clients.by_prefix.len(),
+        }
+    }
+}
+
+impl Listener for Tracker {
+    fn changed(&self, hash: u64, key: &[u8]) {
+        if !self.has_clients.load(Relaxed) {
+            return;
+        }
+        let (clients, writer) = (self.clients.read(), WRITER.get());
+        for (prefix, receivers) in clients
+            .by_prefix
+            .iter()
+            .filter(|(one, _)| key.starts_with(one))
+        {
+            for (_, tracking) in receivers.iter().filter(|(id, _)| Some(**id) != writer) {
+                tracking.notify(|mailbox| mailbox.broadcast(prefix, key));
+            }
+        }
+        self.invalidate_readers(&clients, hash, key);
+    }
+
+    fn replaced(&self) {
+        let clients = self.clients.read();
+        // In this order, a concurrent read of another database is either remembered or invalidated.
+        self.clear();
+        for tracking in clients.by_id.values() {
+            tracking.notify(Mailbox::invalidate_all);
+        }
+    }
+}

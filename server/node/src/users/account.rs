@@ -1,0 +1,72 @@
+//! A user with its name and source, and its stored form:
+//!
+//! ```text
+//! id in decimal \n rule \n rule ...
+//! ```
+
+use std::sync::Arc;
+use tandem_acl::{DefaultChannels, User};
+
+/// Place where a user is defined.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Source {
+    Configuration,
+    File,
+    /// The system database. The random id distinguishes a user from a deleted one of the same name.
+    Stored(u64),
+}
+
+/// A version of a user.
+pub struct Account {
+    pub name: String,
+    pub user: User,
+    pub source: Source,
+    /// The stored form; empty for other sources.
+    pub(super) encoded: Vec<u8>,
+}
+
+impl std::fmt::Debug for Account {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Account").field(&self.name).finish()
+    }
+}
+
+impl Account {
+    pub(super) fn new(name: &str, user: User, source: Source) -> Arc<Self> {
+        Arc::new(Self {
+            name: name.to_owned(),
+            user,
+            source,
+            encoded: Vec::new(),
+        })
+    }
+
+    /// Returns the stored form of a user.
+    pub fn encode(id: u64, user: &User) -> Vec<u8> {
+        [format!("{id}\n").into_bytes(), user.rules().join(&b'\n')].concat()
+    }
+
+    /// Reads the stored form. A user with rules of a later version gets no permissions.
+    pub(super) fn decode(name: &str, encoded: &[u8]) -> Arc<Self> {
+        let mut lines = encoded.split(|byte| *byte == b'\n');
+        let id = lines
+            .next()
+            .and_then(|id| str::from_utf8(id).ok()?.parse().ok());
+        let channels = DefaultChannels::None;
+        let user = User::new(channels).with_rules(lines, channels);
+        let user = user.unwrap_or_else(|error| {
+            tracing::error!(
+                user = name,
+                rule = error.rule,
+                "user disabled because of an unknown rule; upgrade this instance"
+            );
+            User::new(channels)
+        });
+        Arc::new(Self {
+            name: name.to_owned(),
+            user,
+            source: Source::Stored(id.unwrap_or_default()),
+            encoded: encoded.to_vec(),
+        })
+    }
+}
