@@ -49,7 +49,7 @@ pub use env::Env;
 pub use fast::fast;
 pub use keys::copy::{CopyRequest, copy_across};
 pub use keys::sort::keys_by_content;
-pub use stream::{StreamId, StreamPiece, is_entry};
+pub use stream::{StreamId, StreamPiece, has_consumer, is_entry};
 pub use time_limit::{may_wait, time_limit, waiting_args};
 
 use tandem_merge::Draft;

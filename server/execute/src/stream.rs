@@ -33,6 +33,7 @@ mod unread;
 mod view;
 
 pub(crate) use add::xadd_fast;
+pub use consumer::has_consumer;
 pub use id::StreamId;
 pub use layout::is_entry;
 pub use piece::StreamPiece;

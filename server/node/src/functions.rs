@@ -35,17 +35,20 @@ pub struct KnownLibrary {
 pub struct Libraries {
     /// By name.
     pub all: BTreeMap<String, Arc<KnownLibrary>>,
-    /// Names of libraries by the names of their functions.
+    /// Names of libraries by the lower-case names of their functions.
     functions: BTreeMap<String, String>,
 }
 
 impl Libraries {
     /// Finds a function.
     pub fn find(&self, name: &[u8]) -> Option<(Arc<KnownLibrary>, Function)> {
-        let library = self.functions.get(std::str::from_utf8(name).ok()?)?;
+        let library = self
+            .functions
+            .get(&str::from_utf8(name).ok()?.to_ascii_lowercase())?;
         let known = self.all.get(library)?;
         let mut functions = known.library.functions.iter();
-        let function = functions.find(|function| function.name.as_bytes() == name)?;
+        let function =
+            functions.find(|function| function.name.as_bytes().eq_ignore_ascii_case(name))?;
         Some((Arc::clone(known), function.clone()))
     }
 
@@ -58,7 +61,7 @@ impl Libraries {
     pub fn taken<'l>(&self, library: &'l Library) -> Option<&'l str> {
         let mut names = library.functions.iter().map(|one| one.name.as_str());
         names.find(|name| {
-            let owner = self.functions.get(*name);
+            let owner = self.functions.get(&name.to_ascii_lowercase());
             owner.is_some_and(|owner| *owner != library.name)
         })
     }
@@ -77,7 +80,7 @@ impl Libraries {
     fn add(&mut self, known: Arc<KnownLibrary>) {
         let name = &known.library.name;
         for function in &known.library.functions {
-            let owner = self.functions.entry(function.name.clone());
+            let owner = self.functions.entry(function.name.to_ascii_lowercase());
             let owner = owner.or_insert_with(|| name.clone());
             if owner != name {
                 tracing::warn!(

@@ -236,6 +236,7 @@ fn about_stats(server: &Server, out: &mut String) {
     field(out, "sync_partial_ok", partial);
     field(out, "sync_partial_err", lost);
     field(out, "expired_keys", get(&stats.expired));
+    field(out, "migrate_cached_sockets", 0);
     field(out, "evicted_keys", 0);
     field(out, "evicted_objects", get(&stats.evicted));
     field(out, "keyspace_hits", get(&stats.hits));

@@ -9,9 +9,11 @@
 mod event;
 mod received;
 mod table;
+mod view;
 
-pub use event::{Event, Happened, Shown};
+pub use event::{Event, Happened};
 pub use table::{Ran, transfer};
+pub use view::{KeyState, Shown, View};
 
 use crate::config::EventClasses;
 use crate::publication::Topic;
@@ -52,17 +54,15 @@ impl Notifier {
         self.classes.load(Ordering::Relaxed) != 0
     }
 
-    /// Returns which keys of a command exist before it runs, or `None` if notifications are
+    /// Returns the state of the keys of a command before it runs, or `None` if notifications are
     /// disabled.
     #[inline]
-    pub fn look(
-        &self,
-        spec: &CommandSpec,
-        args: &[&[u8]],
-        is_shown: impl Fn(&[u8]) -> bool,
-    ) -> Option<Shown> {
-        self.is_on()
-            .then(|| spec.keys_in(args).map(is_shown).collect())
+    pub fn look(&self, spec: &CommandSpec, args: &[&[u8]], view: &impl View) -> Option<Shown> {
+        self.is_on().then(|| {
+            spec.keys_in(args)
+                .map(|key| view.state(spec.id, args, key))
+                .collect()
+        })
     }
 
     /// Publishes the events whose class is enabled.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_execute::{Env, execute};
 use tandem_merge::{Draft, EffectWriter, Kind};
-use tandem_proto::command::{CommandSpec, Group, Place};
+use tandem_proto::command::{CommandId, CommandSpec, Group, Place};
 use tandem_proto::reply::Reply;
 use tandem_store::{Database, Locked, Receipt, StoreError};
 
@@ -43,6 +43,11 @@ impl Answer {
 /// Whether a reply of a blocking command means that there was no content.
 pub fn is_nothing(reply: &[u8]) -> bool {
     matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
+}
+
+/// Whether a blocked command ends with an error when its key or group is removed.
+pub fn fails_on_removal(spec: &CommandSpec) -> bool {
+    spec.id == CommandId::XReadGroup
 }
 
 /// Reduces the keys of a blocking command to one. The target of a move is kept.
@@ -114,16 +119,18 @@ fn serve_key(
     key: &[u8],
     answers: &mut Vec<Answer>,
 ) -> Result<Next, StoreError> {
+    let was_shown = locked.is_shown(key);
     for client in locked.waiting(key) {
         // Clients for which no content is left are skipped without cost.
-        if !locked.is_shown(key) {
+        if was_shown && !locked.is_shown(key) {
             break;
         }
         let Some(request) = instance.blocked.get(client) else {
             continue;
         };
         let is_refused = request.spec.is_write() && instance.import.is_active();
-        if is_refused || !has_content(locked, key, request.spec) {
+        if is_refused || !(has_content(locked, key, request.spec) || fails_on_removal(request.spec))
+        {
             continue;
         }
         let args: Vec<&[u8]> = request.args.iter().map(Vec::as_slice).collect();
@@ -140,7 +147,7 @@ fn serve_key(
             }
         }
         let notifier = &instance.notifier;
-        let before = notifier.look(request.spec, &args, |key| locked.is_shown(key));
+        let before = notifier.look(request.spec, &args, locked);
         let begun = Instant::now();
         let Some((reply, effects)) = attempt(instance, locked, &request, &args) else {
             continue;
@@ -157,7 +164,7 @@ fn serve_key(
                         args: &args,
                         has_changed: true,
                     };
-                    notifier.publish(ran.events(&before, |key| locked.is_shown(key)));
+                    notifier.publish(ran.events(&before, locked));
                 }
                 answers.push(Answer {
                     request: Arc::clone(&request),

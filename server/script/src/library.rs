@@ -7,6 +7,7 @@
 
 use crate::flags::ScriptFlags;
 use crate::script::{Digest, digest, first_line};
+use tandem_proto::words::split;
 
 /// A function of a library.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -93,8 +94,12 @@ fn name_of(code: &[u8]) -> Result<String, LibraryError> {
     if line.len() == code.len() {
         return Err(LibraryError::UnfinishedMetadata);
     }
-    let line = String::from_utf8_lossy(line);
-    let mut words = line.split_ascii_whitespace();
+    let mut words = Vec::new();
+    split(line, |word| {
+        words.push(String::from_utf8_lossy(word).into_owned());
+    })
+    .map_err(|_| LibraryError::UnfinishedMetadata)?;
+    let mut words = words.iter().map(String::as_str);
     let engine = words.next().unwrap_or_default()[2..].to_owned();
     let mut name = None;
     for word in words {

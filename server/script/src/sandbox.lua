@@ -344,7 +344,7 @@ function loading.register_function(...)
   local refusal = native.check_function(read.name, read.flags)
   if refusal then fail(refusal) end
   for _, other in next, registered do
-    if other.name == read.name then fail('Function already exists in the library') end
+    if lower(other.name) == lower(read.name) then fail('Function already exists in the library') end
   end
   registered[#registered + 1] = read
 end

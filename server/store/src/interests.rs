@@ -1,7 +1,7 @@
 //! Observers of the keys of a shard: transactions that watch them, and clients that wait until they have content.
 //! Every change passes here under the shard's lock, whichever instance made it.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -14,6 +14,8 @@ pub(crate) struct Interests {
     changes: usize,
     /// Ids of the clients that wait for a key, the longest first.
     waits: HashMap<Vec<u8>, VecDeque<u64>>,
+    /// Keys of `waits` that a removal makes ready, too.
+    woken_by_removal: HashSet<Vec<u8>>,
     /// Keys with waiting clients that content was written to.
     ready: Vec<Vec<u8>>,
 }
@@ -40,12 +42,23 @@ impl Interests {
         }
     }
 
+    /// Makes removals from a key wake its waiting clients.
+    pub(crate) fn wake_on_removal(&mut self, key: &[u8]) {
+        self.woken_by_removal.insert(key.to_vec());
+    }
+
+    /// Notes that all keys were removed.
+    pub(crate) fn flushed(&mut self) {
+        self.ready.extend(self.woken_by_removal.iter().cloned());
+    }
+
     /// Ends the wait of a client for a key.
     pub(crate) fn end_wait(&mut self, key: &[u8], client: u64) {
         if let Some(clients) = self.waits.get_mut(key) {
             clients.retain(|one| *one != client);
             if clients.is_empty() {
                 self.waits.remove(key);
+                self.woken_by_removal.remove(key);
             }
         }
     }
@@ -61,7 +74,12 @@ impl Interests {
         if is_seen {
             self.notify_watches(hash);
         }
-        if has_content && self.waits.contains_key(key) && self.ready.iter().all(|one| one != key) {
+        let wakes = if has_content {
+            self.waits.contains_key(key)
+        } else {
+            self.woken_by_removal.contains(key)
+        };
+        if wakes && self.ready.iter().all(|one| one != key) {
             self.ready.push(key.to_vec());
         }
     }

@@ -498,6 +498,7 @@ impl Shard {
     /// handed over, to be freed.
     pub fn clear(&mut self, emptied: &mut Vec<HashTable<Object>>) {
         self.whole.fill(true);
+        self.interests.flushed();
         let held = self.slices.iter_mut().filter(|slice| !slice.is_empty());
         emptied.extend(held.map(std::mem::take));
         self.counts = Counts::default();

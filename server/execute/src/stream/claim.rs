@@ -11,6 +11,8 @@ use crate::refusal::{Done, Refusal};
 use tandem_merge::Draft;
 use tandem_proto::{Reply, number};
 
+/// Largest `COUNT` of `XAUTOCLAIM`, as in Redis.
+const COUNT_MAX: usize = isize::MAX as usize / 16;
 /// Pending entries that XAUTOCLAIM looks at for each one that it may return.
 const ATTEMPTS: usize = 10;
 
@@ -217,6 +219,9 @@ pub(super) fn xautoclaim(
         rest = match tail {
             [value, tail @ ..] if is(word, "count") => {
                 count = integer_from(1, value, "COUNT must be > 0")?;
+                if count > COUNT_MAX {
+                    return Err(Refusal::Message("COUNT must be > 0"));
+                }
                 tail
             }
             _ if is(word, "justid") => {

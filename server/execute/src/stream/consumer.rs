@@ -1,8 +1,10 @@
 //! The consumers of a group.
 
 use super::layout::{Fields, Name, Value};
+use super::request::Request;
 use super::view::Stream;
 use tandem_merge::{Draft, Kind};
+use tandem_proto::CommandId;
 
 /// When a consumer was there, as Unix times in milliseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -62,4 +64,16 @@ pub(super) fn note_visit(
     if before != Some(consumer) {
         consumer.write(group, name, draft);
     }
+}
+
+/// Whether a stream has the consumer that `XREADGROUP`, `XCLAIM` or `XAUTOCLAIM` would create.
+pub fn has_consumer(id: CommandId, args: &[&[u8]], key: &[u8], draft: &Draft<'_>) -> bool {
+    let named = match id {
+        CommandId::XReadGroup => Request::parse(args, true).ok().and_then(|one| one.group),
+        CommandId::XClaim | CommandId::XAutoClaim => Some((args[2], args[3])),
+        _ => None,
+    };
+    named.is_some_and(|(group, name)| {
+        Stream::open(draft, key).is_ok_and(|stream| stream.consumer(group, name).is_some())
+    })
 }

@@ -343,8 +343,7 @@ impl Running<'_, '_, '_, '_> {
         let start = reply.written().len();
         let notifier = &self.server.instance.notifier;
         let before = self.drafts.get(&step.database).and_then(|draft| {
-            let is_shown = |key: &[u8]| draft.kind(key).is_some();
-            let shown = notifier.look(step.spec, step.args, is_shown)?;
+            let shown = notifier.look(step.spec, step.args, draft)?;
             Some((shown, draft.changes()))
         });
         self.carry_out(step, reply)?;

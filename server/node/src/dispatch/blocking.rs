@@ -7,7 +7,7 @@ use crate::blocked::Request;
 use crate::io::Turn;
 use crate::keyspace_events::Ran;
 use crate::server::Server;
-use crate::serving::is_nothing;
+use crate::serving::{fails_on_removal, is_nothing};
 use crate::session::Session;
 use std::sync::Arc;
 use std::time::Instant;
@@ -29,7 +29,7 @@ pub(super) fn run(
     let database = database(server, session.database)?;
     let mut locked = database.lock_keys(spec.keys_in(args), turn.now)?;
     let notifier = &server.instance.notifier;
-    let before = notifier.look(spec, args, |key| locked.is_shown(key));
+    let before = notifier.look(spec, args, &locked);
     let start = reply.written().len();
     run_on(&locked, spec, args, reply, turn);
     if !is_nothing(&reply.written()[start..]) || !may_wait(spec, args) {
@@ -42,7 +42,7 @@ pub(super) fn run(
                     args,
                     has_changed: true,
                 };
-                notifier.publish(ran.events(&before, |key| locked.is_shown(key)));
+                notifier.publish(ran.events(&before, &locked));
             }
         }
         serve_waiting(server, database, locked, turn)?;
@@ -64,7 +64,7 @@ pub(super) fn run(
     });
     let keys: Vec<Vec<u8>> = spec.keys_in(args).map(<[u8]>::to_vec).collect();
     for key in &keys {
-        locked.wait(key, session.id);
+        locked.wait(key, session.id, fails_on_removal(spec));
     }
     Ok(Flow::Blocked(Wait {
         database: session.database,

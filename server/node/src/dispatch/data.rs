@@ -45,7 +45,7 @@ pub(super) fn run(
     let mut locked = database.lock_key(hash, key, turn.now)?;
     turn.effects.clear();
     let notifier = &server.instance.notifier;
-    let before = notifier.look(spec, args, |_| locked.is_shown());
+    let before = notifier.look(spec, args, &locked);
     let object = locked.present();
     if !spec.is_write() {
         let counter = if object.is_some() {
@@ -103,7 +103,7 @@ pub(super) fn run(
             args,
             has_changed: receipt.is_some(),
         };
-        notifier.publish(ran.events(&before, |_| locked.is_shown()));
+        notifier.publish(ran.events(&before, &locked));
     }
     if let Some(receipt) = receipt {
         note(locked.number(), &receipt, session, turn);
@@ -222,7 +222,7 @@ fn several(
     let locked = database.lock_keys(keys(), turn.now)?;
     let mut locked = lock_by_content(database, locked, spec, args)?;
     let notifier = &server.instance.notifier;
-    let before = notifier.look(spec, args, |key| locked.is_shown(key));
+    let before = notifier.look(spec, args, &locked);
     run_on(&locked, spec, args, reply, turn);
     let ran = Ran {
         database: locked.number(),
@@ -240,7 +240,7 @@ fn several(
         done => done?,
     }
     if let Some(before) = before {
-        notifier.publish(ran.events(&before, |key| locked.is_shown(key)));
+        notifier.publish(ran.events(&before, &locked));
     }
     serve_waiting(server, database, locked, turn)
 }

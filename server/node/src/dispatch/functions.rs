@@ -119,11 +119,15 @@ fn parse_load(words: &[&[u8]], turn: &mut Turn) -> Result<Change<'static>, Strin
     })
 }
 
+fn surplus_arguments(name: &str) -> String {
+    format!("ERR unknown subcommand or wrong number of arguments for '{name}'. Try FUNCTION HELP.")
+}
+
 fn parse_flush(mode: &[&[u8]]) -> Result<Change<'static>, String> {
     let is_known = match mode {
         [] => true,
         [mode] => matches!(mode.to_ascii_lowercase().as_slice(), b"async" | b"sync"),
-        _ => false,
+        _ => return Err(surplus_arguments("flush")),
     };
     is_known
         .then_some(Change::Flush)
@@ -135,7 +139,7 @@ fn parse_restore(words: &[&[u8]], turn: &mut Turn) -> Result<Change<'static>, St
     let policy = match words {
         [_] => b"append".to_vec(),
         [_, policy] => policy.to_ascii_lowercase(),
-        _ => return Err("ERR syntax error".to_owned()),
+        _ => return Err(surplus_arguments("restore")),
     };
     if !matches!(policy.as_slice(), b"append" | b"flush" | b"replace") {
         return Err(

@@ -1,6 +1,7 @@
 //! Commands on all keys of a database.
 
 use super::data::{commit, database, remove_in_batches};
+use super::waiters::serve_waiting;
 use crate::io::Turn;
 use crate::server::Server;
 use crate::session::Session;
@@ -83,12 +84,14 @@ fn flush(
         database(server, *number)?.check_open()?;
     }
     for number in numbers {
-        let mut locked = database(server, *number)?.lock_all(turn.now);
+        let database = database(server, *number)?;
+        let mut locked = database.lock_all(turn.now);
         locked.load_contributors()?;
         match flush_at_once(&mut locked, session, turn) {
             Err(StoreError::TooLarge { .. }) => flush_in_parts(&mut locked, session, turn)?,
             done => done?,
         }
+        serve_waiting(server, database, locked, turn)?;
     }
     reply.ok();
     Ok(())

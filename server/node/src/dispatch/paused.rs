@@ -37,9 +37,10 @@ pub(super) fn has_to_wait(
 
 /// Whether a command writes or publishes. A script does unless it says that it does not.
 fn writes(server: &Server, spec: &'static CommandSpec, args: &[&[u8]], turn: &mut Turn) -> bool {
-    use CommandId::{Eval, EvalSha, FCall, Publish, SPublish};
+    use CommandId::{Eval, EvalSha, FCall, PfCount, Publish, SPublish};
     match spec.id {
-        Publish | SPublish => true,
+        // `PFCOUNT` waits as in Redis, where it can write.
+        Publish | SPublish | PfCount => true,
         Eval | EvalSha | FCall => !eval::only_reads(
             server,
             Step {

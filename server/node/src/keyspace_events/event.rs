@@ -1,10 +1,6 @@
 //! Events on keys.
 
 use crate::config::EventClasses;
-use smallvec::SmallVec;
-
-/// Whether each key of a command existed before it ran.
-pub type Shown = SmallVec<[bool; 2]>;
 
 /// A kind of event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

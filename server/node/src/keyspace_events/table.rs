@@ -1,6 +1,7 @@
 //! Events of commands, with the names of Redis.
 
-use super::event::{Event, Happened, Shown};
+use super::event::{Event, Happened};
+use super::view::{Shown, View};
 use crate::config::EventClasses;
 use tandem_execute::CopyRequest;
 use tandem_proto::command::{Access, CommandId, CommandSpec, Group};
@@ -22,9 +23,8 @@ fn takes(access: Access) -> bool {
 }
 
 impl<'k> Ran<'_, 'k> {
-    /// Returns the events in order. `before` contains which keys existed, and `is_shown` returns
-    /// which do now.
-    pub fn events(&self, before: &Shown, is_shown: impl Fn(&[u8]) -> bool) -> Vec<Happened<'k>> {
+    /// Returns the events in order. `before` is the earlier state of the keys.
+    pub fn events(&self, before: &Shown, view: &impl View) -> Vec<Happened<'k>> {
         use CommandId::{BLMove, BRPopLPush, LMove, RPopLPush};
         let mut events = Vec::new();
         let mut happened = |event, key| {
@@ -36,11 +36,11 @@ impl<'k> Ran<'_, 'k> {
         };
         let keys = self.spec.keys_with_access(self.args).zip(before);
         let mut keys: Vec<_> = keys
-            .map(|((key, access), existed)| (key, access, *existed))
+            .map(|((key, access), before)| (key, access, *before))
             .collect();
         let is_read = |access| matches!(access, Access::Look | Access::Read);
-        for (key, access, existed) in &keys {
-            if is_read(*access) && !existed {
+        for (key, access, before) in &keys {
+            if is_read(*access) && !before.exists {
                 happened(Event::MISS, *key);
             }
         }
@@ -48,17 +48,24 @@ impl<'k> Ran<'_, 'k> {
             return events;
         }
         if pops_one(self.spec.id) {
-            keys.retain(|(_, _, existed)| *existed);
+            keys.retain(|(_, _, before)| before.exists);
             keys.truncate(1);
         }
         if matches!(self.spec.id, LMove | BLMove | RPopLPush | BRPopLPush) {
             keys.reverse();
         }
-        for (key, access, existed) in keys {
+        for (key, access, before) in keys {
             if is_read(access) {
                 continue;
             }
-            let exists = is_shown(key);
+            let after = view.state(self.spec.id, self.args, key);
+            if after.has_consumer && !before.has_consumer {
+                happened(
+                    Event::new(EventClasses::STREAM, "xgroup-createconsumer"),
+                    key,
+                );
+            }
+            let (existed, exists) = (before.exists, after.exists);
             let event = event(self.spec.id, self.args, access);
             if exists && !takes(access) && (!existed || creates_anew(self.spec.id)) {
                 happened(Event::NEW, key);

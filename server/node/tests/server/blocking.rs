@@ -278,3 +278,23 @@ fn no_wake_up_is_lost() {
     all.dedup();
     assert_eq!(all.len(), 3 * (MEMBERS / 2), "each of them once");
 }
+
+#[test]
+fn a_group_reader_gets_an_error_when_its_group_is_gone() {
+    let site = Site::start(&[]);
+    let (mut admin, mut reader) = (site.client(), site.client());
+    for (line, code) in [
+        ("XGROUP DESTROY s g", "NOGROUP"),
+        ("DEL s", "NOGROUP"),
+        ("FLUSHALL", "NOGROUP"),
+        ("SET s v", "WRONGTYPE"),
+    ] {
+        admin.expect(&[("XGROUP CREATE s g $ MKSTREAM", "OK")]);
+        reader.send(b"XREADGROUP GROUP g c BLOCK 0 STREAMS s >\r\n");
+        until("the reader is blocked", || {
+            admin.info("clients", "blocked_clients").as_deref() == Some("1")
+        });
+        admin.line(line);
+        assert!(reader.next_line().starts_with(code), "{line}");
+    }
+}

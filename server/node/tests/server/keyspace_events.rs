@@ -176,3 +176,25 @@ fn a_replica_tells_of_what_it_receives_and_of_expired_keys() {
         assert_eq!(format!("{event} {}", parts[8]), expected, "{line}");
     }
 }
+
+#[test]
+fn a_consumer_that_is_created_implicitly_is_announced_once() {
+    let site = Site::start(&["--notify-keyspace-events", "Kt"]);
+    let (mut client, mut listener) = (site.client(), site.client());
+    client.expect(&[("XADD s 1 f v", "1-0"), ("XGROUP CREATE s g 0", "OK")]);
+    listener.line("SUBSCRIBE __keyspace@0__:s");
+    for line in [
+        "XREADGROUP GROUP g a STREAMS s >",
+        "XCLAIM s g b 0 1",
+        "XAUTOCLAIM s g a 0 0",
+        "XDEL s 1",
+    ] {
+        client.line(line);
+    }
+    for event in ["xgroup-createconsumer", "xgroup-createconsumer", "xdel"] {
+        assert_eq!(
+            listener.next_line(),
+            format!("[message __keyspace@0__:s {event}]")
+        );
+    }
+}

@@ -180,10 +180,10 @@ fn a_pause_of_writes_uses_the_current_flags_of_a_function() {
     load_and_pause("'no-writes'");
     site.client().expect(&[("FCALL f 0", "7")]);
     load_and_pause("");
-    let _waiting = ["FCALL f 0", "FUNCTION FLUSH", "ACL SETUSER u"].map(|line| {
+    let _waiting = ["FCALL f 0", "FUNCTION FLUSH", "ACL SETUSER u", "PFCOUNT k"].map(|line| {
         let mut client = site.client();
         client.send(format!("{line}\r\n").as_bytes());
         client
     });
-    wait_for_blocked(&mut admin, "3");
+    wait_for_blocked(&mut admin, "4");
 }

@@ -463,3 +463,21 @@ fn messages_of_a_script_come_behind_its_writes() {
     );
     assert_eq!(client.text(&["GET", "k"]), "1");
 }
+
+#[test]
+fn names_of_functions_and_subcommands_are_resolved_as_in_redis() {
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    let code = "#!lua name=\"l\"\nredis.register_function('Run', function(_, a) return redis.pcall(unpack(a)) end)";
+    assert_eq!(client.text(&["FUNCTION", "LOAD", code]), "l");
+    client.expect(&[
+        (
+            "FCALL rUN 0 command nothing",
+            "ERR Unknown Redis command called from script",
+        ),
+        (
+            "FCALL run 0 command getkeys",
+            "ERR Wrong number of args calling Redis command from script",
+        ),
+    ]);
+}

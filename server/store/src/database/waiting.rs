@@ -16,9 +16,13 @@ impl Locked<'_> {
     }
 
     /// Has a client wait for content in a key, which must be locked.
-    pub fn wait(&mut self, key: &[u8], client: u64) {
+    /// With `sees_removals`, it also waits for removals.
+    pub fn wait(&mut self, key: &[u8], client: u64, sees_removals: bool) {
         if let Some(shard) = self.guards.shard_mut(hash_key(key)) {
             shard.interests.wait(key, client);
+            if sees_removals {
+                shard.interests.wake_on_removal(key);
+            }
         }
     }
 

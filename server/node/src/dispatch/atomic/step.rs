@@ -71,5 +71,5 @@ pub(super) fn events_of<'q>(
         args: step.args,
         has_changed: draft.changes() > *changes,
     };
-    ran.events(before, |key| draft.kind(key).is_some())
+    ran.events(before, draft)
 }

@@ -5,7 +5,7 @@ use super::super::{caching, connection, data, pubsub};
 use super::invocation::Invocation;
 use std::time::Instant;
 use tandem_execute::may_wait;
-use tandem_proto::command::{CommandId, Flags, Group, Named, lookup};
+use tandem_proto::command::{Chosen, CommandId, Flags, Group, Named, lookup};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_script::{Host, LogLevel};
 use tandem_store::hash::KEY_BYTES_MAX;
@@ -102,11 +102,11 @@ impl Host for ScriptHost<'_, '_, '_, '_, '_> {
     fn call(&mut self, args: &[&[u8]], protocol: Protocol, encoded: &mut Vec<u8>) -> bool {
         let bytes_max = self.running.turn.output.hard_bytes;
         let mut reply = Reply::new(encoded, protocol).bounded(bytes_max);
-        let Some(spec) = lookup(args[0]) else {
+        let Some(spec) = lookup(args[0]).filter(|spec| spec.choose(args) != Chosen::Unknown) else {
             reply.error("ERR Unknown Redis command called from script");
             return true;
         };
-        if !spec.accepts(args.len()) {
+        if !spec.accepts(args.len()) || matches!(spec.choose(args), Chosen::WrongArity(_)) {
             reply.error("ERR Wrong number of args calling Redis command from script");
             return true;
         }

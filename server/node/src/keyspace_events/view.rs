@@ -1,0 +1,44 @@
+//! State of the keys of a command. It is compared before and after the command to find events.
+
+use smallvec::SmallVec;
+use tandem_execute::has_consumer;
+use tandem_merge::Draft;
+use tandem_proto::command::CommandId;
+use tandem_store::{Locked, LockedKey};
+
+/// State of one key.
+#[derive(Debug, Clone, Copy)]
+pub struct KeyState {
+    pub exists: bool,
+    /// Whether it is a stream with the consumer that the command names.
+    pub has_consumer: bool,
+}
+
+/// States of the keys of a command, in order.
+pub type Shown = SmallVec<[KeyState; 2]>;
+
+/// Read access to the keys of a command.
+pub trait View {
+    fn state(&self, id: CommandId, args: &[&[u8]], key: &[u8]) -> KeyState;
+}
+
+impl View for Draft<'_> {
+    fn state(&self, id: CommandId, args: &[&[u8]], key: &[u8]) -> KeyState {
+        KeyState {
+            exists: self.kind(key).is_some(),
+            has_consumer: has_consumer(id, args, key, self),
+        }
+    }
+}
+
+impl View for Locked<'_> {
+    fn state(&self, id: CommandId, args: &[&[u8]], key: &[u8]) -> KeyState {
+        Draft::new(self, self.origins_ref(), self.own(), self.now()).state(id, args, key)
+    }
+}
+
+impl View for LockedKey<'_, '_> {
+    fn state(&self, id: CommandId, args: &[&[u8]], key: &[u8]) -> KeyState {
+        Draft::new(self, self.origins(), self.own(), self.now()).state(id, args, key)
+    }
+}
