@@ -29,8 +29,6 @@ const LARGE: &[(&str, &str)] = &[
 
 /// Elements of all collections of a case together.
 const ELEMENTS: u64 = 1_000_000;
-/// Writes to one key before the measurement, so that the buffers of log and connections exist.
-const WARM_UP: u64 = 50_000;
 
 /// Measures each case in fresh servers.
 pub fn run(settings: &Settings, table: &mut Table) {
@@ -57,11 +55,12 @@ pub fn run(settings: &Settings, table: &mut Table) {
     }
 }
 
-/// Gives the bytes by which `count` requests increase the resident memory.
+/// Gives the bytes by which `count` requests increase the resident memory. Some more
+/// are sent before, so that the buffers of log and connections have their size.
 fn growth(settings: &Settings, kind: Kind, requests: &Requests, count: u64) -> Result<u64> {
     settings.ensure_time()?;
     let server = Server::start(settings, kind, Fsync::Everysec)?;
-    load_each(&server, &Requests::parse("SET warm ??????????"), 0..WARM_UP)?;
+    load_each(&server, requests, count..count + count / 25)?;
     let before = resident_bytes(server.id())?;
     load_each(&server, requests, 0..count)?;
     Ok(resident_bytes(server.id())?.saturating_sub(before))

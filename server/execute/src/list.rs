@@ -9,7 +9,7 @@ pub(crate) mod search;
 use crate::argument::integer;
 use crate::collection::{holds, indexes};
 use crate::refusal::{Done, Refusal};
-use tandem_merge::{Draft, Kind};
+use tandem_merge::{Draft, Elements, Kind};
 use tandem_proto::Reply;
 
 /// Most bytes of a list that Redis keeps in one piece (`list-max-listpack-size`).
@@ -70,13 +70,16 @@ pub(crate) fn lindex(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -
 pub(crate) fn lrange(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let (start, stop) = (integer(args[2])?, integer(args[3])?);
     is_list(draft, args[1])?;
-    let elements = draft.by_position(args[1]);
+    answer_range(&draft.by_position(args[1]), start, stop, reply);
+    Ok(())
+}
+
+fn answer_range(elements: &Elements<'_>, start: i64, stop: i64, reply: &mut Reply<'_>) {
     let range = indexes(start, stop, elements.len());
     reply.array(range.len());
     for (_, value) in elements.range(range) {
         reply.bulk(value);
     }
-    Ok(())
 }
 
 /// `LSET key index element`

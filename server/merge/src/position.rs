@@ -121,6 +121,7 @@ fn write(path: &[Step]) -> Vec<u8> {
 }
 
 /// Returns a number that ascends with the position, and is the same for many of them.
+#[inline]
 pub(crate) fn key(position: &[u8]) -> u64 {
     let number = unzigzag(take_varint(position, &mut 0));
     number as u64 ^ 1 << 63
@@ -128,6 +129,14 @@ pub(crate) fn key(position: &[u8]) -> u64 {
 
 /// Compares two positions in memory.
 pub(crate) fn compare(one: &[u8], other: &[u8], origins: &Origins) -> Ordering {
+    // Mostly one origin has pushed both at the same end, and their sequences decide.
+    if one[..2] == other[..2] && (one[0] | one[1]) < 0x80 {
+        let later = take_varint(one, &mut 2).cmp(&take_varint(other, &mut 2));
+        if later.is_ne() || one == other {
+            let is_right = unzigzag(one[0].into()) > 0;
+            return if is_right { later } else { later.reverse() };
+        }
+    }
     compare_steps(steps(one), steps(other), origins)
 }
 

@@ -1,5 +1,7 @@
-//! Commands on lists that need no draft: one element at an end.
+//! Commands on lists that need no draft.
 
+use super::answer_range;
+use crate::argument::integer;
 use crate::one::One;
 use tandem_merge::{EffectWriter, Kind, Side};
 use tandem_proto::{CommandId, Reply};
@@ -26,6 +28,10 @@ pub(crate) fn run(
             None => reply.null(),
         },
         (CommandId::LLen, [_, _]) => reply.integer(one.count(Kind::List).ok()?),
+        (CommandId::LRange, [_, _, start, stop]) => {
+            let (start, stop) = (integer(start).ok()?, integer(stop).ok()?);
+            answer_range(&one.elements(Kind::List)?, start, stop, reply);
+        }
         _ => return None,
     }
     Some(())

@@ -299,16 +299,21 @@ impl<'a> Leaf<'a> {
     pub(crate) fn search(self, target: &Target<'_>) -> Result<usize, usize> {
         let (mut low, mut high) = (0, self.len);
         let is_queue = target.order.is_queue();
-        if self.is_keyed() && !is_queue {
+        if !is_queue {
             // One load per cache line, so that the misses overlap instead of following each other.
             let lines = self.bytes.iter().step_by(64).take(FETCHED_LINES);
             std::hint::black_box(lines.fold(0, |all, byte| all | byte));
-            let (keys, _) = self.bytes[HEAD..self.ends].as_chunks();
-            low = keys.partition_point(|key| u64::from_le_bytes(*key) < target.key);
-            let wanted = target.key.to_le_bytes();
-            high = low + keys[low..].iter().take_while(|key| **key == wanted).count();
         }
-        let mut ends = [self.len.wrapping_sub(1), 0].into_iter();
+        let (keys, _) = self
+            .bytes
+            .get(HEAD..self.ends)
+            .unwrap_or_default()
+            .as_chunks();
+        if keys.first() != keys.last() {
+            low = keys.partition_point(|key| u64::from_le_bytes(*key) < target.key);
+            high = keys.partition_point(|key| u64::from_le_bytes(*key) <= target.key);
+        }
+        let mut ends = [high.wrapping_sub(1), low].into_iter();
         while low < high {
             let end = if is_queue { ends.next() } else { None };
             let middle = end.unwrap_or(usize::midpoint(low, high));
@@ -336,17 +341,28 @@ impl<'a> Leaf<'a> {
         low
     }
 
-    /// Splits a leaf in two of about the same size.
-    pub(crate) fn halves(self, order: Order<'_>) -> (Arc<[u8]>, Arc<[u8]>) {
+    /// Splits a leaf in two of about the same size. A queue that has changed in its second half is split
+    /// there, so that full leaves stay behind as it grows.
+    pub(crate) fn split(self, changed: usize, order: Order<'_>) -> (Arc<[u8]>, Arc<[u8]>) {
         let bytes = self.place(0..self.len).len();
         let middle = (1..self.len).find(|index| self.end(*index) > bytes / 2);
         let middle = middle.unwrap_or(self.len - 1);
-        let mut builder = Builder::default();
-        let mut half = |range: Range<usize>| {
-            builder.extend(self, range, order);
-            builder.finish(true)
+        let at = if order.is_queue() {
+            middle.max(changed)
+        } else {
+            middle
         };
-        (half(0..middle), half(middle..self.len))
+        // The first part keeps the base, so its elements are copied as they are.
+        let mut builder = Builder {
+            base: Some(self.base()),
+            rows: (0..at)
+                .map(|index| (self.key(index, order), self.end(index)))
+                .collect(),
+            elements: self.bytes[self.place(0..at)].to_vec(),
+        };
+        let first = builder.finish(true);
+        builder.extend(self, at..self.len, order);
+        (first, builder.finish(true))
     }
 }
 

@@ -84,8 +84,15 @@ fn pick(children: &[Child], target: &Target<'_>) -> usize {
             return at;
         }
     }
-    let behind = children.partition_point(begins_before);
-    behind.max(1) - 1
+    // Names are compared only among equal keys. A stream grows behind the last of those.
+    let last = children
+        .partition_point(|child| child.low <= target.key)
+        .max(1)
+        - 1;
+    if begins_before(&children[last]) {
+        return last;
+    }
+    children[..last].partition_point(begins_before).max(1) - 1
 }
 
 /// Number of elements before a child, of `len` below all children. Counts from the nearer end.

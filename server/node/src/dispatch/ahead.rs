@@ -1,7 +1,7 @@
 //! Lookup of commands before they run: the row in the command table and the hash of the key. The
 //! memory of several keys can then be prefetched together.
 
-use tandem_proto::command::{CommandSpec, lookup};
+use tandem_proto::command::{CommandSpec, Group, lookup};
 use tandem_proto::resp::ArgsView;
 use tandem_store::hash::hash_key;
 
@@ -10,7 +10,7 @@ use tandem_store::hash::hash_key;
 pub struct Ahead {
     /// Row in the command table; `None` if the command does not exist.
     pub spec: Option<&'static CommandSpec>,
-    /// Hash of the key, if there is exactly one.
+    /// Hash of the key, if there is exactly one; of a script, that of its first key or argument.
     pub hash: Option<u64>,
 }
 
@@ -19,7 +19,10 @@ impl Ahead {
     #[inline]
     pub fn look(args: ArgsView<'_>) -> Self {
         let spec = lookup(args.get(0));
-        let only = spec.and_then(|spec| spec.only_key(args.len()));
+        let only = spec.and_then(|spec| {
+            let of_script = || (spec.group == Group::Scripting && args.len() > 3).then_some(3);
+            spec.only_key(args.len()).or_else(of_script)
+        });
         let hash = only.map(|at| hash_key(args.get(at)));
         Self { spec, hash }
     }

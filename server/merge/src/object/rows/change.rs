@@ -267,12 +267,12 @@ fn change_leaf(leaf: &mut Arc<[u8]>, target: &Target<'_>, new: Option<&Row<'_>>)
         }
         Err(at) => at..at,
     };
-    Leaf::splice(leaf, range, target, new);
+    Leaf::splice(leaf, range.clone(), target, new);
     let changed = Leaf::new(leaf);
     if changed.len() <= ROWS_MAX && (changed.used().len() <= BYTES_MAX || changed.len() == 1) {
         return None;
     }
-    let (left, right) = changed.halves(target.order);
+    let (left, right) = changed.split(range.start, target.order);
     *leaf = left;
     Some(behind(leaf, right, target.order))
 }

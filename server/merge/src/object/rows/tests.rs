@@ -78,6 +78,7 @@ fn a_tree_holds_what_a_map_holds_and_copies_stay_as_they_were() {
         (Order::Place, 40, 5000),
         (Order::Place, 30, 150_000),
         (Order::Place, 900, 20),
+        (Order::Name, 2000, 5000),
         (Order::Score, 2000, 9),
     ] {
         let mut random = fastrand::Rng::with_seed(names as u64);
@@ -97,7 +98,7 @@ fn a_tree_holds_what_a_map_holds_and_copies_stay_as_they_were() {
                 random.usize(..9)
             };
             let value = match order {
-                Order::Place => vec![b'v'; length],
+                Order::Place | Order::Name => vec![b'v'; length],
                 _ => (random.usize(..5) as f64).to_le_bytes().to_vec(),
             };
             let old = model
