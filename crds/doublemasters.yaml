@@ -178,7 +178,7 @@ spec:
                 - message: hangTimeoutMs must be at least twice probeIntervalMs
                   rule: self.hangTimeoutMs >= 2 * self.probeIntervalMs
                 - message: promotionTimeoutMs must be at least collectMs + hangTimeoutMs
-                  rule: '!has(self.promotionTimeoutMs) || self.promotionTimeoutMs >= self.collectMs + self.hangTimeoutMs'
+                  rule: "!has(self.promotionTimeoutMs) || self.promotionTimeoutMs >= self.collectMs + self.hangTimeoutMs"
               image:
                 description: Server image. Defaults to the operator's image, for new pods only. Ignored by `tandem local`.
                 maxLength: 512
@@ -206,7 +206,7 @@ spec:
                     type: boolean
                 type: object
               pause:
-                description: 'Suspends reconciliation: the operator updates the status, but changes nothing, not even on a failure.'
+                description: "Suspends reconciliation: the operator updates the status, but changes nothing, not even on a failure."
                 type: boolean
               pdb:
                 default:
@@ -801,7 +801,7 @@ spec:
                   a:
                     default:
                       type: ClusterIP
-                    description: '`<resource>-a`, which routes to the master of slot `a`.'
+                    description: "`<resource>-a`, which routes to the master of slot `a`."
                     properties:
                       annotations:
                         additionalProperties:
@@ -830,7 +830,7 @@ spec:
                   b:
                     default:
                       type: ClusterIP
-                    description: '`<resource>-b`, which routes to the master of slot `b`.'
+                    description: "`<resource>-b`, which routes to the master of slot `b`."
                     properties:
                       annotations:
                         additionalProperties:
@@ -859,7 +859,7 @@ spec:
                   ro:
                     default:
                       type: ClusterIP
-                    description: '`<resource>-ro`, which routes to the replicas, or to the masters if no replica is available.'
+                    description: "`<resource>-ro`, which routes to the replicas, or to the masters if no replica is available."
                     properties:
                       annotations:
                         additionalProperties:
@@ -888,7 +888,7 @@ spec:
                   rw:
                     default:
                       type: ClusterIP
-                    description: '`<resource>-rw`, which routes to one of the masters.'
+                    description: "`<resource>-rw`, which routes to one of the masters."
                     properties:
                       annotations:
                         additionalProperties:
@@ -947,7 +947,7 @@ spec:
               sync:
                 default:
                   durableAcks: 0
-                description: 'Write safety: how many replicas must be in sync for a write to be accepted.'
+                description: "Write safety: how many replicas must be in sync for a write to be accepted."
                 properties:
                   durableAcks:
                     default: 0
@@ -991,11 +991,11 @@ spec:
                 type: object
             type: object
             x-kubernetes-validations:
-            - message: 'sync.durableAcks is greater than replicasPerMaster: every write would be refused'
+            - message: "sync.durableAcks is greater than replicasPerMaster: every write would be refused"
               rule: self.sync.durableAcks <= self.replicasPerMaster
             - message: auth cannot be removed; change auth.secretName, or create a new resource
-              rule: '!has(oldSelf.auth) || has(self.auth)'
-            - message: 'tls can only be set when the resource is created: encrypted and unencrypted instances cannot replicate to each other; restore the previous value'
+              rule: "!has(oldSelf.auth) || has(self.auth)"
+            - message: "tls can only be set when the resource is created: encrypted and unencrypted instances cannot replicate to each other; restore the previous value"
               rule: has(self.tls) == has(oldSelf.tls)
             - message: serverIds can only be set when the resource is created; restore the previous value (status.serverIds shows it)
               rule: has(self.serverIds) == has(oldSelf.serverIds)
@@ -1004,7 +1004,7 @@ spec:
             nullable: true
             properties:
               activeMembers:
-                default: ''
+                default: ""
                 description: |-
                   Number of groups that accept clients and exchange their writes with the others, of all that clients
                   write to, for example `3/3`.
@@ -1034,10 +1034,10 @@ spec:
                       minLength: 1
                       type: string
                     status:
-                      description: '`True`, `False` or `Unknown`.'
+                      description: "`True`, `False` or `Unknown`."
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       - Unknown
                       type: string
                     type:
@@ -1058,12 +1058,12 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               epochs:
-                default: ''
+                default: ""
                 description: Epochs of the groups, in their order, for example `2/1`.
                 type: string
               groups:
                 default: []
-                description: 'State of every group: a master and its replicas.'
+                description: "State of every group: a master and its replicas."
                 items:
                   description: State of one group.
                   properties:
@@ -1084,7 +1084,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     name:
-                      description: 'Name of the group: a slot of a `DoubleMaster`, or a member of a `HubCluster` or its `hub`.'
+                      description: "Name of the group: a slot of a `DoubleMaster`, or a member of a `HubCluster` or its `hub`."
                       type: string
                     primary:
                       description: Its master.
@@ -1139,7 +1139,7 @@ spec:
                     description: Which of the last writes to the old primary may be missing.
                     type: string
                   report:
-                    default: ''
+                    default: ""
                     description: Location of the full report.
                     type: string
                   rwOutageMs:
@@ -1176,7 +1176,7 @@ spec:
                   description: State of one instance.
                   properties:
                     address:
-                      description: '`host:port` for clients.'
+                      description: "`host:port` for clients."
                       type: string
                     eligible:
                       description: Whether the instance can be promoted.
@@ -1186,7 +1186,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     incarnation:
-                      description: 'Incarnation: random id of the current term as a writer.'
+                      description: "Incarnation: random id of the current term as a writer."
                       nullable: true
                       type: string
                     instanceId:
@@ -1212,7 +1212,7 @@ spec:
                             minimum: 0.0
                             type: integer
                           kind:
-                            description: '`replica`, `peer` or `handover`.'
+                            description: "`replica`, `peer` or `handover`."
                             type: string
                           lagRecords:
                             description: Replication lag in records.
@@ -1234,7 +1234,7 @@ spec:
                             description: Source instance, or its address if it does not belong to this resource.
                             type: string
                           state:
-                            description: '`connecting`, `full_resync`, `streaming`, `lost_place` or `refused`.'
+                            description: "`connecting`, `full_resync`, `streaming`, `lost_place` or `refused`."
                             type: string
                         required:
                         - fullResyncs
@@ -1312,7 +1312,7 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               observedAt:
-                default: ''
+                default: ""
                 description: |-
                   Time of the observation, RFC 3339. Updated with every change and at least once a minute: an older
                   time means that no operator manages the resource.
@@ -1323,11 +1323,11 @@ spec:
                 format: int64
                 type: integer
               operatorLease:
-                description: '`namespace/name` of the leader election Lease, which the leading operator renews every two seconds.'
+                description: "`namespace/name` of the leader election Lease, which the leading operator renews every two seconds."
                 nullable: true
                 type: string
               serverIds:
-                default: ''
+                default: ""
                 description: Server ids of the groups, in their order.
                 type: string
               services:
@@ -1337,7 +1337,7 @@ spec:
                   description: State of one Service.
                   properties:
                     address:
-                      default: ''
+                      default: ""
                       description: Address for clients.
                       type: string
                     name:
@@ -1370,7 +1370,7 @@ spec:
                   type: string
                 type: array
               writers:
-                default: ''
+                default: ""
                 description: Instances that accept writes.
                 type: string
             type: object
@@ -1383,9 +1383,9 @@ spec:
           rule: size(self.metadata.name) <= 40
         - message: the name must consist of lower-case letters, digits and `-`, and start with a letter
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
-        - message: 'the name must not end in -a, -b, -ro or -rw: Services of another resource have such names'
+        - message: "the name must not end in -a, -b, -ro or -rw: Services of another resource have such names"
           optionalOldSelf: true
-          rule: '!self.metadata.name.matches(''-(a|b|ro|rw)$'') || oldSelf.hasValue()'
+          rule: "!self.metadata.name.matches('-(a|b|ro|rw)$') || oldSelf.hasValue()"
     served: true
     storage: true
     subresources:

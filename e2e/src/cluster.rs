@@ -1,5 +1,4 @@
-//! A Kubernetes for stories: brought up when it is not there, broken and mended, looked at with
-//! deadlines.
+//! A Kubernetes cluster for stories, with fault injection and waits with deadlines.
 //!
 //! ```text
 //! program   runs the programs of `e2e/cluster`, with a deadline
@@ -8,7 +7,7 @@
 //! manifest  applies YAML
 //! dump      what is written when a story breaks: pods, events, ends of logs
 //! stage     one story's turn on the cluster, with a namespace of its own
-//! faults    what a story can break; mended when its stage goes
+//! faults    what a story can break; healed when its stage goes
 //! drain     cordons, drains and uncordons nodes
 //! operator  two operators from the chart, in the story's namespace
 //! deployed  a resource of any kind: its status, its pods and Services, and the check at the end
@@ -43,7 +42,7 @@ mod wait;
 pub mod wire;
 
 pub use access::Cluster;
-pub use clients::{Clients, Told};
+pub use clients::{Acknowledged, Clients};
 pub use deployed::Deployed;
 pub use hub::Hub;
 pub use operator::Operator;

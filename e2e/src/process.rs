@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 
-/// What has to be ended and removed when the program ends early.
+/// Processes and directories to clean up on an early exit.
 struct Live {
     processes: Vec<Pid>,
     directories: Vec<PathBuf>,

@@ -3,15 +3,15 @@
 //!
 //! ```text
 //! operator ─▶ API server ◀─ kubelet: places pods on a node that is none, gives each an address
-//!     └─────▶ door ─▶ instances: one state machine per address answers TANDEM STATUS and its like
+//!     └─────▶ network ─▶ instances: one state machine per address answers TANDEM STATUS and its like
 //! ```
 
-mod door;
 mod instances;
 mod kubelet;
+mod network;
 mod operator;
 
-pub use door::Door;
 pub use instances::Instances;
 pub use kubelet::{Kubelet, STORAGE_CLASS};
-pub use operator::{Operator, Use};
+pub use network::Network;
+pub use operator::{Memory, Operator, Use};

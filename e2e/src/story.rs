@@ -1,10 +1,10 @@
-//! What acceptance stories are made of: the real binary, started and hurt by the test.
+//! Building blocks of the stories, which run the real binary and inject faults.
 //!
 //! ```text
 //! begin      one story after another; prints what was measured
 //! binary     the `tandem` binary, built once
 //! ports      free ports with free link ports
-//! instance   a client's door to one instance
+//! instance   a client of one instance
 //! server     a plain `tandem server`
 //! local      a `tandem local` with its instances
 //! proxy      a link that is slow, thin, frozen or cut

@@ -15,7 +15,7 @@ use crate::journal::Journal;
 use crate::observe::Tracker;
 use crate::runtime::{Arrangement, Claimed, Runtime};
 
-/// What acting needs.
+/// Executes plans.
 #[derive(Debug)]
 pub struct Actor<R> {
     runtime: Arc<R>,

@@ -13,9 +13,6 @@ pub fn definition<K: Object>() -> Result<(String, String), Error> {
         what: "the definitions",
         source,
     })?;
-    let yaml = serde_yaml::to_string(&crd).map_err(|source| Error::ParseManifest {
-        path: (&file).into(),
-        source,
-    })?;
+    let yaml = crate::yaml::to_string(&crd).map_err(Error::EncodeYaml)?;
     Ok((file, format!("{HEAD}{yaml}")))
 }

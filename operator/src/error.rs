@@ -1,4 +1,4 @@
-//! What can go wrong in the shell. Each message says what failed; the remedy stands at the edge.
+//! Errors of the operator.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,54 +13,44 @@ pub enum Error {
     /// A file could not be read.
     #[error("failed to read `{}`", path.display())]
     Read {
-        /// Which.
         path: PathBuf,
-        /// Why.
         #[source]
         source: io::Error,
     },
     /// A file or directory could not be written.
     #[error("failed to write `{}`", path.display())]
     Write {
-        /// Which.
         path: PathBuf,
-        /// Why.
         #[source]
         source: io::Error,
     },
     /// A file of ours does not parse.
     #[error("failed to decode `{}`", path.display())]
     Decode {
-        /// Which.
         path: PathBuf,
-        /// Why.
         #[source]
         source: serde_json::Error,
     },
     /// A value could not be written as JSON.
     #[error("failed to encode {what}")]
     Encode {
-        /// What.
         what: &'static str,
-        /// Why.
         #[source]
         source: serde_json::Error,
     },
-    /// A manifest is no YAML, or not of the expected shape.
+    #[error("failed to encode YAML")]
+    EncodeYaml(#[source] serde_saphyr::ser::Error),
+    /// A manifest is not YAML, or not of the expected shape.
     #[error("failed to parse `{}`", path.display())]
     ParseManifest {
-        /// Which.
         path: PathBuf,
-        /// Why.
         #[source]
-        source: serde_yaml::Error,
+        source: Box<serde_saphyr::Error>,
     },
     /// A manifest is of another kind.
     #[error("`{}` {found}, expected a {expected}", path.display())]
     Kind {
-        /// Which.
         path: PathBuf,
-        /// What it says.
         found: String,
         /// Supported API version and kinds.
         expected: String,
@@ -73,7 +63,6 @@ pub enum Error {
     /// A manifest without content.
     #[error("`{}` is empty; it needs one {expected}", path.display())]
     EmptyManifest {
-        /// Which.
         path: PathBuf,
         /// Supported API version and kinds.
         expected: String,
@@ -84,24 +73,17 @@ pub enum Error {
          --dir of its own",
         path.display()
     )]
-    SeveralDocuments {
-        /// Which.
-        path: PathBuf,
-        /// How many.
-        count: usize,
-    },
+    SeveralDocuments { path: PathBuf, count: usize },
     /// No server would start with a setting of the specification.
     #[error("spec.config: {said}")]
     ConfigKey {
-        /// What a server says of it, with the remedy.
+        /// The server's error message, including the remedy.
         said: String,
     },
     /// The runtime's directory cannot be made.
     #[error("failed to write `{}`; give another --dir", path.display())]
     Directory {
-        /// Which.
         path: PathBuf,
-        /// Why.
         #[source]
         source: io::Error,
     },
@@ -114,9 +96,8 @@ pub enum Error {
         path.display()
     )]
     Locked {
-        /// The directory.
         path: PathBuf,
-        /// Its process, when known: ` (pid 123)`.
+        /// The holder's process, if known: ` (pid 123)`.
         holder: String,
     },
     /// A directory holds another resource.
@@ -126,7 +107,6 @@ pub enum Error {
         path.display()
     )]
     ForeignDirectory {
-        /// The directory.
         path: PathBuf,
         /// The resource it belongs to.
         found: String,
@@ -138,20 +118,14 @@ pub enum Error {
         "`{}` is not empty and no directory of `tandem local`; it is not touched, give another --dir",
         path.display()
     )]
-    NotOurs {
-        /// The directory.
-        path: PathBuf,
-    },
+    NotOurs { path: PathBuf },
     /// A port is taken.
     #[error(
         "failed to listen on {address} for {what}; stop who uses it, or give another --base-port"
     )]
     Listen {
-        /// Where.
         address: String,
-        /// For which service.
         what: String,
-        /// Why.
         #[source]
         source: io::Error,
     },
@@ -166,42 +140,29 @@ pub enum Error {
     /// A process could not be started.
     #[error("failed to start {instance}")]
     Spawn {
-        /// Which instance.
         instance: String,
-        /// Why.
         #[source]
         source: io::Error,
     },
     /// A running process could not be signalled or watched.
     #[error("failed to {verb} process {pid}")]
     Signal {
-        /// What was tried.
         verb: &'static str,
-        /// The process.
         pid: u32,
-        /// Why.
         #[source]
         source: io::Error,
     },
     /// An old process of an instance does not end.
     #[error("process {pid} of {instance} from an earlier run does not end; kill it")]
-    WillNotEnd {
-        /// The instance.
-        instance: String,
-        /// The process.
-        pid: u32,
-    },
-    /// A directory to ask about could not be told.
+    WillNotEnd { instance: String, pid: u32 },
+    /// The directory of the runtime could not be determined.
     #[error("{0}")]
     WhichDirectory(String),
     /// The API server did not do it.
     #[error("failed to {verb} `{name}`")]
     Api {
-        /// What was asked.
         verb: &'static str,
-        /// Of which object.
         name: String,
-        /// Why.
         #[source]
         source: Box<kube::Error>,
     },
@@ -210,7 +171,6 @@ pub enum Error {
         "failed to connect to Kubernetes; give a kubeconfig, or run in a pod with a service account"
     )]
     Connect {
-        /// Why.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
@@ -222,9 +182,8 @@ pub enum Error {
     NameTaken {
         /// Kind of the object.
         kind: String,
-        /// Its name.
         name: String,
-        /// Whose it is.
+        /// Description of the owner.
         whose: String,
     },
     /// An object is about to go, and nothing can take its name until then.
@@ -232,7 +191,6 @@ pub enum Error {
     Goes {
         /// Kind of the object.
         kind: &'static str,
-        /// Its name.
         name: String,
     },
     /// An object of a deleted resource of the same name is about to go.
@@ -240,7 +198,6 @@ pub enum Error {
     FormerObject {
         /// Kind of the object.
         kind: String,
-        /// Its name.
         name: String,
     },
     /// The API server stored something else than was written.
@@ -250,7 +207,6 @@ pub enum Error {
     ChangedBack {
         /// Kind of the object.
         kind: &'static str,
-        /// Its name.
         name: String,
     },
     /// An object that the operator makes is not there yet.
@@ -258,7 +214,6 @@ pub enum Error {
     NotYet {
         /// Kind of the object.
         kind: &'static str,
-        /// Its name.
         name: String,
     },
     /// The API server took too long.
@@ -266,7 +221,6 @@ pub enum Error {
     NoAnswer {
         /// Kind of the object.
         kind: &'static str,
-        /// Its name.
         name: String,
     },
     /// The resource was deleted meanwhile.
@@ -279,54 +233,35 @@ pub enum Error {
     #[error(
         "the node of `{name}` does not report, so its pod cannot be ended; the taint node.kubernetes.io/out-of-service gives it up"
     )]
-    NodeSilent {
-        /// Which instance.
-        name: String,
-    },
+    NodeSilent { name: String },
     /// A Secret has no password.
     #[error("secret `{secret}` has no key `{key}` with text in it; add it")]
-    NoPassword {
-        /// The key.
-        key: &'static str,
-        /// Which.
-        secret: String,
-    },
+    NoPassword { key: &'static str, secret: String },
     /// There is no Secret with the certificate of the instances.
     #[error(
         "secret `{secret}` of spec.tls does not exist; create it, for example with cert-manager"
     )]
-    NoCertificate {
-        /// Its name.
-        secret: String,
-    },
+    NoCertificate { secret: String },
     /// A Secret holds no certificate that can be used.
     #[error("secret `{secret}` of spec.tls cannot be used")]
     Certificate {
-        /// Its name.
         secret: String,
-        /// Why.
         #[source]
         source: IdentityError,
     },
     /// The system gives no random bytes.
     #[error("failed to draw a random password")]
     Random {
-        /// Why.
         #[source]
         source: io::Error,
     },
     /// Another operator leads.
     #[error("this operator does not lead any more: {why}")]
-    NotLeader {
-        /// What happened.
-        why: String,
-    },
+    NotLeader { why: String },
     /// A port of the operator is taken.
     #[error("failed to serve metrics and probes on {address}; give another --metrics-address")]
     Serve {
-        /// Where.
         address: std::net::SocketAddr,
-        /// Why.
         #[source]
         source: io::Error,
     },

@@ -1,4 +1,4 @@
-//! The door to an instance: one connection, each command with a deadline.
+//! Client for one instance: one connection, each command with a deadline.
 
 mod access;
 mod connection;
@@ -24,28 +24,22 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Deadline of a short command.
 pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What an instance answered that was not an answer.
+/// Failure of a command to an instance.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It cannot be reached, or refused.
+    /// The instance is unreachable or returned an error.
     #[error("{address}: {verb} failed")]
     Command {
-        /// Where.
         address: Address,
-        /// What was asked.
         verb: &'static str,
-        /// Why.
         #[source]
         source: Failure,
     },
-    /// Its answer has another shape.
+    /// The reply has an unexpected format.
     #[error("{address}: the answer to {verb} cannot be read")]
     Decode {
-        /// Where.
         address: Address,
-        /// What was asked.
         verb: &'static str,
-        /// Why.
         #[source]
         source: serde_json::Error,
     },
@@ -80,11 +74,10 @@ impl Error {
 pub struct Promotion {
     /// The epoch it writes under.
     pub epoch: u64,
-    /// Its new incarnation.
     pub incarnation: String,
     /// Records it collected first.
     pub collected_records: u64,
-    /// How long that took.
+    /// Duration of the collection.
     pub elapsed_ms: u64,
 }
 
@@ -229,7 +222,7 @@ impl InstanceClient {
         self.tandem("TANDEM MEMBERS", &arguments).await.map(drop)
     }
 
-    /// `TANDEM INSTANCES`: all of its group; others that it knows are gone for good.
+    /// `TANDEM INSTANCES`: sets the instances of the group. Any others have been removed.
     pub async fn instances(&mut self, ids: &[String]) -> Result<(), Error> {
         let arguments: Vec<String> = std::iter::once("INSTANCES".to_string())
             .chain(ids.iter().cloned())

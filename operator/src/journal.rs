@@ -1,5 +1,5 @@
-//! The failover reports: opened with a claim, marked as phases are reached, written whenever there is
-//! news, announced when clients are served again and when everything is restored.
+//! The failover reports: opened with a claim, marked as phases are reached, written on every change, announced when
+//! clients are served again and when everything is restored.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,15 +19,15 @@ use crate::instance_client::Promotion;
 use crate::runtime::process::{Durable, write_atomically};
 use crate::view::Announcer;
 
-/// Where services point.
+/// Targets of the services.
 pub type Services = BTreeMap<ServiceName, Vec<InstanceName>>;
 
-/// Where reports are kept.
+/// Storage for failover reports.
 pub trait ReportStore: std::fmt::Debug + Send + Sync + 'static {
-    /// Keeps a report under its name, replacing what is there. Does not wait for anybody.
+    /// Creates or replaces a report without blocking.
     fn save(&self, name: &str, report: &FailoverReport);
 
-    /// Where the report of that name is found, for people.
+    /// Describes the location of a report.
     fn place(&self, name: &str) -> String;
 }
 

@@ -7,6 +7,10 @@
 //!
 //! Decisions are made in `tandem-plan`; what differs between machines stands behind [`runtime::Runtime`].
 
+#![expect(
+    missing_docs,
+    reason = "part of the `tandem` binary, not a library for others"
+)]
 #![deny(clippy::print_stderr, reason = "panics when it cannot be written")]
 
 pub mod act;
@@ -29,3 +33,4 @@ mod signals;
 pub mod status;
 pub mod telemetry;
 pub mod view;
+pub mod yaml;

@@ -24,7 +24,7 @@ use crate::signals::end_signal;
 use crate::telemetry;
 use crate::view::{self, Announcer};
 
-/// Where runtimes lie when nothing says otherwise.
+/// Default parent directory of local runtimes.
 pub const DIRECTORY: &str = ".tandem";
 
 /// The status file is written at most this often.

@@ -2,10 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer};
 use tandem_api::{Object, labels};
 
 use crate::error::Error;
+use crate::yaml;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -35,8 +37,7 @@ impl Manifest {
     fn parse(path: &Path, text: &str, kinds: &[&str]) -> Result<Self, Error> {
         let api_version = format!("{}/{}", labels::PREFIX, labels::VERSION);
         let expected = format!("{api_version} {}", kinds.join(" or "));
-        let text = only_document(path, text, &expected)?;
-        let head: Head = serde_yaml::from_str(text).map_err(failed(path))?;
+        let head: Head = only_document(path, text, &expected)?;
         if head.api_version != api_version || !kinds.contains(&head.kind.as_str()) {
             let found = [head.api_version, head.kind].join(" ");
             return Err(Error::Kind {
@@ -58,65 +59,38 @@ impl Manifest {
     /// Returns the resource. Unknown fields are errors here. The API server removes them by itself, and the types
     /// ignore them: the definitions may be of another release than the operator.
     pub fn object<K: Object>(&self) -> Result<K, Error> {
+        only_document(&self.path, &self.text, K::KIND).map(|Strict(object)| object)
+    }
+}
+
+/// A resource that is deserialized with errors for unknown fields.
+struct Strict<K>(K);
+
+impl<'de, K: Deserialize<'de>> Deserialize<'de> for Strict<K> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut unknown = Vec::new();
         let note = |path: serde_ignored::Path<'_>| unknown.push(path.to_string().replace(".?", ""));
-        let text = serde_yaml::Deserializer::from_str(&self.text);
-        let object = serde_ignored::deserialize(text, note).map_err(failed(&self.path))?;
+        let object = serde_ignored::deserialize(deserializer, note)?;
         unknown.retain(|field| !["apiVersion", "kind"].contains(&field.as_str()));
         if unknown.is_empty() {
-            return Ok(object);
+            return Ok(Self(object));
         }
         let message = format!("unknown field `{}`", unknown.join("`, `"));
-        Err(failed(&self.path)(serde::de::Error::custom(message)))
+        Err(D::Error::custom(message))
     }
 }
 
-fn failed(path: &Path) -> impl FnOnce(serde_yaml::Error) -> Error {
-    let path = path.to_path_buf();
-    move |source| Error::ParseManifest { path, source }
-}
-
-/// The text of the only document of a file that has anything in it.
-fn only_document<'a>(path: &Path, text: &'a str, expected: &str) -> Result<&'a str, Error> {
-    let mut found = Vec::new();
-    for document in serde_yaml::Deserializer::from_str(text) {
-        let value = serde_yaml::Value::deserialize(document).map_err(failed(path))?;
-        if !value.is_null() {
-            found.push(value);
-        }
+/// Parses the only document of a file that is not empty.
+fn only_document<T: DeserializeOwned>(path: &Path, text: &str, expected: &str) -> Result<T, Error> {
+    let (path, expected) = (path.into(), expected.into());
+    match yaml::documents::<T>(text).map(<[T; 1]>::try_from) {
+        Ok(Ok([document])) => Ok(document),
+        Ok(Err(all)) => Err(match all.len() {
+            0 => Error::EmptyManifest { path, expected },
+            count => Error::SeveralDocuments { path, count },
+        }),
+        Err(source) => Err(Error::ParseManifest { path, source }),
     }
-    match found.len() {
-        1 => {}
-        0 => {
-            let (path, expected) = (path.into(), expected.into());
-            return Err(Error::EmptyManifest { path, expected });
-        }
-        count => {
-            return Err(Error::SeveralDocuments {
-                path: path.into(),
-                count,
-            });
-        }
-    }
-    // What stands before or behind it is empty: a separator and comments.
-    let parts = text.split_inclusive('\n').scan(0, |at, line| {
-        let from = *at;
-        *at += line.len();
-        Some((from, line))
-    });
-    let separators: Vec<usize> = parts
-        .filter(|(_, line)| line.trim_end() == "---")
-        .map(|(from, _)| from)
-        .collect();
-    let starts = std::iter::once(0).chain(separators.iter().copied());
-    let ends = separators.iter().copied().chain([text.len()]);
-    Ok(starts
-        .zip(ends)
-        .filter_map(|(from, to)| text.get(from..to))
-        .find(|part| {
-            serde_yaml::from_str::<serde_yaml::Value>(part).is_ok_and(|value| !value.is_null())
-        })
-        .unwrap_or(text))
 }
 
 #[cfg(test)]
@@ -164,6 +138,15 @@ mod tests {
             let error = parse(path, text).unwrap_err().to_string();
             assert!(error.starts_with("`x.yaml` is empty"), "{error}");
         }
+    }
+
+    #[test]
+    fn settings_need_no_quotes() {
+        let text = "apiVersion: tandem.dev/v1alpha1\nkind: DoubleMaster\nmetadata: {name: dm}\n\
+                    spec: {config: {appendfsync: no, maxclients: 100}}\n";
+        let mut object = parse(Path::new("x.yaml"), text).unwrap();
+        let values: Vec<_> = object.config_mut().values().collect();
+        assert_eq!(values, ["no", "100"]);
     }
 
     #[test]

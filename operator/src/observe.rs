@@ -1,7 +1,7 @@
-//! Observe: what is seen of a resource, gathered without waiting for anybody.
+//! Collects the observations of a resource without blocking.
 //!
-//! Each instance is probed by a task of its own, at its own pace; one that does not answer holds
-//! nobody back. `observe` only takes the latest word of each and turns instants into ages.
+//! A separate task probes each instance, so a slow instance delays no other. `observe` takes the latest answers and
+//! converts instants to ages.
 
 mod probe;
 mod tracker;
@@ -16,7 +16,7 @@ use crate::runtime::Runtime;
 pub use probe::{Prober, ask_once};
 pub use tracker::Tracker;
 
-/// What is seen now.
+/// Returns the current observations.
 pub async fn observe<R: Runtime>(runtime: &R, tracker: &Tracker) -> Result<Observed, Error> {
     let claims = runtime.claims().await?;
     let instances: BTreeMap<_, _> = runtime

@@ -1,4 +1,4 @@
-//! `tandem operator`: looks after the resources of a cluster, or of some of its namespaces.
+//! `tandem operator`: manages the resources of a cluster, or of some of its namespaces.
 //!
 //! ```text
 //! watches ─▶ caches ─▶ one controller per resource ─▶ pods, claims, labels, status, events

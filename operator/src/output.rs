@@ -1,5 +1,5 @@
-//! Text for a descriptor that may have no reader or no room. What cannot be written is dropped: a
-//! process neither ends nor waits because nobody reads what it says.
+//! Output that drops text if the descriptor is closed or full, so that a missing reader neither blocks nor ends the
+//! process.
 
 use std::os::fd::AsFd;
 
@@ -8,8 +8,7 @@ use rustix::io::Errno;
 
 /// Bytes that a pipe takes without blocking once it is ready: `PIPE_BUF` of pipe(7).
 const CHUNK_BYTES: usize = 4096;
-/// How long a slow reader may take to make room. One that failed to gets no time any more until it
-/// has made some.
+/// Time that a slow reader has to make room. After a timeout, writes do not wait until one succeeds.
 const ROOM_TIMEOUT: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 50_000_000,
@@ -88,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_does_not_read_stops_nobody_and_goes_on_with_a_whole_line() {
+    fn a_stalled_reader_does_not_block_and_resumes_with_a_whole_line() {
         let (mut reader, writer) = std::io::pipe().unwrap();
         let mut output = Output::new(writer);
         let long = format!("{}\n", "x".repeat(10_000));

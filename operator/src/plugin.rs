@@ -3,7 +3,7 @@
 //! ```text
 //! args ─▶ cluster (API server) ─▶ picture ─▶ status, explain      reads
 //!                              ├▶ request ─▶ annotation, waits    failover, switchover, resync
-//!                              ├▶ door ─▶ digest                  through a forwarded port
+//!                              ├▶ tunnel ─▶ digest                  through a forwarded port
 //!                              ├▶ volume                          deletes one that nobody uses
 //!                              └▶ logs
 //! ```
@@ -13,13 +13,13 @@
 mod args;
 mod cluster;
 mod digest;
-mod door;
 mod error;
 mod explain;
 mod logs;
 mod picture;
 mod request;
 mod status;
+mod tunnel;
 mod volume;
 
 use std::ffi::OsStr;

@@ -16,7 +16,7 @@ use crate::observe::{Prober, Tracker, observe};
 use crate::runtime::Runtime;
 use crate::view::Announcer;
 
-/// Who is told the outcome of each round.
+/// Receiver of the result of each reconcile.
 pub trait Publish<S>: Send + Sync + 'static {
     /// Takes the status, with the latest failover already in it.
     fn publish(&self, status: S);
@@ -44,17 +44,14 @@ pub struct Controller<K: Kind, R, P> {
 /// Two rounds are at least this far apart, so that a burst of answers costs one plan.
 const ROUND_PAUSE: Duration = Duration::from_millis(2);
 
-/// What a controller works with.
+/// Dependencies of a controller.
 pub struct Parts<K: Kind, R, P> {
-    /// What is wanted; a newer one takes effect with the next round.
+    /// The specification. An update takes effect with the next reconcile.
     pub specification: watch::Receiver<Arc<K::Valid>>,
-    /// What it runs on.
     pub runtime: Arc<R>,
     /// Failover reports.
     pub journal: Arc<Journal>,
-    /// Who is told of events.
     pub announcer: Announcer,
-    /// Who is told the outcome of each round.
     pub publisher: P,
     /// Conditions as they were published last.
     pub conditions: Vec<Condition>,
@@ -94,15 +91,15 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
         self
     }
 
-    /// Reconciles until the future is dropped. It ends by itself only when something fails for good.
+    /// Reconciles until the future is dropped.
     pub async fn run(&mut self) {
         loop {
             let began = Instant::now();
             // On the heap while it runs: most of the time a controller only waits.
             let outcome = Box::pin(self.reconcile()).await;
             self.publisher.round(began.elapsed(), outcome.is_err());
-            let look_again = match outcome {
-                Ok(plan) => Duration::from_millis(plan.look_again_ms),
+            let requeue_after = match outcome {
+                Ok(plan) => Duration::from_millis(plan.requeue_after_ms),
                 Err(error) => {
                     tracing::error!(error = %chain(&error), "reconcile failed, retrying");
                     let valid = Arc::clone(&self.specification.borrow());
@@ -111,13 +108,15 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
             };
             tokio::time::sleep(self.pause.saturating_sub(began.elapsed())).await;
             // Woken or not: every round looks at everything.
-            if timeout(look_again, self.changed.notified()).await.is_err() {
-                tracing::trace!("looking again unasked");
+            if timeout(requeue_after, self.changed.notified())
+                .await
+                .is_err()
+            {
+                tracing::trace!("periodic reconcile");
             }
         }
     }
 
-    /// One round.
     pub async fn reconcile(&mut self) -> Result<Plan<K::Status>, Error> {
         let valid = Arc::clone(&self.specification.borrow_and_update());
         let fleet = (*valid).as_ref();
@@ -133,7 +132,7 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
         let plan = K::plan(&valid, &observed, &self.conditions, now_ms);
         let violations = || plan.violations(&observed);
         debug_assert!(violations().is_empty(), "{:?}:\n{plan}", violations());
-        // Said before it is done: a round that fails half way is told, too.
+        // Announce first, so that a reconcile that fails halfway is visible too.
         for event in &plan.events {
             self.announcer.event(event);
         }

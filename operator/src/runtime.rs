@@ -1,5 +1,4 @@
-//! What a plan is carried out on. Two machines stand behind this trait: processes on this host, and
-//! a Kubernetes cluster. The same plans run on both.
+//! The interface through which plans are executed. It is implemented for local processes and for Kubernetes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,27 +15,25 @@ use crate::instance_client::Access;
 pub mod kubernetes;
 pub mod process;
 
-/// What is seen of one instance without asking it.
+/// The runtime's view of an instance.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Seen {
-    /// Its process.
     pub process: Process,
     /// Number of this life of its process; changes with each start.
     pub life: u64,
     /// Whether this life began before this runtime looked.
     pub ran_before: bool,
-    /// Where it serves clients; without host while it has no address.
+    /// Client address. The host is empty until one is assigned.
     pub address: Address,
-    /// Where and how it stands.
     pub placement: Placement,
     /// Settings that this life of it is known to have; `None` when they cannot change while it runs.
     pub settings: Option<BTreeMap<String, String>>,
 }
 
-/// What a plan says besides steps, for the runtime to arrange in each round.
+/// The parts of a plan other than steps, which the runtime applies in each reconcile.
 #[derive(Debug, Clone, Copy)]
 pub struct Arrangement<'a> {
-    /// Where services point.
+    /// Targets of the services.
     pub services: &'a BTreeMap<ServiceName, Vec<InstanceName>>,
     /// The groups, as they were found.
     pub groups: &'a [GroupPlan],
@@ -58,7 +55,6 @@ pub trait Runtime: Send + Sync + 'static {
     /// Processes and addresses of the instances it knows.
     fn instances(&self) -> BTreeMap<InstanceName, Seen>;
 
-    /// One of them.
     fn instance(&self, name: &InstanceName) -> Option<Seen> {
         self.instances().remove(name)
     }
@@ -67,7 +63,7 @@ pub trait Runtime: Send + Sync + 'static {
     fn claims(&self) -> impl Future<Output = Result<BTreeMap<GroupName, Claim>, Error>> + Send;
 
     /// All claims, read where they are kept.
-    fn claims_afresh(
+    fn claims_uncached(
         &self,
     ) -> impl Future<Output = Result<BTreeMap<GroupName, Claim>, Error>> + Send {
         self.claims()
@@ -76,10 +72,10 @@ pub trait Runtime: Send + Sync + 'static {
     /// Replaces a claim if it is what the step expects.
     fn claim(&self, step: &ClaimStep) -> impl Future<Output = Result<Claimed, Error>> + Send;
 
-    /// Where services point by the latest plan, or by what is found before there is any.
+    /// Returns the service targets of the latest plan, or the observed ones before the first plan.
     fn services(&self) -> BTreeMap<ServiceName, Vec<InstanceName>>;
 
-    /// Where clients are sent, which may take a moment to follow [`Self::services`].
+    /// Returns the targets in effect, which may lag behind [`Self::services`].
     fn services_in_force(&self) -> BTreeMap<ServiceName, Vec<InstanceName>> {
         self.services()
     }
@@ -111,10 +107,10 @@ pub trait Runtime: Send + Sync + 'static {
     /// Stops an instance; its data stays.
     fn stop(&self, instance: &InstanceName) -> impl Future<Output = Result<(), Error>> + Send;
 
-    /// What it takes to connect to the instances.
+    /// Returns the credentials for the instances.
     fn access(&self) -> Access;
 
-    /// What people asked for.
+    /// Returns the pending user requests.
     fn requests(&self) -> Vec<Request> {
         Vec::new()
     }
@@ -124,7 +120,7 @@ pub trait Runtime: Send + Sync + 'static {
         BTreeMap::new()
     }
 
-    /// What is wrong around the instances.
+    /// Returns problems with objects other than the instances.
     fn obstacles(&self) -> Vec<Obstacle> {
         Vec::new()
     }

@@ -2,7 +2,7 @@
 
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Waits for the first of them and says which it was, for people.
+/// Waits for a termination signal and returns its description.
 pub(crate) async fn end_signal() -> &'static str {
     let wait = |kind| async move {
         match signal(kind) {

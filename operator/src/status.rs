@@ -1,7 +1,7 @@
 //! Status of a local runtime and its instances.
 //!
-//! Services and the latest failover come from the runtime's files; members are asked afresh, all at
-//! once, and the same pure planning, paused, turns the answers into a status.
+//! Services and the latest failover come from the runtime's files; members are queried concurrently, and the same
+//! pure planning, paused, turns the answers into a status.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ use crate::runtime::process::{
 };
 use crate::view;
 
-/// How long an instance has to answer.
+/// Timeout of the status query.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Everything that `tandem status` says.
@@ -37,7 +37,7 @@ pub struct Report<S> {
     pub directory: PathBuf,
     /// Whether the runtime runs.
     pub running: bool,
-    /// Its process, when it does.
+    /// Process id of the runtime, if it is running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub runtime_pid: Option<u32>,
     /// Members, services, conditions.
@@ -48,7 +48,7 @@ pub struct Report<S> {
     pub last_failover_report: Option<FailoverReport>,
 }
 
-/// How to say it.
+/// Output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
     /// Table for people
@@ -133,7 +133,7 @@ fn only_directory(parent: &Path) -> Result<PathBuf, Error> {
     }
 }
 
-/// Asks everybody.
+/// Queries all instances.
 async fn gather<K: Kind>(root: &Path) -> Result<Report<K::Status>, Error> {
     let layout = Layout::new(root);
     let state = read_state(&layout)?;
@@ -169,7 +169,7 @@ async fn gather<K: Kind>(root: &Path) -> Result<Report<K::Status>, Error> {
     })
 }
 
-/// What the runtime itself knows better.
+/// Adds the information that only the runtime has.
 fn restore(
     status: &mut FleetStatus,
     published: &PublishedStatus,
@@ -186,7 +186,7 @@ fn restore(
             service.address.clone_from(&known.address);
         }
     }
-    // One that does not answer now: the runtime knows for how long, and what that makes it.
+    // For an unreachable instance, use the runtime's view.
     for member in status
         .members
         .iter_mut()
@@ -244,7 +244,7 @@ async fn observe(
     let mut asked = JoinSet::new();
     let groups = valid.groups.iter();
     let wanted = groups.flat_map(|group| valid.instances(group, claims.get(&group.name)));
-    // One that runs may be of a group that was removed.
+    // A running instance may belong to a removed group.
     let names: BTreeSet<InstanceName> = wanted.chain(state.processes.keys().cloned()).collect();
     for name in names {
         let address = ports.instance(&name);

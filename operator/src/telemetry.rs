@@ -1,5 +1,5 @@
-//! Where log lines go: stderr, or a file when the terminal shows the table. A line that cannot be
-//! written is dropped and counted.
+//! Log output: stderr, or a file when the terminal shows the table. A line that cannot be written is dropped and
+//! counted.
 
 use std::fs::OpenOptions;
 use std::io;

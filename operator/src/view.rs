@@ -1,4 +1,4 @@
-//! What a person sees: event lines, and on a terminal a table that is redrawn in place below them.
+//! Terminal output: event lines, and on a terminal a table that is redrawn in place below them.
 
 mod table;
 
@@ -16,13 +16,13 @@ use crate::output::Output;
 
 pub use table::render;
 
-/// Lines that wait to be printed; more are dropped and counted by nobody: they are in the log.
+/// Capacity of the output queue. Excess lines appear only in the log.
 const LINES_MAX: usize = 1024;
 /// The table is drawn at most this often.
 const DRAW_PAUSE: Duration = Duration::from_millis(250);
 const WIDTH_DEFAULT: usize = 160;
 
-/// The mouth of the runtime: one line for people, also logged.
+/// Sends announcements to the user and the log.
 #[derive(Debug, Clone)]
 pub struct Announcer {
     lines: mpsc::Sender<Announcement>,
@@ -31,11 +31,10 @@ pub struct Announcer {
 /// Something that is said.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Announcement {
-    /// When, Unix milliseconds.
+    /// Unix time in milliseconds.
     pub at_ms: u64,
     /// Event reason, or `None` for an informational line.
     pub reason: Option<Reason>,
-    /// For people.
     pub message: String,
 }
 
@@ -73,7 +72,7 @@ impl Announcer {
             message,
         };
         if self.lines.try_send(said).is_err() {
-            tracing::warn!("nobody reads the event lines");
+            tracing::warn!("event dropped, the queue is full or closed");
         }
     }
 }
@@ -176,7 +175,7 @@ pub fn complain(text: &str) {
     drop(std::io::stderr().write_all(text.as_bytes()));
 }
 
-/// Writes to standard output, and waits for a slow reader. One that went away ends nothing.
+/// Writes to standard output, and waits for a slow reader. A closed pipe is ignored.
 pub fn put(text: &str) {
     let mut out = std::io::stdout().lock();
     if out

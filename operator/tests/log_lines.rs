@@ -1,9 +1,10 @@
-//! A server whose log nobody reads goes on.
+//! Log output of the server: to a file, and to a pipe without a reader.
 
 #![expect(clippy::unwrap_used, reason = "what cannot go on fails the test")]
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -25,21 +26,21 @@ fn free_port() -> u16 {
     ports.into_iter().find(|port| *port < 60_000).unwrap()
 }
 
-#[test]
-fn a_server_whose_log_has_no_reader_serves_and_counts_the_lines() {
-    let directory = tempfile::tempdir().unwrap();
+/// Starts a server whose standard error is closed, and connects to it.
+fn start(directory: &Path, options: &[&str]) -> (Server, TcpStream) {
     let port = free_port();
     let mut command = Command::new(env!("CARGO_BIN_EXE_tandem"));
     command
         .args(["server", "--port", &port.to_string(), "--dir"])
-        .arg(directory.path())
+        .arg(directory)
+        .args(options)
         .stderr(Stdio::piped());
     let mut server = Server(command.spawn().unwrap());
-    // Nobody reads from the very first line on.
+    // Close the pipe before the first line.
     drop(server.0.stderr.take());
 
     let deadline = Instant::now() + Duration::from_mins(1);
-    let mut socket = loop {
+    let socket = loop {
         if let Ok(socket) = TcpStream::connect((Ipv4Addr::LOCALHOST, port)) {
             break socket;
         }
@@ -48,6 +49,25 @@ fn a_server_whose_log_has_no_reader_serves_and_counts_the_lines() {
         assert!(Instant::now() < deadline, "the server does not listen");
         std::thread::sleep(Duration::from_millis(10));
     };
+    (server, socket)
+}
+
+#[test]
+fn logfile_receives_the_log() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("server.log");
+    let options = ["--logfile", path.to_str().unwrap()];
+    let (mut server, mut socket) = start(&directory.path().join("data"), &options);
+    socket.write_all(b"SHUTDOWN\r\n").unwrap();
+    server.0.wait().unwrap();
+    let log = std::fs::read_to_string(path).unwrap();
+    assert!(log.contains("INFO"), "{log}");
+}
+
+#[test]
+fn a_server_whose_log_has_no_reader_serves_and_counts_the_lines() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_server, mut socket) = start(directory.path(), &[]);
     socket.write_all(b"INFO stats\r\n").unwrap();
     let mut lines = BufReader::new(socket).lines().map(Result::unwrap);
     let dropped = lines.find_map(|line| {

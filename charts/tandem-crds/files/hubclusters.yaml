@@ -178,7 +178,7 @@ spec:
                 - message: hangTimeoutMs must be at least twice probeIntervalMs
                   rule: self.hangTimeoutMs >= 2 * self.probeIntervalMs
                 - message: promotionTimeoutMs must be at least collectMs + hangTimeoutMs
-                  rule: '!has(self.promotionTimeoutMs) || self.promotionTimeoutMs >= self.collectMs + self.hangTimeoutMs'
+                  rule: "!has(self.promotionTimeoutMs) || self.promotionTimeoutMs >= self.collectMs + self.hangTimeoutMs"
               hub:
                 default:
                   instances: 3
@@ -796,10 +796,10 @@ spec:
                   Groups of instances that clients write to, by name. `-rw` prefers them in this order. A new member
                   receives all data before it accepts clients. A removed member hands its writes over before it stops.
                 items:
-                  description: 'A group of instances that clients write to: a master and its replicas.'
+                  description: "A group of instances that clients write to: a master and its replicas."
                   properties:
                     name:
-                      description: 'Name of the member: lower-case letters and digits. Its Service is `<resource>-<name>`.'
+                      description: "Name of the member: lower-case letters and digits. Its Service is `<resource>-<name>`."
                       maxLength: 12
                       minLength: 1
                       pattern: ^[a-z][a-z0-9]*$
@@ -1360,8 +1360,8 @@ spec:
                   - name
                   type: object
                   x-kubernetes-validations:
-                  - message: 'a member cannot be called hub, ro or rw: other groups and Services have these names'
-                    rule: '!(self.name in [''hub'', ''ro'', ''rw''])'
+                  - message: "a member cannot be called hub, ro or rw: other groups and Services have these names"
+                    rule: "!(self.name in ['hub', 'ro', 'rw'])"
                   - message: the serverId of a member is part of the data and cannot change; restore the previous value
                     rule: has(self.serverId) == has(oldSelf.serverId) && (!has(self.serverId) || self.serverId == oldSelf.serverId)
                 maxItems: 20
@@ -1383,7 +1383,7 @@ spec:
                     type: boolean
                 type: object
               pause:
-                description: 'Suspends reconciliation: the operator updates the status, but changes nothing, not even on a failure.'
+                description: "Suspends reconciliation: the operator updates the status, but changes nothing, not even on a failure."
                 type: boolean
               pdb:
                 default:
@@ -1941,7 +1941,7 @@ spec:
                   ro:
                     default:
                       type: ClusterIP
-                    description: '`<resource>-ro`, which routes to the replicas, or to the masters if no replica is available.'
+                    description: "`<resource>-ro`, which routes to the replicas, or to the masters if no replica is available."
                     properties:
                       annotations:
                         additionalProperties:
@@ -1970,7 +1970,7 @@ spec:
                   rw:
                     default:
                       type: ClusterIP
-                    description: '`<resource>-rw`, which routes to the master of the first member that accepts writes.'
+                    description: "`<resource>-rw`, which routes to the master of the first member that accepts writes."
                     properties:
                       annotations:
                         additionalProperties:
@@ -2029,7 +2029,7 @@ spec:
               sync:
                 default:
                   durableAcks: 0
-                description: 'Write safety: how many replicas must be in sync for a write to be accepted.'
+                description: "Write safety: how many replicas must be in sync for a write to be accepted."
                 properties:
                   durableAcks:
                     default: 0
@@ -2075,20 +2075,20 @@ spec:
             - members
             type: object
             x-kubernetes-validations:
-            - message: 'sync.durableAcks is greater than the replicas of a member: every write to it would be refused'
+            - message: "sync.durableAcks is greater than the replicas of a member: every write to it would be refused"
               rule: self.members.all(m, self.sync.durableAcks <= m.replicas)
             - message: two members have the same serverId; omit it to have one generated
               rule: self.members.all(m, !has(m.serverId) || self.members.exists_one(o, has(o.serverId) && o.serverId == m.serverId))
             - message: auth cannot be removed; change auth.secretName, or create a new resource
-              rule: '!has(oldSelf.auth) || has(self.auth)'
-            - message: 'tls can only be set when the resource is created: encrypted and unencrypted instances cannot replicate to each other; restore the previous value'
+              rule: "!has(oldSelf.auth) || has(self.auth)"
+            - message: "tls can only be set when the resource is created: encrypted and unencrypted instances cannot replicate to each other; restore the previous value"
               rule: has(self.tls) == has(oldSelf.tls)
           status:
             description: Status of a resource.
             nullable: true
             properties:
               activeMembers:
-                default: ''
+                default: ""
                 description: |-
                   Number of groups that accept clients and exchange their writes with the others, of all that clients
                   write to, for example `3/3`.
@@ -2118,10 +2118,10 @@ spec:
                       minLength: 1
                       type: string
                     status:
-                      description: '`True`, `False` or `Unknown`.'
+                      description: "`True`, `False` or `Unknown`."
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       - Unknown
                       type: string
                     type:
@@ -2142,12 +2142,12 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               epochs:
-                default: ''
+                default: ""
                 description: Epochs of the groups, in their order, for example `2/1`.
                 type: string
               groups:
                 default: []
-                description: 'State of every group: a master and its replicas.'
+                description: "State of every group: a master and its replicas."
                 items:
                   description: State of one group.
                   properties:
@@ -2168,7 +2168,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     name:
-                      description: 'Name of the group: a slot of a `DoubleMaster`, or a member of a `HubCluster` or its `hub`.'
+                      description: "Name of the group: a slot of a `DoubleMaster`, or a member of a `HubCluster` or its `hub`."
                       type: string
                     primary:
                       description: Its master.
@@ -2223,7 +2223,7 @@ spec:
                     description: Which of the last writes to the old primary may be missing.
                     type: string
                   report:
-                    default: ''
+                    default: ""
                     description: Location of the full report.
                     type: string
                   rwOutageMs:
@@ -2260,7 +2260,7 @@ spec:
                   description: State of one instance.
                   properties:
                     address:
-                      description: '`host:port` for clients.'
+                      description: "`host:port` for clients."
                       type: string
                     eligible:
                       description: Whether the instance can be promoted.
@@ -2270,7 +2270,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     incarnation:
-                      description: 'Incarnation: random id of the current term as a writer.'
+                      description: "Incarnation: random id of the current term as a writer."
                       nullable: true
                       type: string
                     instanceId:
@@ -2296,7 +2296,7 @@ spec:
                             minimum: 0.0
                             type: integer
                           kind:
-                            description: '`replica`, `peer` or `handover`.'
+                            description: "`replica`, `peer` or `handover`."
                             type: string
                           lagRecords:
                             description: Replication lag in records.
@@ -2318,7 +2318,7 @@ spec:
                             description: Source instance, or its address if it does not belong to this resource.
                             type: string
                           state:
-                            description: '`connecting`, `full_resync`, `streaming`, `lost_place` or `refused`.'
+                            description: "`connecting`, `full_resync`, `streaming`, `lost_place` or `refused`."
                             type: string
                         required:
                         - fullResyncs
@@ -2396,7 +2396,7 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               observedAt:
-                default: ''
+                default: ""
                 description: |-
                   Time of the observation, RFC 3339. Updated with every change and at least once a minute: an older
                   time means that no operator manages the resource.
@@ -2407,11 +2407,11 @@ spec:
                 format: int64
                 type: integer
               operatorLease:
-                description: '`namespace/name` of the leader election Lease, which the leading operator renews every two seconds.'
+                description: "`namespace/name` of the leader election Lease, which the leading operator renews every two seconds."
                 nullable: true
                 type: string
               serverIds:
-                default: ''
+                default: ""
                 description: Server ids of the groups, in their order.
                 type: string
               services:
@@ -2421,7 +2421,7 @@ spec:
                   description: State of one Service.
                   properties:
                     address:
-                      default: ''
+                      default: ""
                       description: Address for clients.
                       type: string
                     name:
@@ -2454,7 +2454,7 @@ spec:
                   type: string
                 type: array
               writers:
-                default: ''
+                default: ""
                 description: Instances that accept writes.
                 type: string
             type: object
@@ -2467,9 +2467,9 @@ spec:
           rule: size(self.metadata.name) <= 40
         - message: the name must consist of lower-case letters, digits and `-`, and start with a letter
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
-        - message: 'the name must not end in -a, -b, -ro or -rw: Services of another resource have such names'
+        - message: "the name must not end in -a, -b, -ro or -rw: Services of another resource have such names"
           optionalOldSelf: true
-          rule: '!self.metadata.name.matches(''-(a|b|ro|rw)$'') || oldSelf.hasValue()'
+          rule: "!self.metadata.name.matches('-(a|b|ro|rw)$') || oldSelf.hasValue()"
     served: true
     storage: true
     subresources:

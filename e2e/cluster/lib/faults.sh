@@ -65,7 +65,7 @@ fault_node_up() {
 fault_node_kill() {
     need_node "$1"
     note "kill-$1" fault_node_start "$1"
-    # The network first: nobody sees a connection end.
+    # The network first: peers see no connection close.
     ip link set "t-$1" down 2>/dev/null || true
     did "$1 lost its power"
     end_node "$1"
@@ -294,26 +294,26 @@ mounts_of() {
     fi
 }
 
-# fault_door POD [PORT]: prints a port of this machine's loopback through which clients are on the pod's
+# fault_tunnel POD [PORT]: prints a port of this machine's loopback through which clients are on the pod's
 # own node, whatever network that node still has.
-fault_door() {
+fault_tunnel() {
     local sandbox node address port=${2:-6379} number name log
     sandbox=$(pod_sandbox "$1") || fail "no pod $1 runs on any node"
     node=${sandbox%% *}
     address=$(address_of "$1")
-    name=door-${1//\//-}-$port
+    name=tunnel-${1//\//-}-$port
     log=$LOG/$name.log
-    note "$name" close_door "$name"
+    note "$name" close_tunnel "$name"
     : >"$log"
     start "$name" socat -d -d "TCP-LISTEN:0,bind=127.0.0.1,fork,reuseaddr,backlog=64" \
         "EXEC:nsenter --net=/run/netns/$node -- socat STDIO TCP\:$address\:$port\,nodelay"
-    wait_until "the door to $1 listens" "$name" 10 grep -q "listening on" "$log"
+    wait_until "the tunnel to $1 listens" "$name" 10 grep -q "listening on" "$log"
     number=$(sed -n 's/.*listening on .*:\([0-9]*\)$/\1/p' "$log" | head -n 1)
-    [ -n "$number" ] || fail "the door to $1 tells no port" "its log is $log"
+    [ -n "$number" ] || fail "the tunnel to $1 tells no port" "its log is $log"
     printf '%s\n' "$number"
 }
 
-close_door() {
+close_tunnel() {
     stop "$1"
     rm -f "$RUN/$1.pid" "$RUN/$1.start"
     forget "$1"

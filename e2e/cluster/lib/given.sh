@@ -1,4 +1,4 @@
-# A cluster that somebody else made.
+# A cluster that already exists.
 
 given_kubectl() {
     if command -v kubectl >/dev/null; then

@@ -170,7 +170,7 @@ end_node() {
         sleep 0.05
     done
     [ ${#pids[@]} -eq 0 ] || fail "processes of $node do not end: ${pids[*]}"
-    remove_strays "$node"
+    remove_leftovers "$node"
     rm -f "$RUN/containerd-$node.pid" "$RUN/kubelet-$node.pid" "$RUN/proxy-$node.pid"
     unmount_below "$RUN/$node"
     unmount_below "$DATA/$node"
@@ -179,8 +179,8 @@ end_node() {
     remove_namespace "$node"
 }
 
-# remove_strays NODE: what runtime and kubelet put outside of the state, wherever they are told to work.
-remove_strays() {
+# remove_leftovers NODE: what runtime and kubelet put outside of the state, wherever they are told to work.
+remove_leftovers() {
     local file socket link
     for file in "$RUN/$1"/containerd/io.containerd.runtime.v2.task/k8s.io/*/bootstrap.json; do
         [ -f "$file" ] || continue

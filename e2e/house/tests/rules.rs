@@ -121,7 +121,7 @@ const IMPURE: &[&str] = &[
 
 /// Files that may touch the file system in the store, and replace files anywhere: the simulated disk sees the first,
 /// and a replacement that survives a crash needs a sync before and after it.
-const FILE_DOORS: &[&str] = &[
+const MAY_USE_FILES: &[&str] = &[
     "server/store/src/disk.rs",
     "operator/src/runtime/process/atomic.rs",
     // The directory of a tree belongs to the LSM engine.
@@ -353,7 +353,7 @@ fn files_and_clocks_are_touched_in_their_places_only() {
     let mut findings = Vec::new();
     for source in sources()
         .iter()
-        .filter(|source| !source.is_test && !FILE_DOORS.contains(&source.path.as_str()))
+        .filter(|source| !source.is_test && !MAY_USE_FILES.contains(&source.path.as_str()))
     {
         for path in source.module.paths.iter().map(|path| path.join("::")) {
             let is_impure = PURE.contains(&source.package.as_str())

@@ -12,8 +12,8 @@ use crate::story::{Ledger, Writers};
 /// Gaps that are shorter are not noted by a ledger.
 const GAP_MIN: Duration = Duration::from_millis(20);
 
-/// How the clients of stories write: a pause that is short against the gaps that are measured, and a
-/// client that connects anew when an answer takes half a second.
+/// How the clients of stories write: a pause that is short against the gaps that are measured, and a client that
+/// reconnects when an answer takes half a second.
 pub(super) fn pace() -> Pace {
     Pace {
         pause: Duration::from_millis(2),
@@ -34,10 +34,10 @@ impl Clients {
     /// that write to one pair.
     pub fn start(pair: &Pair, name: &str) -> Result<Self> {
         let start = |suffix: &str, count| -> Result<Writers> {
-            let door = [pair.service(suffix)?];
+            let endpoint = [pair.service(suffix)?];
             Ok(Writers::start(
                 &format!("{name}-{suffix}-"),
-                &door,
+                &endpoint,
                 count,
                 pace(),
             ))
@@ -49,7 +49,7 @@ impl Clients {
         })
     }
 
-    /// Waits until so many more writes to each service were acknowledged.
+    /// Waits until this many more writes to each service were acknowledged.
     pub fn wait_for_more(&self, count: u64) -> Result<()> {
         for writers in [&self.rw, &self.a, &self.b] {
             writers.wait_for_more(count)?;
@@ -63,8 +63,8 @@ impl Clients {
     }
 
     /// Ends them and gives what they were told.
-    pub fn finish(self) -> Result<Told> {
-        Ok(Told {
+    pub fn finish(self) -> Result<Acknowledged> {
+        Ok(Acknowledged {
             rw: self.rw.finish()?,
             a: self.a.finish()?,
             b: self.b.finish()?,
@@ -72,15 +72,15 @@ impl Clients {
     }
 }
 
-/// What the clients of each service were told.
+/// The acknowledged writes of each service.
 #[derive(Debug)]
-pub struct Told {
+pub struct Acknowledged {
     rw: Ledger,
     a: Ledger,
     b: Ledger,
 }
 
-impl Told {
+impl Acknowledged {
     /// The longest time without an acknowledgement to a client of `-rw` that ended after `since`.
     pub fn rw_outage(&self, since: Instant) -> Duration {
         longest_after(&self.rw, since)
@@ -91,7 +91,7 @@ impl Told {
         longest_after(if slot == "a" { &self.a } else { &self.b }, since)
     }
 
-    /// What all of them were told.
+    /// Combines the ledgers of all services.
     pub fn ledger(self) -> Ledger {
         let mut all = self.rw;
         all.merge(self.a);

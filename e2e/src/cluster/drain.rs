@@ -1,4 +1,4 @@
-//! What a person does with a node before working on it: cordon, drain, uncordon.
+//! Node maintenance: cordon, drain, uncordon.
 
 use std::time::Duration;
 

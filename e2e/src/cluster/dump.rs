@@ -1,4 +1,4 @@
-//! What is written when a story breaks, before its namespace goes.
+//! Diagnostics of a failed story, printed before its namespace is deleted.
 
 use std::fmt::Write as _;
 

@@ -1,5 +1,4 @@
-//! What a story can break, by `e2e/cluster/fault`. All of it is mended when the stage goes, and
-//! before one begins.
+//! Fault injection through `e2e/cluster/fault`. All faults are healed before and after each story.
 
 use std::time::Duration;
 
@@ -137,7 +136,7 @@ impl Stage {
         self.fault(&["delay", &self.path(pod), &milliseconds])
     }
 
-    /// Makes a pod's volume a file system of so many megabytes, with what was in it; its container
+    /// Makes a pod's volume a file system of this many megabytes, with what was in it; its container
     /// starts again.
     pub fn shrink_volume(&self, pod: &str, megabytes: u32) -> Result<()> {
         self.fault(&["volume-small", &self.path(pod), &megabytes.to_string()])
@@ -148,17 +147,17 @@ impl Stage {
         self.fault(&["volume-grow", &self.path(pod), &megabytes.to_string()])
     }
 
-    /// A door to an instance whose clients are on its own node, also when that is off the network.
-    pub fn door(&self, pod: &str) -> Result<Instance> {
-        let printed = self.run_fault(&["door", &self.path(pod)])?;
+    /// Connects to an instance from its own node, which works even if the node is off the network.
+    pub fn tunnel(&self, pod: &str) -> Result<Instance> {
+        let printed = self.run_fault(&["tunnel", &self.path(pod)])?;
         let port = printed.trim().parse();
         Ok(Instance::at(
             port.with_context(|| format!("`{printed}` is no port"))?,
         ))
     }
 
-    /// Mends everything that was broken.
-    pub fn mend(&self) -> Result<()> {
+    /// Heals all faults.
+    pub fn heal_all(&self) -> Result<()> {
         if self.cluster().is_built_in() {
             self.run_fault(&["heal-all"])?;
         }
@@ -169,7 +168,7 @@ impl Stage {
         format!("{}/{pod}", self.namespace())
     }
 
-    /// Breaks or mends one thing, and prints what the program says of it.
+    /// Injects or heals one fault, and prints the output.
     fn fault(&self, words: &[&str]) -> Result<()> {
         let printed = self.run_fault(words)?;
         self.says(printed.trim_end());

@@ -44,9 +44,9 @@ impl Hub<'_> {
     /// Starts a client of each of these members, through its Service. `name` must differ between the writers of
     /// one story.
     pub fn writers(&self, name: &str, members: &[&str]) -> Result<Writers> {
-        let doors = members.iter().map(|member| self.service(member));
-        let doors = doors.collect::<Result<Vec<_>>>()?;
-        Ok(Writers::start(name, &doors, 1, pace()))
+        let endpoints = members.iter().map(|member| self.service(member));
+        let endpoints = endpoints.collect::<Result<Vec<_>>>()?;
+        Ok(Writers::start(name, &endpoints, 1, pace()))
     }
 
     /// Returns full resyncs of the members' masters from the hub since their processes started.

@@ -5,7 +5,6 @@ use kube::api::{DynamicObject, Patch, PatchParams};
 use kube::core::GroupVersionKind;
 use kube::discovery::{Scope, pinned_kind};
 use kube::{Api, Client, ResourceExt as _};
-use serde::Deserialize as _;
 
 const FIELD_OWNER: &str = "tandem-e2e";
 
@@ -31,14 +30,7 @@ pub(super) async fn apply(client: &Client, namespace: &str, text: &str) -> Resul
 }
 
 fn parse(text: &str) -> Result<Vec<DynamicObject>> {
-    let mut objects = Vec::new();
-    for document in serde_yaml::Deserializer::from_str(text) {
-        let value = serde_json::Value::deserialize(document).context("not YAML")?;
-        if !value.is_null() {
-            objects.push(serde_json::from_value(value).context("not an object of Kubernetes")?);
-        }
-    }
-    Ok(objects)
+    serde_saphyr::from_multiple(text).context("failed to parse the manifest")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The operator of a story: two replicas from the chart, which look after its namespace only.
+//! The operator of a story: two replicas from the chart, which manage its namespace only.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -54,7 +54,7 @@ impl<'a> Operator<'a> {
         Ok(operator)
     }
 
-    /// Installs another one with a Lease of its own, as somebody may by mistake; both lead.
+    /// Installs another one with a Lease of its own, as a user may by mistake; both lead.
     pub fn install_another(stage: &'a Stage, release: &'static str) -> Result<Self> {
         let operator = Self { stage, release };
         operator.upgrade(&["replicas=1"])?;
@@ -129,13 +129,13 @@ impl<'a> Operator<'a> {
         self.wait_until_led().map(drop)
     }
 
-    /// Who leads, by the Lease; that may be out of date.
+    /// Returns the holder of the Lease, which may be out of date.
     pub fn leader(&self) -> Result<String> {
         let lease: Lease = self.stage.get(self.release)?;
         let holder = lease.spec.and_then(|spec| spec.holder_identity);
         holder
             .filter(|holder| !holder.is_empty())
-            .context("nobody holds the Lease")
+            .context("the Lease has no holder")
     }
 
     /// Its pods that are not ending.

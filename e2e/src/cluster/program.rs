@@ -54,7 +54,7 @@ pub(super) fn run_command(command: &mut Command, line: &str, limit: Duration) ->
     }
 }
 
-/// Reads beside the waiting, so that a full pipe stops nobody.
+/// Reads in a thread, so that a full pipe does not block the child.
 fn read_all(child: &mut Child) -> Result<JoinHandle<std::io::Result<String>>> {
     let mut output = child.stdout.take().context("the output is not piped")?;
     Ok(std::thread::spawn(move || {

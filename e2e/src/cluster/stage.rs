@@ -1,5 +1,4 @@
-//! One story's turn on the cluster: a namespace of its own, and everything mended and removed when
-//! it ends.
+//! One story's turn on the cluster: a namespace of its own, and everything healed and removed when it ends.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -68,7 +67,7 @@ impl Stage {
             story,
             _turn: turn,
         };
-        stage.mend()?;
+        stage.heal_all()?;
         stage.uncordon_all()?;
         stage.create_namespace()?;
         Ok(Some(stage))
@@ -96,7 +95,7 @@ impl Stage {
             .run(manifest::apply(&client, &self.namespace, manifests))
     }
 
-    /// The door to objects of one kind in the story's namespace, for use with [`Cluster::run`].
+    /// Returns the API for objects of one kind in the story's namespace, for use with [`Cluster::run`].
     pub fn api<K>(&self) -> Api<K>
     where
         K: Resource<Scope = NamespaceResourceScope>,
@@ -124,7 +123,7 @@ impl Stage {
         Ok(self.cluster.run(self.api::<K>().list(&parameters))?.items)
     }
 
-    /// What a pod's container has printed in its present life.
+    /// Returns the log of the current container of a pod.
     pub fn log(&self, pod: &str) -> Result<String> {
         let pods = self.api::<Pod>();
         let parameters = LogParams::default();
@@ -175,7 +174,7 @@ impl Stage {
         })
     }
 
-    /// Prints what the API tells of the namespace; a broken story does so by itself.
+    /// Prints the state of the namespace. A failed story does this automatically.
     pub(super) fn describe(&self) {
         self.is_described.set(true);
         let client = self.cluster.client();
@@ -227,8 +226,8 @@ impl Stage {
 
 impl Drop for Stage {
     fn drop(&mut self) {
-        if let Err(error) = self.mend().and_then(|()| self.uncordon_all()) {
-            self.says(format_args!("not mended: {error:#}"));
+        if let Err(error) = self.heal_all().and_then(|()| self.uncordon_all()) {
+            self.says(format_args!("not healed: {error:#}"));
         }
         if std::thread::panicking() && !self.is_described.get() {
             self.describe();

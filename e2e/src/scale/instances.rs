@@ -10,7 +10,7 @@ use tandem_proto::status::{
 };
 
 const PORT: u16 = 6379;
-/// An idle link hears something once in so many milliseconds.
+/// An idle link hears something once in this many milliseconds.
 const PING_MS: u64 = 1000;
 /// Records of each life of a writer, before clients write more.
 const RECORDS: u64 = 1000;
@@ -54,7 +54,7 @@ pub struct Instances {
     is_written: bool,
 }
 
-/// What the instances of a resource share.
+/// State that the instances of a resource share.
 #[derive(Debug, Default)]
 struct Topology {
     pods: Vec<String>,
@@ -110,7 +110,7 @@ impl Instances {
     /// Answers a command that came to `address`.
     pub fn answer(&mut self, address: IpAddr, words: &[&str]) -> Answer {
         let Some(pod) = self.by_address.get(&address).cloned() else {
-            return Answer::Error("ERR nobody lives here".into());
+            return Answer::Error("ERR no such instance".into());
         };
         let upper: Vec<String> = words.iter().take(2).map(|w| w.to_uppercase()).collect();
         let upper: Vec<&str> = upper.iter().map(String::as_str).collect();
@@ -195,7 +195,7 @@ impl Instances {
         })
     }
 
-    /// Whom an instance pulls from.
+    /// Returns the sources of an instance.
     fn sources(instance: &Instance) -> Vec<(LinkKind, IpAddr)> {
         match (instance.role, instance.source, instance.peer) {
             (Role::Replica, Some(source), _) => vec![(LinkKind::Replica, source)],
@@ -206,7 +206,7 @@ impl Instances {
 
     fn status(&mut self, pod: &str) -> Answer {
         let Some(found) = self.status_of(pod) else {
-            return Answer::Error("ERR nobody lives here".into());
+            return Answer::Error("ERR no such instance".into());
         };
         match serde_json::to_string(&found) {
             Ok(text) => Answer::Text(text),

@@ -19,10 +19,10 @@ use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
-use super::door::{Door, listen, lock};
 use super::instances::Instances;
+use super::network::{Network, listen, lock};
 
-/// Class of the volumes: nobody makes them, and nobody needs them.
+/// A storage class without a provisioner.
 pub const STORAGE_CLASS: &str = "simulated";
 const NODE: &str = "simulated";
 const FIELD_OWNER: &str = "tandem-e2e-scale";
@@ -167,7 +167,7 @@ async fn take(
         let Some(number) = number(begun, pod) else {
             return Ok(());
         };
-        let address = Door::address(number);
+        let address = Network::address(number);
         let (topology, server_id) = whose(pod).context("not a pod of the operator")?;
         lock(instances).boot(&topology, &name, server_id, address);
         listen(address, Arc::clone(instances)).await?;
@@ -176,8 +176,7 @@ async fn take(
     Ok(())
 }
 
-/// The number of a pod that is seen for the first time; events may tell of it again before its address
-/// is known.
+/// The number of a pod that is seen for the first time; events may report it again before its address is known.
 fn number(begun: &Mutex<BTreeSet<String>>, pod: &Pod) -> Option<usize> {
     let mut begun = begun.lock().unwrap_or_else(PoisonError::into_inner);
     let number = begun.len();

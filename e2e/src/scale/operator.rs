@@ -1,5 +1,6 @@
 //! The operator as a process of this machine, and what it uses.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -22,10 +23,11 @@ pub struct Operator {
     process: ServerProcess,
     begun: Instant,
     metrics: SocketAddr,
+    anonymous_peak: Cell<u64>,
     _directory: ScratchDirectory,
 }
 
-/// What an operator has used since its start.
+/// Resource usage of an operator since its start.
 #[derive(Debug, Clone, Copy)]
 pub struct Use {
     /// Calls of the API server, other than watches.
@@ -38,15 +40,37 @@ pub struct Use {
     pub ready: u64,
     /// Seconds of processor time.
     pub processor: f64,
-    /// Resident bytes.
-    pub resident: u64,
+    /// Resident memory.
+    pub memory: Memory,
     /// When this was.
     pub at: Instant,
 }
 
+/// Resident memory of a process in bytes.
+#[derive(Debug, Clone, Copy)]
+pub struct Memory {
+    /// Heap and stacks, which the kernel cannot reclaim.
+    pub anonymous: u64,
+    /// Pages of the binary, which the kernel reclaims before it kills a container.
+    pub file: u64,
+    /// Highest sample of `anonymous` so far. The kernel records only the peak of the sum.
+    pub anonymous_peak: u64,
+}
+
+impl std::fmt::Display for Memory {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let [now, peak, file] =
+            [self.anonymous, self.anonymous_peak, self.file].map(|bytes| bytes.div_ceil(1 << 20));
+        write!(
+            f,
+            "{now} MiB anonymous (peak {peak}), {file} MiB file-backed"
+        )
+    }
+}
+
 impl Operator {
-    /// Starts one that looks after `namespace`, of the cluster that programs find by themselves unless
-    /// one is given. It leads without an election: an API server that is late ends it otherwise.
+    /// Starts an operator for `namespace`, with the default kubeconfig unless one is given. It leads without an
+    /// election: an API server that is late ends it otherwise.
     pub fn start(kubeconfig: Option<&Path>, namespace: &str) -> Result<Self> {
         let directory = ScratchDirectory::new(None)?;
         let port = ports::free()?;
@@ -65,6 +89,7 @@ impl Operator {
             process,
             begun,
             metrics,
+            anonymous_peak: Cell::new(0),
             _directory: directory,
         })
     }
@@ -92,20 +117,21 @@ impl Operator {
         Some(format!("{status}: {}", self.log()))
     }
 
-    /// What it has used.
+    /// Returns its resource usage.
     pub fn usage(&self) -> Result<Use> {
         let text = self.scrape()?;
         let sums = sums(&text);
         let sum = |name: &str| sums.get(name).copied().unwrap_or(0.0) as u64;
         let watches = sum("tandem_operator_api_requests_total watch");
-        let (processor, resident) = of_process(self.process.id())?;
+        let (processor, memory) = of_process(self.process.id(), self.anonymous_peak.get())?;
+        self.anonymous_peak.set(memory.anonymous_peak);
         Ok(Use {
             calls: sum("tandem_operator_api_requests_total"),
             watches,
             rounds: sum("tandem_operator_reconciles_total"),
             ready: sum("tandem_operator_topology_ready"),
             processor,
-            resident,
+            memory,
             at: Instant::now(),
         })
     }
@@ -141,7 +167,7 @@ fn sums(text: &str) -> BTreeMap<String, f64> {
 }
 
 /// Processor seconds and resident bytes.
-fn of_process(id: u32) -> Result<(f64, u64)> {
+fn of_process(id: u32, peak_before: u64) -> Result<(f64, Memory)> {
     let stat = std::fs::read_to_string(format!("/proc/{id}/stat"))?;
     let (_, fields) = stat
         .rsplit_once(") ")
@@ -153,12 +179,20 @@ fn of_process(id: u32) -> Result<(f64, u64)> {
         .filter_map(|field| field.parse::<f64>().ok())
         .sum();
     let status = std::fs::read_to_string(format!("/proc/{id}/status"))?;
-    let resident = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))
-        .and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok())
-        .context("the process has no resident size")?;
-    Ok((ticks / TICKS_PER_SECOND, resident << 10))
+    let bytes = |field: &str| {
+        let rest = status.lines().find_map(|line| line.strip_prefix(field));
+        let kibibytes = rest.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
+        kibibytes
+            .map(|count| count << 10)
+            .with_context(|| format!("the process has no {field}"))
+    };
+    let anonymous = bytes("RssAnon:")?;
+    let memory = Memory {
+        anonymous,
+        file: bytes("RssFile:")?,
+        anonymous_peak: anonymous.max(peak_before),
+    };
+    Ok((ticks / TICKS_PER_SECOND, memory))
 }
 
 #[cfg(test)]
@@ -178,7 +212,7 @@ mod tests {
 
     #[test]
     fn this_process_uses_something() {
-        let (_, resident) = of_process(std::process::id()).unwrap();
-        assert!(resident > 1 << 20, "{resident}");
+        let (_, memory) = of_process(std::process::id(), 0).unwrap();
+        assert!(memory.anonymous > 0 && memory.file > 1 << 20, "{memory}");
     }
 }

@@ -1,4 +1,4 @@
-//! A client's door to one instance, through the redis crate.
+//! A client of one instance, based on the redis crate.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,7 +21,7 @@ pub struct Instance {
     host: IpAddr,
     /// The client port.
     pub port: u16,
-    /// What its clients say first.
+    /// Password of its clients.
     password: Option<&'static str>,
 }
 
@@ -46,7 +46,7 @@ impl Instance {
         }
     }
 
-    /// The same door for clients that have a password.
+    /// Sets the password of the clients.
     #[must_use]
     pub fn with_password(self, password: Option<&'static str>) -> Self {
         Self { password, ..self }
@@ -99,7 +99,7 @@ impl Instance {
         }
     }
 
-    /// What it says of itself.
+    /// Returns `TANDEM STATUS`.
     pub fn status(self) -> Result<InstanceStatus> {
         let text: String = self.ask(&["TANDEM", "STATUS"])?;
         serde_json::from_str(&text).context("failed to decode the answer of TANDEM STATUS")

@@ -13,11 +13,11 @@ const PIPELINE: usize = 64;
 /// Keys `PREFIX:i`, each with a value that names the load's tag.
 #[derive(Debug, Clone)]
 pub struct Load {
-    /// What keys begin with.
+    /// Prefix of the keys.
     pub prefix: String,
-    /// What values begin with.
+    /// Prefix of the values.
     pub tag: String,
-    /// Which keys.
+    /// Numbers of the keys.
     pub keys: Range<usize>,
     /// Bytes of a value, at least those of tag and number.
     pub value_bytes: usize,
@@ -43,7 +43,7 @@ impl Load {
         }
     }
 
-    /// The same with values of so many bytes.
+    /// The same with values of this many bytes.
     #[must_use]
     pub fn with_value_bytes(self, value_bytes: usize) -> Self {
         Self {
@@ -68,7 +68,7 @@ impl Load {
         value
     }
 
-    /// Writes all keys to one instance by so many clients at once; gives how long it took. Every
+    /// Writes all keys to one instance by this many clients at once; gives how long it took. Every
     /// write must be acknowledged.
     pub fn write(&self, instance: Instance, clients: usize) -> Result<Duration> {
         let begun = Instant::now();

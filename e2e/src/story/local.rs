@@ -56,7 +56,7 @@ pub struct Link {
 }
 
 impl Member {
-    /// The door to it.
+    /// Returns a client.
     pub fn instance(&self) -> Result<Instance> {
         let port = self.address.rsplit_once(':').context("no port")?.1;
         Ok(Instance::at(port.parse()?))
@@ -98,7 +98,7 @@ pub struct Service {
     pub targets: Vec<String>,
 }
 
-/// What `tandem status -o json` says, as far as stories look at it.
+/// The fields of `tandem status -o json` that stories use.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Report {
@@ -173,7 +173,7 @@ impl Report {
         self.members
             .iter()
             .find(|member| member.role == "replica")
-            .with_context(|| format!("nobody is a replica: {:?}", self.members))
+            .with_context(|| format!("no instance is a replica: {:?}", self.members))
     }
 }
 
@@ -184,7 +184,7 @@ pub struct Local {
     base_port: u16,
     timeout_factor: u64,
     runtime: Option<ServerProcess>,
-    // Last: the instances' files go when nobody writes to them any more.
+    // Dropped last, after the instances have stopped.
     directory: ScratchDirectory,
 }
 
@@ -235,7 +235,7 @@ impl Local {
         self.directory.path().join("tandem")
     }
 
-    /// What it has printed.
+    /// Returns its output.
     pub fn output(&self) -> String {
         let bytes = std::fs::read(self.directory.path().join("output")).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
@@ -285,7 +285,7 @@ impl Local {
         })
     }
 
-    /// The door of a service, for example `rw`, `ro` or `a`.
+    /// Returns a client of a service, for example `rw`, `ro` or `a`.
     pub fn service(&self, suffix: &str) -> Result<Instance> {
         let services = self.report()?.services;
         let mut services = services.iter();
@@ -302,7 +302,7 @@ impl Local {
         self.start_runtime(false)
     }
 
-    /// The doors to all members.
+    /// Returns clients of all members.
     pub fn instances(&self) -> Result<Vec<Instance>> {
         self.report()?
             .members

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 use anyhow::{Result, bail};
 
-/// What links add to the client port.
+/// Offset of the link port from the client port.
 pub const LINK_OFFSET: u16 = 2000;
 const FIRST: u16 = 10_000;
 const LAST: u16 = 29_000;
-/// What `tandem local` may use above its base port.
+/// Number of ports that `tandem local` may use.
 const LOCAL_PORTS: u16 = 160;
 
 /// Where the next search begins, so that one program does not meet its own ports again at once.

@@ -70,7 +70,7 @@ impl Proxy {
         self.shared.delay_us.store(us, Ordering::Relaxed);
     }
 
-    /// Passes at most so many bytes a second in each direction of each connection; 0: all.
+    /// Passes at most this many bytes a second in each direction of each connection; 0: all.
     pub fn throttle(&self, bytes_per_second: u64) {
         let to = &self.shared.bytes_per_second;
         to.store(bytes_per_second, Ordering::Relaxed);

@@ -106,7 +106,7 @@ impl Server {
         self.options.retain(|(other, _)| other != key);
     }
 
-    /// The door to it.
+    /// Returns a client.
     pub fn instance(&self) -> Instance {
         self.instance
     }

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize as _;
 use serde_json::Value;
 
 /// The root of the workspace.
@@ -19,10 +18,7 @@ pub(crate) fn read(path: &str) -> String {
 /// The documents of a YAML text that have anything in them.
 #[track_caller]
 pub(crate) fn documents(text: &str) -> Vec<Value> {
-    serde_yaml::Deserializer::from_str(text)
-        .map(|document| Value::deserialize(document).unwrap())
-        .filter(|value| !value.is_null())
-        .collect()
+    serde_saphyr::from_multiple(text).unwrap()
 }
 
 /// The only object of that kind and name.

@@ -90,13 +90,13 @@ impl Helm {
         self.succeed(&[words, &["--kubeconfig", &kubeconfig]].concat())
     }
 
-    /// What a chart renders to, as release `tandem` in namespace `tandem-system`.
+    /// Renders a chart as release `tandem` in namespace `tandem-system`.
     #[track_caller]
     pub(crate) fn template(&self, chart: &str, further: &[&str]) -> String {
         self.succeed(&[&template_words(chart), further].concat())
     }
 
-    /// What it says of values that it has to refuse.
+    /// Returns the error for invalid values.
     #[track_caller]
     pub(crate) fn refusal(&self, chart: &str, further: &[&str]) -> String {
         let output = self.run(&[&template_words(chart), further].concat());

@@ -1,5 +1,5 @@
-//! What the charts render to: held in fixtures, hardened, and strict about their values.
-//! `TANDEM_WRITE_FIXTURES=1` writes the fixtures anew.
+//! The rendered charts: held in fixtures, hardened, and strict about their values. `TANDEM_WRITE_FIXTURES=1` updates
+//! the fixtures.
 
 use serde_json::Value;
 

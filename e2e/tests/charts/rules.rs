@@ -1,4 +1,4 @@
-//! What the operator may do, rule by rule. A right that is added to the chart has to be added here.
+//! The permissions of the operator. A right that is added to the chart has to be added here.
 
 use serde_json::{Value, json};
 

@@ -14,7 +14,7 @@ use tandem_e2e::cluster::Stage;
 const NAME: &str = "dm";
 const OWNER: &str = "tandem-e2e";
 
-struct Door<'a> {
+struct Endpoint<'a> {
     stage: &'a Stage,
     api: Api<DynamicObject>,
 }
@@ -26,7 +26,7 @@ fn object(name: &str, spec: &Value) -> Value {
     })
 }
 
-impl<'a> Door<'a> {
+impl<'a> Endpoint<'a> {
     fn new(stage: &'a Stage) -> Self {
         let kind = ApiResource::erase::<DoubleMaster>(&());
         let client = stage.cluster().client();
@@ -172,7 +172,7 @@ fn right() -> Vec<Value> {
     ]
 }
 
-/// What is there when changes are tried.
+/// The existing object for update tests.
 fn present() -> Value {
     json!({
         "serverIds": {"a": 1, "b": 2}, "auth": {},
@@ -198,31 +198,34 @@ fn api_each_rule_refuses_what_it_is_for_and_nothing_else() {
     stage
         .apply(include_str!("../../../crds/doublemasters.yaml"))
         .unwrap();
-    let door = Door::new(&stage);
+    let endpoint = Endpoint::new(&stage);
     tandem_e2e::cluster::wait_until("it is served", std::time::Duration::from_secs(30), || {
-        door.create(NAME, &json!({})).map_err(anyhow::Error::msg)
+        endpoint
+            .create(NAME, &json!({}))
+            .map_err(anyhow::Error::msg)
     })
     .unwrap();
 
     let mut refusals = Vec::new();
     for spec in wrong() {
-        refusals.push(door.create(NAME, &spec).expect_err(&spec.to_string()));
+        refusals.push(endpoint.create(NAME, &spec).expect_err(&spec.to_string()));
     }
     for name in ["1dm", &"d".repeat(41), "d.m", "dm-a"] {
-        refusals.push(door.create(name, &json!({})).expect_err(name));
+        refusals.push(endpoint.create(name, &json!({})).expect_err(name));
     }
     for (spec, field) in out_of_bounds() {
-        let refusal = door.create(NAME, &spec).expect_err(&spec.to_string());
+        let refusal = endpoint.create(NAME, &spec).expect_err(&spec.to_string());
         assert!(refusal.contains(field), "{spec}: {refusal}");
     }
     for spec in right() {
-        door.create(NAME, &spec)
+        endpoint
+            .create(NAME, &spec)
             .unwrap_or_else(|refusal| panic!("{spec}: {refusal}"));
     }
-    door.create(&"d".repeat(40), &json!({})).unwrap();
-    refusals.extend(transitions(&stage, &door));
-    a_misspelt_field_is_named(&stage, &door);
-    defaults_are_stated(&door);
+    endpoint.create(&"d".repeat(40), &json!({})).unwrap();
+    refusals.extend(transitions(&stage, &endpoint));
+    a_misspelt_field_is_named(&stage, &endpoint);
+    defaults_are_stated(&endpoint);
 
     let rules = rules(&stage);
     let silent: Vec<&String> = rules
@@ -242,11 +245,11 @@ fn api_each_rule_refuses_what_it_is_for_and_nothing_else() {
 }
 
 /// Changes of what is there: refused ones are given.
-fn transitions(stage: &Stage, door: &Door) -> Vec<String> {
+fn transitions(stage: &Stage, endpoint: &Endpoint) -> Vec<String> {
     let first: DynamicObject = serde_json::from_value(object(NAME, &present())).unwrap();
     let made = stage
         .cluster()
-        .run(door.api.create(&PostParams::default(), &first));
+        .run(endpoint.api.create(&PostParams::default(), &first));
     made.unwrap();
     for spec in [
         changed(&["storage", "size"], json!("2Gi")),
@@ -257,7 +260,8 @@ fn transitions(stage: &Stage, door: &Door) -> Vec<String> {
         changed(&["replicasPerMaster"], json!(0)),
         changed(&["pause"], json!(false)),
     ] {
-        door.update(&spec)
+        endpoint
+            .update(&spec)
             .unwrap_or_else(|refusal| panic!("{spec}: {refusal}"));
     }
     let mut no_auth = present();
@@ -275,18 +279,18 @@ fn transitions(stage: &Stage, door: &Door) -> Vec<String> {
         no_ids,
     ]
     .iter()
-    .map(|spec| door.update(spec).expect_err(&spec.to_string()))
+    .map(|spec| endpoint.update(spec).expect_err(&spec.to_string()))
     .collect()
 }
 
-fn a_misspelt_field_is_named(stage: &Stage, door: &Door) {
+fn a_misspelt_field_is_named(stage: &Stage, endpoint: &Endpoint) {
     let parameters = PatchParams {
         dry_run: true,
         field_validation: Some(ValidationDirective::Strict),
         ..PatchParams::apply(OWNER)
     };
     let misspelt = object("other", &json!({"replicasPerMaste": 2}));
-    let answer = stage.cluster().run(door.api.patch(
+    let answer = stage.cluster().run(endpoint.api.patch(
         "other",
         &parameters,
         &Patch::Apply(&misspelt),
@@ -295,14 +299,14 @@ fn a_misspelt_field_is_named(stage: &Stage, door: &Door) {
     assert!(refusal.contains("replicasPerMaste"), "{refusal}");
 }
 
-fn defaults_are_stated(door: &Door) {
-    let spec = door
+fn defaults_are_stated(endpoint: &Endpoint) {
+    let spec = endpoint
         .create(NAME, &json!({}))
         .map(|made| made["spec"].clone());
     let spec = match spec {
         Ok(spec) => spec,
         // The name is taken by now.
-        Err(_) => door.create("fresh", &json!({})).unwrap()["spec"].clone(),
+        Err(_) => endpoint.create("fresh", &json!({})).unwrap()["spec"].clone(),
     };
     let stated = [
         ("/replicasPerMaster", json!(1)),
@@ -343,7 +347,7 @@ fn rules(stage: &Stage) -> BTreeSet<String> {
 /// A definition without the rules that only new resources have to keep.
 fn older_definition() -> String {
     let text = include_str!("../../../crds/doublemasters.yaml");
-    let mut definition: Value = serde_yaml::from_str(text).unwrap();
+    let mut definition: Value = serde_saphyr::from_str(text).unwrap();
     let rules = "/spec/versions/0/schema/openAPIV3Schema/x-kubernetes-validations";
     let rules = definition.pointer_mut(rules).unwrap();
     let rules = rules.as_array_mut().unwrap();
@@ -358,13 +362,13 @@ fn api_a_resource_that_is_older_than_a_rule_for_names_can_be_changed() {
     let Some(stage) = Stage::begin("api older names").unwrap() else {
         return;
     };
-    let door = Door::new(&stage);
+    let endpoint = Endpoint::new(&stage);
     stage.apply(&older_definition()).unwrap();
     let limit = std::time::Duration::from_secs(30);
     let older: DynamicObject = serde_json::from_value(object("dm-a", &json!({}))).unwrap();
     tandem_e2e::cluster::wait_until("it is made", limit, || {
         let parameters = PostParams::default();
-        let made = door.api.create(&parameters, &older);
+        let made = endpoint.api.create(&parameters, &older);
         stage.cluster().run(made).map_err(anyhow::Error::from)
     })
     .unwrap();
@@ -372,7 +376,7 @@ fn api_a_resource_that_is_older_than_a_rule_for_names_can_be_changed() {
         .apply(include_str!("../../../crds/doublemasters.yaml"))
         .unwrap();
     tandem_e2e::cluster::wait_until("the rule is in force", limit, || {
-        match door.create("other-a", &json!({})) {
+        match endpoint.create("other-a", &json!({})) {
             Err(refusal) if refusal.contains("must not end in") => Ok(()),
             answer => anyhow::bail!("{answer:?}"),
         }
@@ -380,6 +384,6 @@ fn api_a_resource_that_is_older_than_a_rule_for_names_can_be_changed() {
     .unwrap();
     let change = json!({"spec": {"replicasPerMaster": 2}});
     let (parameters, patch) = (PatchParams::default(), Patch::Merge(&change));
-    let changed = door.api.patch("dm-a", &parameters, &patch);
+    let changed = endpoint.api.patch("dm-a", &parameters, &patch);
     stage.cluster().run(changed).unwrap();
 }

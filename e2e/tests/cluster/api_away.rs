@@ -44,7 +44,7 @@ fn api_away_and_rights_taken_cost_no_write_and_are_made_up_for() {
             .unwrap();
     }
     clients.wait_for_more(100).unwrap();
-    // Something happens that it cannot mend meanwhile.
+    // Inject a fault that the operator cannot repair meanwhile.
     let master = pair.master("a").unwrap();
     stage.kill(&master.name).unwrap();
     std::thread::sleep(AWAY);

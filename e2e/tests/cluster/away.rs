@@ -14,9 +14,9 @@ use tandem_e2e::story::Instance;
 use super::support::{SOME, epochs, pass, survive, with_pair};
 
 /// Waits until an instance, asked by its own address, writes in another life.
-fn wait_for_its_own_resume(door: Instance, incarnation: &str) -> Result<()> {
+fn wait_for_its_own_resume(endpoint: Instance, incarnation: &str) -> Result<()> {
     wait_until("it resumes its role by itself", HEAL_LIMIT, || {
-        let own = door.status()?;
+        let own = endpoint.status()?;
         let life = own.incarnation.as_ref().map(ToString::to_string);
         ensure!(own.writable, "it does not write");
         ensure!(life.as_deref() != Some(incarnation), "it is its old life");
@@ -28,13 +28,13 @@ fn wait_for_its_own_resume(door: Instance, incarnation: &str) -> Result<()> {
 fn a_killed_master_serves_again_by_itself_while_there_is_no_operator() {
     with_pair("no operator", |stage, operator, pair| {
         let before = pair.writer().unwrap();
-        let door = pair.instance(&before.name).unwrap();
+        let endpoint = pair.instance(&before.name).unwrap();
         let clients = Clients::start(pair, "alone").unwrap();
         clients.wait_for_more(SOME).unwrap();
         operator.scale(0).unwrap();
         let since = Instant::now();
         stage.kill(&before.name).unwrap();
-        wait_for_its_own_resume(door, before.incarnation.as_deref().unwrap_or("")).unwrap();
+        wait_for_its_own_resume(endpoint, before.incarnation.as_deref().unwrap_or("")).unwrap();
         clients.wait_for_more(SOME).unwrap();
         operator.scale(2).unwrap();
         operator.wait_until_led().unwrap();
@@ -56,7 +56,7 @@ fn a_killed_master_serves_again_by_itself_while_there_is_no_operator() {
 fn an_api_server_that_is_away_is_no_outage_even_when_a_master_is_killed_meanwhile() {
     with_pair("API server away", |stage, operator, pair| {
         let before = pair.writer().unwrap();
-        let door = pair.instance(&before.name).unwrap();
+        let endpoint = pair.instance(&before.name).unwrap();
         let clients = Clients::start(pair, "blind").unwrap();
         clients.wait_for_more(SOME).unwrap();
         let since = Instant::now();
@@ -65,7 +65,7 @@ fn an_api_server_that_is_away_is_no_outage_even_when_a_master_is_killed_meanwhil
         clients.wait_for_more(SOME).unwrap();
         let killed = Instant::now();
         stage.kill(&before.name).unwrap();
-        wait_for_its_own_resume(door, before.incarnation.as_deref().unwrap_or("")).unwrap();
+        wait_for_its_own_resume(endpoint, before.incarnation.as_deref().unwrap_or("")).unwrap();
         clients.wait_for_more(SOME).unwrap();
         pass(Duration::from_mins(1).saturating_sub(since.elapsed()));
         stage.start_apiserver().unwrap();

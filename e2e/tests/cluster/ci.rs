@@ -1,4 +1,4 @@
-//! What CI runs on every submission: one pair goes through the usual losses, one after another.
+//! The smoke stories of CI: one pair goes through the usual losses, one after another.
 
 use k8s_openapi::api::core::v1::Pod;
 use tandem_e2e::cluster::pair::usual_spec;

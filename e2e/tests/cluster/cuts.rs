@@ -1,4 +1,4 @@
-//! Links that are cut, flap, pass one way only, or lead to somebody slow: no failover without need.
+//! Links that are cut, flap, pass one way only, or lead to a slow peer: no failover without need.
 
 use std::time::{Duration, Instant};
 
@@ -13,12 +13,12 @@ use super::support::{SOME, pass, replicas_of, shrug_off, survive, with_pair};
 fn masters_that_cannot_reach_each_other_both_write_and_are_equal_afterwards() {
     with_pair("cut between the masters", |stage, _, pair| {
         let (a, b) = (pair.master("a").unwrap(), pair.master("b").unwrap());
-        let doors = [&a, &b].map(|master| pair.instance(&master.name).unwrap());
+        let endpoints = [&a, &b].map(|master| pair.instance(&master.name).unwrap());
         shrug_off(pair, "cut A-B", |clients| {
             stage.cut(&a.name, &b.name)?;
-            for (number, door) in doors.iter().enumerate() {
+            for (number, endpoint) in endpoints.iter().enumerate() {
                 for words in conflicting(number) {
-                    door.ask::<redis::Value>(&words)?;
+                    endpoint.ask::<redis::Value>(&words)?;
                 }
             }
             clients.wait_for_more(5 * SOME)?;
@@ -26,17 +26,17 @@ fn masters_that_cannot_reach_each_other_both_write_and_are_equal_afterwards() {
             stage.heal(&a.name, &b.name)
         })
         .unwrap();
-        // What docs/conflicts.md promises of each type.
-        for door in pair.instances().unwrap() {
+        // The outcomes in docs/conflicts.md.
+        for endpoint in pair.instances().unwrap() {
             assert_eq!(
-                door.ask::<i64>(&["GET", "c:count"]).unwrap(),
+                endpoint.ask::<i64>(&["GET", "c:count"]).unwrap(),
                 30,
                 "both added"
             );
-            let fields: Vec<String> = door.ask(&["HMGET", "c:hash", "f0", "f1"]).unwrap();
+            let fields: Vec<String> = endpoint.ask(&["HMGET", "c:hash", "f0", "f1"]).unwrap();
             assert_eq!(fields, ["0", "1"], "fields of both");
             assert_eq!(
-                door.ask::<String>(&["GET", "c:string"]).unwrap(),
+                endpoint.ask::<String>(&["GET", "c:string"]).unwrap(),
                 "1",
                 "the later one"
             );
@@ -44,7 +44,7 @@ fn masters_that_cannot_reach_each_other_both_write_and_are_equal_afterwards() {
     });
 }
 
-/// What the master with this number writes while it cannot see the other.
+/// Returns the writes of one master during the partition.
 fn conflicting(number: usize) -> Vec<Vec<&'static str>> {
     match number {
         0 => vec![
@@ -92,14 +92,14 @@ fn a_master_that_only_the_operator_cannot_reach_keeps_its_role() {
             cut_from_operators(stage, operator, &writer.name)?;
             pass(Duration::from_secs(10));
             clients.wait_for_more(SOME)?;
-            stage.mend()
+            stage.heal_all()
         })
         .unwrap();
     });
 }
 
 #[test]
-fn a_master_that_nobody_hears_is_replaced_though_it_hears_all() {
+fn an_unreachable_master_is_replaced_though_it_hears_all() {
     with_pair("cut one way", |stage, operator, pair| {
         let before = pair.writer().unwrap();
         let others: Vec<String> = {
@@ -116,7 +116,7 @@ fn a_master_that_nobody_hears_is_replaced_though_it_hears_all() {
                 .iter()
                 .try_for_each(|other| stage.cut_one_way(&before.name, other))
         };
-        survive(pair, "cut one way", &before, cut, || stage.mend()).unwrap();
+        survive(pair, "cut one way", &before, cut, || stage.heal_all()).unwrap();
     });
 }
 
@@ -150,12 +150,12 @@ fn a_pair_whose_log_is_gone_takes_each_others_whole_state_and_loses_nothing() {
     spec["config"] = json!({"binlog-file-size": "1mb", "binlog-size-max": "4mb"});
     let pair = Pair::start(&stage, &spec).unwrap();
     let (a, b) = (pair.master("a").unwrap(), pair.master("b").unwrap());
-    let doors = [&a, &b].map(|master| pair.instance(&master.name).unwrap());
-    let before = doors.map(|door| door.resyncs().unwrap().0);
+    let endpoints = [&a, &b].map(|master| pair.instance(&master.name).unwrap());
+    let before = endpoints.map(|endpoint| endpoint.resyncs().unwrap().0);
     shrug_off(&pair, "log overrun", |_| {
         stage.cut(&a.name, &b.name)?;
-        for (number, door) in doors.iter().enumerate() {
-            fill(*door, number)?;
+        for (number, endpoint) in endpoints.iter().enumerate() {
+            fill(*endpoint, number)?;
         }
         // Both go past what the other one has taken, not only past the bound.
         for master in [&a, &b] {
@@ -167,15 +167,16 @@ fn a_pair_whose_log_is_gone_takes_each_others_whole_state_and_loses_nothing() {
         }
         stage.heal(&a.name, &b.name)?;
         wait_until("full resyncs both ways", HEAL_LIMIT, || {
-            let now = doors.map(|door| door.resyncs().map(|(full, _)| full).unwrap_or_default());
+            let now = endpoints
+                .map(|endpoint| endpoint.resyncs().map(|(full, _)| full).unwrap_or_default());
             anyhow::ensure!(now[0] > before[0] && now[1] > before[1], "{now:?}");
             Ok(())
         })
     })
     .unwrap();
-    for door in pair.instances().unwrap() {
+    for endpoint in pair.instances().unwrap() {
         for number in 0..2 {
-            let value: String = door.ask(&["GET", &format!("fill{number}:0")]).unwrap();
+            let value: String = endpoint.ask(&["GET", &format!("fill{number}:0")]).unwrap();
             assert_eq!(value.len(), VALUE);
         }
     }
@@ -184,9 +185,9 @@ fn a_pair_whose_log_is_gone_takes_each_others_whole_state_and_loses_nothing() {
 const VALUE: usize = 10_000;
 
 /// 20 MB.
-fn fill(door: tandem_e2e::story::Instance, number: usize) -> anyhow::Result<()> {
+fn fill(endpoint: tandem_e2e::story::Instance, number: usize) -> anyhow::Result<()> {
     let value = "x".repeat(VALUE);
-    let mut connection = door.connect()?;
+    let mut connection = endpoint.connect()?;
     for batch in 0..20 {
         let mut pipeline = redis::pipe();
         for key in 0..100 {

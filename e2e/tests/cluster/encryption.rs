@@ -36,12 +36,12 @@ fn with_tls_nothing_is_readable_and_a_renewed_certificate_cuts_no_link() {
     let wire = Wire::listen(ports, &[PASSWORD, VALUE, CONTROL]).unwrap();
     let pair: Pair = start(&stage, &authority, usual_spec()).unwrap();
 
-    let door = pair.service("rw").unwrap();
-    door.ask::<()>(&["SET", "secret", VALUE]).unwrap();
+    let endpoint = pair.service("rw").unwrap();
+    endpoint.ask::<()>(&["SET", "secret", VALUE]).unwrap();
     wait_until("every instance has the value", HEAL_LIMIT, || {
-        for door in pair.instances()? {
-            let found: Option<String> = door.ask(&["GET", "secret"])?;
-            ensure!(found.as_deref() == Some(VALUE), "{door} has {found:?}");
+        for endpoint in pair.instances()? {
+            let found: Option<String> = endpoint.ask(&["GET", "secret"])?;
+            ensure!(found.as_deref() == Some(VALUE), "{endpoint} has {found:?}");
         }
         Ok(())
     })
@@ -149,17 +149,20 @@ fn addresses(stage: &Stage, pair: &Pair) -> Result<Vec<SocketAddr>> {
 
 /// The certificate that each instance shows to a new client.
 fn shown(pair: &Pair, servers: &[SocketAddr]) -> Result<Vec<Option<Vec<u8>>>> {
-    for door in pair.instances()? {
-        door.ask::<String>(&["PING"])?;
+    for endpoint in pair.instances()? {
+        endpoint.ask::<String>(&["PING"])?;
     }
     let shown = servers.iter().map(|server| pair.certificate_of(*server));
     Ok(shown.collect())
 }
 
-/// Full and partial resyncs of each instance: a link that is made anew is one more.
+/// Full and partial resyncs of each instance: each reconnect adds one.
 fn resyncs(pair: &Pair) -> Result<Vec<(u64, u64)>> {
-    let doors = pair.instances()?;
-    doors.iter().map(|door| door.resyncs()).collect()
+    let endpoints = pair.instances()?;
+    endpoints
+        .iter()
+        .map(|endpoint| endpoint.resyncs())
+        .collect()
 }
 
 fn refuses_plain_clients(server: SocketAddr) -> Result<()> {

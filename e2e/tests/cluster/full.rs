@@ -22,7 +22,7 @@ const VALUE: usize = 20_000;
 const BATCH: usize = 25;
 
 #[test]
-fn a_replica_whose_volume_is_full_hinders_nobody_and_goes_on_when_it_grows() {
+fn a_replica_whose_volume_is_full_blocks_no_writes_and_goes_on_when_it_grows() {
     with_pair("volume full, replica", |stage, _, pair| {
         let slot = pair.writer().unwrap().slot;
         let replica = replicas_of(pair, &slot).unwrap().remove(0);
@@ -39,9 +39,9 @@ fn a_replica_whose_volume_is_full_hinders_nobody_and_goes_on_when_it_grows() {
         pass(FULL_FOR);
         clients.wait_for_more(SOME).unwrap();
         // It shows what it took before.
-        let door = pair.instance(&replica.name).unwrap();
-        reads(door, &filled[..1]).unwrap();
-        let behind = door.refusal(&["SET", "full:refused", "x"]).unwrap();
+        let endpoint = pair.instance(&replica.name).unwrap();
+        reads(endpoint, &filled[..1]).unwrap();
+        let behind = endpoint.refusal(&["SET", "full:refused", "x"]).unwrap();
         assert!(behind.contains("read only replica"), "{behind}");
         // A full one is not promoted; it would refuse every write.
         let found = pair.status().unwrap();
@@ -97,18 +97,18 @@ fn a_master_whose_volume_is_full_is_left_by_rw_and_writes_again_when_it_grows() 
         switched_for_a_reason(stage, &master.name).unwrap();
         let moved = full.elapsed();
         clients.rw().wait_for_more(SOME).unwrap();
-        let door = pair.service(&slot).unwrap();
-        let refusal = door.refusal(&["SET", "full:refused", "x"]).unwrap();
+        let endpoint = pair.service(&slot).unwrap();
+        let refusal = endpoint.refusal(&["SET", "full:refused", "x"]).unwrap();
         assert!(
             refusal.contains("MISCONF") && refusal.contains("no space left"),
             "{refusal}"
         );
-        reads(door, &filled).unwrap();
+        reads(endpoint, &filled).unwrap();
         pass(FULL_FOR);
         clients.rw().wait_for_more(SOME).unwrap();
         let found = pair.status().unwrap();
-        assert_eq!(found.epochs, before, "nobody was promoted");
-        reads(door, &filled).unwrap();
+        assert_eq!(found.epochs, before, "no instance was promoted");
+        reads(endpoint, &filled).unwrap();
 
         stage.grow_volume(&master.name, LARGE).unwrap();
         let grown = Instant::now();
@@ -159,7 +159,7 @@ fn writer_with_small_volume(stage: &Stage, pair: &Pair) -> Result<MemberStatus> 
 /// Writes to a slot until an instance says that its volume is full; gives the keys that were
 /// acknowledged.
 fn fill(pair: &Pair, slot: &str, until_full: &str) -> Result<Vec<String>> {
-    let door = pair.service(slot)?;
+    let endpoint = pair.service(slot)?;
     let watched = pair.instance(until_full)?;
     let mut filled = Vec::new();
     let limit = usize::try_from(SMALL)? * 1_000_000 * 2 / (VALUE * BATCH);
@@ -167,7 +167,7 @@ fn fill(pair: &Pair, slot: &str, until_full: &str) -> Result<Vec<String>> {
         if watched.status()?.volume_full {
             return Ok(filled);
         }
-        let mut connection = door.connect_with(Duration::from_secs(3))?;
+        let mut connection = endpoint.connect_with(Duration::from_secs(3))?;
         let keys = (0..BATCH).map(|key| format!("fill:{}", batch * BATCH + key));
         let keys: Vec<String> = keys.collect();
         let mut pipeline = redis::pipe();
@@ -202,22 +202,25 @@ fn value_of(key: &str) -> String {
 }
 
 /// The last value that was acknowledged, and the first.
-fn reads(door: Instance, filled: &[String]) -> Result<()> {
+fn reads(endpoint: Instance, filled: &[String]) -> Result<()> {
     for key in [filled.first(), filled.last()].into_iter().flatten() {
-        let found: Option<String> = door.ask(&["GET", key])?;
-        ensure!(found == Some(value_of(key)), "{key} is another on {door}");
+        let found: Option<String> = endpoint.ask(&["GET", key])?;
+        ensure!(
+            found == Some(value_of(key)),
+            "{key} is another on {endpoint}"
+        );
     }
     Ok(())
 }
 
 /// All of them, on every instance.
 fn all_read(pair: &Pair, filled: &[String]) -> Result<()> {
-    for door in pair.instances()? {
-        let mut connection = door.connect()?;
+    for endpoint in pair.instances()? {
+        let mut connection = endpoint.connect()?;
         for keys in filled.chunks(BATCH) {
             let found: Vec<Option<String>> = redis::cmd("MGET").arg(keys).query(&mut connection)?;
             for (key, found) in keys.iter().zip(found) {
-                ensure!(found == Some(value_of(key)), "{key} is lost on {door}");
+                ensure!(found == Some(value_of(key)), "{key} is lost on {endpoint}");
             }
         }
     }

@@ -24,7 +24,7 @@ fn with_hub(name: &'static str, story: impl FnOnce(&Stage, &Operator<'_>, &Hub<'
     story(&stage, &operator, &hub);
 }
 
-/// Breaks the master of the hub, `before`, while clients write to every member; `mend` follows once the hub has
+/// Breaks the master of the hub, `before`, while clients write to every member; `heal` follows once the hub has
 /// a master again. Writes must pass from one member to another again within `bound`. Nothing is lost, and no
 /// member needs a full resync.
 fn survive(
@@ -34,18 +34,18 @@ fn survive(
     bound: Duration,
     before: &MemberStatus,
     hurt: impl FnOnce() -> Result<()>,
-    mend: impl FnOnce() -> Result<()>,
+    heal: impl FnOnce() -> Result<()>,
 ) -> Result<()> {
     let writers = hub.writers("survive", &MEMBERS)?;
     writers.wait_for_more(SOME)?;
     // The members' own addresses: a Service may lead to another member.
-    let door = |member: &str| hub.instance(&hub.master(member)?.name);
-    let forwarding = Forwarding::watch(door(from)?, door(to)?)?;
+    let endpoint = |member: &str| hub.instance(&hub.master(member)?.name);
+    let forwarding = Forwarding::watch(endpoint(from)?, endpoint(to)?)?;
     hurt()?;
     let now = hub.wait_until_served(before)?;
     writers.wait_for_more(SOME)?;
     let pause = forwarding.finish()?;
-    mend()?;
+    heal()?;
     hub.wait_until_ready()?;
     writers.wait_for_more(SOME)?;
     let ledger = writers.finish()?;

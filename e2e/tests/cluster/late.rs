@@ -9,7 +9,7 @@ use tandem_e2e::story::ledger::{Pace, Writers};
 
 use super::support::{SOME, with_pair};
 
-/// What it takes while nobody else hears it.
+/// Number of writes while it is isolated.
 const EXTRA: u64 = 10_000;
 /// How many of its clients write at once.
 const WRITERS: usize = 8;
@@ -23,7 +23,7 @@ fn an_old_master_that_took_ten_thousand_writes_alone_brings_all_of_them_back() {
         let node = pair.node_of(&old.name).unwrap();
         let clients = Clients::start(pair, "others").unwrap();
         clients.wait_for_more(SOME).unwrap();
-        let door = stage.door(&old.name).unwrap();
+        let endpoint = stage.tunnel(&old.name).unwrap();
         let full = full_resyncs(pair).unwrap();
 
         stage.isolate_node(&node).unwrap();
@@ -33,12 +33,12 @@ fn an_old_master_that_took_ten_thousand_writes_alone_brings_all_of_them_back() {
             pause: Duration::ZERO,
             timeout: Duration::from_secs(5),
         };
-        let alone = Writers::start("alone-", &[door], WRITERS, pace);
+        let alone = Writers::start("alone-", &[endpoint], WRITERS, pace);
         for _ in 0..STEPS {
             alone.wait_for_more(EXTRA / STEPS).unwrap();
         }
         let alone = alone.finish().unwrap();
-        let own = door.status().unwrap();
+        let own = endpoint.status().unwrap();
         assert!(alone.acknowledged() >= EXTRA);
         assert!(own.writable, "it goes on: {:?}", own.not_writable_reason);
         assert_eq!(
@@ -99,7 +99,7 @@ fn everybody_holds(pair: &Pair, old: &tandem_proto::status::InstanceStatus) -> R
 }
 
 fn full_resyncs(pair: &Pair) -> Result<u64> {
-    let doors = pair.instances()?;
-    let count = |door: &Instance| door.resyncs().map(|(full, _)| full);
-    doors.iter().map(count).sum()
+    let endpoints = pair.instances()?;
+    let count = |endpoint: &Instance| endpoint.resyncs().map(|(full, _)| full);
+    endpoints.iter().map(count).sum()
 }

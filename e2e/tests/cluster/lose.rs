@@ -117,7 +117,7 @@ fn a_master_lost_right_after_it_was_promoted_is_replaced_again() {
     });
 }
 
-/// What it alone held went with the disk; what its replica had acknowledged did not.
+/// Unreplicated writes are lost with the disk; those that its replica acknowledged survive.
 #[test]
 fn a_master_that_comes_back_with_an_empty_directory_is_filled_not_followed() {
     with_pair("master back with an empty directory", |stage, _, pair| {

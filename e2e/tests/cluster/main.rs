@@ -1,4 +1,4 @@
-//! What works on a Kubernetes; each story says that it was skipped where none is asked for.
+//! Stories on Kubernetes. They are skipped unless a cluster is requested.
 
 #![expect(
     clippy::unwrap_used,

@@ -36,10 +36,10 @@ fn a_pair_takes_eight_times_its_memory_limit_without_a_restart() {
     }
 
     pair.wait_until_ready().unwrap();
-    for door in pair.instances().unwrap() {
+    for endpoint in pair.instances().unwrap() {
         wait_until("an instance has all keys", HEAL_LIMIT, || {
-            let keys: usize = door.ask(&["DBSIZE"])?;
-            anyhow::ensure!(keys >= batches * BATCH, "{door} has {keys}");
+            let keys: usize = endpoint.ask(&["DBSIZE"])?;
+            anyhow::ensure!(keys >= batches * BATCH, "{endpoint} has {keys}");
             Ok(())
         })
         .unwrap();

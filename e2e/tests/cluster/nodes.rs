@@ -192,7 +192,7 @@ pub(crate) fn drain_once(stage: &Stage, pair: &Pair, node: &str) -> Outage {
     outage
 }
 
-/// What a node does that has just lost the API server: it learns late that a service has moved.
+/// A node that has lost the API server learns late that a service has moved.
 #[test]
 fn a_switchover_refuses_no_write_while_a_node_still_sends_clients_to_the_old_master() {
     with_pair("switchover with late routes", |stage, _, pair| {

@@ -94,7 +94,7 @@ fn objects_of_others_are_left_alone_and_outlive_the_resource() {
     stage.says(format_args!("left alone, and told of: {told}"));
 }
 
-/// What a person may do to the objects of a pair: kind, name, change.
+/// Manual changes to the objects of a pair: kind, name, change.
 fn disturbances(writer: &str) -> Vec<(ApiResource, String, Value)> {
     let service = ApiResource::erase::<Service>(&());
     let pod = ApiResource::erase::<Pod>(&());

@@ -1,4 +1,4 @@
-//! What is deleted goes, in whatever order: the namespace with everything in it, or the operator first.
+//! Deletion completes in any order: the namespace with everything in it, or the operator first.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -114,7 +114,7 @@ fn a_resource_that_is_deleted_while_no_operator_runs_goes_as_its_policy_says() {
         "Delete: pods gone {:.1} s after the resource, and nothing is left",
         took.as_secs_f64()
     ));
-    // What the pair deletes at its end.
+    // Recreate the resource for the final cleanup.
     pair.apply(&usual_spec()).unwrap();
     pair.wait_until_ready().unwrap();
 }

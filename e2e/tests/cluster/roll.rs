@@ -197,7 +197,7 @@ fn roll_an_image_and_stop_at_a_bad_one() {
         .iter()
         .filter(|(name, life)| healed.get(*name) == Some(life))
         .count();
-    assert_eq!(same, before.len() - 1, "only the bad pod was made anew");
+    assert_eq!(same, before.len() - 1, "only the bad pod was replaced");
     let told = clients.finish().unwrap();
     pair.nothing_is_lost(&told.ledger()).unwrap();
 }
@@ -233,7 +233,11 @@ fn roll_the_operator_itself_restarts_nothing() {
     pair.wait_until_ready().unwrap();
     std::thread::sleep(QUIET);
     assert_eq!(lives(&stage), before, "pods and restarts are the same");
-    assert_eq!(pair.status().unwrap().epochs, epochs, "nobody was promoted");
+    assert_eq!(
+        pair.status().unwrap().epochs,
+        epochs,
+        "no instance was promoted"
+    );
     let told = clients.finish().unwrap();
     stage.says(format_args!(
         "operator killed, upgraded, away: -rw stood still for {} ms at most",

@@ -75,7 +75,7 @@ fn roll_volumes_grow_where_they_are() {
     .unwrap();
     std::thread::sleep(QUIET);
     assert_eq!(lives(&stage), before, "no pod was touched");
-    assert_eq!(identities(&stage), volumes, "no volume was made anew");
+    assert_eq!(identities(&stage), volumes, "no volume was replaced");
     pair.wait_until_ready().unwrap();
     stage.says("all claims ask for 2Gi; a folder has no size, so that the volumes themselves grow is not shown here");
 }
@@ -169,6 +169,6 @@ fn roll_volumes_are_kept_adopted_or_deleted_as_the_policy_says() {
         "Delete: all gone, pods after {:.1} s",
         took.as_secs_f64()
     ));
-    // What the pair deletes at its end.
+    // Recreate the resource for the final cleanup.
     pair.apply(&usual_spec()).unwrap();
 }

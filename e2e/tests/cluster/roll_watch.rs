@@ -1,5 +1,4 @@
-//! What became of a resource's pods while something was changed: which were made anew, in which order, and
-//! how many were missing at once.
+//! Observes pods during a change: which were replaced, in which order, and how many were missing at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +22,7 @@ pub(crate) struct Life {
     pub(crate) restarts: i32,
 }
 
-/// What was seen.
+/// The observations.
 #[derive(Debug, Default)]
 pub(crate) struct Seen {
     /// Instances in the order in which their pods began to end, with their role before that.

@@ -13,7 +13,7 @@ use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::ResourceExt as _;
 use tandem_e2e::cluster::operator::install_definitions;
 use tandem_e2e::cluster::{Stage, wait_until};
-use tandem_e2e::scale::{Door, Instances, Kubelet, Operator, STORAGE_CLASS, Use};
+use tandem_e2e::scale::{Instances, Kubelet, Memory, Network, Operator, STORAGE_CLASS, Use};
 
 /// How many resources.
 const COUNT_VARIABLE: &str = "TANDEM_SCALE";
@@ -22,7 +22,7 @@ const USUAL_COUNT: u64 = 5;
 const WINDOW_VARIABLE: &str = "TANDEM_SCALE_SECONDS";
 const USUAL_WINDOW: u64 = 60;
 const FORM_LIMIT: Duration = Duration::from_mins(10);
-/// What is told once a minute is told by then.
+/// Seconds to wait before measuring; longer than the status heartbeat.
 const SETTLE_VARIABLE: &str = "TANDEM_SCALE_SETTLE";
 const USUAL_SETTLE: u64 = 70;
 
@@ -56,13 +56,13 @@ spec:
     text
 }
 
-/// What it used between two looks.
+/// Resource usage during a window.
 struct Rate {
     calls: f64,
     watches: f64,
     rounds: f64,
     processor: f64,
-    resident: u64,
+    memory: Memory,
 }
 
 fn window(operator: &Operator, length: Duration) -> Rate {
@@ -76,7 +76,7 @@ fn window(operator: &Operator, length: Duration) -> Rate {
         watches: a_minute(before.watches, after.watches),
         rounds: (after.rounds - before.rounds) as f64 / seconds,
         processor: (after.processor - before.processor) / seconds,
-        resident: after.resident,
+        memory: after.memory,
     }
 }
 
@@ -102,7 +102,7 @@ fn pods(stage: &Stage) -> Vec<Option<String>> {
     ids
 }
 
-/// Which version of itself each service is; one that moves has another.
+/// Returns the resource version of each Service.
 fn services(stage: &Stage) -> BTreeMap<String, Option<String>> {
     let all: Vec<Service> = stage.list("app.kubernetes.io/managed-by=tandem").unwrap();
     let version = |one: &Service| (one.name_any(), one.resource_version());
@@ -114,8 +114,10 @@ fn write(instances: &Mutex<Instances>, is_written: bool) {
     instances.write(is_written);
 }
 
-fn mebibytes(bytes: u64) -> f64 {
-    bytes as f64 / f64::from(1 << 20)
+/// Returns the bound for anonymous memory: 56 MiB for 200 resources. That leaves 8 MiB of a 64 MiB container for
+/// sockets and the code in use.
+fn anonymous_bytes_max(count: u64) -> u64 {
+    (20 << 20) + count * (36 << 20) / 200
 }
 
 /// Takes the node away when the story ends, however it does.
@@ -144,13 +146,13 @@ fn scale_an_operator_with_many_resources_is_small_and_silent() {
         .build()
         .unwrap();
     let begun: Result<_> = world.block_on(async {
-        let door = Door::open()?;
+        let network = Network::open()?;
         // A client of this runtime: one is driven by the runtime that made it.
         let client = stage.cluster().connect().await?;
-        let kubelet = Kubelet::begin(&client, stage.namespace(), door.instances()).await?;
-        Ok((door, kubelet))
+        let kubelet = Kubelet::begin(&client, stage.namespace(), network.instances()).await?;
+        Ok((network, kubelet))
     });
-    let (door, _kubelet) = begun.unwrap();
+    let (network, _kubelet) = begun.unwrap();
     let _remove = Remove(&stage);
 
     install_definitions(&stage).unwrap();
@@ -159,11 +161,11 @@ fn scale_an_operator_with_many_resources_is_small_and_silent() {
     let formed = wait_until_all_ready(&mut operator, count);
     let forming = formed.at - operator.begun();
     stage.says(format_args!(
-        "{count} resources, {} instances: all formed in {:.1} s, {:.0} calls each, {:.0} MiB",
+        "{count} resources, {} instances: all formed in {:.1} s, {:.0} calls each, {}",
         4 * count,
         forming.as_secs_f64(),
         formed.calls as f64 / count as f64,
-        mebibytes(formed.resident),
+        formed.memory,
     ));
     let before = pods(&stage);
     assert_eq!(before.len() as u64, 4 * count);
@@ -172,11 +174,11 @@ fn scale_an_operator_with_many_resources_is_small_and_silent() {
     let rest = window(&operator, length);
     stage.says(row("at rest", &rest, count));
 
-    write(&door.instances(), true);
+    write(&network.instances(), true);
     std::thread::sleep(settle);
     let busy = window(&operator, length);
     stage.says(row("written to", &busy, count));
-    write(&door.instances(), false);
+    write(&network.instances(), false);
 
     let pointed = services(&stage);
     let ended = Instant::now();
@@ -185,17 +187,23 @@ fn scale_an_operator_with_many_resources_is_small_and_silent() {
     let back = wait_until_all_ready(&mut operator, count);
     stage.says(format_args!(
         "all reconciled {:.1} s after a restart ({:.1} s after its end was asked for), {} calls, {} watches, \
-         {:.1} s of processor, {:.0} MiB",
+         {:.1} s of processor, {}",
         (back.at - operator.begun()).as_secs_f64(),
         ended.elapsed().as_secs_f64(),
         back.calls,
         back.watches,
         back.processor,
-        mebibytes(back.resident),
+        back.memory,
     ));
-    assert_eq!(pods(&stage), before, "no pod was made anew");
+    assert_eq!(pods(&stage), before, "no pod was replaced");
     assert_eq!(services(&stage), pointed, "no service was moved");
-    // One of them may be told of at both ends of the window.
+    for memory in [formed.memory, busy.memory, back.memory] {
+        assert!(
+            memory.anonymous_peak <= anonymous_bytes_max(count),
+            "{memory}"
+        );
+    }
+    // A status heartbeat may fall on both ends of the window.
     assert!(
         rest.calls <= 1.1 * count as f64 + 1.0,
         "more than a call for each resource and minute at rest"
@@ -209,12 +217,12 @@ fn scale_an_operator_with_many_resources_is_small_and_silent() {
 fn row(what: &str, rate: &Rate, count: u64) -> String {
     format!(
         "{what}: {:.0} calls a minute ({:.2} for each resource), {:.0} watches, {:.0} rounds a second, \
-         {:.2} processors, {:.0} MiB",
+         {:.2} processors, {}",
         rate.calls,
         rate.calls / count as f64,
         rate.watches,
         rate.rounds,
         rate.processor,
-        mebibytes(rate.resident),
+        rate.memory,
     )
 }

@@ -29,22 +29,24 @@ fn a_password_is_changed_under_load_and_no_link_or_client_is_refused() {
     let pair = with_the_old_password(&stage).unwrap();
     let refusal = refused(pair.service("rw").unwrap().with_password(None)).unwrap();
     stage.says(format_args!("without a password: {refusal}"));
-    let doors = pair.instances().unwrap();
+    let endpoints = pair.instances().unwrap();
     let before = epochs(&pair.status().unwrap()).unwrap();
-    let links = links_of(&doors, OLD).unwrap();
+    let links = links_of(&endpoints, OLD).unwrap();
 
     let old = Clients::start(&pair, "old").unwrap();
     old.wait_for_more(SOME).unwrap();
     let changed = Instant::now();
     give(&stage, NEW).unwrap();
     wait_until("all take the new password", HEAL_LIMIT, || {
-        links_hold(&doors, OLD, &links);
-        doors.iter().try_for_each(|door| answers(*door, NEW))
+        links_hold(&endpoints, OLD, &links);
+        endpoints
+            .iter()
+            .try_for_each(|endpoint| answers(*endpoint, NEW))
     })
     .unwrap();
     let taken = changed.elapsed();
-    for door in &doors {
-        answers(*door, OLD).unwrap();
+    for endpoint in &endpoints {
+        answers(*endpoint, OLD).unwrap();
     }
     pair.use_password(NEW);
     let new = Clients::start(&pair, "new").unwrap();
@@ -52,26 +54,26 @@ fn a_password_is_changed_under_load_and_no_link_or_client_is_refused() {
         clients.wait_for_more(SOME).unwrap();
     }
 
-    wait_until("nobody takes the old password", HEAL_LIMIT, || {
-        links_hold(&doors, NEW, &links);
-        for door in &doors {
-            answers(*door, NEW).unwrap();
-            refused(door.with_password(Some(OLD)))?;
+    wait_until("no instance takes the old password", HEAL_LIMIT, || {
+        links_hold(&endpoints, NEW, &links);
+        for endpoint in &endpoints {
+            answers(*endpoint, NEW).unwrap();
+            refused(endpoint.with_password(Some(OLD)))?;
         }
         Ok(())
     })
     .unwrap();
     let retired = changed.elapsed();
-    // Who is in stays in.
+    // Authenticated clients stay connected.
     for clients in [&old, &new] {
         clients.wait_for_more(SOME).unwrap();
     }
-    links_hold(&doors, NEW, &links);
+    links_hold(&endpoints, NEW, &links);
     assert_eq!(epochs(&pair.status().unwrap()).unwrap(), before);
     let (old, new) = (old.finish().unwrap(), new.finish().unwrap());
     stage.says(format_args!(
         "all took the new password after {} ms, none the old one after {:.1} s; longest time without an \
-         answer on -rw: {} ms with the old one, {} ms with the new one; {} links, none made anew",
+         answer on -rw: {} ms with the old one, {} ms with the new one; {} links, none replaced",
         taken.as_millis(),
         retired.as_secs_f64(),
         old.rw_outage(changed).as_millis(),
@@ -104,17 +106,17 @@ fn give(stage: &Stage, password: &str) -> Result<()> {
     stage.apply(&secret.to_string())
 }
 
-fn answers(door: Instance, password: &'static str) -> Result<()> {
-    let pong: String = door.with_password(Some(password)).ask(&["PING"])?;
+fn answers(endpoint: Instance, password: &'static str) -> Result<()> {
+    let pong: String = endpoint.with_password(Some(password)).ask(&["PING"])?;
     ensure!(pong == "PONG", "it answers {pong}");
     Ok(())
 }
 
 /// How a client is refused; one that is not is an error.
-fn refused(door: Instance) -> Result<String> {
-    let answer = door.ask::<String>(&["PING"]);
+fn refused(endpoint: Instance) -> Result<String> {
+    let answer = endpoint.ask::<String>(&["PING"]);
     let Err(error) = answer else {
-        anyhow::bail!("{door} still takes it")
+        anyhow::bail!("{endpoint} still takes it")
     };
     let told = format!("{error:#}");
     let is_about_it = ["WRONGPASS", "NOAUTH", "assword"];
@@ -125,24 +127,24 @@ fn refused(door: Instance) -> Result<String> {
 /// Of each instance, how often each link it dials was made.
 type Links = BTreeMap<String, BTreeMap<String, u64>>;
 
-fn links_of(doors: &[Instance], password: &'static str) -> Result<Links> {
+fn links_of(endpoints: &[Instance], password: &'static str) -> Result<Links> {
     let mut links = Links::new();
-    for door in doors {
-        let status = door.with_password(Some(password)).status()?;
+    for endpoint in endpoints {
+        let status = endpoint.with_password(Some(password)).status()?;
         let own = status.links.iter().map(|link| {
             let wrong = matches!(link.state, LinkState::Refused | LinkState::LostPlace);
-            assert!(!wrong, "a link of {door}: {link:?}");
+            assert!(!wrong, "a link of {endpoint}: {link:?}");
             let name = format!("{} {}", link.kind.as_str(), link.host);
             (name, link.partial_resyncs + link.full_resyncs)
         });
-        links.insert(door.to_string(), own.collect());
+        links.insert(endpoint.to_string(), own.collect());
     }
     Ok(links)
 }
 
-/// No link was refused, and none was made anew.
-fn links_hold(doors: &[Instance], password: &'static str, before: &Links) {
-    assert_eq!(&links_of(doors, password).unwrap(), before);
+/// No link was refused, and none reconnected.
+fn links_hold(endpoints: &[Instance], password: &'static str, before: &Links) {
+    assert_eq!(&links_of(endpoints, password).unwrap(), before);
 }
 
 fn told_once(stage: &Stage) -> Result<()> {
@@ -171,8 +173,8 @@ fn a_new_pod_has_the_new_password(stage: &Stage, pair: &Pair) {
     stage.delete::<Pod>(&replica.name, None).unwrap();
     wait_for_another_pod(pair, &replica.name, &pod).unwrap();
     pair.wait_until_ready().unwrap();
-    let door = pair.instance(&replica.name).unwrap();
-    refused(door.with_password(Some(OLD))).unwrap();
+    let endpoint = pair.instance(&replica.name).unwrap();
+    refused(endpoint.with_password(Some(OLD))).unwrap();
 }
 
 /// The next operator knows only a password that no instance takes, and leaves them alone; the old one
@@ -185,8 +187,8 @@ fn a_password_that_was_changed_while_no_operator_ran_disturbs_no_client() {
     let operator = Operator::install(&stage).unwrap();
     let pair = with_the_old_password(&stage).unwrap();
     let before = pair.status().unwrap().epochs;
-    let doors = pair.instances().unwrap();
-    let links = links_of(&doors, OLD).unwrap();
+    let endpoints = pair.instances().unwrap();
+    let links = links_of(&endpoints, OLD).unwrap();
     let clients = Clients::start(&pair, "between").unwrap();
     clients.wait_for_more(SOME).unwrap();
 
@@ -196,9 +198,9 @@ fn a_password_that_was_changed_while_no_operator_ran_disturbs_no_client() {
     operator.wait_until_led().unwrap();
     let since = Instant::now();
     while since.elapsed() < LOCKED_OUT {
-        links_hold(&doors, OLD, &links);
+        links_hold(&endpoints, OLD, &links);
         clients.wait_for_more(SOME).unwrap();
-        // Who comes now is led to the same place.
+        // New clients reach the same targets.
         for suffix in ["rw", "ro", "a", "b"] {
             answers(pair.service(suffix).unwrap(), OLD).unwrap();
         }
@@ -208,7 +210,9 @@ fn a_password_that_was_changed_while_no_operator_ran_disturbs_no_client() {
     pair.wait_until_ready().unwrap();
     give(&stage, NEW).unwrap();
     wait_until("all take the new password", HEAL_LIMIT, || {
-        doors.iter().try_for_each(|door| answers(*door, NEW))
+        endpoints
+            .iter()
+            .try_for_each(|endpoint| answers(*endpoint, NEW))
     })
     .unwrap();
     pair.use_password(NEW);

@@ -169,7 +169,7 @@ fn security_a_budget_holds_an_eviction_until_the_role_has_moved() {
             Ok(_) => Ok(()),
             Err(error) => {
                 refused += 1;
-                // Whoever drains a node cordons it first, which is what moves the role.
+                // A drain cordons the node first, which is what moves the role.
                 if refused == 1 {
                     ensure!(
                         pair.pod_id(&master.name)? == before,

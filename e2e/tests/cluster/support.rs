@@ -1,4 +1,4 @@
-//! What the stories of failing share: a pair under load, a fault, and what has to follow.
+//! Shared parts of the failure stories: a pair under load, a fault, and what has to follow.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,7 @@ pub(crate) fn with_pair(name: &'static str, story: impl FnOnce(&Stage, &Operator
     story(&stage, &operator, &pair);
 }
 
-/// What a client saw of a fault.
+/// An outage as a client saw it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Outage {
     /// Time without an acknowledgement on `-rw`.
@@ -59,8 +59,8 @@ pub(crate) fn survive(
     };
     let how = match &failover {
         Some(last) => {
-            // The peer may have been lost with the same node; then `-rw` goes to whoever is first, and the
-            // status tells of the slot that was restored last.
+            // The peer may have been lost with the same node; then `-rw` goes to the first new master, and the
+            // status reports the slot that was restored last.
             let peer_stays = pair.master(&peer.slot)?.name == peer.name;
             let lost = (last.slot.as_str(), last.from.as_str());
             ensure!(

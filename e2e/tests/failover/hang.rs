@@ -22,13 +22,13 @@ const LATE_WRITES: usize = 200;
 fn a_master_that_hung_does_not_keep_its_slot_and_its_late_writes_are_merged() {
     let story = Story::begin("SIGSTOP and SIGCONT of a master");
     let local = pair();
-    let doors = ["rw", "a", "b"].map(|suffix| local.service(suffix).unwrap());
-    let writers = Writers::start("h", &doors, 1, Pace::default());
+    let endpoints = ["rw", "a", "b"].map(|suffix| local.service(suffix).unwrap());
+    let writers = Writers::start("h", &endpoints, 1, Pace::default());
     writers.wait_for_more(500).unwrap();
     let old = writer(&local);
     let peer = peer_of(&local, &old);
-    let door = old.instance().unwrap();
-    let mut late = Client::connect(door.address()).unwrap();
+    let endpoint = old.instance().unwrap();
+    let mut late = Client::connect(endpoint.address()).unwrap();
     late.ask(["PING"]).unwrap();
 
     local.signal(&old.name, Signal::STOP).unwrap();
@@ -50,8 +50,8 @@ fn a_master_that_hung_does_not_keep_its_slot_and_its_late_writes_are_merged() {
     send(old.pid.unwrap(), Signal::CONT).unwrap();
 
     let acknowledged = acknowledged(&mut late);
-    wait_until_fenced(door, new.epoch);
-    let refusal = door.refusal(&["SET", "later", "1"]).unwrap();
+    wait_until_fenced(endpoint, new.epoch);
+    let refusal = endpoint.refusal(&["SET", "later", "1"]).unwrap();
     assert!(refusal.contains("read only replica"), "{refusal}");
     let report = wait_until_restored(&local, &old.slot, old.epoch);
     assert_eq!(
@@ -75,7 +75,7 @@ fn a_master_that_hung_does_not_keep_its_slot_and_its_late_writes_are_merged() {
         !acknowledged.is_empty(),
         "the woken master took no late write"
     );
-    let server_id = door.status().unwrap().server_id;
+    let server_id = endpoint.status().unwrap().server_id;
     for instance in local.instances().unwrap() {
         for key in &acknowledged {
             let value: Option<String> = instance.ask(&["GET", key]).unwrap();
@@ -145,12 +145,12 @@ fn acknowledged(late: &mut Client) -> Vec<String> {
     keys
 }
 
-fn wait_until_fenced(door: Instance, epoch: u64) {
+fn wait_until_fenced(endpoint: Instance, epoch: u64) {
     wait_for(
         "the woken master as a replica",
         Duration::from_secs(30),
         || {
-            let status = door.status()?;
+            let status = endpoint.status()?;
             Ok((status.role == Role::Replica && status.epoch == epoch).then_some(()))
         },
     )

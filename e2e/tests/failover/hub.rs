@@ -42,8 +42,8 @@ fn manifest(directory: &ScratchDirectory, members: &[&str], more: &str) -> PathB
 
 /// Writers to each member, through its Service.
 fn writers(local: &Local, name: &str) -> Writers {
-    let doors = MEMBERS.map(|member| local.service(member).unwrap());
-    Writers::start(name, &doors, 1, Pace::default())
+    let endpoints = MEMBERS.map(|member| local.service(member).unwrap());
+    Writers::start(name, &endpoints, 1, Pace::default())
 }
 
 /// The instances of a group.

@@ -16,8 +16,8 @@ use super::support::{
 /// Ends the writer of `-rw` by `end` while clients write to all services; checks all that follows.
 fn survive(story: &Story, end: impl Fn(&Local, &Member)) {
     let local = pair();
-    let doors = ["rw", "a", "b"].map(|suffix| local.service(suffix).unwrap());
-    let writers = Writers::start("k", &doors, 1, Pace::default());
+    let endpoints = ["rw", "a", "b"].map(|suffix| local.service(suffix).unwrap());
+    let writers = Writers::start("k", &endpoints, 1, Pace::default());
     writers.wait_for_more(500).unwrap();
     let old = writer(&local);
     replicas_hold_data(&local);

@@ -1,4 +1,4 @@
-//! What `tandem local` promises when things die, on the real binary: one file a promise.
+//! Failover in `tandem local`, with the real binary and one file per guarantee.
 
 #![expect(clippy::unwrap_used, reason = "an error fails the story")]
 

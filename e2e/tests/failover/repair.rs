@@ -1,4 +1,4 @@
-//! Data that is gone, and links that lost their place: rebuilt without anybody typing.
+//! Data that is gone, and links that lost their place: rebuilt automatically.
 
 use anyhow::Result;
 use rustix::process::Signal;
@@ -37,7 +37,7 @@ fn a_replica_without_its_data_is_rebuilt() {
 fn a_master_without_its_data_is_replaced_and_rebuilt() {
     let story = Story::begin("a wiped master");
     let local = pair();
-    // What is acknowledged by the master's disk alone goes with it: writes end first.
+    // Unreplicated writes are lost with the disk: writes end first.
     let writers = Writers::start("v", &[local.service("a").unwrap()], 2, Pace::default());
     writers.wait_for_more(1000).unwrap();
     let ledger = writers.finish().unwrap();
@@ -101,7 +101,7 @@ fn has_purged(local: &Local, name: &str) -> Result<bool> {
 }
 
 #[test]
-fn a_slot_that_lost_its_place_gets_a_full_resync_that_nobody_typed() {
+fn a_slot_that_lost_its_place_gets_an_automatic_full_resync() {
     let story = Story::begin("a lost place of the peer");
     let directory = ScratchDirectory::new(None).unwrap();
     let local = pair_with_short_logs(&directory);

@@ -106,7 +106,7 @@ fn signals_end_everything_and_the_next_start_continues() {
     let writers = Writers::start("s", &[local.service("rw").unwrap()], 2, Pace::default());
     writers.wait_for_more(500).unwrap();
     let ledger = writers.finish().unwrap();
-    // The roles are no longer those of the beginning: they have to be kept, not made anew.
+    // The roles are no longer those of the beginning: they have to be kept, not reassigned.
     let moved = writer(&local);
     send(moved.pid.unwrap(), Signal::KILL).unwrap();
     super::support::wait_until_restored(&local, &moved.slot, moved.epoch);

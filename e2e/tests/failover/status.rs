@@ -1,4 +1,4 @@
-//! What `tandem status` and the failover reports say.
+//! Output of `tandem status` and the failover reports.
 
 use rustix::process::Signal;
 use tandem_e2e::story::Story;

@@ -1,4 +1,4 @@
-//! What the stories of failover share: a pair at the pace of this machine, and the end of each story.
+//! Shared parts of the failover stories: a pair at the pace of this machine, and the end of each story.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub(crate) const TIMEOUT_FACTOR: u64 = 3;
 /// Set where machines are busy with other things; measurements, too, then take their time.
 const CI_VARIABLE: &str = "TANDEM_CI";
 
-/// The factor for measurements: none, but where nobody reads times.
+/// Returns the timeout factor for measurements, which is 1 except in CI.
 pub(crate) fn measuring_timeout_factor() -> u64 {
     match std::env::var_os(CI_VARIABLE) {
         Some(_) => TIMEOUT_FACTOR,

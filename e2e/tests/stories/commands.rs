@@ -1,4 +1,4 @@
-//! What replicas do with commands: read-only, flushes in order, expiry, transactions.
+//! Commands on replicas: read-only, flushes in order, expiry, transactions.
 
 use std::time::{Duration, Instant};
 

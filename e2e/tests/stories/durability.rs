@@ -1,4 +1,4 @@
-//! What disks and kills may do: nothing acknowledged is lost, nothing damaged is served.
+//! Disk faults and crashes: nothing acknowledged is lost, nothing damaged is served.
 
 mod bytes;
 mod disk;

@@ -11,7 +11,7 @@ use tandem_proto::status::LinkState;
 use crate::stage::{EQUAL_TIMEOUT, TIMEOUT, replica_of};
 
 const CLIENTS: usize = 8;
-/// What a primary keeps of its log, so that somebody new needs a full resync.
+/// A short log retention, so that a new receiver needs a full resync.
 const SHORT_LOG: &[(&str, &str)] = &[
     ("server-id", "1"),
     ("binlog-file-size", "1mb"),

@@ -1,5 +1,5 @@
-//! What concurrent writes give: the worked outcomes of Redis Enterprise Active-Active for strings,
-//! hashes and expiry, and Tandem's own rules, in both delivery orders.
+//! Results of concurrent writes: the worked outcomes of Redis Enterprise Active-Active for strings, hashes and
+//! expiry, and Tandem's own rules, in both delivery orders.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use tandem_e2e::story::{Instance, Story, wait_until_equal};
 
 use crate::stage::{EQUAL_TIMEOUT, Pair};
 
-/// What both sites have seen, what each does unseen by the other (the second one later), and what a
-/// look gives on both when all has arrived. Several commands are separated by `;`.
+/// The shared initial state, the concurrent commands of both sites (the second one later), and the expected result
+/// after replication. Several commands are separated by `;`.
 struct Row {
     claim: &'static str,
     start: &'static str,

@@ -1,4 +1,4 @@
-//! What several stories begin with.
+//! Setup that several stories share.
 
 use std::time::Duration;
 

@@ -221,7 +221,7 @@ impl ServiceName {
         check_label(text, 63).map(|()| Self(text.into()))
     }
 
-    /// What follows the last `-`: `rw`, `ro`, `a`, `b`.
+    /// Returns the part after the last `-`: `rw`, `ro`, `a`, `b`.
     pub fn suffix(&self) -> &str {
         self.0
             .rsplit_once('-')

@@ -27,7 +27,7 @@ pub struct Claim {
     /// waits for the quiet time.
     #[serde(default)]
     pub by_silence: bool,
-    /// Who had the role open last: what may be missing was written by that one.
+    /// The last instance that accepted writes as primary. Any missing writes are from this instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<InstanceName>,
     /// Instances that were claimed lately and did not open, the latest last.
@@ -62,14 +62,14 @@ impl Passed {
     }
 }
 
-/// What a new claim follows.
+/// The state that a new claim succeeds.
 #[derive(Debug, Clone, Copy)]
 pub struct Before<'a> {
     /// The claim before it.
     pub claim: Option<&'a Claim>,
     /// Whether that one's instance was ever seen to write under it.
     pub is_open: bool,
-    /// The highest epoch of the group that anybody was ever seen to know.
+    /// The highest epoch of the group that any instance has reported.
     pub epoch: u64,
 }
 

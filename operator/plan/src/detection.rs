@@ -13,15 +13,13 @@
 //! | 2        | operator, 2 replicas, peer   | 3 of 4       | operator + any two of the others   |
 //! | 0, no peer alive | operator             | 1 of 1       | operator: only a restart can follow |
 //!
-//! The operator's vote is always among them: it is the one who acts, and as long as it hears the
-//! suspect, clients can too; a broken replication link is mended by repointing, and what an isolated
-//! master takes meanwhile is merged, not lost.
+//! The operator's vote is always required: if it reaches the suspect, clients can too. A broken replication link is
+//! repaired by repointing it, and writes to an isolated master are merged later.
 //!
-//! Three things are facts and need no vote: the process has ended; the instance itself says that it
-//! cannot make writes durable (failed or hung disk); a restarted process that never answered, which
-//! cannot write because it boots without a role. A process that ran before the operator came is not
-//! taken for a restarted one as long as somebody hears it, and the vote on it needs no more time than
-//! twice the silence that counts.
+//! Three things are facts and need no vote: the process has ended; the instance itself says that it cannot make
+//! writes durable (failed or hung disk); a restarted process that never answered, which cannot write because it
+//! boots without a role. A process that ran before the operator started does not count as restarted while any
+//! witness reaches it, and the vote on it needs no more time than twice the silence that counts.
 
 use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
@@ -34,7 +32,7 @@ use crate::timing::{MISSED_PROBES_MIN, Timing};
 /// Failed starts in a row after which an instance is taken for lost.
 const FAILED_STARTS_MAX: u32 = 2;
 
-/// What the votes amount to.
+/// Result of the vote.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     /// It answers.
@@ -43,7 +41,7 @@ pub enum Verdict {
     Booting,
     /// It is silent, but that is not established.
     Suspect {
-        /// What is missing for a verdict.
+        /// The evidence that is still missing.
         missing: String,
     },
     /// It does not serve.
@@ -92,7 +90,7 @@ pub enum Cause {
     },
     /// It lives, and has to be replaced by one that the present specification wants.
     Outdated {
-        /// What differs.
+        /// The difference from the specification.
         what: String,
     },
     /// It lives, and the wanted number of instances does not reach its ordinal.
@@ -145,7 +143,7 @@ impl Cause {
     }
 }
 
-/// What one observer says of the suspect.
+/// The vote of one observer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Witness {
@@ -284,7 +282,7 @@ fn by_fact(cause: Cause, silent_ms: u64) -> Judgement {
     }
 }
 
-/// What the process and the suspect itself say, when that settles it.
+/// Returns a verdict if the state of the process or the suspect's own status is conclusive.
 fn by_own_word(seen: &InstanceObservation, timing: &Timing) -> Option<Judgement> {
     if let Process::Exited { how, age_ms, .. } = &seen.process {
         return Some(by_fact(Cause::Exited { how: how.clone() }, *age_ms));

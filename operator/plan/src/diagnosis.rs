@@ -4,7 +4,7 @@
 use crate::observed::{InstanceObservation, Process};
 use crate::timing::Timing;
 
-/// What is wrong with an instance that does not answer; `None` when it does.
+/// Explains why an instance does not answer; returns `None` if it does.
 pub fn silence(seen: Option<&InstanceObservation>, timing: &Timing) -> Option<String> {
     let Some(seen) = seen else {
         return Some("does not exist yet".into());

@@ -1,4 +1,4 @@
-//! Which instance becomes the primary, and why not the others.
+//! Elects a primary, and explains why the other instances were rejected.
 //!
 //! Order: one that did not open when it was claimed comes after all others; of those that kept up, one
 //! whose log lacks what absent receivers need comes after the others; then most records of the
@@ -67,7 +67,7 @@ pub fn held(status: &InstanceStatus, server_id: u32) -> (u64, u64) {
     (own, total)
 }
 
-/// Who may be elected.
+/// The candidates of an election.
 #[derive(Debug, Clone, Copy)]
 pub struct Electorate<'a> {
     /// The candidates.
@@ -97,8 +97,8 @@ pub fn elect(electorate: Electorate<'_>, observed: &Observed, timing: &Timing) -
             .heard(name, timing)
             .is_some_and(|status| held(status, server_id).0 == 0)
     };
-    // When all disks of the group are new, what it wrote is at the peer, who gives it back to whoever
-    // is promoted. As long as one of them may hold it, the empty ones wait.
+    // If all disks of the group are new, its earlier writes are on the peer, which returns them to the new primary.
+    // As long as one of them may hold it, the empty ones wait.
     let must_hold = if group.iter().all(is_new) {
         0
     } else {
@@ -157,7 +157,7 @@ pub fn elect(electorate: Electorate<'_>, observed: &Observed, timing: &Timing) -
     Election { chosen, candidates }
 }
 
-/// The most own records that anybody, of whatever group and age, was ever seen to hold.
+/// Returns the most records of this group that any instance has reported holding.
 fn most_known(server_id: u32, observed: &Observed) -> u64 {
     observed
         .instances

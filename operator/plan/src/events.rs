@@ -15,7 +15,7 @@ pub enum Severity {
     Warning,
 }
 
-/// What kind of event; the word is stable.
+/// Catalogue of event reasons. The names are stable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reason {
     /// A group gets its first primary.
@@ -56,9 +56,9 @@ pub enum Reason {
     InstanceReplaced,
     /// Configuration is changed while an instance runs.
     SettingsApplied,
-    /// What a person asked for cannot be done.
+    /// A user's request cannot be carried out.
     RequestRefused,
-    /// What a person asked for was there already, or is begun.
+    /// A user's request was started, or was already satisfied.
     RequestDone,
     /// Clients are served again after a failover.
     FailoverServed,
@@ -115,7 +115,7 @@ impl fmt::Display for Reason {
 /// One event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// What kind.
+    /// Machine-readable reason.
     pub reason: Reason,
     /// For people.
     pub message: String,

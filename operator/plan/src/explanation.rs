@@ -15,13 +15,13 @@ pub struct Explanation {
     pub group: GroupName,
     /// Its state, for people.
     pub state: String,
-    /// Who has the claim.
+    /// The holder of the claim.
     pub holder: Option<InstanceName>,
     /// The claimed epoch.
     pub epoch: u64,
-    /// Who said what of a holder that is silent.
+    /// Votes on a holder that does not answer.
     pub witnesses: Vec<Witness>,
-    /// Who could take over now, best first, and why not the others. One that is not refused could.
+    /// The candidates for a failover, best first. Those that are not eligible have a reason.
     pub candidates: Vec<Candidate>,
     /// Why another primary is needed and cannot be had; empty when none is needed.
     pub blocked: String,

@@ -1,4 +1,4 @@
-//! What a plan knows when it decides that a group gets another primary, or the same one again.
+//! The facts behind the decision to promote an instance.
 
 use serde::{Deserialize, Serialize};
 use tandem_api::{GroupName, InstanceName};
@@ -20,8 +20,8 @@ pub enum Kind {
     Switchover,
 }
 
-/// What may be missing on the new primary until the old one's disk is back. An upper bound is known
-/// only up to the last answer of the old primary.
+/// Writes that may be missing on the new primary until the old one's disk is back. An upper bound is known only up
+/// to the last answer of the old primary.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Loss {
@@ -31,7 +31,7 @@ pub struct Loss {
     pub unseen_ms: u64,
 }
 
-/// What a plan knows when it decides on a claim.
+/// The facts behind a new claim.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FailoverStart {
@@ -39,9 +39,9 @@ pub struct FailoverStart {
     pub group: GroupName,
     /// Why.
     pub kind: Kind,
-    /// What ended the old primary.
+    /// The reason for replacing the old primary.
     pub cause: Option<Cause>,
-    /// Who said so.
+    /// Votes on the old primary.
     pub witnesses: Vec<Witness>,
     /// Everyone considered, with why not.
     pub candidates: Vec<Candidate>,
@@ -58,6 +58,6 @@ pub struct FailoverStart {
     pub epoch: u64,
     /// Milliseconds since the last sign of life of the old primary.
     pub lost_ms_ago: u64,
-    /// What may be missing.
+    /// Writes that may be missing.
     pub loss: Loss,
 }

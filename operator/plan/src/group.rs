@@ -25,14 +25,14 @@ mod decide;
 mod decision;
 mod explain;
 mod fill;
-mod handover;
 mod merged;
 mod pass_on;
 mod serve;
+mod switchover;
 mod withdraw;
 
 pub use decide::decide;
 pub use decision::{Blocked, Clock, Decision, Group};
 pub(crate) use explain::explain;
-pub use handover::{Handover, hand_over};
 pub(crate) use merged::stopped;
+pub use switchover::{Switchover, switch_over};

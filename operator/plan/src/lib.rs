@@ -1,4 +1,4 @@
-//! What should be done: pure planning for every kind.
+//! Pure planning for every kind of resource.
 //!
 //! ```text
 //! spec ── validate ──▶ Fleet     ┐

@@ -1,5 +1,4 @@
-//! Which processes are started, restarted and stopped. Says nothing about roles: every instance boots
-//! without one.
+//! Decides which processes to start, restart and stop. Says nothing about roles: every instance boots without one.
 
 use tandem_api::InstanceName;
 
@@ -9,7 +8,7 @@ use crate::outcome::Waiting;
 use crate::step::Step;
 use crate::timing::{BOOT_TIMEOUT_FACTOR, MISSED_PROBES_MIN, Timing, backoff_ms};
 
-/// What has to be done to processes.
+/// Planned actions on processes.
 #[derive(Debug, Default)]
 pub struct Lifecycle {
     /// Starts.

@@ -1,9 +1,10 @@
-//! What was seen: processes, answers, claims, services. Plain values with ages, no instants.
+//! Observations: processes, answers, claims, services. Plain values with ages, no instants.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tandem_api::{GroupName, InstanceName, ServiceName};
+pub use tandem_proto::Address;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkStatus, Role};
 
 use crate::claim::Claim;
@@ -18,24 +19,24 @@ use crate::timing::Timing;
 pub struct Observed {
     /// Instances that run, ran or left data, by name.
     pub instances: BTreeMap<InstanceName, InstanceObservation>,
-    /// Claims, read afresh.
+    /// The current claims.
     pub claims: BTreeMap<GroupName, Claim>,
     /// Where each service points now.
     pub services: BTreeMap<ServiceName, Vec<InstanceName>>,
     /// Recent attempts by step.
     pub attempts: BTreeMap<StepKey, Attempt>,
-    /// What persons ask for, in the order in which it shall be taken.
+    /// User requests in order of priority.
     pub requests: Vec<Request>,
-    /// What volumes say that were found, whether or not their instance runs.
+    /// Identities noted on existing volumes, whether or not their instances run.
     pub retained: BTreeMap<InstanceName, Retained>,
     /// Instances that a service for writes leads to (0), or milliseconds since it did, for as long as
     /// nodes may still send clients there; empty where services move at once.
     pub sent_to: BTreeMap<InstanceName, u64>,
-    /// What is wrong around the instances.
+    /// Problems with objects other than the instances.
     pub obstacles: Vec<Obstacle>,
 }
 
-/// What a volume says of the data it holds.
+/// Identity of the data on a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Retained {
@@ -60,12 +61,12 @@ pub struct InstanceObservation {
     pub missed_probes: u32,
     /// Age of the oldest write that was seen in its log and is not durable yet; 0 when there is none.
     pub unsynced_ms: u64,
-    /// Whether this life of its process began before anybody here looked: an operator that just came
-    /// has not heard it yet, which does not mean that it boots.
+    /// Whether the process started before the operator did. If so, a missing answer does not mean that it is still
+    /// starting.
     pub ran_before: bool,
     /// Step that is running, or whose effect is not visible yet.
     pub busy: Option<StepKey>,
-    /// What the machine under it says.
+    /// State of its pod and node.
     pub placement: Placement,
     /// Configuration keys that apply live, with the values this life of the process has; `None` when
     /// they cannot have changed since its start.
@@ -99,25 +100,10 @@ pub enum Process {
 /// An answer to a probe.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Answer {
-    /// What it said.
+    /// The reported status.
     pub status: InstanceStatus,
     /// Milliseconds since it was received.
     pub age_ms: u64,
-}
-
-/// Host and client port.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Address {
-    /// Host name or address.
-    pub host: String,
-    /// Client port; the link port is this + 2000.
-    pub port: u16,
-}
-
-impl std::fmt::Display for Address {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}:{}", self.host, self.port)
-    }
 }
 
 /// A step that failed.
@@ -127,7 +113,7 @@ pub struct Attempt {
     pub age_ms: u64,
     /// Failures in a row.
     pub failures: u32,
-    /// What went wrong.
+    /// The error of the last attempt.
     pub error: String,
 }
 

@@ -1,5 +1,4 @@
-//! What keeps a resource from being as its specification wants, besides its instances: objects around
-//! them that cannot be made or written.
+//! Obstacles: objects of a resource that cannot be created or updated as specified.
 
 use serde::{Deserialize, Serialize};
 use tandem_api::ConditionStatus;

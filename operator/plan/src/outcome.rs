@@ -1,4 +1,4 @@
-//! What a plan says: claims, steps, service targets, status, events, and what it waits for.
+//! The contents of a plan: claims, steps, service targets, status, events, and what it waits for.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -27,17 +27,17 @@ pub struct Plan<S> {
     pub services: BTreeMap<ServiceName, Vec<InstanceName>>,
     /// Status to publish.
     pub status: S,
-    /// What is about to change, for people.
+    /// Announcements of the planned changes.
     pub events: Vec<Event>,
     /// Requests that are answered, done or refused, and can be taken away once this plan was carried
     /// out. One that is still worked on is not among them.
     pub replies: Vec<Reply>,
-    /// What it waits for.
+    /// Reasons for waiting.
     pub waits_for: Vec<Waiting>,
     /// Why each group has the primary it has, and could it get another one.
     pub explanations: Vec<Explanation>,
     /// Look again after this many milliseconds, whatever happens.
-    pub look_again_ms: u64,
+    pub requeue_after_ms: u64,
 }
 
 /// An instance that should exist.
@@ -51,7 +51,7 @@ pub struct DesiredInstance {
     pub server_id: u32,
 }
 
-/// What one group needs.
+/// The plan for one group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupPlan {
     /// The group.
@@ -72,7 +72,7 @@ pub struct GroupPlan {
     /// their data directories.
     pub merged: BTreeMap<InstanceName, String>,
     /// Instances that answer and do not (yet).
-    pub strays: Vec<InstanceName>,
+    pub not_following: Vec<InstanceName>,
     /// Whether its primary streams from the other group's.
     pub paired: bool,
     /// Instances that still have the role but nothing that clients need: their place may go (no
@@ -85,9 +85,9 @@ pub struct GroupPlan {
 pub struct ClaimStep {
     /// The group.
     pub group: GroupName,
-    /// What was there when the plan was made; anything else refuses it.
+    /// The claim at planning time. The update fails if it has changed.
     pub expected: Option<Claim>,
-    /// What shall be there.
+    /// The new claim.
     pub claim: Claim,
 }
 
@@ -172,7 +172,7 @@ impl<S> fmt::Display for Plan<S> {
         for (service, targets) in &self.services {
             let names: Vec<&str> = targets.iter().map(InstanceName::as_str).collect();
             let names = if names.is_empty() {
-                "nobody".into()
+                "none".into()
             } else {
                 names.join(" ")
             };
@@ -188,6 +188,6 @@ impl<S> fmt::Display for Plan<S> {
         for waiting in &self.waits_for {
             writeln!(f, "waits for {waiting}")?;
         }
-        writeln!(f, "look again in {} ms", self.look_again_ms)
+        writeln!(f, "look again in {} ms", self.requeue_after_ms)
     }
 }

@@ -1,6 +1,5 @@
-//! What the machine under an instance says of it, beyond its process: where it is, whether that place
-//! or its shape is about to go, and what keeps it from running. A runtime that has nothing to say
-//! leaves it at the default.
+//! The runtime's information about an instance: its node, whether it has to move or is outdated, and why it cannot
+//! run. A runtime without such information uses the default.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,10 +14,9 @@ pub struct Placement {
     /// Its end was asked for already (a pod with a deletion time): nothing can be started in its
     /// place until it is gone, and it may be stuck there for good.
     pub terminating: bool,
-    /// What differs between it and what the specification wants: `image`, `resources`. Mended by a
-    /// replacement.
+    /// The parts that differ from the specification, such as `image`. The instance has to be replaced.
     pub outdated: Option<String>,
-    /// What keeps it from running, when it cannot help itself.
+    /// A persistent problem that keeps it from running.
     pub trouble: Option<Trouble>,
     /// Whether the machine takes it for ready; `None` when it does not say.
     pub ready: Option<bool>,
@@ -27,7 +25,7 @@ pub struct Placement {
     pub restarts_itself: bool,
 }
 
-/// What keeps an instance from running and does not pass by itself.
+/// A persistent problem that keeps an instance from running.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Trouble {
@@ -78,7 +76,7 @@ impl Trouble {
         }
     }
 
-    /// What to do about it, as a sentence.
+    /// Returns the remedy as a sentence.
     pub fn remedy(&self) -> &'static str {
         match self {
             Self::Image {

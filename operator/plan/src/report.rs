@@ -71,7 +71,7 @@ pub struct PhaseTime {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FailoverReport {
-    /// What was known at the decision.
+    /// The facts at the time of the decision.
     #[serde(flatten)]
     pub start: FailoverStart,
     /// Unix milliseconds of the last sign of life of the old primary.
@@ -84,7 +84,7 @@ pub struct FailoverReport {
     pub rw_affected: bool,
     /// Milliseconds that `-rw` had no usable target.
     pub rw_outage_ms: Option<u64>,
-    /// What the promotion answered: records collected from others.
+    /// Number of records that the new primary collected from other instances.
     pub collected_records: Option<u64>,
     /// Whether the plan considers everything restored.
     pub closed: bool,
@@ -173,7 +173,7 @@ impl FailoverReport {
             .map(|time| time.ms)
     }
 
-    /// What happened and what came of it, for people.
+    /// Describes the failover and its outcome in one line.
     pub fn headline(&self) -> String {
         let start = &self.start;
         let (slot, new, epoch) = (&start.group, &start.new, start.epoch);
@@ -213,8 +213,7 @@ impl FailoverReport {
         text
     }
 
-    /// What may be missing of the old primary's last writes, or that nothing is; `None` when nothing
-    /// could be.
+    /// Describes which writes of the old primary may be missing; returns `None` if none were at risk.
     pub fn missing(&self) -> Option<String> {
         let Loss {
             known_missing_records,
@@ -242,7 +241,7 @@ impl FailoverReport {
         })
     }
 
-    /// What status shows of it; `report` says where the whole of it is.
+    /// Returns the summary for the status. `report` is the location of the full report.
     pub fn summary(&self, report: &str) -> FailoverSummary {
         let start = &self.start;
         FailoverSummary {
@@ -306,7 +305,7 @@ pub fn phases_that_hold(
     if of(suffix).is_none() || first(suffix) == Some(&start.new) {
         phases.push(Phase::SlotSwitched);
     }
-    if group.strays.is_empty() {
+    if group.not_following.is_empty() {
         phases.push(Phase::Repointed);
     }
     if groups.iter().all(|group| group.paired) {

@@ -1,7 +1,7 @@
-//! What a person asks for, and what became of it.
+//! User requests and their outcomes.
 //!
-//! A request is text on the object, and a plan that sees it either acts on it, or refuses it with the
-//! reason, or still works on it. Whoever carries the plan out takes away what was answered.
+//! A request is text on the object, and a plan that sees it either acts on it, or refuses it with the reason, or
+//! still works on it. The runtime removes answered requests.
 //!
 //! ```text
 //! switchover  a            slot a gets another primary, without a lost write
@@ -15,7 +15,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use tandem_api::{GroupName, InstanceName};
 
-/// What kind of request.
+/// Type of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RequestKind {
@@ -57,7 +57,7 @@ impl fmt::Display for Request {
     }
 }
 
-/// What a request names.
+/// The target of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
     /// A slot, and perhaps whom it shall get.
@@ -92,7 +92,7 @@ impl Request {
     }
 }
 
-/// What became of a request.
+/// Outcome of a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reply {
     /// The request.

@@ -1,4 +1,4 @@
-//! The states of a group, from nobody to a primary that serves; `group` draws how they follow.
+//! The states of a group. The module `group` has a diagram of the transitions.
 
 use std::fmt;
 
@@ -34,10 +34,10 @@ pub enum State {
         primary: InstanceName,
         /// Its epoch.
         epoch: u64,
-        /// What is missing for a verdict.
+        /// The evidence that is still missing.
         missing: String,
     },
-    /// No primary and nobody to promote.
+    /// No primary, and no eligible candidate.
     Lost {
         /// Why.
         why: String,
@@ -61,7 +61,7 @@ impl State {
         }
     }
 
-    /// What is so, for people: the rest of a sentence that is about its slot, without ages.
+    /// Describes the state: the rest of a sentence that is about its slot, without ages.
     pub fn sentence(&self) -> String {
         match self {
             Self::Assembling { waiting_for } => {

@@ -6,8 +6,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
 
-/// What to do to one instance. The epoch in a step is that of the claim it was planned under; the
-/// claim is read again before each disruptive step.
+/// An action on one instance. The epoch in a step is that of the claim it was planned under; the claim is read again
+/// before each disruptive step.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Step {
@@ -27,7 +27,7 @@ pub enum Step {
         instance: InstanceName,
         /// The epoch it is shown.
         epoch: u64,
-        /// Whom it follows.
+        /// The primary to follow.
         primary: InstanceName,
     },
     /// Tells an instance that lost its claim the epoch between that one and the present one: it never
@@ -72,9 +72,9 @@ pub enum Step {
     },
     /// Asks for a full resync of a link.
     FullResync {
-        /// Whose link.
+        /// The receiver of the resync.
         instance: InstanceName,
-        /// Whose state it takes.
+        /// The source of the resync.
         source: InstanceName,
         /// Epoch of the claim of the instance's group: with another one their roles are others.
         epoch: u64,
@@ -103,7 +103,7 @@ pub enum Step {
     Replace {
         /// The instance.
         instance: InstanceName,
-        /// What differs, or what is wrong with the present one.
+        /// The reason for the replacement.
         reason: String,
     },
     /// Has the clients of a writer connect again, each between two commands: they are sent to another
@@ -169,7 +169,7 @@ impl Step {
         }
     }
 
-    /// What it does, for people: an infinitive.
+    /// Describes the step as an infinitive phrase.
     pub fn purpose(&self) -> String {
         match self {
             Self::Promote { instance, .. } => format!("make {instance} the master of its slot"),
@@ -206,8 +206,8 @@ impl Step {
         }
     }
 
-    /// Whether it takes something away from clients or decides who writes: at most one at a time per
-    /// group, and only under a claim that was read afresh.
+    /// Whether it takes something away from clients or decides who writes: at most one at a time per group, and only
+    /// under a claim that was read again just before.
     pub fn is_disruptive(&self) -> bool {
         match self {
             Self::Promote { .. }

@@ -23,6 +23,17 @@ impl<S> Plan<S> {
                     group.group
                 ));
             }
+            if let Some(step) = group.claim.as_ref().filter(|_| group.failover.is_some()) {
+                let own = self.instances.iter().filter(|one| one.group == group.group);
+                let mut seen =
+                    own.filter_map(|one| observed.instances.get(&one.name)?.last_status());
+                if seen.any(|status| status.epoch >= step.claim.epoch) {
+                    found.push(format!(
+                        "group {} claims an epoch that was used",
+                        group.group
+                    ));
+                }
+            }
             let steps = group.steps.iter();
             found.extend(steps.filter_map(|step| self.wrong_step(group, step, observed)));
         }

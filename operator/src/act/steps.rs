@@ -1,4 +1,4 @@
-//! One step to commands. The claim is read afresh before each step that carries an epoch.
+//! Translates a step to commands. The claim is read again before each step that carries an epoch.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ const PROMOTION_MARGIN: Duration = Duration::from_secs(4);
 /// Following may hand over first.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why a step failed.
+/// Failure of a step.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StepError {
     /// The runtime could not do it.
@@ -36,7 +36,7 @@ pub(super) enum StepError {
     Unknown(InstanceName),
 }
 
-/// What a step brought.
+/// Result of a step.
 #[derive(Debug, Default)]
 pub(super) struct Done {
     pub(super) promotion: Option<Promotion>,
@@ -159,7 +159,7 @@ impl<R: Runtime> StepTask<R> {
         let primary = self.address(primary)?;
         let mut client = self.client(instance, FOLLOW_TIMEOUT).await?;
         client.follow(epoch, &primary).await?;
-        // A client that stays connected would be refused for ever. An older release does not know the word.
+        // A client that stays connected would only get errors. An older release does not know the command.
         if matches!(self.step, Step::Fence { .. })
             && let Err(error) = client.disconnect_clients().await
         {
@@ -196,7 +196,7 @@ impl<R: Runtime> StepTask<R> {
             _ => true,
         };
         let claims = if self.step.is_disruptive() {
-            self.runtime.claims_afresh().await?
+            self.runtime.claims_uncached().await?
         } else {
             self.runtime.claims().await?
         };

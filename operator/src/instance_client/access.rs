@@ -1,4 +1,4 @@
-//! What it takes to connect to the instances of a resource: a password, and a certificate for TLS.
+//! Credentials for the instances of a resource: a password, and a certificate for TLS.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,7 +22,7 @@ pub const AUTHORITIES_KEY: &str = "ca.crt";
 /// Name that is sent to instances. They are known by the authority that signed their certificate, not by a name.
 const SERVER_NAME: &str = "tandem";
 
-/// What it takes to connect to the instances of a resource.
+/// Credentials for the instances of a resource.
 #[derive(Debug, Clone, Default)]
 pub struct Access {
     /// The present password, and older ones that an instance may still have.
@@ -50,15 +50,13 @@ impl Access {
 #[derive(Debug, Clone)]
 pub struct Identity(Arc<ClientConfig>);
 
-/// Why a Secret holds no certificate that can be used.
+/// Reason why the certificate in a Secret is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// A key is missing, or holds something else.
     #[error("the key `{key}` holds no {expected} in PEM format")]
     NotPem {
-        /// The key.
         key: &'static str,
-        /// What it should hold.
         expected: &'static str,
     },
     /// The parts do not go together.

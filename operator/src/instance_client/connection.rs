@@ -10,12 +10,12 @@ use tandem_proto::value::{Value, decode, encode_command};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-/// Space that is made for what arrives next, in bytes; most answers fit.
-const CHUNK_BYTES: usize = 8 << 10;
+/// Initial size of the buffer for a reply. It is small because all probes can be in flight at once.
+const CHUNK_BYTES: usize = 2 << 10;
 /// Longest answer, in bytes: a status is a few thousand.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
-/// Why a command has no answer.
+/// Failure of a command.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
     /// The instance answered with an error.
@@ -30,7 +30,7 @@ pub enum Failure {
     /// The connection could not be made, or broke.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// What came is no answer.
+    /// The reply is not valid RESP.
     #[error(transparent)]
     Protocol(#[from] ProtocolError),
     /// The answer is longer than any.
@@ -38,13 +38,12 @@ pub enum Failure {
     TooLong,
 }
 
-/// What a connection runs over.
+/// Transport of a connection.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> Stream for S {}
 
-/// A connection to an instance. It is closed by a command that was given up: the answer would be taken for that
-/// of the next one.
+/// A connection to an instance. A cancelled command closes it, because its reply would be mistaken for the next one.
 pub struct Connection {
     stream: Option<Box<dyn Stream>>,
 }

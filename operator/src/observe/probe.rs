@@ -56,7 +56,7 @@ impl Prober {
                 self.probed.insert(name, task);
             }
         }
-        // Those that were ended leave nothing behind.
+        // Release the aborted tasks.
         while self.tasks.try_join_next().is_some() {}
     }
 
@@ -91,7 +91,7 @@ async fn probe<R: Runtime>(
     name: InstanceName,
     pace: Duration,
 ) {
-    let poke = tracker.poke_of(&name);
+    let probe_now = tracker.probe_trigger(&name);
     let mut ticks = interval(pace);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut client: Option<InstanceClient> = None;
@@ -99,7 +99,7 @@ async fn probe<R: Runtime>(
     loop {
         let is_tick = tokio::select! {
             _ = ticks.tick() => true,
-            () = poke.notified() => false,
+            () = probe_now.notified() => false,
             (asked, life, (kept, answer)) = answer_to(&mut question) => {
                 question = None;
                 client = kept;
@@ -136,7 +136,7 @@ async fn probe<R: Runtime>(
     }
 }
 
-/// Waits for the answer to the open question; for ever when there is none.
+/// Waits for the answer to the pending probe. Never completes if there is none.
 async fn answer_to(question: &mut Option<Question>) -> (Instant, u64, Asked) {
     match question {
         Some(question) => (

@@ -25,13 +25,13 @@ pub struct Tracker {
     changed: Arc<Notify>,
     /// Whether the age of unsynced writes says anything (not with `appendfsync no`).
     syncs: AtomicBool,
-    /// Whether nothing is waited for: then an answer that says what the one before said wakes nobody.
+    /// Whether the plan waits for nothing. If so, an unchanged answer does not trigger a reconcile.
     is_calm: AtomicBool,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
-    instances: BTreeMap<InstanceName, Tracked>,
+    instances: BTreeMap<InstanceName, Box<Tracked>>,
     attempts: BTreeMap<StepKey, Tried>,
 }
 
@@ -43,7 +43,7 @@ struct Tracked {
     missed: u32,
     busy: Option<Busy>,
     unsynced_since: Option<Instant>,
-    poke: Arc<Notify>,
+    probe_now: Arc<Notify>,
 }
 
 #[derive(Debug)]
@@ -76,7 +76,7 @@ impl Tracked {
             missed: 0,
             busy: None,
             unsynced_since: None,
-            poke: Arc::new(Notify::new()),
+            probe_now: Arc::new(Notify::new()),
         }
     }
 
@@ -91,7 +91,7 @@ impl Tracked {
 }
 
 impl Tracker {
-    /// An empty one; `changed` is woken when there is something new to plan from.
+    /// Creates a tracker that notifies `changed` of new observations.
     pub fn new(changed: Arc<Notify>) -> Self {
         Self {
             inner: Mutex::new(Inner::default()),
@@ -121,13 +121,13 @@ impl Tracker {
         let tracked = inner
             .instances
             .entry(name.clone())
-            .or_insert_with(|| Tracked::new(0));
+            .or_insert_with(|| Box::new(Tracked::new(0)));
         act(tracked)
     }
 
     /// Woken when an instance shall be asked at once.
-    pub fn poke_of(&self, name: &InstanceName) -> Arc<Notify> {
-        self.with(name, |tracked| Arc::clone(&tracked.poke))
+    pub fn probe_trigger(&self, name: &InstanceName) -> Arc<Notify> {
+        self.with(name, |tracked| Arc::clone(&tracked.probe_now))
     }
 
     /// Notes an answer to a question asked at `asked`, by the process in its `life`.
@@ -207,7 +207,7 @@ impl Tracker {
             if error.is_some() {
                 tracked.busy = None;
             }
-            tracked.poke.notify_one();
+            tracked.probe_now.notify_one();
         }
         if let Some(tried) = inner.attempts.get_mut(&key) {
             tried.is_running = false;
@@ -220,7 +220,7 @@ impl Tracker {
         self.changed.notify_one();
     }
 
-    /// What is seen of one instance.
+    /// Returns the observation of one instance.
     pub fn observation(&self, name: &InstanceName, seen: &Seen) -> InstanceObservation {
         let now = Instant::now();
         let millis = |at: Instant| now.saturating_duration_since(at).as_millis() as u64;
@@ -253,14 +253,15 @@ impl Tracker {
         })
     }
 
-    /// Steps tried lately. One that is under way was tried just now, however long it takes: what it starts may not
-    /// be there to be called busy.
+    /// Returns the recent attempts. A running step has age zero, because the instance that it starts may not exist
+    /// yet and cannot be marked busy.
     pub fn attempts(&self) -> BTreeMap<StepKey, Attempt> {
         let now = Instant::now();
-        self.lock()
+        let mut inner = self.lock();
+        inner.attempts.retain(|_, tried| tried.is_recent(now));
+        inner
             .attempts
             .iter()
-            .filter(|(_, tried)| tried.is_recent(now))
             .map(|(key, tried)| {
                 let age_ms = if tried.is_running {
                     0

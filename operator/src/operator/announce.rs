@@ -1,4 +1,4 @@
-//! What controllers say, as Events of their resource.
+//! Publishes the announcements of controllers as Kubernetes Events.
 
 use std::time::Duration;
 
@@ -17,8 +17,10 @@ const NOTE_MAX_BYTES: usize = 1000;
 /// Longest action that it takes.
 const ACTION_MAX_BYTES: usize = 128;
 
-/// A resource that says nothing for this long is quiet: by then no event is counted with an earlier one.
-const QUIET: Duration = Duration::from_mins(6);
+/// Time after a warning in which a repetition is counted with it.
+const WARNING_SERIES: Duration = Duration::from_mins(6);
+/// The same for normal events. Every new resource has a dozen, and they rarely repeat.
+const NORMAL_SERIES: Duration = Duration::from_secs(2);
 
 /// Publishes events of resources.
 #[derive(Clone)]
@@ -28,30 +30,30 @@ pub(super) struct Recorder {
 }
 
 impl Recorder {
-    /// One that publishes in the name of `reporter`.
+    /// Creates a recorder that publishes as `reporter`.
     pub(super) fn new(client: Client, reporter: Reporter) -> Self {
         Self { client, reporter }
     }
 
-    /// The library's own. It remembers what it has published, three kilobytes each, until it publishes more.
+    /// Returns a kube recorder. It keeps a copy of each event, about 3 KB, so it is dropped when idle.
     fn open(&self) -> events::Recorder {
         events::Recorder::new(self.client.clone(), self.reporter.clone())
     }
 }
 
-/// Publishes what comes, until nobody can say anything any more.
+/// Publishes announcements until the channel closes.
 pub(super) async fn publish(
     recorder: Recorder,
     about: ObjectReference,
     mut said: mpsc::Receiver<Announcement>,
 ) {
-    let mut open = None;
+    let (mut open, mut series) = (None, WARNING_SERIES);
     loop {
-        let said = match timeout(QUIET, said.recv()).await {
+        let said = match timeout(series, said.recv()).await {
             Ok(Some(said)) => said,
             Ok(None) => return,
             Err(_) => {
-                open = None;
+                (open, series) = (None, WARNING_SERIES);
                 continue;
             }
         };
@@ -64,14 +66,19 @@ pub(super) async fn publish(
                 Severity::Normal => EventType::Normal,
                 Severity::Warning => EventType::Warning,
             },
-            // Events are counted together by reason and action: what differs is told in the action.
+            // Events are aggregated by reason and action, so the action has to contain the message.
             action: cut(&said.message, ACTION_MAX_BYTES),
             reason: reason.to_string(),
             note: Some(note),
             secondary: None,
         };
+        if reason.severity() == Severity::Warning {
+            series = WARNING_SERIES;
+        } else if open.is_none() {
+            series = NORMAL_SERIES;
+        }
         let open = open.get_or_insert_with(|| recorder.open());
-        if let Err(error) = open.publish(&event, &about).await {
+        if let Err(error) = Box::pin(open.publish(&event, &about)).await {
             tracing::warn!(error = %chain(&error), "failed to publish the event");
         }
     }

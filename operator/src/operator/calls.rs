@@ -1,6 +1,5 @@
-//! Limits how many calls of the API server run at once. Each one has a connection of its own: hundreds of
-//! resources that begin together would open thousands of them, which takes hundreds of megabytes here and makes
-//! the API server late for everybody.
+//! Limits concurrent requests to the API server. Each needs its own connection, so hundreds of starting resources
+//! would otherwise use hundreds of megabytes and overload the API server.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,14 +16,14 @@ const CALLS_MAX: usize = 16;
 /// A call without an answer fails after this, and is made again by its caller.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What a call waits for.
+/// The queue of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Class {
-    /// For nothing: there are a few, and they last.
+    /// Watches are few and long-lived, so they are not limited.
     Watch,
-    /// For others that clients wait for: claims, and where services lead.
+    /// Requests that a failover waits for: claims and Service targets.
     Urgent,
-    /// For all others.
+    /// All other requests.
     Usual,
 }
 

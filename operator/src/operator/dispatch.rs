@@ -1,5 +1,4 @@
-//! One controller per resource: begun when its object comes, told of each new version, ended when it
-//! goes.
+//! Starts, updates and stops one controller per resource.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,17 +23,17 @@ use crate::error::{Error, chain, sentence};
 use crate::journal::Journal;
 use crate::reconcile::{Controller, Parts};
 use crate::runtime::kubernetes::{
-    Keeper, Key, KubernetesRuntime, Listener, Passwords, ReportMap, Scope, Wanted, World,
+    Keeper, Key, KubernetesRuntime, LISTED_AT_ONCE, Listener, Passwords, ReportMap, Scope, Wanted,
+    World,
 };
 use crate::view::Announcer;
 
 /// Rounds of one resource are at least this far apart: many share this process.
 const ROUND_PAUSE: Duration = Duration::from_millis(10);
-/// A resource that could not be begun is tried again after this.
-const AGAIN: Duration = Duration::from_secs(2);
-/// So many resources are begun at once: a dozen calls each, which the calls of others, a failover's
-/// among them, do not have to wait behind.
-const BEGINNERS: usize = 8;
+/// Delay before a controller that failed to start is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// Number of controllers that start concurrently. Each makes a dozen requests, which must not delay a failover.
+const CONCURRENT_STARTS: usize = 8;
 
 /// State that the controllers of all kinds share.
 #[derive(Clone)]
@@ -48,7 +47,12 @@ pub struct Shared {
 }
 
 impl Shared {
-    /// `lease` is that of the leading operator, `namespace/name`, when there are several.
+    /// Waits until another controller may start. The semaphore is never closed.
+    async fn start_permit(&self) -> Option<SemaphorePermit<'_>> {
+        self.beginning.acquire().await.ok()
+    }
+
+    /// `lease` is the leader election Lease as `namespace/name`, if there is one.
     pub fn new(
         world: Arc<World>,
         image: String,
@@ -66,7 +70,7 @@ impl Shared {
             metrics,
             lease,
             recorder,
-            beginning: Arc::new(Semaphore::new(BEGINNERS)),
+            beginning: Arc::new(Semaphore::new(CONCURRENT_STARTS)),
         }
     }
 }
@@ -86,13 +90,13 @@ pub async fn dispatch<K: Kind>(shared: Shared, scope: Scope) {
 struct Dispatcher<K: Kind> {
     shared: Shared,
     running: BTreeMap<Key, Running<K>>,
-    /// What is being written down about resources that are seen for the first time.
+    /// Tasks that annotate new resources.
     deciding: JoinSet<()>,
-    /// What is said of resources that cannot be managed.
+    /// Tasks that write the status of invalid resources.
     refusals: JoinSet<()>,
 }
 
-/// A resource that is looked after; its tasks end with this value.
+/// A managed resource. Dropping it aborts its tasks.
 struct Running<K: Kind> {
     uid: String,
     generation: i64,
@@ -104,11 +108,11 @@ struct Running<K: Kind> {
 }
 
 impl<K: Kind> Dispatcher<K> {
-    /// Looks after the resources of `scope` until the future is dropped.
+    /// Manages the resources of `scope` until the future is dropped.
     async fn run(&mut self, scope: &Scope) {
         let streams = scope.streams().into_iter().map(|namespace| {
             let api: Api<K> = self.shared.world.api(namespace.as_deref());
-            watcher(api, watcher::Config::default())
+            watcher(api, watcher::Config::default().page_size(LISTED_AT_ONCE))
                 .default_backoff()
                 .map_ok(move |event| (namespace.clone(), event))
                 .boxed()
@@ -192,7 +196,7 @@ impl<K: Kind> Dispatcher<K> {
             if is_same {
                 return;
             }
-            tracing::info!(resource = %key, generation = wanted.valid.generation, "another specification");
+            tracing::info!(resource = %key, generation = wanted.valid.generation, "specification changed");
             running.generation = wanted.valid.generation;
             running.requests.clone_from(&wanted.requests);
             self.shared.world.name_secrets(&key, K::KIND, secrets);
@@ -242,9 +246,9 @@ impl<K: Kind> Dispatcher<K> {
         self.running.insert(key, running);
     }
 
-    /// Decides whether a resource gets secrets, and writes it down; the change brings the object again. One
-    /// that was served without them stays as it is: its clients have no password, and its instances could
-    /// not be linked while they are replaced one by one.
+    /// Decides whether a resource gets secrets and annotates it, which triggers another watch event. A resource that
+    /// ran without them stays as it is: its clients have no password, and its instances could not be linked while
+    /// they are replaced one by one.
     fn decide_secrets(&mut self, key: &Key) {
         let (world, key) = (Arc::clone(&self.shared.world), key.clone());
         while self.deciding.try_join_next().is_some() {}
@@ -271,14 +275,14 @@ impl<K: Kind> Dispatcher<K> {
                     Err(kube::Error::Api(status)) if status.is_not_found() => return,
                     Err(error) => {
                         tracing::warn!(resource = %key, error = %chain(&error), "failed to annotate the resource, retrying");
-                        tokio::time::sleep(AGAIN).await;
+                        tokio::time::sleep(RETRY_DELAY).await;
                     }
                 }
             }
         });
     }
 
-    /// Says what is wrong with a specification. One that was good before stays in force.
+    /// Reports an invalid specification. The last valid one stays in effect.
     fn refuse(&mut self, object: &K, key: &Key, error: &Error) {
         let message = sentence(error);
         let generation = object.meta().generation.unwrap_or(1);
@@ -309,7 +313,7 @@ fn key_of(object: &impl ResourceExt) -> Key {
     Key::new(object.namespace().unwrap_or_default(), object.name_any())
 }
 
-/// What the tasks of a resource begin with.
+/// Initial state of the tasks of a resource.
 struct Start<K: Kind> {
     key: Key,
     object: k8s_openapi::api::core::v1::ObjectReference,
@@ -322,13 +326,8 @@ struct Start<K: Kind> {
 }
 
 impl<K: Kind> Start<K> {
-    /// Waits until few enough others are being begun; never closed, so never refused.
-    async fn turn(&self) -> Option<SemaphorePermit<'_>> {
-        self.shared.beginning.acquire().await.ok()
-    }
-
     async fn run(self) {
-        // What was not listed would be taken for absent.
+        // Objects that are not listed yet would be mistaken for missing.
         self.runtime.world().listed(&self.key.namespace).await;
         let mut tasks = JoinSet::new();
         let (announcer, said) = Announcer::channel();
@@ -347,7 +346,7 @@ impl<K: Kind> Start<K> {
                     metrics.failover_begun(&key, report);
                 }
             };
-            let turn = self.turn().await;
+            let turn = self.shared.start_permit().await;
             let opening = ReportMap::open(Arc::clone(&self.runtime), Arc::new(told));
             let opened = Box::pin(opening).await;
             drop(turn);
@@ -358,7 +357,7 @@ impl<K: Kind> Start<K> {
                 }
                 Err(error) => {
                     tracing::warn!(resource = %self.key, error = %chain(&error), "failed to manage the resource, retrying");
-                    tokio::time::sleep(AGAIN).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             }
         };
@@ -372,12 +371,12 @@ impl<K: Kind> Start<K> {
         tasks.spawn(keeper.run());
         let (status, latest) = watch::channel(self.status.clone());
         let api: Api<K> = self.runtime.world().api(Some(&self.key.namespace));
-        let (published, name) = (self.status.clone(), self.key.name.clone());
-        tasks.spawn(patch_all(api, name, latest, published));
-        // Without password and certificate nobody answers, which must not be taken for silence.
+        let conditions = self.status.as_ref().conditions.clone();
+        tasks.spawn(patch_all(api, self.key.name.clone(), latest, self.status));
+        // Without credentials all probes fail, which must not trigger a failover.
         let mut passwords = Passwords::default();
         loop {
-            let turn = self.turn().await;
+            let turn = self.shared.start_permit().await;
             let known = Box::pin(passwords.keep(&self.runtime, &announcer)).await;
             drop(turn);
             let Err(error) = known else { break };
@@ -390,7 +389,7 @@ impl<K: Kind> Start<K> {
             status.send_modify(|status| {
                 refuse(status.as_mut(), generation, reason, sentence(&error));
             });
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
         let password = Arc::clone(&self.password);
         tasks.spawn(passwords.run(Arc::clone(&self.runtime), announcer.clone(), password));
@@ -401,7 +400,6 @@ impl<K: Kind> Start<K> {
             metrics: self.shared.metrics,
             lease: self.shared.lease,
         };
-        let conditions = self.status.as_ref().conditions.clone();
         let mut controller = Controller::<K, _, _>::new(Parts {
             specification: self.specification,
             runtime: self.runtime,

@@ -23,7 +23,7 @@ use crate::error::Error;
 const CONNECTIONS_MAX: usize = 64;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What probes are told.
+/// State for the health probes.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Health {
     ready: Arc<AtomicBool>,

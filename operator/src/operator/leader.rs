@@ -1,5 +1,5 @@
-//! Which of several operators acts: the holder of a Lease. It fences nothing: every command to an
-//! instance carries its epoch, and claims are compared and swapped; two leaders are a nuisance, no harm.
+//! Leader election by a Lease. Safety does not depend on it: every command to an instance carries an epoch, and
+//! claims are updated by compare-and-swap.
 
 mod pace;
 mod rival;
@@ -23,8 +23,8 @@ use rival::Rival;
 /// A holder that could not renew for so long ends itself, before its Lease runs out.
 const GIVE_UP: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Annotation of the Lease: where the holder's door is, for those who wait.
-const DOOR: &str = "tandem.dev/leader-address";
+/// Annotation of the Lease with the address at which standbys probe the leader.
+const PROBE_ADDRESS: &str = "tandem.dev/leader-address";
 
 /// An operator that wants to lead.
 #[derive(Clone)]
@@ -32,8 +32,8 @@ pub(super) struct Candidate {
     api: Api<Lease>,
     name: String,
     identity: String,
-    /// Where others reach this one's `/livez`.
-    door: Option<SocketAddr>,
+    /// Address of this operator's `/livez`.
+    probe_address: Option<SocketAddr>,
     /// The Lease as this one wrote it last: it is written again without being read.
     written: Arc<Mutex<Option<Lease>>>,
 }
@@ -43,27 +43,26 @@ enum Try {
     /// The record was changed by another one in this moment.
     Outrun,
     HeldBy {
-        who: String,
+        holder: String,
         version: String,
-        door: Option<SocketAddr>,
+        probe_address: Option<SocketAddr>,
     },
 }
 
 impl Candidate {
-    /// One for the Lease `name` in `namespace`, under a name of its own unless one is given. At `door`
-    /// others see that it lives.
+    /// Creates a candidate for the Lease `name` in `namespace`. The identity is random unless given.
     pub(super) fn new(
         client: Client,
         namespace: &str,
         name: String,
         identity: Option<String>,
-        door: Option<SocketAddr>,
+        probe_address: Option<SocketAddr>,
     ) -> Self {
         Self {
             api: Api::namespaced(client, namespace),
             name,
             identity: identity.unwrap_or_else(own_name),
-            door,
+            probe_address,
             written: Arc::default(),
         }
     }
@@ -77,16 +76,23 @@ impl Candidate {
                     tracing::info!(identity = self.identity, "elected as leader");
                     return;
                 }
-                Ok(Ok(Try::HeldBy { who, version, door })) => {
+                Ok(Ok(Try::HeldBy {
+                    holder,
+                    version,
+                    probe_address,
+                })) => {
                     // Time is measured from when the record was first seen, by this clock.
-                    if let Some(known) = rival.as_mut().filter(|rival| rival.is(&who, door)) {
+                    if let Some(known) = rival
+                        .as_mut()
+                        .filter(|rival| rival.is(&holder, probe_address))
+                    {
                         known.holds(version, Instant::now());
                     } else {
-                        tracing::info!(leader = who, "another operator is the leader");
-                        rival = Some(Rival::new(who, version, door, Instant::now()));
+                        tracing::info!(leader = holder, "another operator is the leader");
+                        rival = Some(Rival::new(holder, version, probe_address, Instant::now()));
                     }
                 }
-                // Somebody was quicker; the next look says who.
+                // Another candidate was faster; the next attempt reads its name.
                 Ok(Ok(Try::Outrun)) => {}
                 Ok(Err(error)) => {
                     tracing::warn!(error = %chain(&error), "failed to read the leader Lease, retrying");
@@ -109,9 +115,9 @@ impl Candidate {
             sleep(RENEW).await;
             match timeout(CALL_TIMEOUT, self.attempt(None)).await {
                 Ok(Ok(Try::Held)) => renewed = Instant::now(),
-                Ok(Ok(Try::HeldBy { who, .. })) => {
+                Ok(Ok(Try::HeldBy { holder, .. })) => {
                     return Error::NotLeader {
-                        why: format!("{who} leads"),
+                        why: format!("{holder} leads"),
                     };
                 }
                 Ok(Ok(Try::Outrun)) => {}
@@ -150,10 +156,10 @@ impl Candidate {
         }
     }
 
-    /// Writes itself into the Lease when nobody else holds it, or its holder is silent.
+    /// Acquires the Lease if it is free or its holder has timed out.
     async fn attempt(&self, rival: Option<&Rival>) -> Result<Try, kube::Error> {
         let params = PostParams::default();
-        // Taken out: after a conflict, or a call that was given up, it is read afresh.
+        // After a conflict or a cancelled request, the Lease has to be read again.
         let own = self.lock().take();
         if let Some(mut lease) = own {
             self.hold(&mut lease);
@@ -180,15 +186,22 @@ impl Candidate {
                 self.api.create(&params, &lease).await
             }
             Some(mut lease) => {
-                if let Some(who) = holder(&lease).filter(|who| *who != self.identity) {
+                if let Some(holder) = holder(&lease).filter(|holder| *holder != self.identity) {
                     let version = lease.metadata.resource_version.clone().unwrap_or_default();
                     let is_silent =
                         rival.is_some_and(|rival| rival.is_silent(&version, Instant::now()));
                     if !is_silent {
-                        let (who, door) = (who.to_owned(), door(&lease));
-                        return Ok(Try::HeldBy { who, version, door });
+                        let (holder, probe_address) = (holder.to_owned(), probe_address(&lease));
+                        return Ok(Try::HeldBy {
+                            holder,
+                            version,
+                            probe_address,
+                        });
                     }
-                    tracing::warn!(leader = who, "the leader does not answer, taking the Lease");
+                    tracing::warn!(
+                        leader = holder,
+                        "the leader does not answer, taking the Lease"
+                    );
                 }
                 self.hold(&mut lease);
                 self.api.replace(&self.name, &params, &lease).await
@@ -215,9 +228,11 @@ impl Candidate {
         let now = MicroTime(Timestamp::now());
         let is_new = holder(lease) != Some(&self.identity);
         let annotations = lease.metadata.annotations.get_or_insert_default();
-        match self.door {
-            Some(door) => annotations.insert(DOOR.into(), door.to_string()),
-            None => annotations.remove(DOOR),
+        match self.probe_address {
+            Some(probe_address) => {
+                annotations.insert(PROBE_ADDRESS.into(), probe_address.to_string())
+            }
+            None => annotations.remove(PROBE_ADDRESS),
         };
         let spec = lease.spec.get_or_insert_default();
         if is_new {
@@ -235,9 +250,9 @@ fn holder(lease: &Lease) -> Option<&str> {
     holder.filter(|holder| !holder.is_empty())
 }
 
-fn door(lease: &Lease) -> Option<SocketAddr> {
+fn probe_address(lease: &Lease) -> Option<SocketAddr> {
     let annotations = lease.metadata.annotations.as_ref()?;
-    annotations.get(DOOR)?.parse().ok()
+    annotations.get(PROBE_ADDRESS)?.parse().ok()
 }
 
 /// A name that no other running operator has.

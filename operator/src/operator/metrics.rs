@@ -16,7 +16,6 @@ use tandem_plan::report::FailoverReport;
 
 use crate::runtime::kubernetes::Key;
 
-/// A resource.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Of {
     namespace: String,
@@ -51,7 +50,6 @@ struct OfCall {
     watch: String,
 }
 
-/// The metrics.
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
@@ -76,7 +74,7 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// All of them, at nothing.
+    /// Creates and registers all metrics.
     pub fn new() -> Self {
         let mut metrics = Self {
             registry: Registry::with_prefix("tandem_operator"),
@@ -199,7 +197,7 @@ impl Metrics {
         }
     }
 
-    /// What a round found.
+    /// Updates the gauges of a resource.
     pub(super) fn status(&self, key: &Key, status: &FleetStatus) {
         let holds = |kind: &str| {
             status.conditions.iter().any(|condition| {
@@ -224,7 +222,7 @@ impl Metrics {
             .set(answering.count() as i64);
     }
 
-    /// A failover that was begun.
+    /// Counts a failover.
     pub fn failover_begun(&self, key: &Key, report: &FailoverReport) {
         let of = OfFailover {
             namespace: key.namespace.clone(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kube::Api;
 use kube::api::{Patch, PatchParams};
-use serde_json::json;
+use serde::Serialize;
 use tandem_api::condition::rfc3339;
 use tandem_api::{Condition, ConditionStatus, FleetStatus, Object, Status};
 use tokio::sync::watch;
@@ -27,7 +27,7 @@ const LAG_PAUSE: Duration = Duration::from_secs(3);
 const ON_THEIR_WAY: u64 = 1000;
 /// Patches are at least this far apart.
 const PAUSE: Duration = Duration::from_millis(100);
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Takes the status of each round.
 pub(super) struct Publisher<S> {
@@ -68,23 +68,23 @@ pub(super) async fn patch_all<K: Object>(
     api: Api<K>,
     name: String,
     mut latest: watch::Receiver<K::Status>,
-    published: K::Status,
+    mut published: K::Status,
 ) {
-    let mut published = published;
-    let mut before = published.clone();
-    // After a change of operators not all resources are told of at the same moment.
+    let mut status = published.clone();
+    // Spread the status updates of all resources after a change of leader.
     let now = Instant::now();
     let mut written = now.checked_sub(share_of(&name, HEARTBEAT)).unwrap_or(now);
     loop {
-        let status = latest.borrow_and_update().clone();
+        let due = {
+            let before = std::mem::replace(&mut status, latest.borrow_and_update().clone());
+            written + pause(&published, &before, &status)
+        };
         if status == published {
             if latest.changed().await.is_err() {
                 return;
             }
             continue;
         }
-        let due = written + pause(&published, &before, &status);
-        before.clone_from(&status);
         if Instant::now() < due {
             match timeout_at(due, latest.changed()).await {
                 Ok(Err(_)) => return,
@@ -93,13 +93,13 @@ pub(super) async fn patch_all<K: Object>(
         }
         match Box::pin(patch(&api, &name, &status)).await {
             Ok(_) => {
-                published = status;
+                published.clone_from(&status);
                 written = Instant::now();
             }
             Err(kube::Error::Api(status)) if status.is_not_found() => return,
             Err(error) => {
                 tracing::warn!(resource = name, error = %chain(&error), "failed to write the status, retrying");
-                sleep(AGAIN).await;
+                sleep(RETRY_DELAY).await;
             }
         }
     }
@@ -111,12 +111,19 @@ pub(super) async fn patch<K: Object>(
     name: &str,
     status: &K::Status,
 ) -> Result<K, kube::Error> {
-    let patch = json!({
-        "apiVersion": K::api_version(&()),
-        "kind": K::KIND,
-        "metadata": {"name": name},
-        "status": status,
-    });
+    // Not a `serde_json::Value`, which takes ten times the memory while the request is queued.
+    #[derive(Debug, Serialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Body<'a, S> {
+        api_version: &'a str,
+        kind: &'a str,
+        status: &'a S,
+    }
+    let patch = Body {
+        api_version: &K::api_version(&()),
+        kind: K::KIND,
+        status,
+    };
     let params = PatchParams::apply(names::FIELD_OWNER).force();
     api.patch_status(name, &params, &Patch::Apply(&patch)).await
 }
@@ -203,7 +210,7 @@ fn material<S: Status>(status: &S) -> S {
     all
 }
 
-/// Ages and counts inside a text are no news; digits of a name are.
+/// Masks ages and counts in a text, but keeps digits that are part of a name.
 fn without_numbers(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
@@ -237,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn news_are_told_at_once_and_ages_once_a_minute() {
+    fn changes_are_published_at_once_and_ages_once_a_minute() {
         let old = status(0, "0=3:77", "dm-a-0 to answer, 1200 ms");
         let later = status(0, "0=3:99", "dm-a-0 to answer, 90 ms");
         assert_eq!(pause(&old, &old, &later), HEARTBEAT);
@@ -246,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lag_is_told_within_seconds_and_not_what_is_always_on_its_way() {
+    fn the_lag_is_published_within_seconds_and_not_what_is_always_on_its_way() {
         let at = |lag, position| status(lag, position, "");
         let cases = [
             // (published, round before, now)

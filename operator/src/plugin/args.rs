@@ -57,9 +57,9 @@ pub enum Verb {
         name: String,
     },
     /// Move the master role of a slot to a replica, without losing writes
-    Switchover(Handover),
+    Switchover(RoleChange),
     /// Promote a replica without waiting for the old master
-    Failover(Handover),
+    Failover(RoleChange),
     /// Start a full resync of an instance
     Resync {
         /// Name of the resource
@@ -91,7 +91,7 @@ pub enum Verb {
 
 /// Arguments of `switchover` and `failover`.
 #[derive(Debug, Clone, Args)]
-pub struct Handover {
+pub struct RoleChange {
     /// Name of the resource
     pub name: String,
     /// Slot of the master

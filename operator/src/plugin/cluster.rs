@@ -46,7 +46,6 @@ pub(super) struct Specification {
 /// A connection and the namespace that is looked at.
 pub(super) struct Cluster {
     client: Client,
-    /// The namespace.
     pub(super) namespace: String,
 }
 
@@ -190,7 +189,7 @@ impl Cluster {
             .map_err(Error::api(format!("delete persistentvolumeclaims/{name}")))
     }
 
-    /// What the operator and others said of the resource, oldest first.
+    /// Returns the events of the resource, oldest first.
     pub(super) async fn events(&self, name: &str) -> Result<Vec<Event>, Error> {
         let events: Api<Event> = Api::namespaced(self.client.clone(), &self.namespace);
         let selector = format!("involvedObject.name={name}");
@@ -227,7 +226,7 @@ impl Cluster {
             .transpose()
     }
 
-    /// What it takes to connect to the instances of the resource.
+    /// Returns the credentials for the instances of the resource.
     pub(super) async fn access(&self, resource: &Resource) -> Result<Access, Error> {
         let mut access = Access::default();
         if let Some(name) = secret_name(&resource.metadata, resource.spec.auth.as_ref()) {
@@ -279,7 +278,7 @@ fn report_place(place: &str) -> Option<(&str, &str)> {
     place.strip_prefix("configmap/")?.split_once('/')
 }
 
-/// When an event was last seen, Unix milliseconds; 0 when it does not say.
+/// Returns the time of the last occurrence in Unix milliseconds, or 0 if unknown.
 pub(super) fn last_seen_ms(event: &Event) -> i64 {
     let series = event
         .series

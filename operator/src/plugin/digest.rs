@@ -12,9 +12,9 @@ use tandem_proto::status::{InstanceStatus, VvRow};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::cluster::Cluster;
-use super::door::Door;
 use super::error::Error;
 use super::picture::Picture;
+use super::tunnel::Tunnel;
 use crate::view;
 
 /// Distance between two rounds.
@@ -47,21 +47,21 @@ pub(super) async fn run(cluster: &Cluster, name: &str, timeout: Duration) -> Res
     let access = cluster.access(&resource).await?;
     let picture = Picture::take(cluster, name).await?;
     let pods = cluster.pods();
-    let mut doors = BTreeMap::new();
+    let mut tunnels = BTreeMap::new();
     let mut silent = Vec::new();
     for member in &picture.status.members {
-        // A port is forwarded to a pod that does not run, too: the first answer tells.
-        let opened = match Door::open(&pods, &member.name, &access).await {
-            Ok(mut door) => door.status().await.map(|_| door),
+        // Port forwarding succeeds even if the pod is not running, so send a first command.
+        let opened = match Tunnel::open(&pods, &member.name, &access).await {
+            Ok(mut tunnel) => tunnel.status().await.map(|_| tunnel),
             Err(error) => Err(error),
         };
         match opened {
-            Ok(door) => drop(doors.insert(member.name.clone(), door)),
+            Ok(tunnel) => drop(tunnels.insert(member.name.clone(), tunnel)),
             Err(error @ (Error::Forbidden { .. } | Error::NotInstalled)) => return Err(error),
             Err(error) => silent.push((member.name.clone(), error)),
         }
     }
-    if doors.is_empty() {
+    if tunnels.is_empty() {
         return Err(silent
             .into_iter()
             .next()
@@ -73,7 +73,7 @@ pub(super) async fn run(cluster: &Cluster, name: &str, timeout: Duration) -> Res
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (samples, verdict) = loop {
         ticks.tick().await;
-        let samples = round(&mut doors).await?;
+        let samples = round(&mut tunnels).await?;
         let verdict = judge(&samples);
         different = if verdict == Verdict::Different {
             different + 1
@@ -113,8 +113,8 @@ pub(super) async fn run(cluster: &Cluster, name: &str, timeout: Duration) -> Res
 }
 
 /// Asks everyone once, all at the same time.
-async fn round(doors: &mut BTreeMap<String, Door>) -> Result<Samples, Error> {
-    let asked = doors.values_mut().map(Door::status);
+async fn round(tunnels: &mut BTreeMap<String, Tunnel>) -> Result<Samples, Error> {
+    let asked = tunnels.values_mut().map(Tunnel::status);
     let first = futures::future::try_join_all(asked).await?;
     let databases: BTreeSet<u32> = first
         .iter()
@@ -123,17 +123,17 @@ async fn round(doors: &mut BTreeMap<String, Door>) -> Result<Samples, Error> {
         .collect();
     let mut samples = Samples::new();
     for database in databases {
-        let asked = doors.values_mut().map(|door| sample(door, database));
+        let asked = tunnels.values_mut().map(|tunnel| sample(tunnel, database));
         let found = futures::future::try_join_all(asked).await?;
-        samples.insert(database, doors.keys().cloned().zip(found).collect());
+        samples.insert(database, tunnels.keys().cloned().zip(found).collect());
     }
     Ok(samples)
 }
 
-async fn sample(door: &mut Door, database: u32) -> Result<Sample, Error> {
-    let before = door.status().await?;
-    let digest = door.digest(database).await?;
-    let after = door.status().await?;
+async fn sample(tunnel: &mut Tunnel, database: u32) -> Result<Sample, Error> {
+    let before = tunnel.status().await?;
+    let digest = tunnel.digest(database).await?;
+    let after = tunnel.status().await?;
     Ok(Sample::of(&before, digest, &after, database))
 }
 

@@ -1,4 +1,4 @@
-//! What ends an invocation, with the remedy and the exit code.
+//! Errors of the plugin, with remedies and exit codes.
 //!
 //! | code | meaning                                                        |
 //! |------|----------------------------------------------------------------|
@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::instance_client::IdentityError;
 use crate::kinds;
 
-/// Why an invocation ended.
+/// Failure of a plugin command.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     /// No event loop.
@@ -27,79 +27,56 @@ pub(super) enum Error {
     Connect(#[source] kube::Error),
     /// No such resource.
     #[error("there is no {} `{name}` in namespace `{namespace}`", kind_names())]
-    Missing {
-        /// Its name.
-        name: String,
-        /// Where it was looked for.
-        namespace: String,
-    },
+    Missing { name: String, namespace: String },
     /// The definitions are not installed.
     #[error("the API server does not know the kind {}", kind_names())]
     NotInstalled,
     /// The user may not.
     #[error("you are not allowed to {what}")]
     Forbidden {
-        /// What was tried.
         what: String,
-        /// What the API server says.
         #[source]
         source: kube::Error,
     },
     /// Another failure of the API server.
     #[error("failed to {what}")]
     Api {
-        /// What was tried.
         what: String,
-        /// Why.
         #[source]
         source: kube::Error,
     },
     /// The operator has said nothing of it yet.
     #[error("the operator has not reported a status for `{0}` yet")]
     NoStatus(String),
-    /// Nobody would carry it out.
+    /// No operator is running.
     #[error("no operator has been running since {0}, so the request was not made")]
     NoOperator(String),
-    /// It cannot be asked like this.
+    /// The request is invalid.
     #[error("{problem}")]
-    Unaskable {
-        /// Why.
-        problem: String,
-        /// What to do instead.
-        remedy: String,
-    },
-    /// The operator refused.
+    Unaskable { problem: String, remedy: String },
     #[error("the operator refused: {0}")]
     Refused(String),
-    /// It took too long.
+    /// The request timed out.
     #[error("not finished after {} s: {state}", waited.as_secs())]
     Deadline {
-        /// How long was waited.
         waited: Duration,
-        /// What was reached.
+        /// Progress at the timeout.
         state: String,
     },
     /// An instance could not be asked.
     #[error("failed to ask {instance}")]
     Ask {
-        /// Which.
         instance: String,
-        /// Why.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// The password could not be found.
     #[error("Secret `{secret}` has no key `password`")]
-    NoPassword {
-        /// Which.
-        secret: String,
-    },
+    NoPassword { secret: String },
     /// The certificate cannot be used.
     #[error("failed to use the certificate in Secret `{secret}`")]
     Certificate {
-        /// Which.
         secret: String,
-        /// Why.
         #[source]
         source: IdentityError,
     },
@@ -111,7 +88,7 @@ pub(super) enum Error {
     Json(#[source] serde_json::Error),
     /// The answer could not be written down.
     #[error("failed to encode the answer")]
-    Yaml(#[source] serde_yaml::Error),
+    Yaml(#[source] serde_saphyr::ser::Error),
 }
 
 impl Error {
@@ -120,7 +97,7 @@ impl Error {
         crate::view::complain(&format!("kubectl tandem: {}\n", crate::error::chain(self)));
     }
 
-    /// A failed call, told apart by what the API server says.
+    /// Classifies a failed request by the response of the API server.
     pub(super) fn api(what: impl Into<String>) -> impl FnOnce(kube::Error) -> Self {
         let what = what.into();
         move |source| match &source {
@@ -129,7 +106,7 @@ impl Error {
         }
     }
 
-    /// What to do about it.
+    /// Returns the remedy, if there is one.
     pub(super) fn remedy(&self) -> Option<String> {
         let text = match self {
             Self::Kubeconfig(_) => {
@@ -168,7 +145,6 @@ impl Error {
         Some(text.into())
     }
 
-    /// The exit code.
     pub(super) fn exit_code(&self) -> u8 {
         match self {
             Self::Different(_) => 3,

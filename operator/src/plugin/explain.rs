@@ -14,7 +14,6 @@ use crate::view;
 /// Events shown.
 const EVENTS_SHOWN: usize = 15;
 
-/// Prints it.
 pub(super) async fn run(cluster: &Cluster, name: &str) -> Result<(), Error> {
     let picture = Picture::take_with_events(cluster, name).await?;
     view::put(&render(&picture));
@@ -94,7 +93,7 @@ fn waiting(text: &mut String, picture: &Picture) {
     }
 }
 
-/// Who writes in a slot, and who could in its place.
+/// Describes the primary of a slot and its possible successors.
 fn outlook(text: &mut String, picture: &Picture, slot: &str) {
     let members: Vec<&MemberStatus> = picture
         .status

@@ -18,7 +18,6 @@ const CONTAINER: &str = "tandem";
 /// Lines on their way to the terminal.
 const LINES_MAX: usize = 256;
 
-/// Prints them.
 pub(super) async fn run(cluster: &Cluster, wanted: &Logs) -> Result<(), Error> {
     let picture = Picture::take(cluster, &wanted.name).await?;
     let members: Vec<String> = picture

@@ -19,11 +19,9 @@ const STALE: Duration = Duration::from_mins(3);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ClaimSeen {
-    /// The slot.
     pub(super) slot: String,
-    /// Who may write.
+    /// The holder of the claim.
     pub(super) instance: String,
-    /// Under which epoch.
     pub(super) epoch: u64,
 }
 
@@ -31,23 +29,19 @@ pub(super) struct ClaimSeen {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct EventSeen {
-    /// When it was last seen, RFC 3339.
+    /// Time of the last occurrence, in RFC 3339.
     pub(super) at: String,
     /// `Normal` or `Warning`.
     pub(super) severity: String,
-    /// What kind.
     pub(super) reason: String,
-    /// For people.
     pub(super) message: String,
 }
 
-/// The picture.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Picture {
     /// Name of the resource.
     pub(super) name: String,
-    /// Its namespace.
     pub(super) namespace: String,
     /// Generation of its specification.
     pub(super) generation: i64,
@@ -56,19 +50,18 @@ pub(super) struct Picture {
     /// Replicas per master, if the kind has such a setting.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) replicas_per_master: Option<u8>,
-    /// What the operator says.
     pub(super) status: FleetStatus,
     /// Since when no operator leads, RFC 3339.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) no_operator_since: Option<String>,
     /// Whether the operator has written nothing for longer than it ever leaves a status alone.
     pub(super) is_stale: bool,
-    /// Who may write in each slot.
+    /// The claim of each slot.
     pub(super) claims: Vec<ClaimSeen>,
     /// The whole report of the latest failover.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) last_failover_report: Option<FailoverReport>,
-    /// What was said of it, oldest first.
+    /// Events, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) events: Vec<EventSeen>,
 }
@@ -148,7 +141,7 @@ impl Picture {
         Ok(picture)
     }
 
-    /// What the object itself says.
+    /// Extracts the information in the resource itself.
     fn of(object: Resource, namespace: &str) -> Result<Self, Error> {
         let name = object.metadata.name.unwrap_or_default();
         let Some(status) = object.status else {

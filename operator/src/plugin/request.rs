@@ -1,4 +1,4 @@
-//! What a person asks the operator for: writes the annotation, then follows what becomes of it.
+//! Submits a request as an annotation and follows its progress.
 //!
 //! ```text
 //! asked ─▶ taken (the annotation is gone) ─▶ served (the slot has its new writer) ─▶ restored
@@ -22,10 +22,10 @@ use crate::view;
 
 /// Distance between two looks.
 const PACE: Duration = Duration::from_millis(500);
-/// How long the event of a refusal may come after the annotation went.
+/// Time to wait for a refusal event after the annotation is removed.
 const REFUSAL_GRACE: Duration = Duration::from_secs(3);
 
-/// What is asked for.
+/// A user request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Ask {
     /// A slot gets another primary, without a lost write.
@@ -59,7 +59,7 @@ fn annotation(kind: RequestKind) -> String {
     format!("{}/{}", labels::PREFIX, kind.as_str())
 }
 
-/// How far it is.
+/// Progress of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
     /// The operator has not taken it up, or works on it.
@@ -83,7 +83,7 @@ impl Stage {
     }
 }
 
-/// What a slot or instance was like before.
+/// State of the slot or instance before the request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Before {
     epoch: u64,
@@ -179,7 +179,7 @@ async fn look(
     Ok((pending, picture, events))
 }
 
-/// One sighting of an event; a repetition is news.
+/// Identifies one occurrence of an event.
 fn key(event: &Event) -> String {
     format!(
         "{} {}",
@@ -197,7 +197,7 @@ fn asked_of<'a>(object: &'a Resource, annotation: &str) -> Option<&'a str> {
     annotations.get(annotation).map(String::as_str)
 }
 
-/// What needs no operator to be refused.
+/// Rejects invalid requests without involving the operator.
 fn check(ask: &Ask, object: &Resource) -> Result<(), Error> {
     let unaskable = |problem: String, remedy: &str| {
         Err(Error::Unaskable {
@@ -315,7 +315,7 @@ fn full_resyncs(ask: &Ask, status: &FleetStatus) -> u64 {
         .sum()
 }
 
-/// How far it is, by what stands on the API server.
+/// Derives the progress of a request from the resource.
 fn judge(ask: &Ask, before: &Before, pending: bool, picture: &Picture) -> Stage {
     let unserved = if pending { Stage::Asked } else { Stage::Taken };
     let status = &picture.status;
@@ -365,7 +365,6 @@ fn judge(ask: &Ask, before: &Before, pending: bool, picture: &Picture) -> Stage 
     }
 }
 
-/// The last lines.
 fn ending(ask: &Ask, picture: &Picture) -> String {
     let Some(slot) = slot_of(ask) else {
         return "done: the full resync is complete\n".into();

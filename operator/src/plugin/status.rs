@@ -8,7 +8,6 @@ use super::error::Error;
 use super::picture::Picture;
 use crate::view;
 
-/// Prints it.
 pub(super) async fn run(cluster: &Cluster, name: &str, output: Output) -> Result<(), Error> {
     let picture = Picture::take_with_operator(cluster, name).await?;
     let text = match output {
@@ -18,7 +17,7 @@ pub(super) async fn run(cluster: &Cluster, name: &str, output: Output) -> Result
             text.push('\n');
             text
         }
-        Output::Yaml => serde_yaml::to_string(&picture).map_err(Error::Yaml)?,
+        Output::Yaml => crate::yaml::to_string(&picture).map_err(Error::Yaml)?,
     };
     view::put(&text);
     Ok(())

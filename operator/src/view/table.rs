@@ -81,7 +81,7 @@ pub fn render(status: &FleetStatus) -> String {
     text
 }
 
-/// What the conditions say that is not as it should be, each thing once.
+/// Returns the distinct messages of abnormal conditions.
 fn notable(status: &FleetStatus) -> Vec<&str> {
     let mut messages: Vec<&str> = Vec::new();
     for condition in &status.conditions {

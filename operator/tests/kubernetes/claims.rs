@@ -101,7 +101,7 @@ async fn a_claim_that_is_gone_is_not_the_expected_one() {
 
 /// Programs elect their leaders by Leases that are named like them.
 #[tokio::test]
-async fn a_lease_of_somebody_else_is_neither_read_nor_written() {
+async fn a_foreign_lease_is_neither_read_nor_written() {
     let server = Server::new();
     let foreign = json!({"spec": {"holderIdentity": "dm-a-0", "leaseTransitions": 7}});
     server.put("leases", "dm-a", foreign);

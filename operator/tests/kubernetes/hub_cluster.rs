@@ -7,7 +7,7 @@ use tandem_api::{DoubleMaster, HubCluster};
 
 use super::server::Server;
 
-/// What the operator needs to manage the resources of the namespace `ns`.
+/// Sets up an operator for the namespace `ns`.
 fn shared(server: &Server) -> (Shared, Scope, tandem::runtime::kubernetes::Watching) {
     let world = World::new(server.client());
     let scope = Scope {
@@ -78,14 +78,14 @@ async fn a_double_master_of_the_same_name_keeps_its_objects() {
             .wait("the first resource is deployed", is_deployed)
             .await;
         put(&server, "hubclusters", "HubCluster", &spec());
-        let is_told = |server: &Server| {
+        let is_reported = |server: &Server| {
             let cluster = server.get("hubclusters", "s").unwrap_or_default();
             let conditions = cluster["status"]["conditions"].to_string();
             conditions.contains("belongs to DoubleMaster s")
         };
         tokio::select! {
             () = dispatch::<HubCluster>(shared, scope) => panic!("the controllers ended"),
-            () = server.wait("the second resource says whose the name is", is_told) => {}
+            () = server.wait("the second resource says whose the name is", is_reported) => {}
         }
         assert_eq!(server.names("pods"), pods);
         assert_eq!(server.names("persistentvolumeclaims").len(), pods.len());

@@ -81,7 +81,7 @@ impl Kept {
             steps: Vec::new(),
             followers: Vec::new(),
             merged: BTreeMap::new(),
-            strays: Vec::new(),
+            not_following: Vec::new(),
             paired: true,
             released: Vec::new(),
         };
@@ -178,7 +178,7 @@ fn disturbances(object: &Value) -> Vec<Value> {
     changes.push(json!({"metadata": {"ownerReferences": null}}));
     for part in ["spec", "data"] {
         for (key, value) in object[part].as_object().into_iter().flatten() {
-            // What is not there is false.
+            // A missing field means false.
             if *value != false {
                 changes.push(json!({part: {key: null}}));
             }
@@ -267,7 +267,7 @@ fn strangers() -> Vec<(&'static str, &'static str, Value)> {
 }
 
 #[tokio::test]
-async fn what_belongs_to_others_is_told_of_and_never_touched() {
+async fn foreign_objects_are_reported_and_never_touched() {
     let server = Server::new();
     for (plural, name, object) in strangers() {
         server.put(plural, name, object);
@@ -359,7 +359,7 @@ async fn a_pod_that_lost_its_labels_is_not_taken_for_gone() {
 }
 
 #[tokio::test]
-async fn a_service_that_cannot_be_written_is_told_of_and_holds_up_nothing() {
+async fn a_service_that_cannot_be_written_is_reported_and_holds_up_nothing() {
     let server = Server::new();
     let kept = settled(&server).await;
     server.refuse(|call| (call.verb == "PATCH" && call.name == "dm-rw").then_some(500));
@@ -373,11 +373,11 @@ async fn a_service_that_cannot_be_written_is_told_of_and_holds_up_nothing() {
         "dm-a",
         &json!({"spec": {"selector": {"mine": "1"}}}),
     );
-    let is_told = |server: &Server| {
+    let is_reported = |server: &Server| {
         let other = server.get("services", "dm-a").unwrap();
         other["spec"]["selector"]["mine"].is_null() && !kept.runtime.obstacles().is_empty()
     };
-    kept.wait(&server, "the other service is mended", is_told)
+    kept.wait(&server, "the other service is mended", is_reported)
         .await;
     let [told] = &kept.runtime.obstacles()[..] else {
         panic!("{:?}", kept.runtime.obstacles());

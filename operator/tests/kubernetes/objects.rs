@@ -23,7 +23,7 @@ fn revision(wanted: &Wanted) -> String {
 }
 
 fn yaml(value: &impl serde::Serialize) -> String {
-    serde_yaml::to_string(value).unwrap()
+    tandem::yaml::to_string(value).unwrap()
 }
 
 #[test]
@@ -249,12 +249,12 @@ fn without_replicas_one_of_two_may_go() {
 fn a_volume_says_whose_data_it_holds_and_stays_unless_told_otherwise() {
     let retained = wanted(&json!({"storage": {"size": "3Gi", "className": "fast"}}));
     let claim = volume(&retained, &instance(&retained, "dm-b-0"), "3Gi".into());
-    expect![[r"
+    expect![[r#"
         metadata:
           annotations:
             tandem.dev/kind: DoubleMaster
             tandem.dev/owner: 00000000-0000-0000-0000-000000000001
-            tandem.dev/server-id: '2'
+            tandem.dev/server-id: "2"
           labels:
             app.kubernetes.io/instance: dm
             app.kubernetes.io/managed-by: tandem
@@ -270,7 +270,7 @@ fn a_volume_says_whose_data_it_holds_and_stays_unless_told_otherwise() {
             requests:
               storage: 3Gi
           storageClassName: fast
-    "]]
+    "#]]
     .assert_eq(&yaml_without_kind(&claim));
     let deleted = wanted(&json!({"reclaimPolicy": "Delete"}));
     let claim = volume(&deleted, &instance(&deleted, "dm-b-0"), "3Gi".into());

@@ -38,7 +38,7 @@ struct State {
 /// Where an object is: namespace, kind in the plural, name.
 type Path = (String, String, String);
 
-/// What is asked for.
+/// A request to the mock API server.
 pub(crate) struct Call<'a> {
     /// GET, POST, PATCH, PUT, DELETE; LIST and WATCH.
     pub(crate) verb: &'a str,
@@ -102,14 +102,14 @@ impl Server {
         of_kind.map(|path| path.2.clone()).collect()
     }
 
-    /// Makes an object in `ns`, as somebody else would.
+    /// Makes an object in `ns`, as another client would.
     pub(crate) fn put(&self, plural: &str, name: &str, mut object: Value) {
         object["metadata"]["name"] = json!(name);
         let path = ("ns".into(), plural.into(), name.into());
         self.store(path, Some(object));
     }
 
-    /// Changes an object of `ns`, as somebody else would.
+    /// Changes an object of `ns`, as another client would.
     pub(crate) fn change(&self, plural: &str, name: &str, change: &Value) {
         let path: Path = ("ns".into(), plural.into(), name.into());
         let mut object = self.state().objects[&path].clone();

@@ -138,10 +138,7 @@ fn take_configuration(server: &Server) -> std::io::Result<bool> {
             meta.peers = vec![Peer::from(peer)];
         }
         if let Some(primary) = follow {
-            meta.follow = Some(Target {
-                host: primary.host,
-                port: primary.port,
-            });
+            meta.follow = Some(primary);
             meta.role = StoredRole::Replica;
         }
     })?;

@@ -17,7 +17,7 @@ mod turn;
 mod turns;
 mod worker;
 
-pub use acceptor::{Accepting, Acceptor, Door};
+pub use acceptor::{Accepting, Acceptor, ListenAddress};
 pub use inbox::{Inbox, Message, Ticket};
 pub use turn::{Durability, OutputLimits, Turn};
 pub(crate) use turns::{begin_turn, write_logs};

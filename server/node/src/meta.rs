@@ -26,18 +26,7 @@ pub enum StoredRole {
     Waiting,
 }
 
-/// An address with the client port. Links use that port + 2000.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Target {
-    pub host: String,
-    pub port: u16,
-}
-
-impl std::fmt::Display for Target {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}:{}", self.host, self.port)
-    }
-}
+pub use tandem_proto::Address as Target;
 
 /// A group that this group exchanges writes with.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,10 +42,7 @@ pub struct Peer {
 impl From<DoubleMasterPeer> for Peer {
     fn from(peer: DoubleMasterPeer) -> Self {
         Self {
-            target: Target {
-                host: peer.address.host,
-                port: peer.address.port,
-            },
+            target: peer.address,
             server_id: peer.server_id,
             password: None,
         }

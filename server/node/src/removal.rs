@@ -34,7 +34,7 @@ pub(crate) async fn remove(
     if let Some(peer) = peers.find(|peer| peer.server_id == server_id)
         && !is_forced
     {
-        take_over(server, links, peer).await?;
+        collect_writes(server, links, peer).await?;
     }
     let removed = links.remove(server_id).await;
     let was_peer = removed.map_err(|error| error.to_string())?;
@@ -43,7 +43,7 @@ pub(crate) async fn remove(
 }
 
 /// Makes the group stop accepting writes, and waits until this instance has all its records.
-async fn take_over(server: &Server, links: &Links, peer: &Peer) -> Result<(), String> {
+async fn collect_writes(server: &Server, links: &Links, peer: &Peer) -> Result<(), String> {
     let Peer {
         target, server_id, ..
     } = peer;

@@ -6,7 +6,7 @@ use crate::damage;
 use crate::descriptors::Descriptors;
 use crate::import::control::{Control, watch_primary};
 use crate::instance::Instance;
-use crate::io::{Acceptor, Door, Inbox, Message, Worker, poll_with_inbox};
+use crate::io::{Acceptor, Inbox, ListenAddress, Message, Worker, poll_with_inbox};
 use crate::keeper;
 use crate::links::Links;
 use crate::machine::Machine;
@@ -194,17 +194,17 @@ fn io_threads(config: &Config) -> usize {
 }
 
 /// Returns the addresses for clients with and without TLS.
-fn doors(config: &Config) -> Vec<Door> {
+fn listen_addresses(config: &Config) -> Vec<ListenAddress> {
     let ports = [(config.port, false), (config.tls_port, true)];
     let ports = ports.into_iter().filter(|(port, _)| *port != 0);
-    let doors = ports.flat_map(|(port, is_encrypted)| {
-        config.bind.iter().map(move |bind| Door {
+    let binds = ports.flat_map(|(port, is_encrypted)| {
+        config.bind.iter().map(move |bind| ListenAddress {
             address: SocketAddr::new(bind.ip, port),
             is_optional: bind.is_optional,
             is_encrypted,
         })
     });
-    doors.collect()
+    binds.collect()
 }
 
 fn serve(
@@ -213,7 +213,7 @@ fn serve(
     lock: std::fs::File,
     monitor: Option<Monitor>,
 ) -> anyhow::Result<Running> {
-    let (threads, doors, link_addresses, backlog) = {
+    let (threads, binds, link_addresses, backlog) = {
         let config = instance.config.read();
         instance.tls.load(&config)?;
         instance.users.load_file(&config)?;
@@ -227,7 +227,7 @@ fn serve(
         let links: Vec<_> = config.bind.iter().map(link).collect();
         (
             io_threads(&config),
-            doors(&config),
+            listen_addresses(&config),
             links,
             config.tcp_backlog as i32,
         )
@@ -245,7 +245,7 @@ fn serve(
         inboxes.clone(),
     );
     let accepting = Arc::clone(&server.accepting);
-    let acceptor = Acceptor::bind(&doors, backlog, inboxes.clone(), accepting)?;
+    let acceptor = Acceptor::bind(&binds, backlog, inboxes.clone(), accepting)?;
     instance.refresh_catalog()?;
     boot::take_role(&server, &runtime)?;
     let links = runtime.block_on(Links::start(Arc::clone(instance), &link_addresses))?;

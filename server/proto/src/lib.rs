@@ -6,6 +6,7 @@
 //!                                                            reply bytes ─ value ─▶ Value   (tools, tests)
 //! ```
 
+mod address;
 pub mod command;
 pub mod error;
 pub mod glob;
@@ -16,6 +17,7 @@ pub mod status;
 pub mod value;
 pub mod words;
 
+pub use address::Address;
 pub use command::{CommandId, CommandSpec, Flags, Group};
 pub use error::ProtocolError;
 pub use reply::{Protocol, Reply};

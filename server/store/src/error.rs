@@ -44,7 +44,7 @@ pub enum StoreError {
     /// A file without which nothing can be said of the data.
     #[error(
         "{damage}; restore it from a backup, or have this instance follow one that holds the data \
-         (`--replicaof HOST PORT`): it takes them anew. To go on with what is left and give up the \
+         (`--replicaof HOST PORT`): it then gets a full resync. To go on with what is left and give up the \
          rest for good, start once with `--accept-damaged-data yes`"
     )]
     Damaged {

@@ -10,6 +10,7 @@
 
 mod cursor;
 mod format;
+mod frame;
 mod heads;
 mod reader;
 mod recover;
@@ -18,9 +19,10 @@ mod timing;
 mod writer;
 
 pub use format::{BLOCK_BYTES, Class, Damage, Entry};
+pub use frame::{Frame, LogOptions, Tail};
 pub use heads::{Known, has_segments};
 pub use reader::{LogReader, ReadError};
 pub use recover::{Corruption, Recovered, scan};
 pub use segment::{Position, SegmentHead, SegmentInfo};
 pub use timing::{BOUNDS_US, GROUPS, Timing};
-pub use writer::{Frame, Log, LogError, LogOptions, Tail, is_want_of_space};
+pub use writer::{Log, LogError, is_want_of_space};

@@ -12,7 +12,7 @@ const BATCH: usize = 200;
 /// Differences that are told.
 const TOLD_MAX: usize = 12;
 
-/// What was compared on one instance.
+/// Counts of the values compared on one instance.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Checked {
     /// Keys and fields.

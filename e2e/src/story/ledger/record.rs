@@ -1,18 +1,18 @@
-//! What was acknowledged, and what may have been done besides.
+//! Acknowledged writes, and writes with an unknown outcome.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// What an unanswered write would have made of a key or field.
+/// The value of a key or field if an unanswered write was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Unsure(pub(super) Option<String>);
 
-/// What a key or field must be.
+/// Expected value of a key or field.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Expected {
     /// Its value by the last acknowledged write; `None`: absent.
     pub(super) value: Option<String>,
-    /// What it is instead when the last write, which had no answer, was done.
+    /// The alternative if the last, unanswered write was applied.
     pub(super) or: Option<Unsure>,
 }
 

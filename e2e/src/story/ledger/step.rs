@@ -25,7 +25,7 @@ enum Place {
 #[derive(Debug)]
 pub(super) struct Step {
     place: Place,
-    /// What the place holds afterwards; no meaning for a counter.
+    /// The value after the write; unused for a counter.
     after: Option<String>,
     command: Cmd,
     has_ttl: bool,
@@ -153,7 +153,7 @@ impl Step {
         });
     }
 
-    /// Notes that nobody knows whether it was done.
+    /// Records that the outcome is unknown.
     pub(super) fn unanswered(self, ledger: &mut Ledger) {
         ledger.unanswered += 1;
         if let Place::Counter(key, field) = self.place {

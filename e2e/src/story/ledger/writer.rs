@@ -21,7 +21,7 @@ const GAP_MIN: Duration = Duration::from_millis(20);
 pub struct Pace {
     /// Pause between two writes of one writer.
     pub pause: Duration,
-    /// How long an answer may take before the writer connects anew.
+    /// How long an answer may take before the writer reconnects.
     pub timeout: Duration,
 }
 
@@ -70,7 +70,7 @@ impl Writers {
         self.shared.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// Waits until so many more writes were acknowledged.
+    /// Waits until this many more writes were acknowledged.
     pub fn wait_for_more(&self, count: u64) -> Result<()> {
         let wanted = self.acknowledged() + count;
         let what = format!("{count} more acknowledged writes");

@@ -97,11 +97,11 @@ fn a_hub_instance_without_its_volume_is_rebuilt_and_no_member_notices() {
             writers.wait_for_more(SOME).unwrap();
             let limit = RELEASE_LIMIT * timeout_factor();
             wait_until("no log is kept for the lost instance", limit, || {
-                for door in hub.instances()? {
-                    let kept = door.status()?.reservations;
+                for endpoint in hub.instances()? {
+                    let kept = endpoint.status()?.reservations;
                     let away = kept.iter().filter(|place| place.away_ms.is_some());
                     let away: Vec<_> = away.collect();
-                    ensure!(away.is_empty(), "{door} keeps log for {away:?}");
+                    ensure!(away.is_empty(), "{endpoint} keeps log for {away:?}");
                 }
                 Ok(())
             })
@@ -146,7 +146,7 @@ fn a_member_whose_master_is_lost_for_good_goes_on_over_a_restart_of_the_whole_hu
     with_hub(
         "H12, a member's master is lost for good",
         |stage, _, hub| {
-            // What only the lost volume had goes with it: writes to the member end first.
+            // Unreplicated writes are lost with the volume: writes to the member end first.
             let first = hub.writers("first", &["bj"]).unwrap();
             first.wait_for_more(SOME).unwrap();
             hub.nothing_is_lost(&first.finish().unwrap()).unwrap();
@@ -186,10 +186,10 @@ fn an_operator_that_is_cut_off_while_the_hub_fails_over_makes_no_second_master()
             };
             // The other operator leads once the Lease has expired.
             let bound = Duration::from_secs(30);
-            let mend = || {
+            let heal = || {
                 let now = operator.leader()?;
                 ensure!(now != leader, "{now} leads, which is cut off");
-                stage.mend()
+                stage.heal_all()
             };
             let members = ["tj", "sh"];
             survive(
@@ -199,7 +199,7 @@ fn an_operator_that_is_cut_off_while_the_hub_fails_over_makes_no_second_master()
                 bound,
                 &before,
                 cut_and_delete,
-                mend,
+                heal,
             )
             .unwrap();
             one_writer_each(hub).unwrap();

@@ -32,8 +32,8 @@ fn a_new_member_has_all_data_before_it_has_clients() {
         let (keys, acknowledged) = first.unwrap();
         assert!(keys >= KEYS as u64, "clients came to {keys} keys");
         hub.wait_until_ready().unwrap();
-        let door = |member: &str| hub.instance(&hub.master(member).unwrap().name).unwrap();
-        let forwarding = Forwarding::watch(door("bj"), door("gz")).unwrap();
+        let endpoint = |member: &str| hub.instance(&hub.master(member).unwrap().name).unwrap();
+        let forwarding = Forwarding::watch(endpoint("bj"), endpoint("gz")).unwrap();
         writers.wait_for_more(SOME).unwrap();
         let longest = forwarding.finish().unwrap();
         let ledger = writers.finish().unwrap();
@@ -72,7 +72,7 @@ fn a_removed_member_hands_its_writes_over_and_cannot_return_with_its_old_data() 
             .unwrap();
         let ledger = writers.finish().unwrap();
         hub.nothing_is_lost(&ledger).unwrap();
-        nobody_lists(hub, id);
+        wait_until_unlisted(hub, id);
         let deleted: u64 = hub.service("bj").unwrap().ask(&["DEL", set[1]]).unwrap();
         assert_eq!(deleted, 1);
 
@@ -88,8 +88,8 @@ fn a_removed_member_hands_its_writes_over_and_cannot_return_with_its_old_data() 
         hub.apply(&spec_of(&["bj", "tj"])).unwrap();
         hub.wait_until("the member is gone again", HEAL_LIMIT, is_gone)
             .unwrap();
-        for door in hub.instances().unwrap() {
-            let found: Option<String> = door.ask(&["GET", set[1]]).unwrap();
+        for endpoint in hub.instances().unwrap() {
+            let found: Option<String> = endpoint.ask(&["GET", set[1]]).unwrap();
             assert_eq!(found, None, "its old data were merged");
         }
         hub.nothing_is_lost(&Ledger::default()).unwrap();
@@ -97,10 +97,10 @@ fn a_removed_member_hands_its_writes_over_and_cannot_return_with_its_old_data() 
 }
 
 /// No instance counts a group of this server id among the members.
-fn nobody_lists(hub: &Hub<'_>, id: u32) {
+fn wait_until_unlisted(hub: &Hub<'_>, id: u32) {
     for name in ["bj", "tj", "hub"] {
-        let door = hub.instance(&hub.master(name).unwrap().name).unwrap();
-        let members = door.status().unwrap().members;
+        let endpoint = hub.instance(&hub.master(name).unwrap().name).unwrap();
+        let members = endpoint.status().unwrap().members;
         assert!(!members.contains(&id), "{name} lists {members:?}");
     }
 }

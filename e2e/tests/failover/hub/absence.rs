@@ -17,8 +17,8 @@ fn survive(name: &'static str, hub_instances: u8) {
     let more = format!("  hub: {{instances: {hub_instances}}}\n{PATIENT}");
     let manifest = manifest(&directory, &MEMBERS, &more);
     let local = Local::start_file(&manifest, TIMEOUT_FACTOR).unwrap();
-    let doors = ["bj", "tj"].map(|member| local.service(member).unwrap());
-    let writers = Writers::start("away", &doors, 1, Pace::default());
+    let endpoints = ["bj", "tj"].map(|member| local.service(member).unwrap());
+    let writers = Writers::start("away", &endpoints, 1, Pace::default());
     writers.wait_for_more(500).unwrap();
     let before = local.report().unwrap();
     let away: Vec<&Member> = of_group(&before, "sh");
@@ -26,7 +26,7 @@ fn survive(name: &'static str, hub_instances: u8) {
         send(instance.pid.unwrap(), Signal::STOP).unwrap();
     }
     let load = Load::new("spooled", 0..scaled(300_000)).with_value_bytes(1000);
-    load.write(doors[0], 2).unwrap();
+    load.write(endpoints[0], 2).unwrap();
     let hub = before.primary("hub").unwrap();
     send(hub.pid.unwrap(), Signal::KILL).unwrap();
     local

@@ -174,7 +174,7 @@ fn a_restarted_master_of_the_hub_resumes_without_an_operator() {
 fn a_member_whose_master_is_lost_for_good_keeps_its_place_over_a_restart_of_the_hub() {
     let story = Story::begin("a member's master is lost for good");
     let local = cluster();
-    // What only the lost disk had goes with it: writes to the member end first.
+    // Unreplicated writes are lost with the disk: writes to the member end first.
     let first = Writers::start("h12", &[local.service("bj").unwrap()], 2, Pace::default());
     first.wait_for_more(1000).unwrap();
     let mut ledger = first.finish().unwrap();
@@ -185,8 +185,8 @@ fn a_member_whose_master_is_lost_for_good_keeps_its_place_over_a_restart_of_the_
     for instance in of_group(&before, "hub") {
         send(instance.pid.unwrap(), Signal::KILL).unwrap();
     }
-    let door = local.service("bj").unwrap();
-    let second = Writers::start("h12-later", &[door], 2, Pace::default());
+    let endpoint = local.service("bj").unwrap();
+    let second = Writers::start("h12-later", &[endpoint], 2, Pace::default());
     second.wait_for_more(500).unwrap();
     ledger.merge(second.finish().unwrap());
     let after = local

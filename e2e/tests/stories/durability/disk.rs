@@ -62,7 +62,7 @@ pub(crate) fn fill(path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// What a server did on a full disk.
+/// Behaviour of a server on a full disk.
 struct Refused {
     taken: usize,
     /// Writes that met the end of the room: they get no answer before there is some.
@@ -171,7 +171,7 @@ fn at_66_a_full_disk_of_a_replica_stops_only_it_and_it_catches_up() -> Result<()
     Ok(())
 }
 
-/// Counts syncs of a server while something runs; `None` when nobody may trace here.
+/// Counts syncs of a server while something runs; `None` when tracing is not permitted.
 fn count_syncs(server: &Server, run: impl FnOnce() -> Result<()>) -> Result<Option<usize>> {
     let directory = ScratchDirectory::new(None)?;
     let traced = directory.path().join("calls");

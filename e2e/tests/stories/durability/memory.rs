@@ -93,7 +93,7 @@ fn more_data_than_memory_stays_within_its_bound_and_survives_restarts() -> Resul
         .map_err(|error| anyhow!("after restarts: {error:#}"))
 }
 
-/// What the program of a test build takes more than that of a release.
+/// Additional memory of a test build over a release build.
 const TEST_BUILD: u64 = 12 * MEGABYTE;
 
 /// Bytes of the values, in the order in which they are written.

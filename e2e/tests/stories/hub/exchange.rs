@@ -129,7 +129,7 @@ fn h18_the_last_of_several_concurrent_writes_wins_everywhere() -> Result<()> {
     Ok(())
 }
 
-/// What a reply looks like in docs/conflicts.md.
+/// Formats a reply as in docs/conflicts.md.
 fn shown(value: &Value) -> String {
     match value {
         Value::Integer(number) => number.to_string(),

@@ -28,7 +28,7 @@ struct Hub {
 }
 
 impl Hub {
-    /// Starts so many nodes, and waits until one of them relays.
+    /// Starts this many nodes, and waits until one of them relays.
     fn start(count: usize, password: Option<&'static str>) -> Result<Self> {
         let mut hub = Self {
             nodes: Vec::new(),

@@ -24,7 +24,7 @@ pub(super) struct Star {
 }
 
 impl Star {
-    /// Starts a hub and so many members, all with these options, and waits until they stream.
+    /// Starts a hub and this many members, all with these options, and waits until they stream.
     pub(super) fn start(members: u32, options: &[(&str, &str)]) -> Result<Self> {
         Self::around(Self::hub(options)?, members, options)
     }
@@ -40,7 +40,7 @@ impl Star {
         Server::prepare(ports::free()?, &[&own, options].concat())
     }
 
-    /// Starts a hub and so many members.
+    /// Starts a hub and this many members.
     pub(super) fn around(mut hub: Server, count: u32, options: &[(&str, &str)]) -> Result<Self> {
         hub.start_again()?;
         let (mut members, mut lines) = (Vec::new(), Vec::new());
@@ -130,7 +130,7 @@ impl Star {
         self.lines.iter().flatten().for_each(|one| one.delay(by));
     }
 
-    /// Passes at most so many bytes a second over a member's line.
+    /// Passes at most this many bytes a second over a member's line.
     pub(super) fn throttle(&self, at: usize, bytes_per_second: u64) {
         for proxy in &self.lines[at] {
             proxy.throttle(bytes_per_second);

@@ -13,7 +13,7 @@ use crate::durability::{ballast, fill, flip, on_small_disk, own_mounts};
 use crate::stage::{EQUAL_TIMEOUT, TIMEOUT, wait_for_value};
 
 #[test]
-fn h22_a_slow_line_of_one_member_slows_nobody_else() -> Result<()> {
+fn h22_a_slow_line_of_one_member_slows_no_other() -> Result<()> {
     let story = Story::begin("H22");
     let star = Star::start(4, &[])?;
     let load = Load::new("k", 0..20_000).with_value_bytes(500);

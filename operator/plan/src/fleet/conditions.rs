@@ -289,7 +289,7 @@ fn not_following(view: &View<'_>, state: &GroupState<'_>) -> String {
     all.join(" ")
 }
 
-/// A volume that names another group is no guess to be made: somebody has to say what it is.
+/// Reports volumes that name another group. The user has to decide what happens to them.
 fn foreign_volumes(view: &View<'_>) -> Option<Condition> {
     let found: Vec<String> = view
         .groups

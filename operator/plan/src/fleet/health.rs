@@ -10,7 +10,7 @@ use super::words;
 use crate::diagnosis::silence;
 use crate::observed::Observed;
 
-/// What is not well besides `except`.
+/// Returns the problems of all instances other than `except`.
 pub(super) fn troubles(
     fleet: &Fleet,
     groups: &[GroupState<'_>],

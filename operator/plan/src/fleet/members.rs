@@ -1,5 +1,5 @@
-//! What each instance is told of the others: the writing groups, and the instances of its own group. While
-//! one of those is away, nothing is forgotten that it might still hold.
+//! Membership lists that each instance receives: the writing groups, and the instances of its own group. While one
+//! of those is away, nothing is forgotten that it might still hold.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! Which primaries hand over: asked for by a person, driven out by their place, beyond the wanted
-//! number, or outdated. At most one group at a time, and never in silence when it cannot be done.
+//! Decides which primaries switch over: on request, because of their node, after a scale-down, or for an update. At
+//! most one group switches at a time, and a blocked switchover is reported.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use super::words;
 use crate::detection::Cause;
 use crate::election::Candidate;
 use crate::events::{Event, Reason};
-use crate::group::{Blocked, Clock, Handover, hand_over};
+use crate::group::{Blocked, Clock, Switchover, switch_over};
 use crate::observed::Observed;
 use crate::outcome::Waiting;
 use crate::placement::Placement;
@@ -67,7 +67,7 @@ impl Answers {
     }
 }
 
-/// Takes what persons ask for, first things first.
+/// Handles the user requests in order.
 pub(super) fn answer_requests(
     fleet: &Fleet,
     groups: &mut [GroupState<'_>],
@@ -191,7 +191,7 @@ fn ask(
         .retain(|name| to.is_none_or(|to| to == name));
     able.refused
         .retain(|refused| to.is_none_or(|to| *to == refused.instance));
-    let decision = hand_over(state.group(), claim, able, observed, clock)?;
+    let decision = switch_over(state.group(), claim, able, observed, clock)?;
     let awaited = departure(fleet, groups, index, observed).awaited();
     let (next, answer) = if let Some(why) = awaited.filter(|_| !is_forced) {
         let what = format!("the requested switchover of {}", claim.instance);
@@ -200,7 +200,7 @@ fn ask(
         let new = decision.failover.as_ref();
         let new = new.map_or_else(String::new, |start| start.new.to_string());
         let answer = format!("switching over from {} to {new}", claim.instance);
-        (Next::HandOver(Box::new(decision)), Some(answer))
+        (Next::SwitchOver(Box::new(decision)), Some(answer))
     };
     let cause = Cause::Requested;
     Ok(Asked {
@@ -230,8 +230,8 @@ fn candidates(
     is_forced: bool,
     observed: &Observed,
     clock: Clock<'_>,
-) -> Handover {
-    let mut wanted = Handover {
+) -> Switchover {
+    let mut wanted = Switchover {
         is_forced,
         candidates: Vec::new(),
         refused: Vec::new(),
@@ -325,10 +325,10 @@ fn leave(
         Next::Wait(Waiting::new(what, why))
     } else {
         let wanted = candidates(groups, index, cause.clone(), false, observed, clock);
-        match hand_over(state.group(), claim, wanted, observed, clock) {
+        match switch_over(state.group(), claim, wanted, observed, clock) {
             Ok(decision) => match departure(fleet, groups, index, observed).awaited() {
                 Some(why) => Next::Wait(Waiting::new(what, why)),
-                None => Next::HandOver(Box::new(decision)),
+                None => Next::SwitchOver(Box::new(decision)),
             },
             // Not worth a word: nothing is lost by staying.
             Err(_) if matches!(cause, Cause::Together { .. }) => return None,
@@ -359,7 +359,7 @@ fn cause(
     if let Some(why) = placement.going() {
         return Some(Cause::Leaving { why: why.into() });
     }
-    if let Some((at, cause)) = &roll.hand_over
+    if let Some((at, cause)) = &roll.switch_over
         && *at == index
     {
         return Some(cause.clone());

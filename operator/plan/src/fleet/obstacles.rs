@@ -37,7 +37,7 @@ pub(super) fn add_obstacles(
             "Writable" => find(&|obstacle| obstacle.cuts_off),
             "Ready" if stated.reason == "Paused" => None,
             "Ready" if stated.status == ConditionStatus::True => find(&|_| true),
-            // What is missing may be missing for this reason: both are said.
+            // The obstacle may be the cause, so report both.
             "Ready" => find(&|obstacle| obstacle.kind.is_cause())
                 .map(|(reason, message)| (reason, format!("{message} {}", stated.message))),
             _ => None,

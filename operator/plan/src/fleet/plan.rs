@@ -108,7 +108,7 @@ fn plan_in_force(
         now_ms,
     };
     let status = build(&view, &waits_for, previous);
-    let look_again_ms = if waits_for.is_empty() {
+    let requeue_after_ms = if waits_for.is_empty() {
         IDLE_MS
     } else {
         fleet.timing.probe_interval_ms
@@ -131,7 +131,7 @@ fn plan_in_force(
         replies: answers.replies,
         explanations,
         waits_for,
-        look_again_ms,
+        requeue_after_ms,
     }
 }
 
@@ -188,7 +188,7 @@ fn plan_steps(
             resync_elsewhere,
             replace: replace.filter(is_own),
             resync: asked.filter(is_own),
-            disconnect: group.wish.is_some()
+            disconnect: group.leave_cause.is_some()
                 && departure(fleet, groups, index, observed) == Departure::Connected,
         };
         let steps = plan_group(fleet, groups, index, observed, extra);
@@ -228,7 +228,7 @@ fn finish(
         steps: steps.steps,
         followers: decision.followers,
         merged: decision.merged,
-        strays: decision.strays,
+        not_following: decision.not_following,
         paired: steps.unpaired.is_empty(),
         released,
     }

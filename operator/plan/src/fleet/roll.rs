@@ -1,5 +1,5 @@
-//! The way to instances as the specification wants them now: one at a time over the whole resource,
-//! replicas before primaries, each only while everybody else is well.
+//! Rolling updates: one at a time over the whole resource, replicas before primaries, each only while all others are
+//! healthy.
 //!
 //! ```text
 //! outdated and in trouble ─▶ replaced first and at once (a newer specification heals a bad one)
@@ -20,16 +20,16 @@ use crate::outcome::Waiting;
 use crate::step::Step;
 use crate::suffix::SUFFIX_RW;
 
-/// What the roll needs now; at most one of `replace` and `hand_over`.
+/// The next action of a rolling update; at most one of `replace` and `switch_over`.
 #[derive(Debug, Default)]
 pub(super) struct Roll {
     /// Step that replaces an instance.
     pub(super) replace: Option<Step>,
     /// Index of the group that must switch over before its primary is replaced.
-    pub(super) hand_over: Option<(usize, Cause)>,
+    pub(super) switch_over: Option<(usize, Cause)>,
     /// Index of the group whose primary must lose `-rw` before it is replaced.
     pub(super) vacate: Option<usize>,
-    /// What holds it up.
+    /// Reasons for waiting.
     pub(super) waits_for: Vec<Waiting>,
     /// Instances that are outdated.
     pub(super) outdated: Vec<InstanceName>,
@@ -96,7 +96,7 @@ pub(super) fn plan_roll(fleet: &Fleet, groups: &[GroupState<'_>], observed: &Obs
     if primary(*index) != Some(*name) {
         roll.replace = Some(replace(name, what));
     } else if has_replicas {
-        roll.hand_over = Some((
+        roll.switch_over = Some((
             *index,
             Cause::Outdated {
                 what: (*what).into(),

@@ -24,7 +24,7 @@ pub(super) fn plan_services(
     groups: &[GroupState<'_>],
     observed: &Observed,
 ) -> BTreeMap<ServiceName, Vec<InstanceName>> {
-    if has_heard_nobody(groups, observed) {
+    if has_no_answers(groups, observed) {
         return observed.services.clone();
     }
     let rw = fleet.name.service(SUFFIX_RW);
@@ -63,7 +63,7 @@ pub(super) fn plan_services(
         let is_away = state.decision.state.serving().is_none() && current == peer;
         let primary = state.decision.state.primary();
         let target = peer
-            .filter(|_| state.wish.is_some() || is_away)
+            .filter(|_| state.leave_cause.is_some() || is_away)
             .or(primary)
             .or_else(|| current.filter(stays));
         services.insert(name, one(target.cloned()));
@@ -73,7 +73,7 @@ pub(super) fn plan_services(
 
 /// Whether this operator has not heard any instance yet that ran before it came: it has just begun, or
 /// none takes its password. Clients stay where an operator sent them that had.
-fn has_heard_nobody(groups: &[GroupState<'_>], observed: &Observed) -> bool {
+fn has_no_answers(groups: &[GroupState<'_>], observed: &Observed) -> bool {
     let mut seen = groups
         .iter()
         .flat_map(|group| &group.members)
@@ -110,7 +110,7 @@ fn writer(
         .collect();
     let is_left = |name: &InstanceName| {
         groups.iter().any(|state| {
-            state.wish.is_some() && state.claim.is_some_and(|claim| claim.instance == *name)
+            state.leave_cause.is_some() && state.claim.is_some_and(|claim| claim.instance == *name)
         })
     };
     let other = usable
@@ -126,8 +126,7 @@ fn writer(
             if still_writes(state, name, observed) {
                 return true;
             }
-            // A primary under suspicion keeps the service as long as somebody hears it, or nobody else
-            // could have it.
+            // A suspected primary keeps the service while any witness reaches it, or if there is no alternative.
             state.decision.state.primary() == Some(name)
                 && !is_left_alone(name, fleet, groups, observed)
                 && (state.decision.state.serving().is_none() || may_write(name))
@@ -136,7 +135,7 @@ fn writer(
     current
         .filter(|name| stays(name))
         .or_else(|| usable.iter().copied().find(|name| may_write(name)))
-        // Nobody takes writes (full disks): reads go on where they went, errors say why.
+        // No primary accepts writes (full disks): reads go on where they went, errors say why.
         .or_else(|| usable.iter().copied().find(|name| Some(*name) == current))
         .or_else(|| usable.first().copied())
         .cloned()
@@ -152,14 +151,14 @@ fn is_left_alone(
 ) -> bool {
     groups.iter().enumerate().any(|(index, group)| {
         group.claim.is_some_and(|claim| claim.instance == *name)
-            && is_heard_by_nobody(&group.decision, fleet)
+            && is_unreachable(&group.decision, fleet)
             && stand_in(fleet, groups, index, None, observed).is_some()
     })
 }
 
-/// Whether those who watch a primary have lost it: the operator, and nobody says that it hears it; or,
-/// while the operator has not asked it for long enough, an instance, for longer than a link may be idle.
-fn is_heard_by_nobody(decision: &Decision, fleet: &Fleet) -> bool {
+/// Whether a primary is unreachable: the operator has lost it and no witness reaches it. If the operator has only
+/// just started, an instance must have lost it for longer than a link may be idle.
+fn is_unreachable(decision: &Decision, fleet: &Fleet) -> bool {
     let words = decision.witnesses.iter().map(|witness| &witness.testimony);
     let words: Vec<&Testimony> = words.collect();
     let Some((operator, instances)) = words.split_first() else {
@@ -189,7 +188,7 @@ fn stand_in<'g>(
     let (before, after) = groups.split_at_checked(index)?;
     let others = || {
         let others = after.iter().skip(1).chain(before);
-        let others = others.filter(|other| other.takes_clients && other.wish.is_none());
+        let others = others.filter(|other| other.takes_clients && other.leave_cause.is_none());
         others
             .filter_map(|other| other.decision.state.serving())
             .filter(|peer| may_write(peer, fleet, observed))
@@ -225,7 +224,7 @@ pub(super) enum Departure {
 }
 
 impl Departure {
-    /// What the change of roles waits for; `None` when it need not wait.
+    /// Returns the event that the change of roles waits for, if any.
     pub(super) fn awaited(self) -> Option<&'static str> {
         match self {
             Self::Routed => Some("its clients are moved to the other master first"),
@@ -299,7 +298,7 @@ fn readers(fleet: &Fleet, groups: &[GroupState<'_>], observed: &Observed) -> Vec
         .collect()
 }
 
-/// What changes for clients.
+/// Returns events for the services whose targets change.
 pub(super) fn service_events(
     planned: &BTreeMap<ServiceName, Vec<InstanceName>>,
     observed: &Observed,

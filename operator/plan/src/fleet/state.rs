@@ -35,8 +35,8 @@ pub(super) struct GroupState<'a> {
     pub(super) members: Vec<InstanceName>,
     /// Claimed primaries of groups that it has links with: witnesses.
     pub(super) outside: Vec<InstanceName>,
-    /// Why its primary shall not stay it: `-rw` leaves it first.
-    pub(super) wish: Option<Cause>,
+    /// Reason for replacing its primary: `-rw` leaves it first.
+    pub(super) leave_cause: Option<Cause>,
     /// Decision of its failover.
     pub(super) decision: Decision,
 }
@@ -58,7 +58,7 @@ pub(super) enum Next {
     /// Wait.
     Wait(Waiting),
     /// Switch over.
-    HandOver(Box<Decision>),
+    SwitchOver(Box<Decision>),
     /// Report that there is no candidate.
     Stay(Waiting, Blocked),
 }
@@ -76,11 +76,11 @@ impl GroupState<'_> {
 
     /// Applies the decision of a later stage.
     pub(super) fn accept(&mut self, leave: Leave) {
-        self.wish = Some(leave.cause);
+        self.leave_cause = Some(leave.cause);
         match leave.next {
             Next::Clients => {}
             Next::Wait(waiting) => self.decision.waits_for.push(waiting),
-            Next::HandOver(decision) => self.decision = *decision,
+            Next::SwitchOver(decision) => self.decision = *decision,
             Next::Stay(waiting, blocked) => {
                 self.decision.waits_for.push(waiting);
                 self.decision.blocked = Some(blocked);
@@ -167,7 +167,7 @@ fn decide_group<'a>(
         claim,
         members,
         outside,
-        wish: None,
+        leave_cause: None,
         decision,
     }
 }

@@ -23,13 +23,13 @@ pub(super) struct GroupSteps {
     pub(super) steps: Vec<Step>,
     /// Their events.
     pub(super) events: Vec<Event>,
-    /// What was held back, and what is awaited.
+    /// Reasons for steps that were held back.
     pub(super) waits_for: Vec<Waiting>,
     /// Groups whose writes its primary should receive and does not, by their index, with the reason.
     pub(super) unpaired: Vec<(usize, String)>,
 }
 
-/// What the resource as a whole wants of one group.
+/// Actions that the resource requests of one group.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Extra<'a> {
     /// Holds back a full resync, since one at a time is enough load.

@@ -1,4 +1,4 @@
-//! What status and conditions are made from.
+//! The inputs of status and conditions.
 
 use std::collections::BTreeMap;
 

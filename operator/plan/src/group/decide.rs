@@ -1,4 +1,4 @@
-//! Which state a group is in, from its claim and the verdict on who holds it.
+//! Derives the state of a group from its claim and the verdict on the holder.
 
 use tandem_api::InstanceName;
 use tandem_proto::status::InstanceStatus;
@@ -51,10 +51,10 @@ pub fn decide(group: Group<'_>, observed: &Observed, clock: Clock<'_>) -> Decisi
                 "it has just started",
             )
         },
-        // Nobody watches one that never had the role: there is no majority to lose contact with it.
+        // An instance that never had the role has no witnesses, so no majority can vote on it.
         Verdict::Suspect { missing } => match pass_on(group, claim, &witnesses, observed, clock) {
             Passing::To(decision) => *decision,
-            Passing::Nobody(blocked) => {
+            Passing::NoCandidate(blocked) => {
                 let mut decision = suspect(claim, &missing, &witnesses);
                 decision.blocked = Some(blocked);
                 decision
@@ -172,7 +172,7 @@ fn with_living_holder(
     }
     let overdue = match pass_on(group, claim, &[], observed, clock) {
         Passing::To(decision) => return *decision,
-        Passing::Nobody(blocked) => Some(blocked),
+        Passing::NoCandidate(blocked) => Some(blocked),
         Passing::NotDue => None,
     };
     let mut decision = opening(group, claim, status, observed, clock);
@@ -219,8 +219,8 @@ fn opening(
         }
         return decision;
     }
-    // An epoch that somebody saw in use, and that its holder knows nothing of: its data are gone. That
-    // life is over, and what it wrote is not written again under the same epoch.
+    // The epoch was used, but its holder does not know it, so the holder has lost its data. That life is over, and
+    // what it wrote is not written again under the same epoch.
     let was_used = has_opened(group, claim, observed);
     if status.epoch < claim.epoch && status.eligible && !was_used {
         let mut decision = Decision::in_state(opening);

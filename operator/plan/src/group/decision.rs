@@ -1,4 +1,4 @@
-//! What a decision about a group is made from, and what it says.
+//! Input and output of the decision about a group.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub struct Group<'a> {
     pub outside: &'a [InstanceName],
 }
 
-/// What to do about a group's roles.
+/// The decision about the roles of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
     /// Its state.
@@ -42,12 +42,12 @@ pub struct Decision {
     /// Those of them whose earlier writes the primary all holds, with the ids of their data directories.
     pub merged: BTreeMap<InstanceName, String>,
     /// Instances that answer and do not.
-    pub strays: Vec<InstanceName>,
-    /// What it waits for.
+    pub not_following: Vec<InstanceName>,
+    /// Reasons for waiting.
     pub waits_for: Vec<Waiting>,
     /// Why another primary is needed and cannot be had.
     pub blocked: Option<Blocked>,
-    /// Who said what of a primary that is silent.
+    /// Votes on a primary that does not answer.
     pub witnesses: Vec<Witness>,
 }
 
@@ -81,7 +81,7 @@ impl Decision {
             repairs: Vec::new(),
             followers: Vec::new(),
             merged: BTreeMap::new(),
-            strays: Vec::new(),
+            not_following: Vec::new(),
             waits_for: Vec::new(),
             blocked: None,
             witnesses: Vec::new(),

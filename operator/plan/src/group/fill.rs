@@ -13,8 +13,8 @@ use crate::outcome::ClaimStep;
 use crate::state::State;
 use crate::step::Step;
 
-/// Fills a vacancy that nobody is in a hurry about: instances that were just started and may hold
-/// more are heard first, within a bound.
+/// Fills a vacancy that is not urgent: instances that were just started and may hold more are heard first, within a
+/// bound.
 pub(super) fn fill_when_assembled(
     group: Group<'_>,
     claim: Option<&Claim>,
@@ -67,7 +67,7 @@ pub(super) fn fill(
     };
     let mut election = elect(electorate, observed, clock.timing);
     let Some(chosen) = election.chosen else {
-        return nobody(&vacancy, &election.candidates, observed);
+        return no_candidate(&vacancy, &election.candidates, observed);
     };
     if let (Some(cause), Some(holder)) = (&vacancy.cause, holder) {
         let (own_records, total_records) = held_by(holder, group.server_id, observed);
@@ -82,7 +82,7 @@ pub(super) fn fill(
     let mut new = before.next(chosen, clock.now_ms, clock.timing);
     new.by_silence = vacancy.cause.as_ref().is_some_and(Cause::is_silence);
     if !before.is_open && new.from.is_some() {
-        // What may be missing was written by the last one that was open.
+        // Any missing writes are from the last primary that accepted writes.
         vacancy.old.clone_from(&new.from);
     }
     let mut decision = Decision::in_state(State::Opening {
@@ -106,7 +106,7 @@ pub(super) fn fill(
     decision
 }
 
-fn nobody(vacancy: &Vacancy, candidates: &[Candidate], observed: &Observed) -> Decision {
+fn no_candidate(vacancy: &Vacancy, candidates: &[Candidate], observed: &Observed) -> Decision {
     let lost = match (&vacancy.cause, &vacancy.old) {
         (Some(cause), Some(old)) => {
             let seen = observed.instances.get(old);
@@ -199,7 +199,7 @@ fn held_by(name: &InstanceName, server_id: u32, observed: &Observed) -> (u64, u6
     status.map_or((0, 0), |status| held(status, server_id))
 }
 
-/// What the next claim of a group follows.
+/// Returns the state that the next claim of a group succeeds.
 pub(super) fn before<'a>(
     group: Group<'_>,
     claim: Option<&'a Claim>,
@@ -212,12 +212,12 @@ pub(super) fn before<'a>(
     }
 }
 
-/// Whether anybody was ever seen to know the epoch of a claim: its instance has written under it.
+/// Whether any instance has reported the epoch of a claim: its instance has written under it.
 pub(super) fn has_opened(group: Group<'_>, claim: &Claim, observed: &Observed) -> bool {
     highest_seen(group, None, observed) >= claim.epoch
 }
 
-/// The highest epoch of the group that anybody was ever seen to know.
+/// Returns the highest epoch of the group that any instance has reported.
 fn highest_seen(group: Group<'_>, claim: Option<&Claim>, observed: &Observed) -> u64 {
     let of_instances = group
         .instances
@@ -246,7 +246,7 @@ fn highest_seen(group: Group<'_>, claim: Option<&Claim>, observed: &Observed) ->
         .unwrap_or(0)
 }
 
-/// Towards the promotion of a claimed instance: first, whoever lost the claim is told so.
+/// Returns the next step of a promotion. Former holders of the claim are demoted first.
 pub(super) fn next_step(
     group: Group<'_>,
     claim: &Claim,

@@ -1,4 +1,4 @@
-//! Whose earlier writes the primary holds: what a former primary alone had is merged only then.
+//! Determines the former primaries whose last writes have been merged into the current one.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! A claimed instance that does not open loses the claim: to the next best one, or back to the one
-//! that had the role when it still writes, for then nobody holds more.
+//! A claimed instance that does not open loses the claim: to the next best one, or back to the one that had the role
+//! when it still writes, because no instance holds more data then.
 
 use super::decision::{Blocked, Clock, Decision, Group, Vacancy};
 use super::fill::{fill, has_opened};
@@ -9,14 +9,14 @@ use crate::observed::Observed;
 use crate::step::Step;
 use crate::timing::MISSED_PROBES_MIN;
 
-/// What becomes of a claim whose instance has not opened.
+/// Outcome for a claim whose instance has not become writable.
 pub(super) enum Passing {
     /// Its time is not over, or it was open.
     NotDue,
     /// It goes to another instance.
     To(Box<Decision>),
-    /// It would, and there is nobody.
-    Nobody(Blocked),
+    /// The claim should move, but no instance is eligible.
+    NoCandidate(Blocked),
 }
 
 /// Takes the claim from an instance that had its time to open.
@@ -51,7 +51,7 @@ pub(super) fn pass_on(
     let others = decision
         .blocked
         .map_or_else(|| why.clone(), |blocked| blocked.message);
-    Passing::Nobody(Blocked::new("ClaimNotOpened", others))
+    Passing::NoCandidate(Blocked::new("ClaimNotOpened", others))
 }
 
 /// An operator that just came, or was stopped itself, has not given it its time.

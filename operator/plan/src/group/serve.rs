@@ -27,7 +27,7 @@ pub(super) fn serving(
             continue;
         };
         if is_writer(status.role) {
-            decision.strays.push(name.clone());
+            decision.not_following.push(name.clone());
             let fence = Step::Fence {
                 instance: name.clone(),
                 epoch: claim.epoch,
@@ -39,13 +39,13 @@ pub(super) fn serving(
         match follow(status, claim, observed) {
             Following::Streams => decision.followers.push(name.clone()),
             Following::Comes(why) => {
-                decision.strays.push(name.clone());
+                decision.not_following.push(name.clone());
                 decision
                     .waits_for
                     .push(Waiting::new(format!("{name} to follow {primary}"), why));
             }
             Following::Not => {
-                decision.strays.push(name.clone());
+                decision.not_following.push(name.clone());
                 decision.repairs.push(Step::Follow {
                     instance: name.clone(),
                     epoch: claim.epoch,

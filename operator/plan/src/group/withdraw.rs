@@ -1,4 +1,4 @@
-//! Whoever lost a claim is told so before another one opens.
+//! Demotes former holders of a claim before the new holder accepts writes.
 
 use super::decision::{Clock, Group};
 use crate::claim::{Claim, Passed};

@@ -51,7 +51,7 @@ impl World {
             .any(|claim| claim.instance == *holder && claim.epoch == epoch)
     }
 
-    /// What a step does to processes; `None` when it is a command to an instance.
+    /// Applies a step to the processes; returns `None` for a command to an instance.
     fn of_process(
         &mut self,
         step: &Step,

@@ -15,8 +15,8 @@ const TICK_MS: u64 = 100;
 const CHAOS_TICKS: u64 = 150;
 const PEACE_TICKS: u64 = 800;
 
-/// How long `-rw` may lead to nobody while somebody writes whom it could lead to, and all who have a
-/// say answer: detection, and the quiet time after a failover by silence.
+/// Longest time that `-rw` may lack a target although a primary is available and all witnesses answer: detection,
+/// and the quiet time after a failover by silence.
 const RW_AWAY_MS: u64 = 4000;
 
 /// Runs a resource that `make` makes of a specification.
@@ -76,7 +76,7 @@ pub(crate) fn run(seed: u64, make: fn(serde_json::Value) -> Fleet) -> Result<(),
         if rw_away_ms > RW_AWAY_MS {
             let plan = make_plan(&world, &world.observe())?;
             return Err(format!(
-                "at {}: -rw leads to nobody\n{plan}",
+                "at {}: -rw has no target\n{plan}",
                 world_time(tick)
             ));
         }
@@ -104,7 +104,7 @@ fn make_peace(world: &mut World) {
     }
 }
 
-/// Whether `-rw` leads to nobody who writes while there is one, and everybody else answers.
+/// Whether `-rw` has no writable target although one exists and all other instances answer.
 fn is_rw_away(world: &World) -> bool {
     let target = world
         .services
@@ -166,7 +166,7 @@ fn check_peace(world: &World, written: &BTreeMap<Origin, u64>) -> Result<(), Str
         && plan.groups.iter().zip(wanted).all(|(group, wanted)| {
             matches!(group.state, State::Serving { .. })
                 && group.followers.len() == usize::from(wanted)
-                && group.strays.is_empty()
+                && group.not_following.is_empty()
                 && group.paired
         });
     let is_served = plan.services.values().all(|targets| !targets.is_empty());

@@ -1,4 +1,4 @@
-//! What goes wrong, and what people do.
+//! Faults and user actions.
 
 use tandem_api::InstanceName;
 use tandem_plan::{Request, RequestKind};
@@ -24,7 +24,7 @@ impl Dice {
     }
 }
 
-/// What a run is troubled by besides faults.
+/// Disturbances of a run other than faults.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Troubles {
     pub(crate) people: bool,

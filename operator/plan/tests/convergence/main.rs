@@ -1,6 +1,6 @@
-//! Plans applied to a simulated world: whatever is killed, hung, delayed or done twice, cordoned,
-//! deleted, rolled, scaled or asked for, no two instances ever write under one epoch, nothing written
-//! is missing at the end, `-rw` is not left at nobody, and the plan gets idle.
+//! Plans applied to a simulated world: whatever is killed, hung, delayed or done twice, cordoned, deleted, rolled,
+//! scaled or asked for, no two instances ever write under one epoch, nothing written is missing at the end, `-rw`
+//! gets a target, and the plan gets idle.
 
 #![expect(
     clippy::unwrap_used,

@@ -64,14 +64,14 @@ pub(crate) struct World {
     pub(crate) claims: BTreeMap<GroupName, Claim>,
     pub(crate) services: BTreeMap<ServiceName, Vec<InstanceName>>,
     pub(crate) attempts: BTreeMap<StepKey, (u64, u32, String)>,
-    /// Who was ever promoted under an epoch of a group.
+    /// The instance that was promoted under each epoch of a group.
     pub(crate) owners: BTreeMap<(u32, u64), InstanceName>,
     pub(crate) incarnations: u64,
     pub(crate) requests: Vec<Request>,
     /// Specification that is wanted; odd ones have an image that does not run.
     pub(crate) revision: u32,
     pub(crate) late: Vec<Late>,
-    /// Who the services for writes sent clients to, and when last.
+    /// The last time that each instance was the target of a service for writes.
     pub(crate) left: BTreeMap<InstanceName, u64>,
     /// Clients of a service that was moved are still sent to its old target for a while.
     pub(crate) lingers: bool,
@@ -257,7 +257,7 @@ impl World {
         }
     }
 
-    /// What the planner gets to see.
+    /// Returns the planner's observations.
     pub(crate) fn observe(&self) -> Observed {
         let instances = self
             .instances
@@ -456,7 +456,7 @@ impl World {
         }
     }
 
-    /// Another planner takes over: it has heard nobody yet.
+    /// Replaces the planner with one that has no observations yet.
     pub(crate) fn replace_planner(&mut self) {
         self.planner_since = self.now;
         self.attempts.clear();

@@ -84,7 +84,7 @@ fn the_table_of_votes_is_as_documented() {
         (2, "xxd", "failover"),
         (2, "xad", "failover"),
         (2, "xaa", "suspect"),
-        // Who has no link to it does not watch; somebody in the data plane has to, all the same.
+        // An instance without a link to it is no witness, but at least one instance has to be.
         (2, "nnd", "failover"),
         (2, "nda", "failover"),
         (2, "naa", "suspect"),
@@ -114,7 +114,7 @@ fn a_hang_is_established_by_the_replica_and_reported_with_all_witnesses() {
           candidate dm-a-0 own 100 total 100 not chosen: no answer for 650 ms
           step! promote dm-a-1 epoch 2
         group b: serving dm-b-0 epoch 1
-        service dm-a -> nobody
+        service dm-a -> none
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1
         service dm-rw -> dm-b-0
@@ -134,13 +134,13 @@ instances:
 }
 
 #[test]
-fn an_operator_that_was_stopped_itself_condemns_nobody() {
+fn an_operator_that_was_stopped_itself_starts_no_failover() {
     expect![[r#"
         group a: suspect dm-a-0 epoch 1: 0 probes missed, 2 needed
         group b: suspect dm-b-0 epoch 1: 0 probes missed, 2 needed
         service dm-a -> dm-a-0
         service dm-b -> dm-b-0
-        service dm-ro -> nobody
+        service dm-ro -> none
         service dm-rw -> dm-a-0
         waits for others to confirm that dm-a-0 is lost (operator: contact 9000 ms ago; dm-a-1: does not answer; dm-b-0: does not answer)
         waits for others to confirm that dm-b-0 is lost (operator: contact 9000 ms ago; dm-b-1: does not answer; dm-a-0: does not answer)
@@ -261,7 +261,7 @@ instances:
 }
 
 #[test]
-fn rw_leaves_a_primary_that_nobody_hears_although_its_role_stays() {
+fn rw_leaves_an_unreachable_primary_although_its_role_stays() {
     let rw = |b0: &str, a1: &str| {
         let plan = plan_of(&format!(
             "
@@ -289,5 +289,9 @@ instances:
         "dm-a-0",
         "it is heard"
     );
-    assert_eq!(rw(", read_only: true", silent), "dm-a-0", "nobody else can");
+    assert_eq!(
+        rw(", read_only: true", silent),
+        "dm-a-0",
+        "no other instance can"
+    );
 }

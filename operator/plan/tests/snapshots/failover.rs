@@ -39,7 +39,7 @@ fn an_exit_moves_rw_to_the_peer_and_promotes_the_replica_in_one_plan() {
           step! promote dm-a-1 epoch 2
           step  start dm-a-0
         group b: serving dm-b-0 epoch 1
-        service dm-a -> nobody
+        service dm-a -> none
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1
         service dm-rw -> dm-b-0
@@ -65,7 +65,7 @@ fn without_a_replica_the_peer_serves_and_the_process_is_started_again() {
         group a: lost: dm-a-0 is lost (process ended: killed (signal 9)), and there is no replica to promote
           step  start dm-a-0
         group b: serving dm-b-0 epoch 1
-        service dm-a -> nobody
+        service dm-a -> none
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-0
         service dm-rw -> dm-b-0
@@ -101,7 +101,7 @@ fn the_replica_with_most_own_records_wins_and_the_others_say_why_not() {
           step! promote dm-a-2 epoch 5 collecting from dm-a-1 dm-a-3
           step  start dm-a-0
         group b: serving dm-b-0 epoch 1
-        service dm-a -> nobody
+        service dm-a -> none
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1 dm-b-2 dm-b-3
         service dm-rw -> dm-b-0
@@ -135,7 +135,7 @@ fn an_empty_or_never_replica_is_not_promoted() {
         group a: lost: dm-a-0 is lost (process ended: killed (signal 9)), and no replica can be promoted: dm-a-2 has replica-priority 0, which is never promoted; dm-a-1 is empty, while 100 records of its slot are known
           step  start dm-a-0
         group b: serving dm-b-0 epoch 1
-        service dm-a -> nobody
+        service dm-a -> none
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1 dm-b-2
         service dm-rw -> dm-b-0
@@ -171,7 +171,7 @@ fn a_failed_fsync_is_a_confession() {
           candidate dm-a-0 own 9 total 9 not chosen: disk failed, an fsync returned an error
           step! promote dm-a-1 epoch 2 collecting from dm-a-0
         group b: serving dm-b-0 epoch 1
-        service dm-a -> nobody
+        service dm-a -> none
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1
         service dm-rw -> dm-b-0
@@ -192,7 +192,7 @@ instances:
 
 /// It has just come, or no instance takes its password: another one sent clients where they are.
 #[test]
-fn an_operator_that_has_heard_nobody_yet_moves_no_service() {
+fn an_operator_without_answers_moves_no_service() {
     let services = |more: &str| {
         let plan = crate::fixture::plan_of(&format!(
             "{WHOLE}
@@ -273,12 +273,12 @@ instances:
     assert_eq!(
         rw(4000, ", read_only: true"),
         "dm-a-0",
-        "nobody else writes"
+        "no other instance writes"
     );
 }
 
 #[test]
-fn a_full_disk_moves_rw_but_promotes_nobody() {
+fn a_full_disk_moves_rw_without_a_promotion() {
     expect![[r#"
         group a: serving dm-a-0 epoch 1
         group b: serving dm-b-0 epoch 1
@@ -309,7 +309,7 @@ fn a_primary_whose_disk_is_new_does_not_get_its_epoch_again() {
           candidate dm-a-0 own 0 total 0 not chosen: is empty, while 100 records of its slot are known
           step! promote dm-a-1 epoch 2
         group b: serving dm-b-0 epoch 1
-        service dm-a -> nobody
+        service dm-a -> none
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1
         service dm-rw -> dm-b-0
@@ -338,7 +338,7 @@ fn a_group_of_new_disks_opens_and_its_peer_has_the_data() {
           candidate dm-a-0 own 0 total 0 chosen
           step! promote dm-a-0 epoch 2
         group b: serving dm-b-0 epoch 1
-        service dm-a -> nobody
+        service dm-a -> none
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-0
         service dm-rw -> dm-b-0

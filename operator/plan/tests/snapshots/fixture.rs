@@ -165,7 +165,7 @@ impl Default for InstanceFixture {
 
 /// The plan of a fixture.
 pub(crate) fn plan_of(yaml: &str) -> FleetPlan {
-    let mut fixture: Fixture<DoubleMasterSpec> = serde_yaml::from_str(yaml).expect("a fixture");
+    let mut fixture: Fixture<DoubleMasterSpec> = serde_saphyr::from_str(yaml).expect("a fixture");
     let spec = fixture.spec.take();
     let mut spec = spec.unwrap_or_else(|| serde_json::from_str("{}").expect("defaults"));
     spec.server_ids.get_or_insert(ServerIds { a: 1, b: 2 });
@@ -174,7 +174,7 @@ pub(crate) fn plan_of(yaml: &str) -> FleetPlan {
 
 /// The plan of a fixture of a `HubCluster`, as text.
 pub(crate) fn hub_text_of(yaml: &str) -> String {
-    let mut fixture: Fixture<HubClusterSpec> = serde_yaml::from_str(yaml).expect("a fixture");
+    let mut fixture: Fixture<HubClusterSpec> = serde_saphyr::from_str(yaml).expect("a fixture");
     let spec = fixture.spec.take().expect("members");
     plan_for(&HubCluster::new("shop", spec), fixture).to_string()
 }
@@ -357,6 +357,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         format: 1,
         instance_id: fixture.directory.unwrap_or_else(|| name.to_string()),
         cluster_id: fixture.data_set,
+        cluster: None,
         server_id: server_id(name.group()),
         epoch: fixture.epoch,
         incarnation: None,

@@ -13,10 +13,10 @@ fn nothing_runs_everything_is_started() {
         group b: assembling, waits for dm-b-0 dm-b-1
           step  start dm-b-0
           step  start dm-b-1
-        service dm-a -> nobody
-        service dm-b -> nobody
-        service dm-ro -> nobody
-        service dm-rw -> nobody
+        service dm-a -> none
+        service dm-b -> none
+        service dm-ro -> none
+        service dm-rw -> none
         event Normal InstanceStarted: dm-a-0 is started
         event Normal InstanceStarted: dm-a-1 is started
         event Normal InstanceStarted: dm-b-0 is started
@@ -37,10 +37,10 @@ fn a_slot_waits_for_instances_that_may_hold_more() {
           candidate dm-b-0 own 0 total 0 chosen
           candidate dm-b-1 own 0 total 0 not chosen: is as good; dm-b-0 comes first by role, priority or name
           step! promote dm-b-0 epoch 1
-        service dm-a -> nobody
-        service dm-b -> nobody
-        service dm-ro -> nobody
-        service dm-rw -> nobody
+        service dm-a -> none
+        service dm-b -> none
+        service dm-ro -> none
+        service dm-rw -> none
         event Normal FirstPrimary: dm-b-0 is the first master of slot b, epoch 1.
         waits for the first answer of dm-a-1 (it may hold the newest data)
         look again in 250 ms
@@ -68,10 +68,10 @@ fn an_instance_that_never_answers_is_not_waited_for_for_ever() {
           candidate dm-b-0 own 0 total 0 chosen
           candidate dm-b-1 own 0 total 0 not chosen: is as good; dm-b-0 comes first by role, priority or name
           step! promote dm-b-0 epoch 1
-        service dm-a -> nobody
-        service dm-b -> nobody
-        service dm-ro -> nobody
-        service dm-rw -> nobody
+        service dm-a -> none
+        service dm-b -> none
+        service dm-ro -> none
+        service dm-rw -> none
         event Normal FirstPrimary: dm-a-1 is the first master of slot a, epoch 2.
         event Normal FirstPrimary: dm-b-0 is the first master of slot b, epoch 1.
         look again in 1000 ms
@@ -100,10 +100,10 @@ fn after_a_restart_of_all_the_one_with_most_data_resumes_under_a_new_epoch() {
           candidate dm-b-1 own 10 total 100 chosen
           candidate dm-b-0 own 10 total 100 not chosen: is as good; dm-b-1 comes first by role, priority or name
           step! promote dm-b-1 epoch 8 collecting from dm-b-0
-        service dm-a -> nobody
-        service dm-b -> nobody
-        service dm-ro -> nobody
-        service dm-rw -> nobody
+        service dm-a -> none
+        service dm-b -> none
+        service dm-ro -> none
+        service dm-rw -> none
         event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the master of slot a, epoch 4. Cause: restarted. Writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
         event Normal PrimaryResumes: dm-b-1 is the master of slot b again, epoch 8. Cause: restarted.
         look again in 1000 ms
@@ -167,7 +167,7 @@ fn a_claim_without_its_promotion_is_carried_through() {
         group a: opening dm-a-0 epoch 5
           step! promote dm-a-0 epoch 5
         group b: serving dm-b-0 epoch 1
-        service dm-a -> nobody
+        service dm-a -> none
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-0
         service dm-rw -> dm-b-0

@@ -38,10 +38,10 @@ instances:
         group b: serving shop-b-0 epoch 1
         group hub: serving shop-hub-0 epoch 1
           step  peer shop-hub-0 -> shop-a-0 server id 1
-        service shop-a -> nobody
-        service shop-b -> nobody
-        service shop-ro -> nobody
-        service shop-rw -> nobody
+        service shop-a -> none
+        service shop-b -> none
+        service shop-ro -> none
+        service shop-rw -> none
         event Normal PeerFormed: shop-a-0 replicates from shop-hub-0
         event Normal PeerFormed: shop-hub-0 replicates from shop-a-0
         look again in 1000 ms
@@ -54,10 +54,10 @@ instances:
           step  peer shop-b-0 -> shop-hub-0 server id 3
         group hub: serving shop-hub-0 epoch 1
           step  peer shop-hub-0 -> shop-a-0 server id 1, shop-b-0 server id 2
-        service shop-a -> nobody
-        service shop-b -> nobody
-        service shop-ro -> nobody
-        service shop-rw -> nobody
+        service shop-a -> none
+        service shop-b -> none
+        service shop-ro -> none
+        service shop-rw -> none
         event Normal PeerFormed: shop-a-0 replicates from shop-hub-0
         event Normal PeerFormed: shop-b-0 replicates from shop-hub-0
         event Normal PeerFormed: shop-hub-0 replicates from shop-a-0, shop-b-0
@@ -94,7 +94,7 @@ fn a_new_member_is_known_to_all_before_it_is_linked() {
           step  members shop-hub-0: 1 2 3 4
         service shop-a -> shop-a-0
         service shop-b -> shop-b-0
-        service shop-c -> nobody
+        service shop-c -> none
         service shop-ro -> shop-a-0 shop-b-0
         service shop-rw -> shop-a-0
         look again in 1000 ms
@@ -122,7 +122,7 @@ fn a_new_member_has_no_clients_until_it_has_the_data() {
         group hub: serving shop-hub-0 epoch 1
         service shop-a -> shop-a-0
         service shop-b -> shop-b-0
-        service shop-c -> nobody
+        service shop-c -> none
         service shop-ro -> shop-a-0 shop-b-0
         service shop-rw -> shop-a-0
         look again in 1000 ms

@@ -134,7 +134,7 @@ fn a_primary_that_hands_over_takes_writes_until_no_node_sends_it_clients() {
     assert_eq!(steps(&leaving(1200, ", clients_gone: 500")), [promotion]);
     // A release that does not tell is given the time that nodes need as a rule.
     assert_eq!(steps(&leaving(1200, "")), [promotion]);
-    // A pod that is being deleted ends soon, whoever is connected.
+    // A pod that is being deleted ends soon, even with connected clients.
     let ending = ", clients_gone: 0, placement: {terminating: true}";
     assert_eq!(steps(&leaving(1499, ending)), ["disconnect dm-a-0"]);
     assert_eq!(steps(&leaving(1500, ending)), [promotion]);
@@ -279,7 +279,7 @@ fn two_primaries_that_are_well_on_one_node_part_after_a_rest() {
         ("one node", after(60_000), [ON_1; 4]),
         ("no node is known", after(60_000), [NOWHERE; 4]),
         (
-            "nobody is elsewhere for sure",
+            "no instance is elsewhere for sure",
             after(60_000),
             [ON_1, NOWHERE, ON_1, NOWHERE],
         ),
@@ -307,7 +307,7 @@ fn two_primaries_that_are_well_on_one_node_part_after_a_rest() {
     );
     let full = ", placement: {node: n2}, volume_full: true, read_only: true";
     let stays = world(&after(60_000), [ON_1, full, ON_1, full]);
-    assert!(stays.is_idle(), "nobody can take over: {stays}");
+    assert!(stays.is_idle(), "no instance can take over: {stays}");
     assert_eq!(condition(&stays, "FailoverBlocked"), ("False", "NotNeeded"));
 }
 

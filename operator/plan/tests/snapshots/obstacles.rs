@@ -1,5 +1,4 @@
-//! What is wrong around the instances shows in conditions, and in `Ready` when clients or the
-//! specification are concerned.
+//! Obstacles show in conditions, and in `Ready` when clients or the specification are concerned.
 
 use expect_test::expect;
 

@@ -57,7 +57,7 @@ fn a_claim_that_is_not_taken_up_goes_to_the_next_best_candidate() {
           step! withdraw dm-a-1 epoch 3
           step  start dm-a-0
         group b: serving dm-b-0 epoch 1
-        service dm-a -> nobody
+        service dm-a -> none
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1 dm-b-2
         service dm-rw -> dm-b-0
@@ -83,7 +83,7 @@ fn it_goes_back_to_the_old_primary_when_that_one_lives() {
 }
 
 #[test]
-fn whoever_lost_the_claim_is_told_before_another_one_opens() {
+fn the_former_holder_is_demoted_before_another_one_opens() {
     let next = |a1: &str, attempts: &str| {
         plan_of(&format!(
             "
@@ -123,7 +123,7 @@ instances:
 }
 
 #[test]
-fn a_claimed_instance_that_nobody_can_reach_does_not_hold_its_slot_for_ever() {
+fn an_unreachable_claimed_instance_does_not_hold_its_slot_for_ever() {
     let plan = |age: u64, missed: u32| {
         plan_of(&format!(
             "

@@ -1,4 +1,4 @@
-//! What follows a failover: the old primary returns, links are mended, processes restarted.
+//! Repairs after a failover: the old primary returns, links are restored, processes restarted.
 
 use expect_test::expect;
 

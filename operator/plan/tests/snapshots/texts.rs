@@ -1,4 +1,4 @@
-//! What a person reads who was woken by it: what is wrong, with whom, and what to do.
+//! Messages for the engineer on call: what is wrong, with whom, and what to do.
 
 use tandem_plan::fleet::FleetPlan;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Silence of a holder after which another one takes over, whatever its door says. As long as for the control
-/// plane's own programs: a leader that is replaced because the API server is late makes it later still.
+/// Time without renewal after which a standby takes over, even if the leader answers probes. The control plane uses
+/// the same value: replacing a leader adds load to an API server that is already slow.
 pub(super) const DURATION: Duration = Duration::from_secs(15);
 /// Distance of renewals.
 pub(super) const RENEW: Duration = Duration::from_secs(2);

@@ -1,6 +1,5 @@
-//! What a standby knows of the operator that leads: when its Lease was renewed last, by the standby's
-//! own clock, and whether its door (`/livez`) answers. A node that is lost takes the leader along in
-//! silence; that its door is dumb as well says so sooner than the end of its Lease.
+//! A standby's view of the leader: the last renewal of the Lease by the standby's clock, and whether its `/livez`
+//! answers. Failed probes reveal a lost node before the Lease expires.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -16,51 +15,51 @@ use tokio::time::timeout;
 
 use super::pace::{DURATION, RENEW};
 
-/// Silence of a Lease that counts when the door is dumb, too: a renewal is half a second late.
+/// Time without renewal that suffices if probes fail too: a renewal is half a second late.
 const LATE: Duration = RENEW.saturating_add(Duration::from_millis(500));
-/// Unanswered questions in a row for which a door is dumb.
+/// Consecutive failed probes after which the leader counts as unreachable.
 const MISSES_MIN: u32 = 2;
-/// Time that a door has to answer.
+/// Timeout of a probe.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// The leader as another operator sees it.
 #[derive(Debug)]
 pub(super) struct Rival {
-    who: String,
+    holder: String,
     /// The record that it wrote last.
     version: String,
     /// Since when that is known here.
     since: Instant,
-    door: Option<SocketAddr>,
-    /// Whether its door ever answered here: one that cannot be reached from here says nothing.
+    probe_address: Option<SocketAddr>,
+    /// Whether a probe has ever succeeded. Otherwise failures may only mean that the network blocks probes.
     has_answered: bool,
     misses: u32,
 }
 
 impl Rival {
-    /// One that was not seen before.
+    /// Starts observing a new leader.
     pub(super) fn new(
-        who: String,
+        holder: String,
         version: String,
-        door: Option<SocketAddr>,
+        probe_address: Option<SocketAddr>,
         now: Instant,
     ) -> Self {
         Self {
-            who,
+            holder,
             version,
             since: now,
-            door,
+            probe_address,
             has_answered: false,
             misses: 0,
         }
     }
 
     /// Whether it is this one, in this life.
-    pub(super) fn is(&self, who: &str, door: Option<SocketAddr>) -> bool {
-        self.who == who && self.door == door
+    pub(super) fn is(&self, holder: &str, probe_address: Option<SocketAddr>) -> bool {
+        self.holder == holder && self.probe_address == probe_address
     }
 
-    /// It holds the Lease, whose record is of this version.
+    /// Records the current version of the Lease.
     pub(super) fn holds(&mut self, version: String, now: Instant) {
         if self.version != version {
             self.version = version;
@@ -71,14 +70,19 @@ impl Rival {
     /// Whether it is to be replaced, when `version` is still its last record.
     pub(super) fn is_silent(&self, version: &str, now: Instant) -> bool {
         let silent = now.saturating_duration_since(self.since);
-        let is_dumb = self.has_answered && self.misses >= MISSES_MIN;
-        self.version == version && (silent > DURATION || (is_dumb && silent > LATE))
+        let is_unreachable = self.has_answered && self.misses >= MISSES_MIN;
+        self.version == version && (silent > DURATION || (is_unreachable && silent > LATE))
     }
 
-    /// Asks at its door, and remembers the outcome.
+    /// Probes the leader and records the result.
     pub(super) async fn ask(&mut self) {
-        let Some(door) = self.door else { return };
-        let answers = matches!(timeout(ANSWER_TIMEOUT, is_alive(door)).await, Ok(Ok(true)));
+        let Some(probe_address) = self.probe_address else {
+            return;
+        };
+        let answers = matches!(
+            timeout(ANSWER_TIMEOUT, is_alive(probe_address)).await,
+            Ok(Ok(true))
+        );
         self.note(answers);
     }
 
@@ -92,12 +96,14 @@ impl Rival {
     }
 }
 
-/// One question with a connection of its own, which ends with it.
-async fn is_alive(door: SocketAddr) -> Result<bool, Box<dyn std::error::Error + Send + Sync>> {
-    let stream = TcpStream::connect(door).await?;
+/// Probes `/livez` over a new connection.
+async fn is_alive(
+    probe_address: SocketAddr,
+) -> Result<bool, Box<dyn std::error::Error + Send + Sync>> {
+    let stream = TcpStream::connect(probe_address).await?;
     let (mut sender, connection) = handshake(TokioIo::new(stream)).await?;
     let request = Request::get("/livez")
-        .header(HOST, door.to_string())
+        .header(HOST, probe_address.to_string())
         .header(CONNECTION, "close")
         .body(Empty::<Bytes>::new())?;
     tokio::spawn(connection);
@@ -131,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_door_that_became_dumb_makes_a_late_renewal_count() {
+    fn failed_probes_make_a_late_renewal_count() {
         let begun = Instant::now();
         let late = begun + LATE + Duration::from_millis(1);
         let mut rival = rival(begun);
@@ -152,18 +158,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_door_answers_or_is_dumb() {
+    async fn a_door_answers_or_is_unreachable() {
         let address = SocketAddr::from(([127, 0, 0, 1], 0));
         let listener = TcpListener::bind(address).await.unwrap();
-        // Connections are taken by the kernel, and nobody answers: a process that was stopped.
-        let door = listener.local_addr().unwrap();
-        let mut rival = Rival::new("other".into(), "1".into(), Some(door), Instant::now());
+        // The kernel accepts connections but no reply comes, as with a stopped process.
+        let probe_address = listener.local_addr().unwrap();
+        let mut rival = Rival::new(
+            "other".into(),
+            "1".into(),
+            Some(probe_address),
+            Instant::now(),
+        );
         rival.ask().await;
         assert_eq!((rival.has_answered, rival.misses), (false, 1));
         drop(listener);
         rival.ask().await;
         assert_eq!((rival.has_answered, rival.misses), (false, 2));
-        let serving = serve(door, Arc::new(Metrics::new()), Health::default());
+        let serving = serve(probe_address, Arc::new(Metrics::new()), Health::default());
         let serving = serving.await.unwrap();
         rival.ask().await;
         assert_eq!((rival.has_answered, rival.misses), (true, 0));

@@ -1,4 +1,4 @@
-//! What a person reads after a failover, and when none comes.
+//! Output of `explain` after a failover and for a blocked one.
 
 use tandem_api::condition::{Condition, ConditionStatus};
 use tandem_api::instances::{FleetStatus, LinkSummary};

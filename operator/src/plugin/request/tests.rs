@@ -1,4 +1,4 @@
-//! What is refused before the operator is asked, and how far a request is.
+//! Validation and progress of requests.
 
 use tandem_api::condition::Condition;
 use tandem_api::instances::{MemberStatus, ServiceStatus};

@@ -1,5 +1,4 @@
-//! What has to be written about pods, volumes, claims and the services that point at one pod, so that they
-//! are as the latest plan has them. Pure: nothing when all is as it should be.
+//! Computes the patches that make pods, volumes, claims and Service selectors match the latest plan. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use tandem_plan::Request;
 use tandem_plan::outcome::GroupPlan;
 use tandem_plan::suffix::SUFFIX_RO;
 
-use super::difference::{Marks, Tie, content, metadata};
+use super::difference::{Entries, Tie, content, metadata};
 use super::failures::{Part, Target};
 use super::names::{
     self, POD, READER, REVISION, ROLE_PRIMARY, ROLE_REPLICA, instance_of_volume, pod_selector,
@@ -25,17 +24,16 @@ use super::sizes;
 use super::specification::Specification;
 use super::wanted::{Wanted, request_annotation};
 
-/// Where services point.
+/// Targets of the services.
 pub(super) type Services = BTreeMap<ServiceName, Vec<InstanceName>>;
 
 /// A change that is due.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Repair {
-    /// Of what.
     pub(super) target: Target,
     /// The object as it was seen.
     pub(super) live: ObjectMeta,
-    /// What to merge into it.
+    /// A JSON merge patch.
     pub(super) change: Value,
 }
 
@@ -65,13 +63,12 @@ impl Repair {
     }
 }
 
-fn present(labels: BTreeMap<String, String>) -> Marks {
+fn present(labels: BTreeMap<String, String>) -> Entries {
     let labels = labels.into_iter();
     labels.map(|(key, value)| (key, Some(value))).collect()
 }
 
-/// Services that do not select the pod that they should point at, and no other. That of the readers
-/// selects by a label.
+/// Returns patches for Services with a wrong selector. `-ro` is skipped, because it selects by a label.
 pub(super) fn services(
     wanted: &Wanted,
     targets: &Services,
@@ -106,22 +103,22 @@ pub(super) fn pods(
     let repair = |(name, pod): (&InstanceName, &Arc<Pod>)| {
         let group = wanted.instance(name)?.group;
         let live = &pod.metadata;
-        let mut marks = present(slot_labels(&wanted.valid.name, &group));
-        let mut annotations = Marks::new();
+        let mut entries = present(slot_labels(&wanted.valid.name, &group));
+        let mut annotations = Entries::new();
         let made_as = live.annotations.as_ref().and_then(|all| all.get(REVISION));
         let revision = specification.revision(name);
         if made_as.is_some_and(|made_as| revision.is_some_and(|is| is.whole == *made_as)) {
             let scheduling = &wanted.template(&group).scheduling;
-            marks.extend(present(scheduling.pod_labels.clone()));
+            entries.extend(present(scheduling.pod_labels.clone()));
             annotations = present(scheduling.pod_annotations.clone());
         }
-        marks.insert(POD.into(), Some(name.to_string()));
-        marks.insert(READER.into(), readers.contains(name).then(|| "true".into()));
+        entries.insert(POD.into(), Some(name.to_string()));
+        entries.insert(READER.into(), readers.contains(name).then(|| "true".into()));
         if let Some(role) = role(name, groups.iter().find(|plan| plan.group == group)) {
-            marks.insert(labels::ROLE.into(), Some(role.into()));
+            entries.insert(labels::ROLE.into(), Some(role.into()));
         }
         let owner = (&wanted.owner, Tie::Owned);
-        Repair::of_metadata("Pod", live, &metadata(live, &marks, annotations, owner))
+        Repair::of_metadata("Pod", live, &metadata(live, &entries, annotations, owner))
     };
     pods.iter().filter_map(repair).collect()
 }
@@ -150,10 +147,10 @@ pub(super) fn volumes(
         let group = groups.iter().find(|plan| plan.group == instance.group);
         let found = live.annotations.as_ref();
         let found = found.and_then(|all| all.get(labels::SERVER_ID));
-        let mut annotations = Marks::new();
+        let mut annotations = Entries::new();
         if let Some(group) = group.filter(|group| group.state.serving().is_some()) {
             let server_id = group.server_id.to_string();
-            // What holds the data of another group goes on saying so.
+            // Keep the annotation of a volume that holds the data of another group.
             if found.is_none_or(|found| *found == server_id) {
                 let epoch = group.state.epoch().map(|epoch| epoch.to_string());
                 annotations.insert(labels::SERVER_ID.into(), Some(server_id));
@@ -165,8 +162,8 @@ pub(super) fn volumes(
             ReclaimPolicy::Delete => Tie::Owned,
             ReclaimPolicy::Retain => Tie::Free,
         };
-        let marks = present(slot_labels(&wanted.valid.name, &instance.group));
-        let change = metadata(live, &marks, annotations, (&wanted.owner, tie));
+        let entries = present(slot_labels(&wanted.valid.name, &instance.group));
+        let change = metadata(live, &entries, annotations, (&wanted.owner, tie));
         let kind = "PersistentVolumeClaim";
         let storage = &wanted.template(&instance.group).storage;
         let resize = sizes::change(volume, storage).map(|size| {
@@ -189,8 +186,8 @@ pub(super) fn leases(wanted: &Wanted, leases: &BTreeMap<String, Arc<Lease>>) -> 
         let mut groups = wanted.valid.groups.iter();
         let group = groups.find(|group| names::claim(&wanted.valid.name, &group.name) == name)?;
         let live = &lease.metadata;
-        let marks = present(slot_labels(&wanted.valid.name, &group.name));
-        let change = metadata(live, &marks, Marks::new(), (&wanted.owner, Tie::Owned));
+        let entries = present(slot_labels(&wanted.valid.name, &group.name));
+        let change = metadata(live, &entries, Entries::new(), (&wanted.owner, Tie::Owned));
         Repair::of_metadata("Lease", live, &change)
     };
     leases.values().filter_map(repair).collect()

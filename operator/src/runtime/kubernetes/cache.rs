@@ -1,4 +1,4 @@
-//! What watches have brought, by resource: looking at one resource costs as much as that one has.
+//! Cache of watched objects, indexed by resource so that a lookup does not depend on the number of resources.
 //!
 //! Answers to our own writes go in, too, so that a round never plans from what it has just changed. An
 //! event that is older than what is there changes nothing.
@@ -6,24 +6,16 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, PoisonError, RwLock};
 
-use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::api::core::v1::{
-    Container, PersistentVolumeClaim, Pod, PodSpec, ResourceRequirements,
-};
-use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::Resource;
-use kube::api::DynamicObject;
 use tandem_api::labels;
 
-use super::names::{REPORTS_SUFFIX, instance_of_volume};
+use super::slim::Cached;
 
 /// A resource: its namespace and its name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
-    /// The namespace.
     pub namespace: String,
-    /// The name.
     pub name: String,
 }
 
@@ -36,8 +28,8 @@ impl Key {
         }
     }
 
-    /// The resource of an object: that which controls it, that of its name, or that of its label. A label
-    /// is what people change most easily.
+    /// Returns the resource of an object from its owner, its name or its label. The label is last because users
+    /// change it most easily.
     pub fn of<K: Resource + Cached>(object: &K) -> Option<Self> {
         let meta = object.meta();
         let is_resource = |owner: &&OwnerReference| {
@@ -60,12 +52,11 @@ impl std::fmt::Display for Key {
 
 type Objects<K> = BTreeMap<String, Entry<K>>;
 
-/// What is known under a name.
+/// State of an object name.
 #[derive(Debug)]
 enum Entry<K> {
     There(Arc<K>),
-    /// The object with this identity was gone at this version: an answer about it that comes late is no
-    /// news.
+    /// A tombstone, so that a late response does not restore the deleted object.
     Gone {
         uid: Option<String>,
         version: Option<u64>,
@@ -95,75 +86,6 @@ impl<K> Default for Cache<K> {
     }
 }
 
-/// An object as it is kept: there are thousands of them.
-pub trait Cached {
-    /// Drops what nobody here asks for.
-    fn slim(&mut self) {}
-
-    /// The resource that its name tells.
-    fn resource(&self) -> Option<String> {
-        None
-    }
-}
-
-impl Cached for Pod {
-    fn slim(&mut self) {
-        if let Some(spec) = &mut self.spec {
-            let limited = std::mem::take(&mut spec.containers).into_iter();
-            let limited = limited.filter_map(|container| {
-                let limits = container.resources.and_then(|resources| resources.limits)?;
-                let resources = ResourceRequirements {
-                    limits: Some(limits),
-                    ..ResourceRequirements::default()
-                };
-                Some(Container {
-                    resources: Some(resources),
-                    ..Container::default()
-                })
-            });
-            *spec = PodSpec {
-                node_name: spec.node_name.take(),
-                containers: limited.collect(),
-                ..PodSpec::default()
-            };
-        }
-    }
-}
-
-impl Cached for PersistentVolumeClaim {
-    fn resource(&self) -> Option<String> {
-        let instance = instance_of_volume(self.metadata.name.as_deref()?)?;
-        Some(instance.resource().to_string())
-    }
-}
-
-impl Cached for EndpointSlice {
-    fn slim(&mut self) {
-        for endpoint in &mut self.endpoints {
-            *endpoint = Endpoint {
-                target_ref: endpoint.target_ref.take(),
-                ..Endpoint::default()
-            };
-        }
-    }
-}
-
-impl Cached for Lease {}
-
-impl Cached for DynamicObject {
-    fn slim(&mut self) {
-        let Some(fields) = self.data.as_object_mut() else {
-            return;
-        };
-        fields.remove("status");
-        // Reports are written, and read once at the start: twenty of them are larger than all the rest.
-        let name = self.metadata.name.as_deref();
-        if name.is_some_and(|name| name.ends_with(REPORTS_SUFFIX)) {
-            fields.remove("data");
-        }
-    }
-}
-
 impl<K: Resource + Cached> Cache<K> {
     /// The objects of a resource, by name.
     pub fn of(&self, key: &Key) -> BTreeMap<String, Arc<K>> {
@@ -173,14 +95,12 @@ impl<K: Resource + Cached> Cache<K> {
             .collect()
     }
 
-    /// One object.
     pub fn get(&self, key: &Key, name: &str) -> Option<Arc<K>> {
         let objects = self.objects.read().unwrap_or_else(PoisonError::into_inner);
         objects.get(key)?.get(name)?.object().cloned()
     }
 
-    /// Takes an object, unless what is there is newer. Returns whether that is news. Who wrote which of
-    /// its fields is not kept: nobody asks, and it is the larger half.
+    /// Stores an object unless the cached version is at least as new. Returns whether it did.
     pub fn put(&self, key: &Key, mut object: K) -> bool {
         object.meta_mut().managed_fields = None;
         object.slim();
@@ -199,11 +119,12 @@ impl<K: Resource + Cached> Cache<K> {
         if is_old {
             return false;
         }
-        own.insert(name, Entry::There(Arc::new(object)));
+        // A clone has no spare capacity: the parser allocates four elements for a list of one.
+        own.insert(name, Entry::There(Arc::new(object.clone())));
         true
     }
 
-    /// Forgets the object with this metadata. One that was made later under the same name stays.
+    /// Removes an object, unless a newer one with the same name has replaced it.
     pub fn remove(&self, key: &Key, meta: &ObjectMeta) {
         let Some(name) = meta.name.as_deref() else {
             return;
@@ -221,7 +142,7 @@ impl<K: Resource + Cached> Cache<K> {
         }
     }
 
-    /// Forgets all of a resource that is not looked after any more and has nothing left.
+    /// Removes the tombstones of a deleted resource if it has no objects left.
     pub fn forget(&self, key: &Key) {
         let mut objects = self.objects.write().unwrap_or_else(PoisonError::into_inner);
         let is_empty = |own: &Objects<K>| own.values().all(|entry| entry.object().is_none());
@@ -230,7 +151,7 @@ impl<K: Resource + Cached> Cache<K> {
         }
     }
 
-    /// What a complete list of `namespace` (all when `None`) does not have.
+    /// Returns the cached objects that a complete list of `namespace` (all if `None`) lacks.
     pub fn missing(
         &self,
         namespace: Option<&str>,
@@ -252,8 +173,7 @@ impl<K: Resource + Cached> Cache<K> {
     }
 }
 
-/// Whether `new` tells more than `old`. Versions of one store only grow, also from one life of a name
-/// to the next.
+/// Whether `new` is a later version than `old`. Versions also increase when an object is recreated.
 fn is_newer<K: Resource>(new: &K, old: &K) -> bool {
     match (version_of(new.meta()), version_of(old.meta())) {
         (Some(new), Some(old)) => new > old,
@@ -267,7 +187,11 @@ fn version_of(meta: &ObjectMeta) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use k8s_openapi::api::core::v1::{
+        Container, PersistentVolumeClaim, Pod, PodSpec, ResourceRequirements,
+    };
     use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+    use kube::api::DynamicObject;
     use serde_json::json;
 
     use super::*;
@@ -385,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_belongs_to_who_controls_it_and_a_volume_to_whom_its_name_tells() {
+    fn an_object_belongs_to_its_controller_and_a_volume_to_the_resource_in_its_name() {
         let mut pod = pod("dm-a-0", "u", 1);
         pod.metadata.namespace = Some("ns".into());
         pod.metadata.labels = Some([(labels::RESOURCE.to_string(), "x".to_string())].into());

@@ -84,9 +84,7 @@ fn write(wanted: &Wanted, mut lease: Lease, step: &ClaimStep) -> Lease {
 /// The claims of one resource.
 #[derive(Debug)]
 pub struct Claims<'a> {
-    /// What is watched.
     pub world: &'a World,
-    /// Whose.
     pub wanted: &'a Wanted,
 }
 
@@ -124,7 +122,7 @@ impl Claims<'_> {
             .collect()
     }
 
-    /// The Lease of a group now; an error when it is somebody else's.
+    /// Reads the Lease of a group. Fails if it has another owner.
     async fn lease(&self, group: &GroupName) -> Result<Option<Lease>, Error> {
         let name = names::claim(&self.wanted.valid.name, group);
         let found = self.api().get_opt(&name).await;

@@ -1,8 +1,7 @@
-//! What has to be merged into an object so that it is as it is wanted. Pure.
+//! Computes merge patches from the live state to the desired state. Pure.
 //!
-//! What others add is left alone: labels, annotations, and fields that the API server fills in. Three
-//! things are exact: selectors, lists, and the specifications of budgets and policies; something more in
-//! them makes another object of it.
+//! Additional labels, annotations and defaulted fields are preserved. Selectors, lists, and the specifications of
+//! budgets and policies must match exactly, because an addition changes their meaning.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +14,7 @@ use tandem_api::labels::OWNER;
 pub(super) const STATED: &str = "tandem.dev/stated";
 
 /// Labels or annotations by key; `None` for one that must not be there.
-pub(super) type Marks = BTreeMap<String, Option<String>>;
+pub(super) type Entries = BTreeMap<String, Option<String>>;
 
 /// Whether an object goes with its resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,8 +28,8 @@ pub(super) enum Tie {
 /// Returns what to merge into the metadata of `live`; empty when nothing is missing.
 pub(super) fn metadata(
     live: &ObjectMeta,
-    labels: &Marks,
-    mut annotations: Marks,
+    labels: &Entries,
+    mut annotations: Entries,
     (owner, tie): (&OwnerReference, Tie),
 ) -> Map<String, Value> {
     annotations.insert(OWNER.into(), Some(owner.uid.clone()));
@@ -62,7 +61,11 @@ pub(super) fn metadata(
 }
 
 /// Adds to `wanted` what the specification stated once for an object, and states no longer.
-pub(super) fn take_away_unstated(live: &ObjectMeta, labels: &mut Marks, annotations: &mut Marks) {
+pub(super) fn take_away_unstated(
+    live: &ObjectMeta,
+    labels: &mut Entries,
+    annotations: &mut Entries,
+) {
     let stated = live.annotations.as_ref().and_then(|all| all.get(STATED));
     for word in stated.into_iter().flat_map(|text| text.split(' ')) {
         match word.split_once(':') {
@@ -144,7 +147,7 @@ fn is_empty(value: &Value) -> bool {
 mod tests {
     use super::*;
 
-    fn marks(pairs: &[(&str, &str)]) -> Marks {
+    fn entries(pairs: &[(&str, &str)]) -> Entries {
         let pair = |(key, value): &(&str, &str)| (key.to_string(), Some(value.to_string()));
         pairs.iter().map(pair).collect()
     }
@@ -165,13 +168,13 @@ mod tests {
         }))
         .unwrap();
         let own = owner("u", true);
-        let mut labels = marks(&[("role", "primary")]);
+        let mut labels = entries(&[("role", "primary")]);
         labels.insert("reader".into(), None);
-        let change = metadata(&live, &labels, Marks::new(), (&own, Tie::Owned));
+        let change = metadata(&live, &labels, Entries::new(), (&own, Tie::Owned));
         let wanted =
             json!({"labels": {"role": "primary"}, "ownerReferences": [owner("x", false), own]});
         assert_eq!(Value::Object(change), wanted);
-        let free = metadata(&live, &Marks::new(), Marks::new(), (&own, Tie::Free));
+        let free = metadata(&live, &Entries::new(), Entries::new(), (&own, Tie::Free));
         assert!(free.is_empty(), "{free:?}");
     }
 
@@ -183,7 +186,7 @@ mod tests {
             annotations: Some([(OWNER.to_string(), "u".to_string())].into()),
             ..ObjectMeta::default()
         };
-        let change = |tie| metadata(&live, &Marks::new(), Marks::new(), (&own, tie));
+        let change = |tie| metadata(&live, &Entries::new(), Entries::new(), (&own, tie));
         assert!(change(Tie::Owned).is_empty());
         assert_eq!(
             Value::Object(change(Tie::Free)),
@@ -199,10 +202,10 @@ mod tests {
             annotations: Some([(STATED.to_string(), stated)].into()),
             ..ObjectMeta::default()
         };
-        let (mut labels, mut annotations) = (marks(&[("team", "x")]), Marks::new());
+        let (mut labels, mut annotations) = (entries(&[("team", "x")]), Entries::new());
         take_away_unstated(&live, &mut labels, &mut annotations);
-        assert_eq!(labels, marks(&[("team", "x")]));
-        assert_eq!(annotations, Marks::from([("a.b/c".to_string(), None)]));
+        assert_eq!(labels, entries(&[("team", "x")]));
+        assert_eq!(annotations, Entries::from([("a.b/c".to_string(), None)]));
     }
 
     #[test]

@@ -8,8 +8,8 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use tandem_api::{InstanceName, ServiceName};
 use tandem_plan::{Obstacle, ObstacleKind};
 
-/// Label of a slice: the service that it is of.
-const SERVICE: &str = "kubernetes.io/service-name";
+use super::names::SLICE_SERVICE;
+
 /// How long `EndpointSlices` may lag behind a Service before that is reported. Usually they take milliseconds.
 const SLICE_DELAY_MAX: Duration = Duration::from_secs(2);
 
@@ -59,7 +59,7 @@ fn is_missing(
     let is_of_service = |slice: &&Arc<EndpointSlice>| {
         let labels = slice.metadata.labels.as_ref();
         labels
-            .and_then(|labels| labels.get(SERVICE))
+            .and_then(|labels| labels.get(SLICE_SERVICE))
             .map(String::as_str)
             == Some(service.as_str())
     };
@@ -90,14 +90,14 @@ mod tests {
             )
             .collect();
         let slice = serde_json::from_value(json!({
-            "metadata": {"name": "dm-rw-x", "labels": {SERVICE: "dm-rw"}},
+            "metadata": {"name": "dm-rw-x", "labels": {SLICE_SERVICE: "dm-rw"}},
             "addressType": "IPv4", "endpoints": endpoints,
         }));
         [("dm-rw-x".to_string(), Arc::new(slice.unwrap()))].into()
     }
 
     #[test]
-    fn slices_that_do_not_follow_are_told_of_after_a_while() {
+    fn slices_that_do_not_follow_are_reported_after_a_while() {
         let service = ServiceName::parse("dm-rw").unwrap();
         let (a, b) = ("dm-a-0", "dm-b-0");
         let (a, b) = (
@@ -106,26 +106,30 @@ mod tests {
         );
         let begun = Instant::now();
         let mut endpoints = Endpoints::default();
-        let mut is_told = |target, slices: &_, after: Duration| {
+        let mut is_reported = |target, slices: &_, after: Duration| {
             let told = endpoints.obstacle(&service, target, slices, begun + after);
             told.is_some()
         };
         let stale = slices(&["dm-a-0"]);
-        assert!(!is_told(Some(&a), &stale, Duration::ZERO));
+        assert!(!is_reported(Some(&a), &stale, Duration::ZERO));
         assert!(
-            !is_told(Some(&b), &stale, Duration::ZERO),
+            !is_reported(Some(&b), &stale, Duration::ZERO),
             "it has just moved"
         );
-        assert!(is_told(Some(&b), &stale, SLICE_DELAY_MAX));
-        assert!(!is_told(Some(&b), &slices(&["dm-b-0"]), SLICE_DELAY_MAX));
-        assert!(!is_told(Some(&b), &stale, SLICE_DELAY_MAX), "counted anew");
+        assert!(is_reported(Some(&b), &stale, SLICE_DELAY_MAX));
+        assert!(!is_reported(
+            Some(&b),
+            &slices(&["dm-b-0"]),
+            SLICE_DELAY_MAX
+        ));
         assert!(
-            !is_told(Some(&b), &BTreeMap::new(), 3 * SLICE_DELAY_MAX),
+            !is_reported(Some(&b), &stale, SLICE_DELAY_MAX),
+            "the delay restarts"
+        );
+        assert!(
+            !is_reported(Some(&b), &BTreeMap::new(), 3 * SLICE_DELAY_MAX),
             "not seen"
         );
-        assert!(
-            !is_told(None, &stale, 9 * SLICE_DELAY_MAX),
-            "it points at nobody"
-        );
+        assert!(!is_reported(None, &stale, 9 * SLICE_DELAY_MAX), "no target");
     }
 }

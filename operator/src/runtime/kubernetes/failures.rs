@@ -8,7 +8,7 @@ use tandem_plan::{Obstacle, ObstacleKind};
 
 use crate::error::{Error, sentence};
 
-/// What is written of an object. Each part is tried by itself: one that is refused holds up no other.
+/// The part of an object that a write changes. Parts are retried independently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
     /// All that the specification says of it.
@@ -23,14 +23,12 @@ pub enum Part {
     Reports,
 }
 
-/// What a write is for.
+/// The target of a write.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Target {
     /// Kind of the object.
     pub kind: &'static str,
-    /// Its name.
     pub name: String,
-    /// What of it.
     pub part: Part,
 }
 
@@ -42,7 +40,7 @@ impl fmt::Display for Target {
 
 impl Target {
     /// Longest rest between two tries. Clients wait for a selector, and drains for a label.
-    fn rest_max(&self) -> Duration {
+    fn backoff_max(&self) -> Duration {
         match self.part {
             Part::Metadata | Part::Selector => Duration::from_secs(1),
             Part::Whole | Part::Size | Part::Reports => Duration::from_secs(15),
@@ -51,14 +49,13 @@ impl Target {
 }
 
 /// Rest after a first failure; doubled with each that follows.
-const REST_MIN: Duration = Duration::from_millis(100);
-/// So many successful writes in a row need no rest between them. With more, somebody undoes them again and
-/// again, and the rest grows.
-const WITHOUT_REST: u32 = 30;
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+/// Consecutive successful writes without backoff. More than this means that another controller keeps reverting them.
+const WITHOUT_BACKOFF: u32 = 30;
 /// Writes of a target follow each other when no more than this lies between them.
 const MEMORY: Duration = Duration::from_mins(1);
-/// A failure is told after so many writes in a row.
-const TOLD_AFTER: u32 = 6;
+/// Consecutive failures after which the status reports them.
+const REPORT_AFTER: u32 = 6;
 
 /// The latest writes of one resource.
 #[derive(Debug, Default)]
@@ -95,28 +92,28 @@ impl Failures {
         latest.error = error;
     }
 
-    /// When a target may be written again; `None` when it may be now.
-    pub fn rests_until(&self, target: &Target, now: Instant) -> Option<Instant> {
+    /// Returns the end of the backoff for a target, if any.
+    pub fn backoff_until(&self, target: &Target, now: Instant) -> Option<Instant> {
         let latest = self.latest.get(target)?;
         let times = match latest.failures {
-            0 => latest.count.saturating_sub(WITHOUT_REST),
+            0 => latest.count.saturating_sub(WITHOUT_BACKOFF),
             failures => 1 << (failures - 1).min(16),
         };
-        let until = latest.at + (REST_MIN * times).min(target.rest_max());
+        let until = latest.at + (BACKOFF_MIN * times).min(target.backoff_max());
         (until > now).then_some(until)
     }
 
-    /// What stands in the way for longer than a moment.
+    /// Returns the persistent failures.
     pub fn obstacles(&self, now: Instant) -> Vec<Obstacle> {
         let lasts = |latest: &&Latest| {
             let kind = latest.error.as_ref().map(|error| error.kind);
             now - latest.at < MEMORY
-                && (latest.failures >= TOLD_AFTER || kind != Some(ObstacleKind::WriteFailed))
+                && (latest.failures >= REPORT_AFTER || kind != Some(ObstacleKind::WriteFailed))
         };
         let errors = self.latest.values().filter(lasts);
         let mut obstacles: Vec<Obstacle> =
             errors.filter_map(|latest| latest.error.clone()).collect();
-        // Of the parts of one object each may say the same, and so do all volumes of one class.
+        // Several parts of an object, or all volumes of a class, can fail with the same message.
         obstacles.sort_by(|a, b| (a.kind, &a.message).cmp(&(b.kind, &b.message)));
         obstacles.dedup_by(|a, b| {
             a.kind == b.kind && (a.kind == ObstacleKind::VolumeNotResized || a.message == b.message)
@@ -126,7 +123,7 @@ impl Failures {
 }
 
 fn obstacle(target: &Target, error: &Error) -> Obstacle {
-    let is_door = target.kind == "Service" && target.name.ends_with("-rw");
+    let is_rw = target.kind == "Service" && target.name.ends_with("-rw");
     let (kind, message) = match (error, target.part) {
         (Error::NameTaken { .. }, _) => {
             let remedy = "Delete or rename it, or give this resource another name.";
@@ -150,7 +147,7 @@ fn obstacle(target: &Target, error: &Error) -> Obstacle {
     Obstacle {
         kind,
         message,
-        cuts_off: is_door && (kind == ObstacleKind::NameTaken || target.part == Part::Selector),
+        cuts_off: is_rw && (kind == ObstacleKind::NameTaken || target.part == Part::Selector),
     }
 }
 
@@ -185,17 +182,17 @@ mod tests {
         let whole = target("Service", "dm-rw", Part::Whole);
         let mut failures = Failures::default();
         let failed = Err(&Error::NotStored);
-        assert_eq!(failures.rests_until(&selector, begun), None);
+        assert_eq!(failures.backoff_until(&selector, begun), None);
         for _ in 0..3 {
             failures.note(selector.clone(), failed, begun);
         }
         assert_eq!(
-            failures.rests_until(&selector, begun),
+            failures.backoff_until(&selector, begun),
             Some(begun + ms(400))
         );
-        assert_eq!(failures.rests_until(&selector, begun + ms(400)), None);
+        assert_eq!(failures.backoff_until(&selector, begun + ms(400)), None);
         assert_eq!(
-            failures.rests_until(&whole, begun),
+            failures.backoff_until(&whole, begun),
             None,
             "each part by itself"
         );
@@ -204,16 +201,16 @@ mod tests {
             failures.note(whole.clone(), failed, begun);
         }
         assert_eq!(
-            failures.rests_until(&selector, begun),
+            failures.backoff_until(&selector, begun),
             Some(begun + ms(1000))
         );
         assert_eq!(
-            failures.rests_until(&whole, begun),
+            failures.backoff_until(&whole, begun),
             Some(begun + ms(15_000))
         );
         failures.note(selector.clone(), Ok(()), begun);
         failures.note(selector.clone(), failed, begun + ms(1));
-        let next = failures.rests_until(&selector, begun + ms(1));
+        let next = failures.backoff_until(&selector, begun + ms(1));
         assert_eq!(next, Some(begun + ms(101)), "after a success");
     }
 
@@ -222,24 +219,27 @@ mod tests {
         let begun = Instant::now();
         let budget = target("PodDisruptionBudget", "dm-primary", Part::Whole);
         let mut failures = Failures::default();
-        for _ in 0..WITHOUT_REST {
+        for _ in 0..WITHOUT_BACKOFF {
             failures.note(budget.clone(), Ok(()), begun);
-            assert_eq!(failures.rests_until(&budget, begun), None);
+            assert_eq!(failures.backoff_until(&budget, begun), None);
         }
         for _ in 0..5 {
             failures.note(budget.clone(), Ok(()), begun);
         }
-        assert_eq!(failures.rests_until(&budget, begun), Some(begun + ms(500)));
+        assert_eq!(
+            failures.backoff_until(&budget, begun),
+            Some(begun + ms(500))
+        );
         failures.note(budget.clone(), Ok(()), begun + MEMORY);
         assert_eq!(
-            failures.rests_until(&budget, begun + MEMORY),
+            failures.backoff_until(&budget, begun + MEMORY),
             None,
             "a quiet minute"
         );
     }
 
     #[test]
-    fn a_taken_name_is_told_at_once_and_other_failures_when_they_last() {
+    fn a_taken_name_is_reported_at_once_and_other_failures_when_they_last() {
         let now = Instant::now();
         let mut failures = Failures::default();
         failures.note(
@@ -258,7 +258,7 @@ mod tests {
             one.message
                 .starts_with("Service `dm-a` belongs to Deployment web, and is left alone.")
         );
-        for _ in 1..TOLD_AFTER {
+        for _ in 1..REPORT_AFTER {
             failures.note(budget.clone(), Err(&Error::NotStored), now);
         }
         assert_eq!(failures.obstacles(now).len(), 2);

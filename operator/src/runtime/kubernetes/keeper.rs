@@ -38,11 +38,11 @@ pub struct Keeper {
     running: BTreeMap<Id, Target>,
 }
 
-/// One write.
 #[derive(Debug)]
 enum Write {
-    Merge(Repair),
-    Create(Child),
+    Merge(Box<Repair>),
+    /// The object is built when the write has its permit, since thousands can be queued.
+    Create,
     Delete(Arc<DynamicObject>),
 }
 
@@ -88,13 +88,13 @@ impl Keeper {
         if wanted.valid.pause {
             return next;
         }
-        // Those of the latest plan first: clients wait for them.
+        // Start the writes of the latest plan first, because clients wait for them.
         let planned = self.runtime.take_due().into_iter();
         for repair in planned {
             self.begin(
                 &wanted,
                 repair.target.clone(),
-                Write::Merge(repair),
+                Write::Merge(Box::new(repair)),
                 &mut next,
             );
         }
@@ -108,7 +108,7 @@ impl Keeper {
         if self.running.values().any(|running| *running == target) {
             return;
         }
-        if let Some(until) = self.runtime.writes().rests_until(&target) {
+        if let Some(until) = self.runtime.writes().backoff_until(&target) {
             *next = until.min(*next);
             return;
         }
@@ -133,7 +133,7 @@ impl Keeper {
         self.running.insert(id, target);
     }
 
-    /// What differs of the objects beside pods, volumes and claims.
+    /// Returns the writes that objects other than pods, volumes and claims need.
     fn differences(&self, wanted: &Wanted) -> Vec<(Target, Write)> {
         let world = self.runtime.world();
         let all = children(wanted);
@@ -149,7 +149,7 @@ impl Keeper {
             }
             let target = Target { kind, name, part };
             match live {
-                None => found.push((target, Write::Create(child.clone()))),
+                None => found.push((target, Write::Create)),
                 Some(live) => {
                     if let Some(change) = child.difference(&live, &wanted.owner) {
                         let live = live.metadata.clone();
@@ -158,7 +158,7 @@ impl Keeper {
                             live,
                             change,
                         };
-                        found.push((target, Write::Merge(repair)));
+                        found.push((target, Write::Merge(Box::new(repair))));
                     }
                 }
             }
@@ -202,7 +202,7 @@ impl Task {
             world.quiet_writes.acquire().await.ok()
         };
         let writes = self.runtime.writes();
-        let written = timeout(WRITE_TIMEOUT, self.write(write)).await;
+        let written = timeout(WRITE_TIMEOUT, Box::pin(self.write(write))).await;
         let Err(error) = written.unwrap_or_else(|_| {
             let (kind, name) = (self.target.kind, self.target.name.clone());
             writes.noted(&self.target, Err(Error::NoAnswer { kind, name }))
@@ -222,9 +222,14 @@ impl Task {
         let writes = self.runtime.writes();
         let resource = &wanted.key;
         match write {
-            Write::Create(child) => {
+            Write::Create => {
+                let is_target =
+                    |child: &Child| child.kind == target.kind && child.name() == target.name;
+                let Some(child) = children(wanted).into_iter().find(is_target) else {
+                    return Ok(());
+                };
                 writes.create(wanted, target, child.value).await?;
-                tracing::info!(%resource, %target, "made");
+                tracing::info!(%resource, %target, "object created");
             }
             Write::Merge(repair) => {
                 writes

@@ -1,18 +1,15 @@
-//! How far the first lists of what is watched are, each namespace by itself: one that cannot be listed
-//! holds up no other.
+//! Progress of the initial lists by namespace, so that an inaccessible namespace blocks no other.
 
 use std::sync::{PoisonError, RwLock};
 
 use tokio::sync::watch;
 
-/// How far a first list is.
+/// Progress of an initial list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Listing {
-    /// It is awaited.
     Pending,
     /// The API server refuses it: the namespace is gone, or the rights in it.
     Refused,
-    /// It is complete.
     Done,
 }
 

@@ -7,14 +7,14 @@ use std::time::Instant;
 use tandem_api::InstanceName;
 use tandem_plan::Process;
 
-use super::seen::{Doing, SeenPod};
+use super::seen::{RunState, SeenPod};
 use crate::runtime::Seen;
 
 /// Current run of a container. Times are from the local clock, since the clocks of nodes differ.
 #[derive(Debug)]
 struct Life {
     number: u64,
-    doing: Doing,
+    doing: RunState,
     since: Instant,
     /// Whether it was already running when the operator first saw it.
     ran_before: bool,
@@ -45,7 +45,7 @@ impl Lives {
             number: life,
             doing: doing.clone(),
             since: now,
-            ran_before: doing != Doing::Pending,
+            ran_before: doing != RunState::Pending,
             settings: BTreeMap::new(),
         });
         if note.number != life {
@@ -59,18 +59,18 @@ impl Lives {
         }
         let age_ms = now.duration_since(note.since).as_millis() as u64;
         let process = match doing {
-            Doing::Running => Process::Running { age_ms },
-            Doing::Pending => {
+            RunState::Running => Process::Running { age_ms },
+            RunState::Pending => {
                 // The container does not listen yet.
                 address.host.clear();
                 Process::Running { age_ms }
             }
-            Doing::Ended { how } => Process::Exited {
+            RunState::Ended { how } => Process::Exited {
                 age_ms,
                 quick_exits: restarts,
                 how,
             },
-            Doing::Unknown => Process::Unknown,
+            RunState::Unknown => Process::Unknown,
         };
         Seen {
             process,

@@ -42,11 +42,11 @@ pub struct KubernetesRuntime {
     access: RwLock<Access>,
     lives: Lives,
     answered: Answered,
-    /// Where the latest plan wants services to point.
+    /// Service targets of the latest plan.
     targets: Mutex<Option<Services>>,
     routes: Routes,
     endpoints: Mutex<Endpoints>,
-    /// What is due after the latest round.
+    /// Pending patches of the latest reconcile.
     due: Mutex<Vec<Repair>>,
     changed: Arc<Notify>,
     /// Wakes who writes what is due.
@@ -92,12 +92,11 @@ impl KubernetesRuntime {
             .clone()
     }
 
-    /// What is wanted now.
+    /// Returns the desired state.
     pub fn wanted(&self) -> Arc<Wanted> {
         self.specification().wanted
     }
 
-    /// What is watched.
     pub fn world(&self) -> &Arc<World> {
         &self.world
     }
@@ -202,7 +201,7 @@ impl Runtime for KubernetesRuntime {
         Ok(Claims { world, wanted }.seen())
     }
 
-    async fn claims_afresh(&self) -> Result<BTreeMap<GroupName, Claim>, Error> {
+    async fn claims_uncached(&self) -> Result<BTreeMap<GroupName, Claim>, Error> {
         let (world, wanted) = (&self.world, &*self.wanted());
         Claims { world, wanted }.fresh().await
     }
@@ -251,15 +250,17 @@ impl Runtime for KubernetesRuntime {
     }
 
     async fn start(&self, instance: &DesiredInstance) -> Result<(), Error> {
-        self.pod_actions(&self.wanted()).start(instance).await
+        let _permit = self.world.pod_starts.acquire().await.ok();
+        // Boxed, because the future holds a whole pod and would enlarge the task of every step.
+        Box::pin(self.pod_actions(&self.wanted()).start(instance)).await
     }
 
     async fn restart(&self, instance: &DesiredInstance) -> Result<(), Error> {
-        self.pod_actions(&self.wanted()).restart(instance).await
+        Box::pin(self.pod_actions(&self.wanted()).restart(instance)).await
     }
 
     async fn replace(&self, instance: &DesiredInstance) -> Result<(), Error> {
-        self.pod_actions(&self.wanted()).replace(instance).await
+        Box::pin(self.pod_actions(&self.wanted()).replace(instance)).await
     }
 
     async fn stop(&self, instance: &InstanceName) -> Result<(), Error> {

@@ -49,8 +49,10 @@ pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 /// Label of a pod: its own name, by which a service selects one and no other in a single write.
 pub const POD: &str = "tandem.dev/pod";
-/// What a service selects that points at nobody; no instance has such a name.
-pub const NOBODY: &str = "nobody";
+/// Label of an `EndpointSlice` with the name of its Service.
+pub const SLICE_SERVICE: &str = "kubernetes.io/service-name";
+/// Selector value of a Service without a target. No instance has this name.
+pub const NO_POD: &str = "nobody";
 
 const NAME: &str = "app.kubernetes.io/name";
 const INSTANCE: &str = "app.kubernetes.io/instance";
@@ -85,7 +87,7 @@ pub fn pod_selector(
     pod: Option<&InstanceName>,
 ) -> BTreeMap<String, String> {
     let mut labels = selector(resource);
-    labels.insert(POD.into(), pod.map_or(NOBODY, InstanceName::as_str).into());
+    labels.insert(POD.into(), pod.map_or(NO_POD, InstanceName::as_str).into());
     labels
 }
 
@@ -129,7 +131,7 @@ pub fn failovers(resource: &ResourceName) -> String {
     format!("{resource}{REPORTS_SUFFIX}")
 }
 
-/// Where a service is reached inside the cluster.
+/// Returns the address of a Service inside the cluster.
 pub fn service_address(service: &ServiceName, namespace: &str) -> String {
     format!("{service}.{namespace}.svc:{PORT_REDIS}")
 }

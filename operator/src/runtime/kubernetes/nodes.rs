@@ -1,11 +1,11 @@
-//! What is kept of nodes, and what of them decides anything. Pure.
+//! The state of nodes that affects planning. Pure.
 
 use k8s_openapi::api::core::v1::Node;
 
-/// What of a node decides anything.
+/// The state of a node that affects planning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeView {
-    /// Its kubelet reports, and says that all is well.
+    /// Whether its kubelet reports.
     pub reports: bool,
     /// No new pods are placed there.
     pub cordoned: bool,
@@ -38,16 +38,4 @@ impl NodeView {
                 }),
         }
     }
-}
-
-/// A node without what nobody here asks for.
-pub(super) fn slim(mut node: Node) -> Node {
-    node.metadata.managed_fields = None;
-    node.metadata.annotations = None;
-    if let Some(status) = &mut node.status {
-        status.images = None;
-        status.volumes_attached = None;
-        status.volumes_in_use = None;
-    }
-    node
 }

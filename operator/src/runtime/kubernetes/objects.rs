@@ -1,4 +1,4 @@
-//! What is wanted as objects: pure builders, one file per concern.
+//! The desired Kubernetes objects: pure builders, one file per concern.
 
 pub mod children;
 mod meta;

@@ -1,4 +1,4 @@
-//! Whose an object is. Pure.
+//! Ownership of objects. Pure.
 //!
 //! Names are first come, first served: an object that is not the resource's own is never written, even
 //! when its name is one that the resource needs.
@@ -11,12 +11,12 @@ use crate::error::Error;
 
 /// Checks that an object is the resource's own.
 ///
-/// Its own are those that it controls, by owner reference. An object without a controller is its own, too,
-/// when an annotation or the labels of a retained volume say so.
+/// A resource owns the objects that it controls by owner reference. It also owns an object without a controller if
+/// an annotation, or the labels of a retained volume, name the resource.
 ///
 /// # Errors
 /// [`Error::FormerObject`] when it belonged to a deleted resource of the same name, and is about to go;
-/// [`Error::NameTaken`] when it is anybody else's.
+/// [`Error::NameTaken`] when it has any other owner.
 pub fn check(kind: &str, meta: &ObjectMeta, wanted: &Wanted) -> Result<(), Error> {
     let (kind, name) = (kind.to_string(), meta.name.clone().unwrap_or_default());
     let own = &wanted.owner;
@@ -65,7 +65,7 @@ mod tests {
 
     use super::*;
 
-    /// What is said of an object with this metadata by a resource `dm` with the identity `u`.
+    /// Checks this metadata for a resource `dm` with the uid `u`.
     fn said(meta: Value) -> String {
         let mut object = DoubleMaster::new("dm", serde_json::from_str("{}").unwrap());
         object.metadata.namespace = Some("ns".into());
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_or_somebody_else_controls_is_not() {
+    fn objects_with_another_or_no_controller_are_foreign() {
         let labels = json!({"tandem.dev/resource": "dm", "app.kubernetes.io/managed-by": "tandem"});
         assert!(said(json!({})).contains("was not made by the operator"));
         assert!(said(json!({"labels": labels})).contains("was not made"));

@@ -35,22 +35,22 @@ use crate::view::Announcer;
 /// Looked at again after this long when nothing woke it.
 const IDLE: Duration = Duration::from_mins(5);
 /// After a failure, or while an instance still has an old password.
-const AGAIN: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
 /// Older passwords that are still tried.
 const KEPT_MAX: usize = 3;
 
-/// How long the old password is good, too, once all instances have the new one.
+/// Time for which the old password stays valid after all instances have the new one.
 const BOTH: Duration = Duration::from_mins(1);
 
-/// How far a change of the password is.
+/// Progress of a password rotation.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 enum Change {
     /// All instances have the present one.
     #[default]
     None,
-    /// They are being told.
-    Telling,
+    /// The instances are receiving the new password.
+    Distributing,
     /// All have it, and still take the old one.
     Both { since: Instant },
 }
@@ -79,17 +79,17 @@ impl Passwords {
         changed: Arc<Notify>,
     ) {
         loop {
-            let pause = match self.keep(&runtime, &announcer).await {
+            let pause = match Box::pin(self.keep(&runtime, &announcer)).await {
                 Ok(true) => IDLE,
-                Ok(false) => AGAIN,
+                Ok(false) => RETRY_DELAY,
                 Err(error) => {
                     let resource = &runtime.wanted().key;
                     tracing::warn!(%resource, error = %chain(&error), "failed to read the secrets, retrying");
-                    AGAIN
+                    RETRY_DELAY
                 }
             };
             if timeout(pause, changed.notified()).await.is_err() {
-                tracing::trace!("looking at the password again unasked");
+                tracing::trace!("periodic check of the password");
             }
         }
     }
@@ -135,7 +135,7 @@ impl Passwords {
                         since: Instant::now(),
                     };
                 } else {
-                    self.change = Change::Telling;
+                    self.change = Change::Distributing;
                     let line = format!(
                         "The password of {name} changed and is being applied to the instances."
                     );
@@ -154,17 +154,17 @@ impl Passwords {
         let setting = |key: &str, value: &str| (key.to_string(), value.to_string());
         if !self.is_given {
             let give = [setting("masterauth", present)];
-            self.is_given = tell_all(runtime, &give).await;
+            self.is_given = configure_all(runtime, &give).await;
         }
         match self.change {
-            Change::Telling => {
+            Change::Distributing => {
                 let old = self.known.get(1).map_or("", String::as_str);
                 let take = [
                     setting("requirepass", present),
                     setting("requirepass-previous", old),
                 ];
                 let give = [setting("masterauth", present)];
-                if tell_all(runtime, &take).await && tell_all(runtime, &give).await {
+                if configure_all(runtime, &take).await && configure_all(runtime, &give).await {
                     let line = "all instances use the new password";
                     announcer.event(&Event::new(Reason::PasswordChanged, line));
                     self.change = Change::Both {
@@ -174,7 +174,7 @@ impl Passwords {
             }
             Change::Both { since } if since.elapsed() >= BOTH => {
                 let forget = [setting("requirepass-previous", "")];
-                if tell_all(runtime, &forget).await {
+                if configure_all(runtime, &forget).await {
                     self.change = Change::None;
                 }
             }
@@ -229,7 +229,7 @@ fn generated(wanted: &Wanted, name: &str, key: &str) -> Result<Secret, Error> {
             name: Some(name.into()),
             namespace: Some(wanted.key.namespace.clone()),
             labels: Some(resource_labels(&wanted.valid.name)),
-            // Data that stay need the password that people know.
+            // Retained data keeps its password.
             owner_references: (wanted.valid.reclaim_policy == ReclaimPolicy::Delete)
                 .then(|| vec![wanted.owner.clone()]),
             ..ObjectMeta::default()
@@ -240,7 +240,7 @@ fn generated(wanted: &Wanted, name: &str, key: &str) -> Result<Secret, Error> {
 }
 
 /// Sets something on every running instance. Returns whether all have it.
-async fn tell_all(runtime: &KubernetesRuntime, settings: &[(String, String)]) -> bool {
+async fn configure_all(runtime: &KubernetesRuntime, settings: &[(String, String)]) -> bool {
     let access = runtime.access();
     let addresses = runtime
         .instances()
@@ -249,7 +249,7 @@ async fn tell_all(runtime: &KubernetesRuntime, settings: &[(String, String)]) ->
         .map(|seen| seen.address)
         .filter(|address| !address.host.is_empty());
     let settings: BTreeMap<String, String> = settings.iter().cloned().collect();
-    let tells = addresses.map(|address| {
+    let updates = addresses.map(|address| {
         let (settings, access) = (&settings, &access);
         async move {
             InstanceClient::connect_with_any(&address, access, COMMAND_TIMEOUT)
@@ -258,12 +258,12 @@ async fn tell_all(runtime: &KubernetesRuntime, settings: &[(String, String)]) ->
                 .await
         }
     });
-    let mut is_told = true;
-    for outcome in join_all(tells).await {
+    let mut is_complete = true;
+    for outcome in join_all(updates).await {
         if let Err(error) = outcome {
             tracing::warn!(error = %chain(&error), "failed to change the password, retrying");
-            is_told = false;
+            is_complete = false;
         }
     }
-    is_told
+    is_complete
 }

@@ -15,20 +15,20 @@ use super::names;
 use crate::error::{Error, chain};
 use crate::journal::{ReportStore, number_of};
 
-/// How many reports are kept.
+/// Number of reports to keep.
 const KEPT: usize = 20;
 /// A write that failed rests for this long at least.
-const AGAIN: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 type Pending = Arc<Mutex<BTreeMap<String, String>>>;
 
-/// Told of each report that is opened or closed.
-pub type Told = Arc<dyn Fn(&FailoverReport, bool) + Send + Sync>;
+/// Callback for each report that is opened or closed.
+pub type OnReport = Arc<dyn Fn(&FailoverReport, bool) + Send + Sync>;
 
-/// Where reports are put; a task of its own writes them.
+/// Stores reports in a `ConfigMap`, from a background task.
 pub struct ReportMap {
     name: String,
-    told: Told,
+    told: OnReport,
     open: Mutex<BTreeSet<String>>,
     pending: Pending,
     filled: Arc<Notify>,
@@ -46,7 +46,7 @@ impl ReportMap {
     /// The reports of a resource: where to put them, the latest, and the task that writes.
     pub async fn open(
         runtime: Arc<KubernetesRuntime>,
-        told: Told,
+        told: OnReport,
     ) -> Result<
         (
             Self,
@@ -136,18 +136,18 @@ impl Writer {
             if batch.is_empty() {
                 continue;
             }
-            if let Err(error) = self.write(&batch).await {
+            if let Err(error) = Box::pin(self.write(&batch)).await {
                 tracing::warn!(error = %chain(&error), "failed to write the failover report, retrying");
                 self.put_back(batch);
-                let rest = self.runtime.writes().rests_until(&self.target);
-                let until = rest.unwrap_or_else(Instant::now) + AGAIN;
+                let rest = self.runtime.writes().backoff_until(&self.target);
+                let until = rest.unwrap_or_else(Instant::now) + RETRY_DELAY;
                 tokio::time::sleep_until(until.into()).await;
                 self.filled.notify_one();
             }
         }
     }
 
-    /// For the next try, unless there is a newer word by now.
+    /// Queues reports for a retry, unless newer versions are queued.
     fn put_back(&self, batch: BTreeMap<String, String>) {
         let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
         for (name, text) in batch {

@@ -1,4 +1,4 @@
-//! Where nodes may send clients: to the targets of services, and for a while to those that they had.
+//! Tracks the instances to which nodes may route clients: current and recent targets of Services.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -10,7 +10,7 @@ use tandem_api::InstanceName;
 /// chance (the reflector's back-off in client-go), and sends clients to old targets until then.
 const NODES_LATE_MAX: Duration = Duration::from_mins(1);
 
-/// When each instance was seen last as the target of a service.
+/// The last time that each instance was the target of a Service.
 #[derive(Debug, Default)]
 pub(super) struct Routes {
     seen: Mutex<BTreeMap<InstanceName, Instant>>,

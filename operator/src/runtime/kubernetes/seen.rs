@@ -1,4 +1,4 @@
-//! What a pod and its node say, as the planner wants to hear it. Pure.
+//! Converts the status of a pod and its node to observations for the planner. Pure.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
@@ -9,16 +9,14 @@ use super::names::{CONTAINER, PORT_REDIS, REVISION, REVISION_PARTS};
 use super::nodes::NodeView;
 use super::trouble::{condition, ended, has_ended, trouble};
 
-/// What the container of a pod does.
+/// State of the container of a pod.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub enum Doing {
+pub enum RunState {
     /// It was not started yet.
     Pending,
-    /// It runs.
     Running,
     /// It ended, and the kubelet starts it again.
     Ended {
-        /// How.
         how: String,
     },
     /// Its node does not report.
@@ -28,15 +26,12 @@ pub enum Doing {
 /// A pod, seen.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SeenPod {
-    /// What its container does.
-    pub doing: Doing,
+    pub doing: RunState,
     /// Number of the container's life.
     pub life: u64,
-    /// How often it was restarted.
     pub restarts: u32,
-    /// Where it serves; without host before it has an address.
+    /// Client address. The host is empty until one is assigned.
     pub address: Address,
-    /// Where and how it stands.
     pub placement: Placement,
 }
 
@@ -56,7 +51,7 @@ pub fn look(
     let doing = if node_reports {
         doing(pod, container)
     } else {
-        Doing::Unknown
+        RunState::Unknown
     };
     SeenPod {
         life: life(pod, container),
@@ -77,23 +72,23 @@ pub fn look(
     }
 }
 
-fn doing(pod: &Pod, container: Option<&ContainerStatus>) -> Doing {
+fn doing(pod: &Pod, container: Option<&ContainerStatus>) -> RunState {
     if has_ended(pod) {
         let reason = pod.status.as_ref().and_then(|status| status.reason.clone());
         let how = reason.unwrap_or_else(|| "the pod ended".into());
-        return Doing::Ended { how };
+        return RunState::Ended { how };
     }
     let Some(container) = container else {
-        return Doing::Pending;
+        return RunState::Pending;
     };
     let state = container.state.as_ref();
     if state.is_some_and(|state| state.running.is_some()) {
-        return Doing::Running;
+        return RunState::Running;
     }
     let last = container.last_state.as_ref();
     match state.and_then(ended).or_else(|| last.and_then(ended)) {
-        Some(how) => Doing::Ended { how },
-        None => Doing::Pending,
+        Some(how) => RunState::Ended { how },
+        None => RunState::Pending,
     }
 }
 
@@ -113,17 +108,15 @@ fn life(pod: &Pod, container: Option<&ContainerStatus>) -> u64 {
     hasher.finish()
 }
 
-/// What the specification wants of a pod, as hashes.
+/// Hashes of the desired pod specification.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Revision {
-    /// Over everything.
     pub whole: String,
-    /// Over each part.
     pub parts: serde_json::Map<String, serde_json::Value>,
 }
 
 impl Revision {
-    /// What differs in a pod; `None` when nothing does.
+    /// Returns the outdated parts of a pod, if any.
     fn differs(&self, pod: &Pod) -> Option<String> {
         let annotations = pod.metadata.annotations.as_ref();
         let found = |key: &str| annotations.and_then(|all| all.get(key));
@@ -181,10 +174,13 @@ fn disruption(pod: &Pod) -> Option<String> {
 mod tests {
     use serde_json::json;
 
+    use super::super::slim::Cached as _;
     use super::*;
 
     fn pod(value: serde_json::Value) -> Pod {
-        serde_json::from_value(value).unwrap()
+        let mut pod: Pod = serde_json::from_value(value).unwrap();
+        pod.slim();
+        pod
     }
 
     fn running() -> Pod {
@@ -205,7 +201,7 @@ mod tests {
     #[test]
     fn a_restart_of_the_container_is_another_life() {
         let before = look(&running(), Some(Some(WELL)), None, &Revision::default());
-        assert_eq!(before.doing, Doing::Running);
+        assert_eq!(before.doing, RunState::Running);
         assert_eq!(before.address.to_string(), "10.0.0.1:6379");
         let mut after = running();
         let status = after
@@ -239,7 +235,7 @@ mod tests {
         let seen = look(&ended, Some(Some(WELL)), None, &Revision::default());
         assert_eq!(
             seen.doing,
-            Doing::Ended {
+            RunState::Ended {
                 how: "killed at its memory limit, signal 9".into()
             }
         );
@@ -254,15 +250,15 @@ mod tests {
         let pod = running();
         assert_eq!(
             look(&pod, Some(Some(lost)), None, &Revision::default()).doing,
-            Doing::Unknown
+            RunState::Unknown
         );
         assert_eq!(
             look(&pod, Some(None), None, &Revision::default()).doing,
-            Doing::Unknown
+            RunState::Unknown
         );
         assert_eq!(
             look(&pod, None, None, &Revision::default()).doing,
-            Doing::Running,
+            RunState::Running,
             "nodes not seen"
         );
     }

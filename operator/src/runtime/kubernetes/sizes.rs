@@ -31,7 +31,7 @@ pub(super) fn of_new<'a>(
     }
 }
 
-/// Tells that the specification wants less than the volumes have.
+/// Reports a requested size that is smaller than the existing volumes.
 pub(super) fn obstacle<'a>(
     volumes: impl Iterator<Item = &'a PersistentVolumeClaim>,
     storage: &Storage,
@@ -49,7 +49,7 @@ pub(super) fn obstacle<'a>(
     })
 }
 
-/// What the smallest volume really has.
+/// Returns the capacity of the smallest volume.
 fn smallest<'a>(volumes: impl Iterator<Item = &'a PersistentVolumeClaim>) -> Option<&'a str> {
     let size = |volume: &'a PersistentVolumeClaim| {
         let (asked, capacity) = sizes(volume)?;
@@ -65,7 +65,7 @@ fn smallest<'a>(volumes: impl Iterator<Item = &'a PersistentVolumeClaim>) -> Opt
     })
 }
 
-/// What a volume asks for, and what it has.
+/// Returns the requested size and the capacity of a volume.
 fn sizes(volume: &PersistentVolumeClaim) -> Option<(&str, Option<&str>)> {
     let resources = volume.spec.as_ref()?.resources.as_ref()?;
     let asked = &resources.requests.as_ref()?.get("storage")?.0;

@@ -1,4 +1,4 @@
-//! What is wanted, with what is computed from it once.
+//! The desired state with precomputed pod revisions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a pod's status says of a pod that does not run, by its cause. Pure.
+//! Diagnoses a pod that does not run from its status. Pure.
 
 use k8s_openapi::api::core::v1::{ContainerState, ContainerStatus, PersistentVolumeClaim, Pod};
 use tandem_plan::Trouble;
@@ -17,7 +17,7 @@ pub(super) fn has_ended(pod: &Pod) -> bool {
     matches!(phase, Some("Failed" | "Succeeded"))
 }
 
-/// How a container ended; `None` when it has not.
+/// Describes the exit of a container, if it has exited.
 pub(super) fn ended(state: &ContainerState) -> Option<String> {
     let end = state.terminated.as_ref()?;
     let by = match (end.signal, end.exit_code) {
@@ -43,7 +43,7 @@ pub(super) fn condition(pod: &Pod, kind: &str) -> Option<(bool, String)> {
     ))
 }
 
-/// What keeps a pod from running and does not pass by itself.
+/// Returns the persistent problem that keeps a pod from running.
 pub(super) fn trouble(
     pod: &Pod,
     container: Option<&ContainerStatus>,
@@ -83,7 +83,7 @@ pub(super) fn trouble(
     }
 }
 
-/// What the scheduler says, or the node that the instance's volume is bound to when that is the matter.
+/// Explains why a pod cannot be scheduled.
 fn unschedulable(message: &str, volume: Option<&PersistentVolumeClaim>) -> String {
     let name = volume.and_then(|volume| volume.metadata.name.as_deref());
     let annotations = volume.and_then(|volume| volume.metadata.annotations.as_ref());
@@ -114,18 +114,21 @@ fn memory_limit(pod: &Pod) -> Option<String> {
 mod tests {
     use serde_json::json;
 
+    use super::super::slim::Cached as _;
     use super::*;
 
     /// The trouble of a pod whose container waits, with how it ended last.
     fn trouble_of(waiting: &serde_json::Value, last: &serde_json::Value) -> String {
-        let pod = json!({"spec": {"containers": [
+        let mut pod = json!({"spec": {"containers": [
             {"name": "tandem", "resources": {"limits": {"memory": "160Mi"}}}]}});
         let container = json!({
             "name": "tandem", "image": "i", "imageID": "", "ready": false, "restartCount": 5,
             "state": {"waiting": waiting}, "lastState": {"terminated": last}});
-        let pod = serde_json::from_value(pod).unwrap();
-        let container: ContainerStatus = serde_json::from_value(container).unwrap();
-        let trouble = trouble(&pod, Some(&container), None);
+        pod["status"] = json!({"containerStatuses": [container]});
+        let mut pod: Pod = serde_json::from_value(pod).unwrap();
+        pod.slim();
+        let containers = pod.status.clone().unwrap().container_statuses.unwrap();
+        let trouble = trouble(&pod, containers.first(), None);
         trouble.map_or_else(String::new, |trouble| trouble.of(&["dm-a-0"]))
     }
 

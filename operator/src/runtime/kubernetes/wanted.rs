@@ -1,4 +1,4 @@
-//! What is wanted of one resource, settled once per version of its object.
+//! The desired state of a resource, computed once per version.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,11 +17,8 @@ use crate::server_config;
 /// Desired state of one resource of any kind.
 #[derive(Debug, Clone)]
 pub struct Wanted {
-    /// Which.
     pub key: Key,
-    /// Its kind.
     pub kind: &'static str,
-    /// The specification, checked.
     pub valid: Fleet,
     /// Makes what is built the resource's own.
     pub owner: OwnerReference,
@@ -31,10 +28,9 @@ pub struct Wanted {
     pub live: BTreeMap<String, String>,
     /// Configuration that a server takes at its start.
     pub at_start: BTreeMap<String, String>,
-    /// What servers refuse of spec.config, as sentences. While there is any, instances keep the
-    /// configuration that they have: a slip of the pen must not end the failover of a running resource.
+    /// Errors in `spec.config`. While there are any, instances keep their configuration, so that a typo does not
+    /// disable failover.
     pub refused_config: Option<String>,
-    /// What people asked for.
     pub requests: Vec<Request>,
 }
 
@@ -92,7 +88,7 @@ fn had_no_effect(key: &str, value: &str) -> bool {
     key == "protected-mode" || (is_read_only && value == "no")
 }
 
-/// What people asked for, as it stands on the object.
+/// Reads the user requests from the annotations.
 fn requests(meta: &ObjectMeta) -> Vec<Request> {
     let annotations = meta.annotations.as_ref();
     RequestKind::ALL

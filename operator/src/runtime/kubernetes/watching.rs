@@ -1,15 +1,16 @@
 //! The watches that fill the caches: one stream per kind and namespace, however many resources there are.
 //!
-//! Objects are selected by labels, which anybody can change. One that is no longer selected is looked up by
-//! its name: while it exists it stays in its cache, and the missing label shows there as a difference.
+//! Objects are selected by labels, which users can change. An object that is no longer selected is looked up by its
+//! name: while it exists it stays in its cache, and the missing label shows there as a difference.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
 use futures::TryStreamExt as _;
 use k8s_openapi::api::core::v1::{Node, Secret};
 use kube::core::PartialObjectMeta;
+use kube::runtime::reflector::{self, ObjectRef, store::Writer};
 use kube::runtime::watcher::{self, Event};
 use kube::runtime::{WatchStreamExt as _, watcher as watch};
 use kube::{Api, Resource, ResourceExt as _};
@@ -18,15 +19,15 @@ use tandem_api::labels;
 use tokio::sync::watch as latest;
 use tokio::task::JoinSet;
 
-use super::cache::{Cache, Cached, Key};
+use super::cache::{Cache, Key};
 use super::listing::Listing;
-use super::nodes::slim;
 use super::objects::children::KINDS;
+use super::slim::Cached;
 use super::world::{Scope, Wakes, World};
 use crate::error::chain;
 
-/// Objects in one part of a list: all of it is in memory, in three forms, until the next part is asked for.
-const LISTED_AT_ONCE: u32 = 50;
+/// Page size of lists. A page is in memory both as text and parsed, with all fields.
+pub const LISTED_AT_ONCE: u32 = 50;
 
 /// The watching tasks; they end with this value.
 #[derive(Debug, Default)]
@@ -76,7 +77,7 @@ impl World {
                     namespace: namespace.map(str::to_string),
                     api: |world, namespace, kind| world.api_of(&World::resource(kind), namespace),
                     cache: |world, kind| world.children.get(kind),
-                    // Where services point is planned.
+                    // Service targets are an input of the plan.
                     wakes: if kind == "Service" {
                         Wakes::Both
                     } else {
@@ -129,7 +130,7 @@ impl Watching {
             api: |world, namespace, _| world.api(namespace),
             cache,
             wakes,
-            // Where clients are sent is only compared with where they should be.
+            // Endpoints only affect the status.
             is_needed: K::KIND != "EndpointSlice",
             kind: K::KIND,
             listing: world.listings.add(namespace),
@@ -181,7 +182,7 @@ where
                     for (key, object) in cache.missing(self.namespace.as_deref(), &listed) {
                         self.not_selected(cache, &key, &object).await;
                     }
-                    listed.clear();
+                    listed = HashMap::new();
                     self.listing.send_replace(Listing::Done);
                 }
                 Event::Apply(object) => {
@@ -229,7 +230,7 @@ where
             let api = (self.api)(&self.world, Some(&key.namespace), self.kind);
             let found = api.get_opt(&object.name_any()).await;
             found.unwrap_or_else(|error| {
-                tracing::debug!(error = %chain(&error), "taken for deleted");
+                tracing::debug!(error = %chain(&error), "failed to read the object, assuming it was deleted");
                 None
             })
         };
@@ -255,70 +256,69 @@ fn is_refused(error: &watcher::Error) -> bool {
 impl Watching {
     fn spawn_secrets(&mut self, world: &Arc<World>, namespace: Option<&str>) {
         let listing = world.listings.add(namespace);
+        let api = world.api::<PartialObjectMeta<Secret>>(namespace);
+        let (store, writer) = reflector::store();
+        world.add_secrets(store);
         let world = Arc::clone(world);
-        let stream = watch(
-            world.api::<PartialObjectMeta<Secret>>(namespace),
-            watcher::Config::default(),
-        );
-        self.tasks.spawn(async move {
-            let mut stream = std::pin::pin!(stream.default_backoff());
-            loop {
-                let (secret, is_there) = match stream.try_next().await {
-                    Ok(Some(Event::InitApply(secret) | Event::Apply(secret))) => (secret, true),
-                    Ok(Some(Event::Delete(secret))) => (secret, false),
-                    Ok(Some(Event::Init)) => continue,
-                    Ok(Some(Event::InitDone)) => {
-                        listing.send_replace(Listing::Done);
-                        continue;
-                    }
-                    Ok(None) => return,
-                    Err(error) => {
-                        tracing::warn!(error = %chain(&error), "watch of Secrets failed, retrying");
-                        listing.send_replace(Listing::Done);
-                        continue;
-                    }
-                };
-                let key = Key::new(secret.namespace().unwrap_or_default(), secret.name_any());
-                let version = secret.metadata.resource_version.unwrap_or_default();
-                world.secret_changed(&key, is_there.then_some(version));
-            }
-        });
+        self.tasks
+            .spawn(reflect(api, writer, listing, move |secret| {
+                world.secret_changed(secret.map(|secret| &secret.metadata));
+            }));
     }
 
-    /// Nodes are a help, not a need: without access to them everything else goes on.
     fn spawn_nodes(&mut self, world: &Arc<World>) {
         let listing = world.listings.add(None);
-        let world = Arc::clone(world);
         let api: Api<Node> = Api::all(world.client.clone());
-        let stream = watch(api, watcher::Config::default());
-        self.tasks.spawn(async move {
-            let mut stream = std::pin::pin!(stream.default_backoff());
-            let mut next = BTreeMap::new();
-            loop {
-                match stream.try_next().await {
-                    Ok(Some(Event::Init)) => next.clear(),
-                    Ok(Some(Event::InitApply(node))) => {
-                        next.insert(node.name_any(), Arc::new(slim(node)));
-                    }
-                    Ok(Some(Event::InitDone)) => {
-                        world.take_nodes(std::mem::take(&mut next));
-                        listing.send_replace(Listing::Done);
-                    }
-                    Ok(Some(Event::Apply(node))) => {
-                        world.node_changed(&node.name_any(), Some(slim(node)));
-                    }
-                    Ok(Some(Event::Delete(node))) => world.node_changed(&node.name_any(), None),
-                    Ok(None) => return,
-                    Err(error) => {
-                        if listing.send_replace(Listing::Done) == Listing::Pending {
-                            tracing::warn!(
-                                error = %chain(&error),
-                                "nodes cannot be seen: cordons are not noticed until they can"
-                            );
-                        }
-                    }
+        let (store, writer) = reflector::store();
+        let world = Arc::clone(world);
+        self.tasks.spawn(reflect(api, writer, listing, move |_| {
+            world.nodes_changed(&store);
+        }));
+    }
+}
+
+/// Keeps a store up to date. Calls `changed` with each object that changes, and with `None` after a complete list.
+///
+/// The operator can work without these objects, so a failure does not delay its start.
+async fn reflect<K>(
+    api: Api<K>,
+    mut writer: Writer<K>,
+    listing: latest::Sender<Listing>,
+    changed: impl Fn(Option<&K>),
+) where
+    K: Resource<DynamicType = ()> + Cached + DeserializeOwned + Debug + Send + 'static,
+{
+    let store = writer.as_reader();
+    let stream = watch(api, watcher::Config::default().page_size(LISTED_AT_ONCE));
+    let mut stream = std::pin::pin!(stream.default_backoff().modify(K::slim));
+    let mut is_failing = false;
+    while let Some(event) = stream.try_next().await.transpose() {
+        let event = match event {
+            Ok(event) => event,
+            Err(error) => {
+                if !std::mem::replace(&mut is_failing, true) {
+                    let (kind, error) = (K::kind(&()), chain(&error));
+                    tracing::warn!(%kind, error, "watch failed, changes go unnoticed until a retry succeeds");
                 }
+                listing.send_replace(Listing::Done);
+                continue;
             }
-        });
+        };
+        is_failing &= matches!(event, Event::Init);
+        if let Event::Apply(object) = &event
+            && let Some(old) = store.get(&ObjectRef::from_obj(object))
+            && object.is_same(&old)
+        {
+            continue;
+        }
+        writer.apply_watcher_event(&event);
+        match &event {
+            Event::Apply(object) | Event::Delete(object) => changed(Some(object)),
+            Event::InitDone => {
+                changed(None);
+                listing.send_replace(Listing::Done);
+            }
+            Event::Init | Event::InitApply(_) => {}
+        }
     }
 }

@@ -1,33 +1,34 @@
-//! What is seen of the cluster: caches that the watches fill, and who is woken by their changes.
+//! The operator's view of the cluster: caches that the watches fill, and listeners for their changes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Debug;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{
-    ConfigMap, Node, PersistentVolumeClaim, Pod, Service, ServiceAccount,
+    ConfigMap, Node, PersistentVolumeClaim, Pod, Secret, Service, ServiceAccount,
 };
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::DynamicObject;
-use kube::core::{ApiResource, GroupVersionKind};
+use kube::core::{ApiResource, GroupVersionKind, PartialObjectMeta};
+use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 use tandem_api::labels;
 use tokio::sync::{Notify, Semaphore};
 
-use super::cache::{Cache, Cached, Key};
+use super::cache::{Cache, Key};
 use super::listing::Listings;
 use super::nodes::NodeView;
 use super::objects::children::KINDS;
+use super::slim::Cached;
 
 /// Namespaces whose resources are managed; all when empty.
 #[derive(Debug, Clone, Default)]
 pub struct Scope {
-    /// Their names.
     pub namespaces: Vec<String>,
 }
 
@@ -42,7 +43,7 @@ impl Scope {
     }
 }
 
-/// Who is woken by changes of a resource's objects.
+/// Notifications of changes to the objects of a resource.
 #[derive(Debug, Clone)]
 pub struct Listener {
     /// Woken by what a plan is made from: pods, volumes, claims, nodes.
@@ -55,7 +56,7 @@ pub struct Listener {
     pub secrets: Vec<String>,
 }
 
-/// Whom a kind wakes.
+/// The tasks that a change notifies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wakes {
     Plan,
@@ -63,30 +64,32 @@ pub(super) enum Wakes {
     Keeper,
 }
 
-/// Writes that nobody waits for and that are made at once, over all resources: the calls of a failover do
-/// not stand behind many others.
+/// Limit of concurrent background writes over all resources, so that they do not delay a failover.
 const QUIET_WRITES: usize = 8;
+/// Limit of pods that are created concurrently. The others wait before they build their manifests.
+const POD_STARTS: usize = 16;
 
-/// What is seen of the cluster.
+/// The operator's view of the cluster.
 pub struct World {
     /// The way to the API server.
     pub client: Client,
-    /// Pods of ours.
     pub pods: Cache<Pod>,
     /// Volume claims of ours.
     pub volumes: Cache<PersistentVolumeClaim>,
-    /// Claims.
     pub leases: Cache<Lease>,
-    /// Where the cluster sends clients of our services.
+    /// Endpoints of the managed Services.
     pub slices: Cache<EndpointSlice>,
-    /// What the operator applies and repairs, by kind.
+    /// All other managed objects, by kind.
     pub children: BTreeMap<&'static str, Cache<DynamicObject>>,
-    /// How far the first lists are.
+    /// Progress of the initial lists.
     pub(super) listings: Listings,
-    /// Permits of writes that nobody waits for.
+    /// Permits for background writes.
     pub(super) quiet_writes: Semaphore,
-    nodes: RwLock<Option<BTreeMap<String, Arc<Node>>>>,
-    secrets: RwLock<HashMap<Key, String>>,
+    pub(super) pod_starts: Semaphore,
+    /// Unset until nodes have been listed, which needs a permission that is optional.
+    nodes: OnceLock<Store<Node>>,
+    /// One store per watched namespace.
+    secrets: RwLock<Vec<Store<PartialObjectMeta<Secret>>>>,
     /// By name and kind: resources of several kinds can have one name.
     listeners: RwLock<HashMap<Key, BTreeMap<&'static str, Listener>>>,
 }
@@ -98,7 +101,6 @@ impl Debug for World {
 }
 
 impl World {
-    /// An empty one.
     pub fn new(client: Client) -> Arc<Self> {
         let children = KINDS.map(|kind| (kind, Cache::default())).into();
         Arc::new(Self {
@@ -110,8 +112,9 @@ impl World {
             children,
             listings: Listings::default(),
             quiet_writes: Semaphore::new(QUIET_WRITES),
-            nodes: RwLock::new(None),
-            secrets: RwLock::new(HashMap::new()),
+            pod_starts: Semaphore::new(POD_STARTS),
+            nodes: OnceLock::new(),
+            secrets: RwLock::default(),
             listeners: RwLock::new(HashMap::new()),
         })
     }
@@ -140,7 +143,7 @@ impl World {
         }
     }
 
-    /// Ends that.
+    /// Removes the listener and the tombstones of a resource.
     pub fn forget(&self, key: &Key, kind: &str) {
         let mut listeners = self
             .listeners
@@ -174,7 +177,9 @@ impl World {
         }
     }
 
-    fn wake_all(&self) {
+    /// Triggers a reconcile of all resources.
+    pub(super) fn nodes_changed(&self, nodes: &Store<Node>) {
+        self.nodes.get_or_init(|| nodes.clone());
         let listeners = self
             .listeners
             .read()
@@ -208,7 +213,7 @@ impl World {
         }
     }
 
-    /// Takes note that the object with this metadata is gone.
+    /// Removes a deleted object from its cache.
     pub(super) fn unlearn(&self, key: &Key, kind: &str, meta: &ObjectMeta) {
         match kind {
             "Pod" => self.pods.remove(key, meta),
@@ -222,52 +227,27 @@ impl World {
         }
     }
 
-    /// What can be seen of a node. `None` when nodes cannot be seen; `Some(None)` when it does not exist.
+    /// Returns the state of a node. `None` when nodes cannot be seen; `Some(None)` when it does not exist.
     pub fn node(&self, name: &str) -> Option<Option<NodeView>> {
-        let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
-        let node = nodes.as_ref()?.get(name);
-        Some(node.map(|node| NodeView::of(node)))
+        let node = self.nodes.get()?.get(&ObjectRef::new(name));
+        Some(node.as_deref().map(NodeView::of))
     }
 
-    /// Takes a complete list of the nodes.
-    pub(super) fn take_nodes(&self, all: BTreeMap<String, Arc<Node>>) {
-        *self.nodes.write().unwrap_or_else(PoisonError::into_inner) = Some(all);
-        self.wake_all();
+    pub(super) fn add_secrets(&self, store: Store<PartialObjectMeta<Secret>>) {
+        let mut stores = self.secrets.write().unwrap_or_else(PoisonError::into_inner);
+        stores.push(store);
     }
 
-    /// Takes a change of a node; `None` when it is gone.
-    pub(super) fn node_changed(&self, name: &str, node: Option<Node>) {
-        let is_news = {
-            let mut nodes = self.nodes.write().unwrap_or_else(PoisonError::into_inner);
-            let nodes = nodes.get_or_insert_default();
-            let before = nodes.get(name).map(|node| NodeView::of(node));
-            let is_news = before != node.as_ref().map(NodeView::of);
-            match node {
-                Some(node) => nodes.insert(name.to_string(), Arc::new(node)),
-                None => nodes.remove(name),
-            };
-            is_news
-        };
-        if is_news {
-            self.wake_all();
-        }
-    }
-
-    /// Version of a secret; `None` when there is none.
+    /// Returns the resource version of a Secret, if it exists.
     pub fn secret_version(&self, key: &Key) -> Option<String> {
-        let secrets = self.secrets.read().unwrap_or_else(PoisonError::into_inner);
-        secrets.get(key).cloned()
+        let name = ObjectRef::new(&key.name).within(&key.namespace);
+        let stores = self.secrets.read().unwrap_or_else(PoisonError::into_inner);
+        let secret = stores.iter().find_map(|store| store.get(&name))?;
+        secret.metadata.resource_version.clone()
     }
 
-    /// Keeps the version of a secret, nothing else of it; `None` when it is gone.
-    pub(super) fn secret_changed(&self, key: &Key, version: Option<String>) {
-        {
-            let mut secrets = self.secrets.write().unwrap_or_else(PoisonError::into_inner);
-            match version {
-                Some(version) => secrets.insert(key.clone(), version),
-                None => secrets.remove(key),
-            };
-        }
+    /// Notifies the resources that use a Secret, or all resources for `None`.
+    pub(super) fn secret_changed(&self, secret: Option<&ObjectMeta>) {
         let listeners = self
             .listeners
             .read()
@@ -275,7 +255,14 @@ impl World {
         let all = listeners.iter();
         let all = all.flat_map(|(key, of_name)| of_name.values().map(move |one| (key, one)));
         for (resource, listener) in all {
-            if resource.namespace == key.namespace && listener.secrets.contains(&key.name) {
+            let is_used = |secret: &ObjectMeta| {
+                secret.namespace.as_ref() == Some(&resource.namespace)
+                    && secret
+                        .name
+                        .as_ref()
+                        .is_some_and(|name| listener.secrets.contains(name))
+            };
+            if secret.is_none_or(is_used) {
                 listener.password.notify_one();
             }
         }
@@ -292,7 +279,7 @@ impl World {
         }
     }
 
-    /// The same for a kind that is known by its description.
+    /// Like [`Self::api`], for a dynamic kind.
     pub fn api_of(&self, kind: &ApiResource, namespace: Option<&str>) -> Api<DynamicObject> {
         match namespace {
             Some(namespace) => Api::namespaced_with(self.client.clone(), namespace, kind),

@@ -26,7 +26,6 @@ pub struct Writes {
 }
 
 impl Writes {
-    /// No writes yet.
     pub fn new(world: Arc<World>) -> Self {
         Self {
             world,
@@ -38,12 +37,12 @@ impl Writes {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// When a target may be written again after failures; `None` when it may be now.
-    pub fn rests_until(&self, target: &Target) -> Option<Instant> {
-        self.failures().rests_until(target, Instant::now())
+    /// Returns the end of the backoff for a target, if any.
+    pub fn backoff_until(&self, target: &Target) -> Option<Instant> {
+        self.failures().backoff_until(target, Instant::now())
     }
 
-    /// What keeps the resource's objects from being as they should be.
+    /// Returns the persistent failures.
     pub fn obstacles(&self) -> Vec<Obstacle> {
         self.failures().obstacles(Instant::now())
     }
@@ -63,7 +62,7 @@ impl Writes {
     /// Reads an object as it is now. `None` when there is none.
     ///
     /// # Errors
-    /// When it is not the resource's own, besides failed calls.
+    /// Fails if the request fails or the object has another owner.
     pub async fn read(
         &self,
         wanted: &Wanted,

@@ -1,5 +1,4 @@
-//! What to do with processes that an earlier runtime left running: take them over, or end them. Never
-//! two on one directory.
+//! Adopts or stops the processes of an earlier runtime, so that no two processes use one directory.
 
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use crate::instance_client::InstanceClient;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 const END_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What is expected of an instance's process.
+/// The expected process of an instance.
 pub(super) struct Expected<'a> {
     pub(super) name: &'a InstanceName,
     pub(super) arguments: &'a [String],
@@ -58,7 +57,7 @@ pub(super) async fn find(
     Ok(kept)
 }
 
-/// The same program with the same arguments, which answers as the instance it was.
+/// Whether the process has the same program, arguments and instance id.
 async fn is_as_expected(
     id: ProcessId,
     published: Option<&PublishedStatus>,

@@ -33,8 +33,7 @@ pub fn write_atomically(path: &Path, bytes: &[u8], durable: Durable) -> Result<(
 /// Whether a file has to survive a power loss.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durable {
-    /// It does.
     Yes,
-    /// It can be made anew.
+    /// The file can be recreated.
     No,
 }

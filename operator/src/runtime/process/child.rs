@@ -25,14 +25,13 @@ use crate::error::Error;
 /// An end sooner than this after the start counts as a quick one.
 const QUICK_EXIT: Duration = Duration::from_secs(2);
 
-/// How much of the output's end is looked at for the reason of an exit, and how much of that is told.
+/// Bytes of output that are searched for the reason of an exit.
 const TAIL_BYTES: u64 = 4096;
 const WORDS_MAX: usize = 300;
 
 /// The running program, wherever its file is by now: see `proc_pid_exe(5)`.
 const OWN_PROGRAM: &str = "/proc/self/exe";
 
-/// One instance's process.
 #[derive(Debug)]
 pub(super) struct Child {
     name: InstanceName,
@@ -84,7 +83,7 @@ impl Child {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Its process as a plan sees it, and the number of its life.
+    /// Returns the state of the process and the number of its run.
     pub(super) fn process(&self) -> (Process, u64) {
         let inner = self.lock();
         let millis = |at: &Instant| at.elapsed().as_millis() as u64;
@@ -279,8 +278,8 @@ fn open_handle(pid: u32) -> Result<OwnedFd, Error> {
     pidfd_open(number, PidfdFlags::empty()).map_err(|errno| failed(errno.into()))
 }
 
-/// Tells when a process that is not our child ends: its handle becomes readable then, see `pidfd_open(2)`.
-/// A thread waits for that, since a handle that is only polled needs no reactor.
+/// Notifies when a process that is not our child ends: its handle becomes readable then, see `pidfd_open(2)`. A
+/// thread waits for that, since a handle that is only polled needs no reactor.
 fn watch_end(handle: &OwnedFd, pid: u32) -> Result<oneshot::Receiver<()>, Error> {
     let failed = |source| Error::Signal {
         verb: "watch",
@@ -295,7 +294,7 @@ fn watch_end(handle: &OwnedFd, pid: u32) -> Result<oneshot::Receiver<()>, Error>
             let mut polled = [PollFd::new(&watched, PollFlags::IN)];
             while matches!(poll(&mut polled, None), Err(rustix::io::Errno::INTR)) {}
             if tell.send(()).is_err() {
-                tracing::trace!(pid, "nobody waits for its end");
+                tracing::trace!(pid, "exit not awaited");
             }
         })
         .map_err(failed)?;

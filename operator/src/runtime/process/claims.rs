@@ -1,4 +1,4 @@
-//! Claims as files: read afresh, replaced by compare-and-swap under a lock.
+//! Claims as files: never cached, and replaced by compare-and-swap under a lock.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -25,7 +25,6 @@ impl ClaimFiles {
         Self { layout }
     }
 
-    /// Reads all.
     pub fn read_all(&self) -> Result<BTreeMap<GroupName, Claim>, Error> {
         let directory = self.layout.claims();
         let entries = match std::fs::read_dir(&directory) {

@@ -25,7 +25,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 const REFUSED_PAUSE: Duration = Duration::from_millis(10);
 const BUFFER_BYTES: usize = 64 * 1024;
 
-/// One target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Target {
     pub(super) instance: InstanceName,
@@ -48,7 +47,7 @@ impl Front {
         Ok(Self { targets, accepting })
     }
 
-    /// Where it listens is where clients go on; only the targets change.
+    /// Changes the targets. The listening address stays the same.
     pub(super) fn switch(&self, targets: Vec<Target>) {
         self.targets.send_if_modified(|current| {
             let is_new = current[..] != targets[..];
@@ -59,7 +58,6 @@ impl Front {
         });
     }
 
-    /// The present targets.
     pub(super) fn targets(&self) -> Vec<InstanceName> {
         self.targets
             .borrow()
@@ -176,7 +174,7 @@ mod tests {
 
     use super::*;
 
-    /// A server that says its name to whoever connects, and then echoes.
+    /// A server that sends its name to each client, and then echoes.
     async fn backend(name: &'static str) -> (Target, JoinHandle<()>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();

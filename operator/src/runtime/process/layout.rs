@@ -1,4 +1,4 @@
-//! Where everything lies in a local runtime's directory.
+//! Layout of the directory of a local runtime.
 //!
 //! ```text
 //! .tandem/dm/  lock            held by the one runtime that works here
@@ -27,7 +27,6 @@ impl Layout {
         Self { root: root.into() }
     }
 
-    /// The directory itself.
     pub fn root(&self) -> &Path {
         &self.root
     }

@@ -11,8 +11,7 @@ use super::front::Front;
 use super::ports::Ports;
 use crate::error::Error;
 
-/// Tries the ports of an instance that will be started: whoever uses them is told now, not by a server
-/// that ends again and again.
+/// Checks that the ports of an instance are free, so that a conflict is reported instead of causing a crash loop.
 pub(super) async fn check_ports(name: &InstanceName, address: &Address) -> Result<(), Error> {
     let link_port = address.port.saturating_add(LINK_PORT_OFFSET);
     for (port, what) in [(address.port, "clients"), (link_port, "links")] {

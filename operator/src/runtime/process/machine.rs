@@ -29,19 +29,19 @@ use crate::error::Error;
 use crate::instance_client::Access;
 use crate::runtime::{Claimed, Runtime, Seen};
 
-/// How long a server gets to end by itself.
+/// Time that a server has to shut down.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How a runtime is opened.
+/// Options for opening a runtime.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
-    /// First port; that of the last time, or 7000.
+    /// First port; defaults to the previous one, or 7000.
     pub base_port: Option<u16>,
     /// Drop all data first.
     pub reset: bool,
 }
 
-/// What was found when a runtime was opened.
+/// The state found when opening a runtime.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Opened {
     /// Instances whose running processes were taken over.
@@ -58,7 +58,7 @@ pub struct ProcessRuntime {
     claims: ClaimFiles,
     children: BTreeMap<InstanceName, Arc<Child>>,
     fronts: BTreeMap<ServiceName, Front>,
-    /// Whose data lay here when it was opened.
+    /// Identities of the data that existed at startup.
     retained: BTreeMap<InstanceName, Retained>,
     state: Mutex<State>,
     changed: Arc<Notify>,
@@ -129,15 +129,15 @@ impl ProcessRuntime {
             changed: Arc::new(Notify::new()),
             _lock: lock,
         };
-        let opened = runtime.take_over(before.as_ref()).await?;
-        // What the last runtime published must not be taken for the word of this one.
+        let opened = runtime.adopt_running(before.as_ref()).await?;
+        // Remove the stale status of the previous runtime.
         PublishedStatus::forget(&runtime.layout)?;
         runtime.record()?;
         Ok((runtime, opened))
     }
 
     /// Fills the table of children: every instance that can exist, with its process when one runs.
-    async fn take_over(&mut self, before: Option<&State>) -> Result<Opened, Error> {
+    async fn adopt_running(&mut self, before: Option<&State>) -> Result<Opened, Error> {
         let published = PublishedStatus::read(&self.layout).unwrap_or_default();
         let mut opened = Opened::default();
         for instance in self.possible_instances() {
@@ -196,7 +196,6 @@ impl ProcessRuntime {
         &self.layout
     }
 
-    /// Where clients connect.
     pub fn service_addresses(&self) -> BTreeMap<ServiceName, Address> {
         self.ports.services()
     }

@@ -87,7 +87,6 @@ impl Ports {
         }
     }
 
-    /// The base.
     pub fn base(&self) -> u16 {
         self.base
     }

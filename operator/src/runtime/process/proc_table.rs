@@ -8,10 +8,9 @@ use serde::{Deserialize, Serialize};
 /// end of the terminal of `tandem local` reaches it.
 pub const SESSION_VARIABLE: &str = "TANDEM_OWN_SESSION";
 
-/// A process, told from a later one with the same number by its start.
+/// Identifies a process. The start time guards against reuse of the pid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessId {
-    /// Its number.
     pub pid: u32,
     /// Its start, in clock ticks since boot.
     pub started_ticks: u64,

@@ -25,7 +25,7 @@ pub(super) fn read_or_create(layout: &Layout, name: &str) -> Result<String, Erro
     Ok(password)
 }
 
-/// A password that nobody guesses.
+/// Generates a random password.
 pub fn random_password() -> std::io::Result<String> {
     let mut random = [0_u8; RANDOM_BYTES];
     getrandom::fill(&mut random).map_err(|error| std::io::Error::other(error.to_string()))?;

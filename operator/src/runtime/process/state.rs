@@ -62,7 +62,6 @@ impl State {
         read_json(&layout.state())
     }
 
-    /// Writes it.
     pub fn write(&self, layout: &Layout) -> Result<(), Error> {
         write_json(&layout.state(), self, "the state")
     }
@@ -78,7 +77,7 @@ pub(super) fn with_directory(layout: &Layout, resource: &ResourceName) -> Vec<In
         .collect()
 }
 
-/// Whose data lie in a runtime's directory, by instance.
+/// Reads the identity of the data of each instance.
 pub fn retained(layout: &Layout, resource: &ResourceName) -> BTreeMap<InstanceName, Retained> {
     let instances = with_directory(layout, resource).into_iter();
     instances
@@ -95,7 +94,7 @@ pub fn retained(layout: &Layout, resource: &ResourceName) -> BTreeMap<InstanceNa
         .collect()
 }
 
-/// What is read of an instance's identity.
+/// The relevant fields of an instance's identity file.
 #[derive(Deserialize)]
 struct Identity {
     server_id: u32,
@@ -108,9 +107,8 @@ struct Identity {
 pub struct PublishedStatus {
     /// Unix milliseconds of this.
     pub updated_at_ms: u64,
-    /// Where the services point.
+    /// Targets of the services.
     pub services: BTreeMap<ServiceName, Vec<InstanceName>>,
-    /// The status.
     pub status: FleetStatus,
 }
 
@@ -120,12 +118,10 @@ impl PublishedStatus {
         read_json(&layout.status())
     }
 
-    /// Writes it.
     pub fn write(&self, layout: &Layout) -> Result<(), Error> {
         write_json(&layout.status(), self, "the status")
     }
 
-    /// Removes it.
     pub fn forget(layout: &Layout) -> Result<(), Error> {
         let path = layout.status();
         match std::fs::remove_file(&path) {

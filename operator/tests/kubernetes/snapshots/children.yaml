@@ -158,7 +158,7 @@
     selector:
       app.kubernetes.io/name: tandem
       tandem.dev/resource: dm
-      tandem.dev/service-ro: 'true'
+      tandem.dev/service-ro: "true"
     sessionAffinity: None
     type: ClusterIP
 - apiVersion: v1

@@ -4,7 +4,7 @@ metadata:
   annotations:
     tandem.dev/owner: 00000000-0000-0000-0000-000000000001
     tandem.dev/revision: 44136fa355b3678a
-    tandem.dev/revision-parts: '{}'
+    tandem.dev/revision-parts: "{}"
   labels:
     app.kubernetes.io/instance: dm
     app.kubernetes.io/managed-by: tandem
@@ -55,23 +55,23 @@ spec:
     - --config
     - /etc/tandem/server.conf
     - --port
-    - '6379'
+    - "6379"
     - --bind
-    - 0.0.0.0
+    - "0.0.0.0"
     - --dir
     - /data
     - --server-id
-    - '1'
+    - "1"
     - --boot-role
     - resume
     - --metrics-port
-    - '9121'
+    - "9121"
     - --protected-mode
-    - no
+    - "no"
     - --repl-timeout
-    - '10'
+    - "10"
     - --repl-ping-replica-period
-    - '3'
+    - "3"
     image: tandem:operator
     imagePullPolicy: IfNotPresent
     lifecycle:

@@ -7,37 +7,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tandem_node::meta::Target;
 
-/// xorshift64*.
-struct Random(AtomicU64);
-
-impl Random {
-    fn below(&self, bound: u64) -> u64 {
-        let step = |mut x: u64| {
-            x ^= x >> 12;
-            x ^= x << 25;
-            x ^= x >> 27;
-            x
-        };
-        let drawn = self.0.load(Ordering::Relaxed);
-        self.0.store(step(drawn), Ordering::Relaxed);
-        (drawn.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 33) % bound
-    }
-}
-
 struct World {
     acceptors: BTreeMap<u64, Mutex<Acceptor>>,
-    random: Random,
+    random: Mutex<fastrand::Rng>,
     /// One in this many messages is lost; 0 loses none.
     loss: AtomicU64,
 }
 
 impl World {
+    fn below(&self, bound: u64) -> u64 {
+        self.random.lock().u64(..bound)
+    }
+
     async fn pass(&self) -> Option<()> {
-        for _ in 0..self.random.below(6) {
+        for _ in 0..self.below(6) {
             tokio::task::yield_now().await;
         }
         let loss = self.loss.load(Ordering::Relaxed);
-        (loss == 0 || self.random.below(loss) > 0).then_some(())
+        (loss == 0 || self.below(loss) > 0).then_some(())
     }
 }
 
@@ -80,15 +67,15 @@ async fn administer(
     let mut above = 0;
     let mut number = 0;
     for _ in 0..30 {
-        if world.random.below(3) == 0 {
+        if world.below(3) == 0 {
             let latest = shared.lock().clone();
             if latest.ballot > known.ballot {
                 known = latest;
             }
         }
         let id = own as u32 * 100 + number;
-        let other = 1 + world.random.below(5);
-        let change = match world.random.below(4) {
+        let other = 1 + world.below(5);
+        let change = match world.below(4) {
             0 => Change::AddNode {
                 id: other,
                 node: node(other),
@@ -129,7 +116,7 @@ async fn administer(
 async fn run(seed: u64) -> usize {
     let world = Arc::new(World {
         acceptors: (1..=5).map(|id| (id, Mutex::default())).collect(),
-        random: Random(AtomicU64::new(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)),
+        random: Mutex::new(fastrand::Rng::with_seed(seed)),
         loss: AtomicU64::new(0),
     });
     let first = Registry {
@@ -142,9 +129,7 @@ async fn run(seed: u64) -> usize {
     };
     let formed = propose(&Line(&world, 1), &nothing, 0, |_| Ok(())).await;
     let (formed, _) = formed.expect("nothing is lost yet");
-    world
-        .loss
-        .store(4 + world.random.below(20), Ordering::Relaxed);
+    world.loss.store(4 + world.below(20), Ordering::Relaxed);
     let shared = Arc::new(Mutex::new(formed.clone()));
     let running: Vec<_> = (1..=5)
         .map(|own| {

@@ -128,14 +128,15 @@ fn replicas(round: &Round, own: &InstanceStatus) -> Vec<Order> {
             |link: &LinkStatus| link.kind == LinkKind::Replica && source(link) == round.own;
         links.any(is_own) && !is_writer(status) && status.epoch >= own.epoch
     };
-    let strays = round.answering();
-    let strays = strays.filter(|(target, status)| **target != round.own && !follows(status));
+    let not_following = round.answering();
+    let not_following =
+        not_following.filter(|(target, status)| **target != round.own && !follows(status));
     let order = |(target, _)| {
         let Target { host, port } = &round.own;
         let words = [own.epoch.to_string(), host.clone(), port.to_string()];
         round.order(target, tandem("FOLLOW", words))
     };
-    strays.map(order).collect()
+    not_following.map(order).collect()
 }
 
 /// Has a former master that has returned follow the one that took its place.

@@ -40,7 +40,7 @@ pub(super) fn check(
     {
         return refuse(
             &["replicaof"],
-            format!("`replicaof` names this server itself ({primary})"),
+            format!("`replicaof` names this server itself ({primary:#})"),
             "give the host and port of its primary",
         );
     }
@@ -211,7 +211,7 @@ fn check_pair(
             return refuse(
                 &given,
                 format!(
-                    "the double-master keys name this server itself ({})",
+                    "the double-master keys name this server itself ({:#})",
                     peer.address
                 ),
                 "set `double-master-ip` and `double-master-port` to those of the other master",

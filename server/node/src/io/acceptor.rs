@@ -46,7 +46,7 @@ impl Accepting {
 
 /// An address that clients connect to.
 #[derive(Debug, Clone, Copy)]
-pub struct Door {
+pub struct ListenAddress {
     pub address: SocketAddr,
     /// Whether the server may start if the system does not have the address.
     pub is_optional: bool,
@@ -77,18 +77,18 @@ impl Acceptor {
     /// Listens on all addresses. Fails if an address cannot be bound, unless it is optional and the
     /// system does not have it.
     pub fn bind(
-        doors: &[Door],
+        binds: &[ListenAddress],
         backlog: i32,
         inboxes: Vec<Arc<Inbox>>,
         accepting: Arc<Accepting>,
     ) -> io::Result<Self> {
         let poll = Poll::new()?;
         let mut listeners = Vec::new();
-        for (at, door) in doors.iter().enumerate() {
-            let address = door.address;
+        for (at, listen) in binds.iter().enumerate() {
+            let address = listen.address;
             let mut listener = match bind(address, backlog) {
                 Ok(listener) => listener,
-                Err(error) if door.is_optional && error.kind() != io::ErrorKind::AddrInUse => {
+                Err(error) if listen.is_optional && error.kind() != io::ErrorKind::AddrInUse => {
                     continue;
                 }
                 Err(error) => {
@@ -98,7 +98,7 @@ impl Acceptor {
             };
             poll.registry()
                 .register(&mut listener, Token(at), Interest::READABLE)?;
-            listeners.push((listener, door.is_encrypted));
+            listeners.push((listener, listen.is_encrypted));
         }
         let waker = Arc::new(Waker::new(poll.registry(), STOP)?);
         Ok(Self {

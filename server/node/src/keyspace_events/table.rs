@@ -67,7 +67,7 @@ impl<'k> Ran<'_, 'k> {
             }
             let (existed, exists) = (before.exists, after.exists);
             let event = event(self.spec.id, self.args, access);
-            if exists && !takes(access) && (!existed || creates_anew(self.spec.id)) {
+            if exists && !takes(access) && (!existed || recreates(self.spec.id)) {
                 happened(Event::NEW, key);
             }
             if let Some(event) = event.filter(|_| exists || takes(access)) {
@@ -113,7 +113,7 @@ fn pops_one(id: CommandId) -> bool {
 }
 
 /// Whether a command replaces the previous contents of a key.
-fn creates_anew(id: CommandId) -> bool {
+fn recreates(id: CommandId) -> bool {
     use CommandId::{Copy, Rename, RenameNx, Restore};
     matches!(id, Copy | Rename | RenameNx | Restore)
 }

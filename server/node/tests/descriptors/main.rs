@@ -9,18 +9,64 @@
 )]
 mod support;
 
+use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, setrlimit};
 use std::fs::File;
-use support::Site;
+use support::{Site, bulk, until};
 use tandem_proto::value::Value;
 
-#[test]
-fn connections_are_accepted_again_when_descriptors_are_free() {
+/// The tests share the limit of the process, so they run one at a time.
+static LIMIT: Mutex<()> = Mutex::new(());
+
+fn set_soft_limit(count: u64) {
     let limit = Rlimit {
-        current: Some(100),
+        current: Some(count),
         maximum: Some(400),
     };
     setrlimit(Resource::Nofile, limit).expect("a lower limit");
+}
+
+#[test]
+fn the_log_resumes_when_descriptors_are_free_and_loses_nothing() {
+    let _limit = LIMIT.lock();
+    set_soft_limit(400);
+    let mut site = Site::start(&["--binlog-file-size", "1mb"]);
+    let (mut writer, mut other) = (site.client(), site.client());
+    writer.ok(&["SET", "k", "v"]);
+    other.ok(&["SET", "k", "v"]);
+    // Each value fills a segment, and only one file is created in advance.
+    let (keys, value) = (["a", "b", "c", "d"], "x".repeat(1 << 20));
+    let ok = Value::Simple("OK".to_owned());
+
+    set_soft_limit(3);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for key in keys {
+                until("the write succeeds", || {
+                    writer.call(&["SET", key, &value]) == ok
+                });
+            }
+        });
+        until("the log needs a file", || site.database(0).log.is_full());
+        let refused = other.error(&["SET", "k", "refused"]);
+        assert!(refused.contains("no file descriptor is free"), "{refused}");
+        assert_eq!(other.call(&["GET", "k"]), bulk("v"));
+        set_soft_limit(400);
+    });
+
+    site.restart();
+    let mut client = site.client();
+    assert_eq!(client.call(&["GET", "k"]), bulk("v"));
+    assert_eq!(
+        keys.map(|key| client.integer(&["STRLEN", key])),
+        [1 << 20; 4]
+    );
+}
+
+#[test]
+fn connections_are_accepted_again_when_descriptors_are_free() {
+    let _limit = LIMIT.lock();
+    set_soft_limit(100);
     let site = Site::start(&[]);
     let mut other = site.client();
     // 400 less 100 for tables, 64 for logs and 96 for all else.

@@ -251,20 +251,13 @@ async fn a_primary_pulls_from_a_replica_that_is_ahead_of_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn cutting_links_again_and_again_loses_and_repeats_nothing() {
     let (_dirs, [a, b]) = pair().await;
-    let mut random = 12_345u64;
+    let mut random = fastrand::Rng::with_seed(12_345);
     for round in 0..20 {
         for n in 0..100 {
             a.set(0, &format!("a{round}-{n}"), "1");
             b.set(0, &format!("b{round}-{n}"), "2");
         }
-        random = random
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
-        let (one, other) = if random >> 63 == 0 {
-            (&a, &b)
-        } else {
-            (&b, &a)
-        };
+        let (one, other) = if random.bool() { (&a, &b) } else { (&b, &a) };
         one.links.set_peers(Vec::new()).expect("is cut off");
         for n in 0..(random >> 32) % 50 {
             one.set(0, &format!("cut{round}-{n}"), "3");

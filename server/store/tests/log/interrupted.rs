@@ -87,39 +87,26 @@ impl Disk for Ending {
     }
 }
 
-/// Numbers that look random.
-struct Numbers(u64);
-
-impl Numbers {
-    fn below(&mut self, count: usize) -> usize {
-        self.0 = self
-            .0
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) as usize % count
-    }
-}
-
 /// A journal of several segments, few of them synced, behind its crash.
 fn crashed(round: usize, how: Crash) -> Journal {
-    let mut numbers = Numbers(round as u64 * 977 + 11);
+    let mut numbers = fastrand::Rng::with_seed(round as u64 * 977 + 11);
     let mut journal = Journal::open(&SimDisk::default(), 600);
     for at in 0..12 {
-        let length = [10, 200, 500][numbers.below(3)];
-        journal.append(numbers.below(3) as u32, length);
+        let length = [10, 200, 500][numbers.usize(..3)];
+        journal.append(numbers.usize(..3) as u32, length);
         if at == round % 5 {
             journal.sync();
         } else {
             journal.flush().unwrap();
         }
     }
-    journal.disk.crash(how, &mut |count| numbers.below(count));
+    journal.disk.crash(how, &mut |count| numbers.usize(..count));
     journal
 }
 
 #[test]
 fn a_recovery_ended_by_power_loss_after_any_step_is_done_by_the_next() {
-    let mut numbers = Numbers(5);
+    let mut numbers = fastrand::Rng::with_seed(5);
     let (mut ended, mut most) = (0, 0);
     for round in 0..300 {
         let how = [Crash::Power, Crash::Process][round % 2];
@@ -136,7 +123,7 @@ fn a_recovery_ended_by_power_loss_after_any_step_is_done_by_the_next() {
                 Ok((found, _)) => Some(found.len()),
                 Err(_) => None,
             };
-            disk.crash(Crash::Power, &mut |count| numbers.below(count));
+            disk.crash(Crash::Power, &mut |count| numbers.usize(..count));
             let mut next = Journal::open(&disk, 600);
             assert_eq!(next.recovered.corruptions, [], "{place}");
             assert!(journal.appended.starts_with(&next.appended), "{place}");
@@ -146,7 +133,7 @@ fn a_recovery_ended_by_power_loss_after_any_step_is_done_by_the_next() {
                 next.append(1, 300);
             }
             next.sync();
-            disk.crash(Crash::Power, &mut |count| numbers.below(count));
+            disk.crash(Crash::Power, &mut |count| numbers.usize(..count));
             let (found, recovered) = read_back(&disk, 0).unwrap();
             assert_eq!(found, next.appended, "{place}");
             assert_eq!(recovered.corruptions, [], "{place}");

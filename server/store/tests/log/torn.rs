@@ -78,13 +78,8 @@ fn a_record_that_ends_in_or_near_the_padding_is_followed_by_the_next() {
 
 #[test]
 fn what_was_synced_survives_any_loss_of_power() {
-    let mut state = 7u64;
-    let mut below = move |count: usize| {
-        state = state
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        (state >> 33) as usize % count
-    };
+    let mut random = fastrand::Rng::with_seed(7);
+    let mut below = move |count: usize| random.usize(..count);
     for round in 0..1_500 {
         let disk = SimDisk::default();
         let segment_bytes = [600, 5_000, 1 << 20][round % 3];

@@ -34,7 +34,7 @@ fn group(primary: &str, released: &[&str]) -> GroupPlan {
         steps: Vec::new(),
         followers: Vec::new(),
         merged: BTreeMap::new(),
-        strays: Vec::new(),
+        not_following: Vec::new(),
         paired: true,
         released: released.iter().map(|released| name(released)).collect(),
     }

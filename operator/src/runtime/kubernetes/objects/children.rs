@@ -14,39 +14,35 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use tandem_api::labels;
 
-use super::super::difference::{Marks, Tie, content, metadata, take_away_unstated};
+use super::super::difference::{Entries, Tie, content, metadata, take_away_unstated};
 use super::super::names::{self, POD, ROLE_PRIMARY, ROLE_REPLICA, selector};
 use super::super::wanted::Wanted;
 use super::meta::meta;
 use super::{network, service};
 
-/// One object that should be there.
+/// A desired object.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Child {
-    /// Its kind.
     pub kind: &'static str,
-    /// Its name, labels and annotations.
     pub metadata: ObjectMeta,
-    /// All of it.
     pub value: Value,
 }
 
 impl Child {
-    /// Its name.
     pub fn name(&self) -> &str {
         self.metadata.name.as_deref().unwrap_or_default()
     }
 
     /// Returns what has to be merged into `live` so that it is as it is wanted; `None` when it is.
     pub fn difference(&self, live: &DynamicObject, owner: &OwnerReference) -> Option<Value> {
-        let marks = |of: &Option<_>| -> Marks {
+        let entries = |of: &Option<_>| -> Entries {
             let of: Option<&std::collections::BTreeMap<String, String>> = of.as_ref();
             let all = of.into_iter().flatten();
             all.map(|(key, value)| (key.clone(), Some(value.clone())))
                 .collect()
         };
-        let mut labels = marks(&self.metadata.labels);
-        let mut annotations = marks(&self.metadata.annotations);
+        let mut labels = entries(&self.metadata.labels);
+        let mut annotations = entries(&self.metadata.annotations);
         take_away_unstated(&live.metadata, &mut labels, &mut annotations);
         let owner = (owner, Tie::Owned);
         let mut change = Map::new();
@@ -58,7 +54,7 @@ impl Child {
         let mut wanted = self.value.clone();
         let fields = wanted.as_object_mut()?;
         fields.retain(|field, _| !matches!(field.as_str(), "apiVersion" | "kind" | "metadata"));
-        // Whom it selects follows the roles, and is written by itself.
+        // The selector follows the roles and is written separately.
         if let Some(spec) = fields.get_mut("spec").and_then(Value::as_object_mut)
             && spec
                 .get("selector")
@@ -84,12 +80,12 @@ pub const KINDS: [&str; 5] = [
     NetworkPolicy::KIND,
 ];
 
-/// All of them, in the order in which they are made.
+/// Returns all desired objects in the order of creation.
 pub fn children(wanted: &Wanted) -> Vec<Child> {
     let mut all = vec![
         child(&account(wanted)),
         child(&config(wanted)),
-        // What is in it is written with each failover.
+        // Each failover updates the contents.
         child(&ConfigMap {
             metadata: meta(wanted, &names::failovers(&wanted.valid.name)),
             ..ConfigMap::default()
@@ -108,7 +104,7 @@ pub fn children(wanted: &Wanted) -> Vec<Child> {
     all.into_iter().flatten().collect()
 }
 
-/// Those that a pod cannot start without.
+/// Returns the objects that a pod needs to start.
 pub fn needed_by_pods(wanted: &Wanted) -> Vec<Child> {
     let all = [child(&account(wanted)), child(&config(wanted))];
     all.into_iter().flatten().collect()
@@ -176,7 +172,7 @@ fn budget(wanted: &Wanted, role: &str, min_available: i32) -> PodDisruptionBudge
                 match_labels: Some(selected),
                 ..LabelSelector::default()
             }),
-            // One that does not serve protects nobody by staying.
+            // Keeping an unhealthy pod does not help availability.
             unhealthy_pod_eviction_policy: Some("AlwaysAllow".into()),
             ..PodDisruptionBudgetSpec::default()
         }),

@@ -1,4 +1,4 @@
-//! What every object of a resource has in common.
+//! Metadata that all objects of a resource share.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use tandem_api::labels::OWNER;

@@ -1,4 +1,4 @@
-//! Who may talk to the pods: clients to the client port, the resource's own pods to the link port.
+//! The network policy: clients may reach the client port, and the pods of the resource the link port.
 
 use k8s_openapi::api::networking::v1::{
     NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,

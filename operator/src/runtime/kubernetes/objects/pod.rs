@@ -34,7 +34,7 @@ use crate::instance_client::{AUTHORITIES_KEY, CERTIFICATE_KEY, PRIVATE_KEY_KEY};
 const USER: i64 = 65532;
 const DATA: &str = "/data";
 const CONFIG: &str = "/etc/tandem";
-/// Where the Secret of `spec.tls` is mounted. The kubelet renews the files, and the server reads them again.
+/// Mount path of the Secret of `spec.tls`. The kubelet renews the files, and the server reads them again.
 const CERTIFICATE: &str = "/etc/tandem-tls";
 /// Mount point of the Secret of `spec.auth.usersSecretName`, which is renewed in the same way.
 const USERS: &str = "/etc/tandem-users";
@@ -44,9 +44,9 @@ const SECRET_MODE: i32 = 0o440;
 const HOST: &str = "kubernetes.io/hostname";
 const ZONE: &str = "topology.kubernetes.io/zone";
 const HEX_DIGITS: usize = 16;
-/// A link that was silent for so many seconds is dialled anew: a healed network is used at once, and
-/// not when the retransmissions of an old connection come round.
-const LINK_SILENCE: [(&str, &str); 2] = [("repl-timeout", "10"), ("repl-ping-replica-period", "3")];
+/// Link timeouts in seconds. Reconnecting uses a restored network sooner than TCP retransmission would.
+const LINK_TIMEOUTS: [(&str, &str); 2] =
+    [("repl-timeout", "10"), ("repl-ping-replica-period", "3")];
 /// Seconds for which a pod that was deleted goes on serving, so that its clients and its role can go.
 const LEAVE_SECONDS: i64 = 2;
 /// A container that does not even answer that it lives is given this many seconds.
@@ -61,8 +61,8 @@ pub const LINK_SECRET_VARIABLE: &str = "TANDEM_LINK_SECRET";
 /// Key of that in its Secret.
 pub const LINK_SECRET_KEY: &str = "link-secret";
 
-/// Hash of each part of what is wanted of a pod. A part that nobody wrote is left out, so that a new
-/// one changes nothing for those who do not use it.
+/// Returns the hash of each part of the pod specification. Unset parts are omitted, so that adding a field does not
+/// replace existing pods.
 pub fn revision_parts(wanted: &Wanted, template: &Template) -> BTreeMap<&'static str, String> {
     let parts: [(&'static str, Value); 7] = [
         // Without an image of its own a resource takes the operator's for new pods, and keeps old ones.
@@ -99,7 +99,7 @@ fn is_nothing(value: &Value) -> bool {
     }
 }
 
-/// Of the canonical form: keys in order, no blanks.
+/// Hashes the canonical form: keys in order, no blanks.
 fn hash(value: &Value) -> String {
     let digest = Sha256::digest(value.to_string().as_bytes());
     let mut text = String::with_capacity(HEX_DIGITS);
@@ -109,15 +109,14 @@ fn hash(value: &Value) -> String {
     text
 }
 
-/// The pod.
 pub fn pod(wanted: &Wanted, instance: &DesiredInstance) -> Pod {
     let template = &*wanted.template(&instance.group);
     let scheduling = &template.scheduling;
     let affinity = scheduling.affinity.clone();
-    let mut marks = scheduling.pod_labels.clone();
-    marks.extend(slot_labels(&wanted.valid.name, &instance.group));
-    marks.insert(labels::ROLE.into(), ROLE_REPLICA.into());
-    marks.insert(POD.into(), instance.name.to_string());
+    let mut entries = scheduling.pod_labels.clone();
+    entries.extend(slot_labels(&wanted.valid.name, &instance.group));
+    entries.insert(labels::ROLE.into(), ROLE_REPLICA.into());
+    entries.insert(POD.into(), instance.name.to_string());
     let parts = value(&revision_parts(wanted, template)).to_string();
     let mut annotations = scheduling.pod_annotations.clone();
     annotations.insert(REVISION.into(), revision(wanted, template));
@@ -130,7 +129,7 @@ pub fn pod(wanted: &Wanted, instance: &DesiredInstance) -> Pod {
         metadata: ObjectMeta {
             name: Some(instance.name.to_string()),
             namespace: Some(wanted.key.namespace.clone()),
-            labels: Some(marks),
+            labels: Some(entries),
             annotations: Some(annotations),
             owner_references: Some(vec![wanted.owner.clone()]),
             ..ObjectMeta::default()
@@ -233,7 +232,7 @@ fn container(wanted: &Wanted, template: &Template, instance: &DesiredInstance) -
             failure_threshold: Some(6),
             ..probe("/livez")
         }),
-        // Who deletes a primary asks for its role to move: it serves until that is done.
+        // A deleted primary keeps serving until the switchover is complete.
         lifecycle: Some(Lifecycle {
             pre_stop: Some(LifecycleHandler {
                 sleep: Some(SleepAction {
@@ -307,7 +306,7 @@ fn arguments(wanted: &Wanted, instance: &DesiredInstance) -> Vec<String> {
         .iter()
         .map(|(key, value)| (key.as_str(), value.clone()));
     let is_said = |key: &str| wanted.at_start.contains_key(key) || wanted.live.contains_key(key);
-    let silence = LINK_SILENCE
+    let silence = LINK_TIMEOUTS
         .into_iter()
         .filter(|(key, _)| !is_said(key))
         .map(|(key, value)| (key, value.to_string()));

@@ -19,9 +19,8 @@ fn port(name: &str, number: u16) -> ServicePort {
     }
 }
 
-/// The service with this suffix. That of the readers selects by a label that the operator moves. The
-/// others point at one pod, at first at none. They take the operator's word over a probe that comes later;
-/// of the readers one may be missing.
+/// Builds the Service with this suffix. `-ro` selects ready pods by a label that the operator sets. The others
+/// select one pod, initially none, and do not wait for its readiness probe.
 pub(super) fn pointed(wanted: &Wanted, suffix: &str) -> Service {
     let selected = if suffix == SUFFIX_RO {
         let mut selected = selector(&wanted.valid.name);

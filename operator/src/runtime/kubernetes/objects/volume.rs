@@ -1,5 +1,4 @@
-//! The volume claim of an instance. It says whose data it holds, so that a resource that is made anew
-//! adopts it.
+//! The volume claim of an instance. Annotations identify its data, so that a recreated resource adopts it.
 
 use std::collections::BTreeMap;
 

@@ -109,7 +109,7 @@ macro_rules! server_commands {
         Tandem "tandem" -2 [ADMIN NOSCRIPT LOADING STALE NO_MULTI] []
             "0.1.0" "O(1)"
             "subcommand [argument...]"
-            "The operator's door: status, roles, members and links of this server.",
+            "Administration: status, roles, members and links of this server.",
     } } };
 }
 pub(super) use server_commands;

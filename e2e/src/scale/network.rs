@@ -1,4 +1,4 @@
-//! What listens at each address: whose instance is asked is told by the address that was dialled.
+//! Listeners of the simulated instances. The local address of a connection identifies the instance.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::Command;
@@ -11,18 +11,18 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::instances::{Answer, Instances};
 
-/// Addresses that lead to this machine while a door is open.
+/// Addresses that are routed to this machine during the story.
 const RANGE: &str = "10.99.0.0/16";
 const PORT: u16 = 6379;
 const PER_NET: usize = 250;
 
-/// The open door; its addresses are given back at drop.
+/// The route to the simulated instances, which is removed on drop.
 #[derive(Debug)]
-pub struct Door {
+pub struct Network {
     instances: Arc<Mutex<Instances>>,
 }
 
-impl Door {
+impl Network {
     /// Opens it.
     pub fn open() -> Result<Self> {
         route("replace")?;
@@ -53,7 +53,7 @@ pub(super) async fn listen(address: IpAddr, instances: Arc<Mutex<Instances>>) ->
     Ok(())
 }
 
-impl Drop for Door {
+impl Drop for Network {
     fn drop(&mut self) {
         route("del").ok();
     }

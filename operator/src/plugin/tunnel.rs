@@ -1,4 +1,4 @@
-//! A door to an instance from outside the cluster: its client port, forwarded by the API server.
+//! A connection to an instance from outside the cluster: its client port, forwarded by the API server.
 
 use std::error::Error as StdError;
 use std::time::Duration;
@@ -16,19 +16,18 @@ use crate::instance_client::{Access, Connection};
 const PORT: u16 = 6379;
 /// A digest reads all data.
 const ANSWER_TIMEOUT: Duration = Duration::from_mins(1);
-/// How long opening may take.
+/// Timeout for opening the connection.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// An open door.
-pub(super) struct Door {
+/// A forwarded connection to an instance.
+pub(super) struct Tunnel {
     instance: String,
     connection: Connection,
     /// Forwards until it is dropped.
     _forwarder: Portforwarder,
 }
 
-impl Door {
-    /// Opens it.
+impl Tunnel {
     pub(super) async fn open(
         pods: &Api<Pod>,
         instance: &str,

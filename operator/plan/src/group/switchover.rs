@@ -13,24 +13,24 @@ use crate::observed::Observed;
 use crate::outcome::ClaimStep;
 use crate::state::State;
 
-/// What a hand-over is to do.
+/// Parameters of a switchover.
 #[derive(Debug, Clone)]
-pub struct Handover {
+pub struct Switchover {
     /// Why the primary shall go.
     pub cause: Cause,
     /// Whether it is called a failover: a person did not want to wait for the old one.
     pub is_forced: bool,
-    /// Who may take over.
+    /// The eligible instances.
     pub candidates: Vec<InstanceName>,
-    /// Who may not, and why.
+    /// The other instances, with reasons.
     pub refused: Vec<Candidate>,
 }
 
-/// Plans it, or says why nobody can take over.
-pub fn hand_over(
+/// Plans a switchover, or explains why no instance is eligible.
+pub fn switch_over(
     group: Group<'_>,
     claim: &Claim,
-    wanted: Handover,
+    wanted: Switchover,
     observed: &Observed,
     clock: Clock<'_>,
 ) -> Result<Decision, String> {

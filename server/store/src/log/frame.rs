@@ -1,0 +1,166 @@
+//! The end of the log in memory: frames entries and decides where segments begin. Does no I/O.
+
+use super::format::{BLOCK_BYTES, Class, SYNC_POINT_BYTES, append_entry};
+use super::recover::Recovered;
+use super::segment::{Position, SegmentHead, SegmentInfo};
+use tandem_merge::{Origins, VersionVector};
+
+/// Sizes of a log.
+#[derive(Debug, Clone, Copy)]
+pub struct LogOptions {
+    /// A segment is closed at the first entry beyond this size, in bytes (`binlog-file-size`).
+    pub segment_bytes: u64,
+}
+
+/// The in-memory end of the log: framing happens here, under the commit lock.
+#[derive(Debug)]
+pub struct Frame {
+    pending: Vec<u8>,
+    /// Places in `pending` where a new segment begins, with its number and base.
+    rolls: Vec<(usize, SegmentInfo)>,
+    segment: u64,
+    base: u64,
+    offset: u64,
+    segment_bytes: u64,
+    /// Offset from which on the next record begins a new segment.
+    roll_from: u64,
+    announced: usize,
+    sync_point: u64,
+}
+
+/// Bytes taken from a [`Frame`] for writing.
+#[derive(Debug, Default)]
+pub(super) struct Batch {
+    pub(super) bytes: Vec<u8>,
+    pub(super) rolls: Vec<(usize, SegmentInfo)>,
+    pub(super) end: u64,
+}
+
+impl Frame {
+    /// Goes on behind what recovery found. Behind damage the first record begins a new segment, so
+    /// that it is found again and no number of an origin is given twice.
+    pub fn resume(recovered: &Recovered, options: LogOptions) -> Self {
+        Self {
+            pending: Vec::new(),
+            rolls: Vec::new(),
+            segment: recovered.position.segment,
+            base: recovered.base,
+            offset: recovered.position.offset,
+            segment_bytes: options.segment_bytes,
+            roll_from: if recovered.is_spoilt {
+                0
+            } else {
+                options.segment_bytes
+            },
+            announced: recovered.announced.len(),
+            sync_point: 0,
+        }
+    }
+
+    /// Lsn behind everything appended.
+    #[inline]
+    pub fn head(&self) -> u64 {
+        self.base + self.offset
+    }
+
+    /// The same as a position.
+    pub fn position(&self) -> Position {
+        Position {
+            segment: self.segment,
+            offset: self.offset,
+        }
+    }
+
+    /// Appends one record and returns the lsn behind it. Announces new origins and begins a new
+    /// segment first when it has to; `origins` and `vv` are those from before this record.
+    #[inline]
+    pub fn append(&mut self, parts: [&[u8]; 2], origins: &Origins, vv: &VersionVector) -> u64 {
+        if self.offset >= self.roll_from {
+            self.roll(origins, vv);
+        }
+        if self.announced < origins.len() {
+            self.announce(origins);
+        }
+        self.offset = append_entry(&mut self.pending, self.offset, Class::Record, parts);
+        self.head()
+    }
+
+    #[cold]
+    fn announce(&mut self, origins: &Origins) {
+        for (_, origin) in origins.iter().skip(self.announced) {
+            let mut bytes = Vec::new();
+            origin.encode(&mut bytes);
+            self.offset =
+                append_entry(&mut self.pending, self.offset, Class::Origin, [&bytes, &[]]);
+        }
+        self.announced = origins.len();
+    }
+
+    /// Begins a new segment.
+    #[cold]
+    pub fn roll(&mut self, origins: &Origins, vv: &VersionVector) {
+        self.base = self.head();
+        self.segment += 1;
+        self.offset = 0;
+        self.roll_from = self.segment_bytes;
+        let head = SegmentHead {
+            number: self.segment,
+            base: self.base,
+            origins: origins.clone(),
+            vv: vv.clone(),
+        };
+        let info = SegmentInfo {
+            number: head.number,
+            base: head.base,
+            vv: head.vv.clone(),
+        };
+        self.rolls.push((self.pending.len(), info));
+        self.offset = append_entry(&mut self.pending, 0, Class::Head, [&head.encode(), &[]]);
+        self.announced = origins.len();
+    }
+
+    /// Takes what waits. A sync point of what is durable goes along when that has moved and it fits into
+    /// the block: recovery looks for whole ones.
+    pub(super) fn take(&mut self, durable: u64, batch: &mut Batch) {
+        let room = BLOCK_BYTES - (self.offset as usize % BLOCK_BYTES);
+        if durable > self.sync_point && !self.pending.is_empty() && room >= SYNC_POINT_BYTES {
+            self.append_sync_point(durable);
+        }
+        batch.bytes.clear();
+        std::mem::swap(&mut batch.bytes, &mut self.pending);
+        batch.rolls = std::mem::take(&mut self.rolls);
+        batch.end = self.head();
+    }
+
+    fn append_sync_point(&mut self, durable: u64) {
+        self.sync_point = durable;
+        let sync_point = durable.to_le_bytes();
+        self.offset = append_entry(
+            &mut self.pending,
+            self.offset,
+            Class::SyncPoint,
+            [&sync_point, &[]],
+        );
+    }
+
+    /// Appends a sync point of what is durable although no record follows: the last entry of a process
+    /// that stops in order, so that damage found later is told from a torn tail. A segment that is
+    /// about to end, or a block without room for a whole sync point, goes without.
+    pub fn seal(&mut self, durable: u64) {
+        let room = BLOCK_BYTES - (self.offset as usize % BLOCK_BYTES);
+        let is_announced = self.sync_point + SYNC_POINT_BYTES as u64 >= self.head();
+        if durable > self.sync_point
+            && !is_announced
+            && room >= SYNC_POINT_BYTES
+            && self.offset < self.roll_from
+        {
+            self.append_sync_point(durable);
+        }
+    }
+}
+
+/// Something with a [`Frame`] inside: the commit state of a database.
+pub trait Tail {
+    /// The frame.
+    fn frame(&mut self) -> &mut Frame;
+}
