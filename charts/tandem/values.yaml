@@ -23,6 +23,10 @@ watchNamespaces: []
 nodes:
   enabled: true
 
+# Emergency switch. If false, no resource sends writes to other clusters; the log is kept for them.
+duplication:
+  enabled: true
+
 log:
   # error, warn, info, debug, trace, or a filter such as `info,tandem=debug`.
   level: info

@@ -60,6 +60,11 @@ pub enum Error {
         "this release does not know the kind `{0}`; use the one that the resource was run with"
     )]
     UnknownKind(String),
+    /// A Duplication in a manifest belongs to another resource.
+    #[error(
+        "Duplication `{name}` is for a resource that is not in this file; set its spec.source to {expected}"
+    )]
+    ForeignDuplication { name: String, expected: String },
     /// A manifest without content.
     #[error("`{}` is empty; it needs one {expected}", path.display())]
     EmptyManifest {

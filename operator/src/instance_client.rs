@@ -246,6 +246,13 @@ impl InstanceClient {
         self.call("CONFIG SET", &words).await.map(drop)
     }
 
+    /// `DUP`: changes a duplication.
+    pub async fn dup(&mut self, arguments: &[String]) -> Result<(), Error> {
+        let arguments = arguments.iter().map(String::as_str);
+        let words: Vec<&str> = ["DUP"].into_iter().chain(arguments).collect();
+        self.call("DUP", &words).await.map(drop)
+    }
+
     async fn tandem(&mut self, verb: &'static str, arguments: &[String]) -> Result<Value, Error> {
         let arguments = arguments.iter().map(String::as_str);
         let words: Vec<&str> = ["TANDEM"].into_iter().chain(arguments).collect();

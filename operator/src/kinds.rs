@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use futures::future::LocalBoxFuture;
 use kube::api::ApiResource;
-use tandem_api::{DoubleMaster, HubCluster};
+use tandem_api::{DoubleMaster, Duplication, HubCluster};
 use tandem_plan::Kind;
 
 use crate::crds::definition;
@@ -55,12 +55,25 @@ pub fn resources() -> impl Iterator<Item = ApiResource> {
 
 /// Runs `tandem operator`.
 pub async fn run_operator(options: operator::Options) -> Result<(), Error> {
-    operator::run(options, &KINDS.map(|entry| entry.dispatch)).await
+    let mut all = KINDS.map(|entry| entry.dispatch).to_vec();
+    all.push(|shared, scope| Box::pin(operator::watch_duplications(shared, scope)));
+    operator::run(options, &all).await
+}
+
+/// Reads a manifest of `tandem local`.
+pub fn read_manifest(path: &Path) -> Result<Manifest, Error> {
+    Manifest::read(path, &KINDS.map(|entry| entry.name))
+}
+
+/// Returns the file name and the text of each definition.
+fn definitions() -> Result<Vec<(String, String)>, Error> {
+    let of_servers = KINDS.into_iter().map(|entry| (entry.definition)());
+    of_servers.chain([definition::<Duplication>()]).collect()
 }
 
 /// Runs `tandem local`.
 pub async fn run_local(local: Local) -> Result<(), Error> {
-    let manifest = Manifest::read(&local.file, &KINDS.map(|entry| entry.name))?;
+    let manifest = read_manifest(&local.file)?;
     let entry = Entry::find(&manifest.kind)?;
     (entry.local)(local, manifest).await
 }
@@ -76,8 +89,7 @@ pub async fn run_status(directory: Option<PathBuf>, format: Format) -> Result<()
 pub fn write_definitions(directory: &Path) -> Result<Vec<String>, Error> {
     std::fs::create_dir_all(directory).map_err(Error::write(directory))?;
     let mut written = Vec::new();
-    for entry in KINDS {
-        let (file, text) = (entry.definition)()?;
+    for (file, text) in definitions()? {
         let path = directory.join(&file);
         std::fs::write(&path, text).map_err(Error::write(&path))?;
         written.push(file);
@@ -94,7 +106,8 @@ mod tests {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crds");
         for entry in KINDS {
             assert_eq!((entry.resource)().kind, entry.name);
-            let (file, text) = (entry.definition)().unwrap();
+        }
+        for (file, text) in definitions().unwrap() {
             let found = std::fs::read_to_string(root.join(&file)).unwrap_or_default();
             assert!(found == text, "crds/{file} has drifted; run `tandem crds`");
         }

@@ -16,8 +16,10 @@
 pub mod act;
 pub mod clock;
 pub mod crds;
+mod duplicate;
 pub mod error;
 pub mod instance_client;
+mod invitation;
 pub mod journal;
 pub mod kinds;
 pub mod local;

@@ -30,6 +30,9 @@ pub const DIRECTORY: &str = ".tandem";
 /// The status file is written at most this often.
 const STATUS_PAUSE: Duration = Duration::from_millis(100);
 
+/// Interval at which the manifest is checked for changes.
+const RELOAD_INTERVAL: Duration = Duration::from_millis(200);
+
 /// Options of `tandem local`.
 #[derive(Debug, Clone)]
 pub struct Local {
@@ -56,7 +59,8 @@ pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error>
     object.meta_mut().uid = Some(known_uid(&root, local.reset)?.unwrap_or_else(new_uid));
     let specification = settle(&object, local.timeout_factor)?;
     let valid = specification.as_ref().clone();
-    let manifest = serde_json::to_value(&object).map_err(|source| Error::Encode {
+    let declared = manifest.duplications()?;
+    let stored = serde_json::to_value(&object).map_err(|source| Error::Encode {
         what: "the manifest",
         source,
     })?;
@@ -64,12 +68,13 @@ pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error>
         base_port: local.base_port,
         reset: local.reset,
     };
-    let (runtime, opened) = ProcessRuntime::open(&root, valid.clone(), manifest, &options).await?;
+    let (runtime, opened) = ProcessRuntime::open(&root, valid.clone(), stored, &options).await?;
     telemetry::to_file(&runtime.layout().log())?;
     let (announcer, lines) = Announcer::channel();
     let (status, latest) = watch::channel(FleetStatus::default());
     let showing = tokio::spawn(view::show(lines, latest.clone()));
     let runtime = Arc::new(runtime);
+    runtime.declare(declared);
     greet(&announcer, &valid, &runtime, &opened.adopted);
 
     let reports = ReportFiles::new(runtime.layout().failovers())?;
@@ -105,6 +110,7 @@ pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error>
     });
     tokio::select! {
         () = controller.run() => {}
+        () = reload(&local.file, manifest, &runtime, &announcer) => {}
         name = end_signal() => announcer.say(format!("{name}: stopping the instances")),
     }
     drop(controller);
@@ -130,6 +136,38 @@ fn known_uid(root: &Path, reset: bool) -> Result<Option<String>, Error> {
         let uid = state.manifest.pointer("/metadata/uid")?;
         uid.as_str().map(ToOwned::to_owned)
     }))
+}
+
+/// Applies changes to the Duplications and Secrets in the manifest. An invalid file changes nothing.
+async fn reload(
+    path: &Path,
+    mut applied: Manifest,
+    runtime: &ProcessRuntime,
+    announcer: &Announcer,
+) {
+    let mut previous = Ok(applied.clone());
+    let mut announced = None;
+    loop {
+        tokio::time::sleep(RELOAD_INTERVAL).await;
+        let read = Manifest::read(path, &[&applied.kind]).map_err(|error| chain(&error));
+        // Only what is read twice counts: the file may be half written.
+        if std::mem::replace(&mut previous, read.clone()) != read {
+            continue;
+        }
+        let outcome = read.and_then(|manifest| {
+            if manifest != applied {
+                runtime.declare(manifest.duplications().map_err(|error| chain(&error))?);
+                announcer.say("the manifest has changed: Duplications and Secrets apply now, the rest at the next start");
+                applied = manifest;
+            }
+            Ok(())
+        });
+        let error = outcome.err();
+        if let Some(text) = error.as_ref().filter(|_| error != announced) {
+            announcer.say(format!("the changed manifest is ignored: {text}"));
+        }
+        announced = error;
+    }
 }
 
 fn new_uid() -> String {

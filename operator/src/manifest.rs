@@ -2,12 +2,19 @@
 
 use std::path::{Path, PathBuf};
 
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt as _;
+use kube::api::DynamicObject;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
-use tandem_api::{Object, labels};
+use tandem_api::{Duplication, Object, labels};
+use tandem_plan::duplication::Declared;
 
 use crate::error::Error;
-use crate::yaml;
+use crate::{invitation, yaml};
+
+const DUPLICATION: &str = "Duplication";
+const SECRET: &str = "Secret";
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -18,11 +25,13 @@ struct Head {
     kind: String,
 }
 
-/// A YAML file with one resource of a supported kind.
-#[derive(Debug, Clone)]
+/// A YAML file with one resource of a supported kind, its Duplications and their Secrets.
+#[derive(Clone, PartialEq, Eq)]
 pub struct Manifest {
     path: PathBuf,
     text: String,
+    /// Kind and text of the other documents.
+    others: Vec<(String, String)>,
     /// Kind of the resource.
     pub kind: String,
 }
@@ -37,7 +46,8 @@ impl Manifest {
     fn parse(path: &Path, text: &str, kinds: &[&str]) -> Result<Self, Error> {
         let api_version = format!("{}/{}", labels::PREFIX, labels::VERSION);
         let expected = format!("{api_version} {}", kinds.join(" or "));
-        let head: Head = only_document(path, text, &expected)?;
+        let (text, others) = separate(text);
+        let head: Head = only_document(path, &text, &expected)?;
         if head.api_version != api_version || !kinds.contains(&head.kind.as_str()) {
             let found = [head.api_version, head.kind].join(" ");
             return Err(Error::Kind {
@@ -51,7 +61,8 @@ impl Manifest {
         }
         Ok(Self {
             path: path.into(),
-            text: text.into(),
+            text,
+            others,
             kind: head.kind,
         })
     }
@@ -61,6 +72,60 @@ impl Manifest {
     pub fn object<K: Object>(&self) -> Result<K, Error> {
         only_document(&self.path, &self.text, K::KIND).map(|Strict(object)| object)
     }
+
+    /// Returns those fields of the resource that `T` has.
+    pub fn fields<T: DeserializeOwned>(&self) -> Result<T, Error> {
+        only_document(&self.path, &self.text, &self.kind)
+    }
+
+    /// Returns the Duplications and their invitations.
+    pub fn duplications(&self) -> Result<Declared, Error> {
+        let name = self.fields::<DynamicObject>()?.name_any();
+        let mut declared = Declared {
+            is_complete: true,
+            ..Declared::default()
+        };
+        for (kind, text) in &self.others {
+            if kind == SECRET {
+                let secret: Secret = only_document(&self.path, text, kind)?;
+                declared
+                    .invitations
+                    .insert(secret.name_any(), invitation::from_secret(secret));
+                continue;
+            }
+            let Strict::<Duplication>(object) = only_document(&self.path, text, kind)?;
+            if object.spec.source.kind != self.kind || object.spec.source.name != name {
+                return Err(Error::ForeignDuplication {
+                    name: object.name_any(),
+                    expected: format!("{{kind: {}, name: {name}}}", self.kind),
+                });
+            }
+            // As with `kubectl apply`, a later document replaces an earlier one of the same name.
+            declared
+                .objects
+                .retain(|earlier| earlier.metadata.name != object.metadata.name);
+            declared.objects.push(object);
+        }
+        Ok(declared)
+    }
+}
+
+/// Takes the Duplications and Secrets out of a file. Empty lines preserve the line numbers in errors.
+fn separate(text: &str) -> (String, Vec<(String, String)>) {
+    let lines: Vec<&str> = text.split_inclusive('\n').collect();
+    let (mut rest, mut others, mut before) = (String::new(), Vec::new(), 0);
+    for lines in lines.chunk_by(|_, next| !next.starts_with("---")) {
+        let document = lines.concat();
+        match yaml::documents::<Head>(&document).as_deref() {
+            Ok([head]) if [DUPLICATION, SECRET].contains(&head.kind.as_str()) => {
+                others.push((head.kind.clone(), "\n".repeat(before) + &document));
+                rest += &"\n".repeat(lines.len());
+            }
+            _ => rest += &document,
+        }
+        before += lines.len();
+    }
+    (rest, others)
 }
 
 /// A resource that is deserialized with errors for unknown fields.
@@ -169,6 +234,8 @@ mod tests {
                 _ => manifest.object::<DoubleMaster>().unwrap().validate(),
             };
             assert!(valid.is_ok(), "{}: {valid:?}", path.display());
+            let declared = manifest.duplications().unwrap();
+            assert!(declared.invitations.values().all(Result::is_ok));
             seen += 1;
         }
         assert!(seen >= 4, "{seen} examples");

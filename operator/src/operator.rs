@@ -8,6 +8,7 @@
 mod announce;
 mod calls;
 mod dispatch;
+mod duplications;
 mod http;
 mod leader;
 mod metrics;
@@ -25,6 +26,7 @@ use crate::runtime::kubernetes::{Scope, World};
 use crate::signals::end_signal;
 
 pub use dispatch::{Shared, dispatch};
+pub use duplications::watch_duplications;
 pub use metrics::Metrics;
 
 /// Function that runs the controllers of one kind; see [`dispatch`].
@@ -63,6 +65,9 @@ pub struct Options {
     /// its Lease expires
     #[arg(long, env = "POD_IP")]
     pub advertise_ip: Option<IpAddr>,
+    /// Emergency switch: with `false`, no resource sends writes to other clusters. The log is kept for them
+    #[arg(long, env = "TANDEM_DUPLICATION_ENABLED", default_value_t = true, action = clap::ArgAction::Set)]
+    pub duplication_enabled: bool,
 }
 
 const DEFAULT_IMAGE: &str = concat!("tandem:", env!("CARGO_PKG_VERSION"));
@@ -135,7 +140,8 @@ pub async fn run(mut options: Options, kinds: &[Dispatch]) -> Result<(), Error> 
         options.image.clone(),
         Arc::clone(&metrics),
         options.leader_elect.then_some(lease),
-    );
+    )
+    .with_duplication(options.duplication_enabled);
     let controllers = kinds
         .iter()
         .map(|dispatch| dispatch(shared.clone(), scope.clone()));

@@ -5,6 +5,7 @@
 //!                              ├▶ request ─▶ annotation, waits    failover, switchover, resync
 //!                              ├▶ tunnel ─▶ digest                  through a forwarded port
 //!                              ├▶ volume                          deletes one that nobody uses
+//!                              ├▶ invite, dups                    other clusters
 //!                              └▶ logs
 //! ```
 //!
@@ -13,8 +14,10 @@
 mod args;
 mod cluster;
 mod digest;
+mod dups;
 mod error;
 mod explain;
+mod invite;
 mod logs;
 mod picture;
 mod request;
@@ -72,6 +75,11 @@ pub fn run(arguments: Arguments) -> ExitCode {
 }
 
 async fn carry_out(arguments: Arguments) -> Result<(), Error> {
+    if let Verb::Invite(options) = &arguments.verb
+        && let Some(path) = &options.local
+    {
+        return invite::run_local(path, options);
+    }
     let cluster = Cluster::connect(&arguments.target).await?;
     match arguments.verb {
         Verb::Status { name, output } => status::run(&cluster, &name, output).await,
@@ -91,6 +99,8 @@ async fn carry_out(arguments: Arguments) -> Result<(), Error> {
         } => request::run(&cluster, &name, &Ask::Resync(instance), timeout).await,
         Verb::DeleteVolume { name, volume } => volume::run(&cluster, &name, &volume).await,
         Verb::Digest { name, timeout } => digest::run(&cluster, &name, timeout).await,
+        Verb::Invite(options) => invite::run(&cluster, &options).await,
+        Verb::Dups(options) => dups::run(&cluster, &options).await,
         Verb::Logs(wanted) => logs::run(&cluster, &wanted).await,
     }
 }

@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tandem_api::Condition;
+use tandem_plan::duplication::add_summary;
 use tandem_plan::{Kind, Plan};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
 use crate::act::Actor;
 use crate::clock::unix_ms;
+use crate::duplicate::Duplicator;
 use crate::error::{Error, chain};
 use crate::journal::Journal;
 use crate::observe::{Prober, Tracker, observe};
@@ -38,6 +40,7 @@ pub struct Controller<K: Kind, R, P> {
     changed: Arc<Notify>,
     conditions: Vec<Condition>,
     prober: Prober,
+    duplicator: Duplicator,
     pause: Duration,
 }
 
@@ -80,6 +83,7 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
             changed,
             conditions,
             prober: Prober::default(),
+            duplicator: Duplicator::default(),
             pause: ROUND_PAUSE,
         }
     }
@@ -129,7 +133,7 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
         self.tracker.set_syncs(syncs);
         let now_ms = unix_ms();
         let observed = observe(self.runtime.as_ref(), &self.tracker).await?;
-        let plan = K::plan(&valid, &observed, &self.conditions, now_ms);
+        let mut plan = K::plan(&valid, &observed, &self.conditions, now_ms);
         let violations = || plan.violations(&observed);
         debug_assert!(violations().is_empty(), "{:?}:\n{plan}", violations());
         // Announce first, so that a reconcile that fails halfway is visible too.
@@ -143,6 +147,12 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
             fleet.timing.collect_ms,
         );
         let acted = actor.act(&plan, now_ms).await;
+        let (runtime, tracker, announcer) = (&self.runtime, &self.tracker, &self.announcer);
+        let summary = self
+            .duplicator
+            .reconcile(runtime, tracker, announcer, fleet, &plan.groups, &observed)
+            .await;
+        add_summary(plan.status.as_mut(), summary, &self.conditions);
         self.status(&plan);
         self.tracker
             .set_calm(acted.is_ok() && plan.waits_for.is_empty());

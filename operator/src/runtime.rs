@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tandem_api::{GroupName, InstanceName, ServiceName};
+use tandem_plan::duplication::{Declared, Ingress, Report};
 use tandem_plan::observed::Retained;
 use tandem_plan::outcome::{ClaimStep, DesiredInstance, GroupPlan};
 use tandem_plan::{Address, Claim, Obstacle, Placement, Process, Reply, Request};
@@ -11,6 +12,7 @@ use tokio::sync::Notify;
 
 use crate::error::Error;
 use crate::instance_client::Access;
+use crate::view::Announcer;
 
 pub mod kubernetes;
 pub mod process;
@@ -109,6 +111,17 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// Returns the credentials for the instances.
     fn access(&self) -> Access;
+
+    /// Returns the duplications that are declared for the resource, without waiting.
+    fn duplications(&self) -> Declared;
+
+    /// Stores the status of each `Duplication`. Events go to `announcer` where objects have none of
+    /// their own.
+    fn report_duplications(&self, reports: Vec<Report>, announcer: &Announcer)
+    -> Result<(), Error>;
+
+    /// Opens, redirects or closes the address that other clusters connect to.
+    fn expose(&self, ingress: Ingress) -> impl Future<Output = Result<(), Error>> + Send;
 
     /// Returns the pending user requests.
     fn requests(&self) -> Vec<Request> {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use tandem_api::{FleetStatus, InstanceName};
+use tandem_plan::duplication::add_summary;
 use tandem_plan::fleet::Fleet;
 use tandem_plan::report::FailoverReport;
 use tandem_plan::{Address, Answer, InstanceObservation, Kind, Observed, Placement, Process};
@@ -20,7 +21,8 @@ use crate::journal::last_report;
 use crate::local::DIRECTORY;
 use crate::observe::ask_once;
 use crate::runtime::process::{
-    ClaimFiles, Layout, Ports, ProcessId, PublishedStatus, State, read_password, retained,
+    ClaimFiles, DuplicationStatuses, Layout, Ports, ProcessId, PublishedStatus, State,
+    read_duplications, read_password, retained,
 };
 use crate::view;
 
@@ -43,6 +45,9 @@ pub struct Report<S> {
     /// Members, services, conditions.
     #[serde(flatten)]
     pub status: S,
+    /// Status of each Duplication, as last seen by the runtime.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub duplications: DuplicationStatuses,
     /// The whole report of the latest failover.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_failover_report: Option<FailoverReport>,
@@ -165,6 +170,7 @@ async fn gather<K: Kind>(root: &Path) -> Result<Report<K::Status>, Error> {
         running: is_running,
         runtime_pid: is_running.then_some(state.runtime.pid),
         status,
+        duplications: read_duplications(&layout),
         last_failover_report: last.map(|(report, _)| report),
     })
 }
@@ -204,6 +210,11 @@ fn restore(
     status.waits_for.clear();
     if is_running {
         status.waits_for.clone_from(&published.status.waits_for);
+        add_summary(
+            status,
+            published.status.duplication.clone(),
+            &published.status.conditions,
+        );
     }
     if !is_paused {
         let published_ready = published

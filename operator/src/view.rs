@@ -14,6 +14,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::clock::unix_ms;
 use crate::output::Output;
 
+pub(crate) use table::align;
 pub use table::render;
 
 /// Capacity of the output queue. Excess lines appear only in the log.

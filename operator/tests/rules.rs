@@ -7,7 +7,7 @@ use kube::core::cel::{validate_cel, validate_cel_update};
 use serde_json::{Value, json};
 use tandem_api::instances::{OPERATOR_KEYS, user_keys};
 use tandem_api::names::SERVICE_SUFFIXES;
-use tandem_api::{DoubleMaster, HubCluster};
+use tandem_api::{DoubleMaster, Duplication, HubCluster};
 
 /// An object as it stands after the API server filled in the defaults.
 fn object(name: &str, spec: Value) -> DoubleMaster {
@@ -192,6 +192,10 @@ fn members_of_a_hub_cluster_are_told_apart() {
     };
     let cases = [
         (r#"{"name": "hub"}"#, "cannot be called hub"),
+        (
+            r#"{"name": "b", "replicas": 2, "external": {"secretName": "s"}}"#,
+            "configured where it runs",
+        ),
         (r#"{"name": "b", "serverId": 3}"#, "have the same serverId"),
         (
             r#"{"name": "b", "replicas": 0}"#,
@@ -204,4 +208,26 @@ fn members_of_a_hub_cluster_are_told_apart() {
     }
     let good = members(r#"{"name": "b", "serverId": 4}"#);
     assert!(validate_cel(&hub(good)).is_ok());
+}
+
+#[test]
+fn a_duplication_keeps_its_ends_and_is_forced_only_once() {
+    let with = |mut spec: Value| {
+        spec["source"] = json!({"kind": "DoubleMaster", "name": "dm"});
+        spec["remote"] = json!({"name": "tj", "secretName": "s"});
+        Duplication::new("d", serde_json::from_value(spec).unwrap())
+    };
+    let before = with(json!({"writer": "bj", "force": true}));
+    let twice = json!([{"source": 0, "target": 1}, {"source": 1, "target": 1}]);
+    for (spec, message) in [
+        (json!({"direction": "Out"}), "cannot change"),
+        (json!({"direction": "Out", "writer": "bj"}), "remove writer"),
+        (json!({"writer": "any"}), "write `Any`"),
+        (json!({"writer": "tj", "force": true}), "force is still set"),
+        (json!({"databases": twice}), "the same target"),
+    ] {
+        let refused = validate_cel_update(&with(spec), &before).expect_err(message);
+        assert!(refused.to_string().contains(message), "{refused}");
+    }
+    assert!(validate_cel_update(&with(json!({"writer": "tj"})), &before).is_ok());
 }

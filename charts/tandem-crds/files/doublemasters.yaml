@@ -792,6 +792,8 @@ spec:
                     type: ClusterIP
                   b:
                     type: ClusterIP
+                  duplication:
+                    type: ClusterIP
                   ro:
                     type: ClusterIP
                   rw:
@@ -831,6 +833,35 @@ spec:
                     default:
                       type: ClusterIP
                     description: "`<resource>-b`, which routes to the master of slot `b`."
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Additional annotations, for example for a load balancer.
+                        maxProperties: 32
+                        type: object
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Additional labels.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: labels under tandem.dev/ and app.kubernetes.io/ are set by the operator; remove them
+                          rule: self.all(k, !k.startsWith('tandem.dev/') && !k.startsWith('app.kubernetes.io/'))
+                      type:
+                        default: ClusterIP
+                        description: Service type.
+                        enum:
+                        - ClusterIP
+                        - NodePort
+                        - LoadBalancer
+                        type: string
+                    type: object
+                  duplication:
+                    default:
+                      type: ClusterIP
+                    description: "`<resource>-duplication`, which exists while other clusters connect to this one."
                     properties:
                       annotations:
                         additionalProperties:
@@ -1057,6 +1088,63 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              duplication:
+                description: Connections to other clusters, if there are any.
+                nullable: true
+                properties:
+                  cluster:
+                    description: Name of this cluster.
+                    type: string
+                  gateway:
+                    description: The master that holds the connections.
+                    nullable: true
+                    type: string
+                  remotes:
+                    description: State of every other cluster.
+                    items:
+                      description: State of another cluster.
+                      properties:
+                        fullResyncs:
+                          description: Full copies of a database since the gateway started.
+                          minimum: 0.0
+                          type: integer
+                        lagRecords:
+                          description: Lag to and from it, in records.
+                          minimum: 0.0
+                          type: integer
+                        lagSeconds:
+                          description: Age of the oldest write that it lacks.
+                          minimum: 0.0
+                          type: integer
+                        member:
+                          description: Whether it is an external member.
+                          type: boolean
+                        name:
+                          description: Its name.
+                          type: string
+                        reason:
+                          description: Why writes do not flow.
+                          type: string
+                        state:
+                          description: One of the states of a group.
+                          type: string
+                        writer:
+                          description: The cluster that accepts writes, or `Any`.
+                          type: string
+                      required:
+                      - fullResyncs
+                      - lagRecords
+                      - lagSeconds
+                      - member
+                      - name
+                      - state
+                      - writer
+                      type: object
+                    type: array
+                required:
+                - cluster
+                - remotes
+                type: object
               epochs:
                 default: ""
                 description: Epochs of the groups, in their order, for example `2/1`.
@@ -1094,7 +1182,7 @@ spec:
                       description: Why it is not `Active`.
                       type: string
                     serverId:
-                      description: Server id of its instances.
+                      description: Server id of its instances; 0 for an external member.
                       minimum: 0.0
                       type: integer
                     state:

@@ -798,6 +798,21 @@ spec:
                 items:
                   description: "A group of instances that clients write to: a master and its replicas."
                   properties:
+                    external:
+                      description: |-
+                        Makes it a member that runs in another cluster, as a resource with a Duplication that connects to the
+                        hub. It has no pods and no Service here.
+                      nullable: true
+                      properties:
+                        secretName:
+                          description: Secret with the invitation, as created by `kubectl tandem invite`.
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                          type: string
+                      required:
+                      - secretName
+                      type: object
                     name:
                       description: "Name of the member: lower-case letters and digits. Its Service is `<resource>-<name>`."
                       maxLength: 12
@@ -1360,10 +1375,14 @@ spec:
                   - name
                   type: object
                   x-kubernetes-validations:
-                  - message: "a member cannot be called hub, ro or rw: other groups and Services have these names"
-                    rule: "!(self.name in ['hub', 'ro', 'rw'])"
+                  - message: "a member cannot be called hub, ro, rw or duplication: other groups and Services have these names"
+                    rule: "!(self.name in ['hub', 'ro', 'rw', 'duplication'])"
                   - message: the serverId of a member is part of the data and cannot change; restore the previous value
                     rule: has(self.serverId) == has(oldSelf.serverId) && (!has(self.serverId) || self.serverId == oldSelf.serverId)
+                  - message: a member cannot move to or from another cluster; add a member with another name
+                    rule: has(self.external) == has(oldSelf.external)
+                  - message: an external member is configured where it runs; remove replicas, serverId and scheduling
+                    rule: "!has(self.external) || (self.replicas == 1 && !has(self.serverId) && !has(self.scheduling))"
                 maxItems: 20
                 minItems: 2
                 type: array
@@ -1932,12 +1951,43 @@ spec:
                 type: object
               services:
                 default:
+                  duplication:
+                    type: ClusterIP
                   ro:
                     type: ClusterIP
                   rw:
                     type: ClusterIP
                 description: Type, labels and annotations of the Services that lead to all members.
                 properties:
+                  duplication:
+                    default:
+                      type: ClusterIP
+                    description: "`<resource>-duplication`, which exists while other clusters connect to this one."
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Additional annotations, for example for a load balancer.
+                        maxProperties: 32
+                        type: object
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Additional labels.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: labels under tandem.dev/ and app.kubernetes.io/ are set by the operator; remove them
+                          rule: self.all(k, !k.startsWith('tandem.dev/') && !k.startsWith('app.kubernetes.io/'))
+                      type:
+                        default: ClusterIP
+                        description: Service type.
+                        enum:
+                        - ClusterIP
+                        - NodePort
+                        - LoadBalancer
+                        type: string
+                    type: object
                   ro:
                     default:
                       type: ClusterIP
@@ -2076,9 +2126,11 @@ spec:
             type: object
             x-kubernetes-validations:
             - message: "sync.durableAcks is greater than the replicas of a member: every write to it would be refused"
-              rule: self.members.all(m, self.sync.durableAcks <= m.replicas)
+              rule: self.members.all(m, has(m.external) || self.sync.durableAcks <= m.replicas)
             - message: two members have the same serverId; omit it to have one generated
               rule: self.members.all(m, !has(m.serverId) || self.members.exists_one(o, has(o.serverId) && o.serverId == m.serverId))
+            - message: all members are external; add one that runs here
+              rule: self.members.exists(m, !has(m.external))
             - message: auth cannot be removed; change auth.secretName, or create a new resource
               rule: "!has(oldSelf.auth) || has(self.auth)"
             - message: "tls can only be set when the resource is created: encrypted and unencrypted instances cannot replicate to each other; restore the previous value"
@@ -2141,6 +2193,63 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              duplication:
+                description: Connections to other clusters, if there are any.
+                nullable: true
+                properties:
+                  cluster:
+                    description: Name of this cluster.
+                    type: string
+                  gateway:
+                    description: The master that holds the connections.
+                    nullable: true
+                    type: string
+                  remotes:
+                    description: State of every other cluster.
+                    items:
+                      description: State of another cluster.
+                      properties:
+                        fullResyncs:
+                          description: Full copies of a database since the gateway started.
+                          minimum: 0.0
+                          type: integer
+                        lagRecords:
+                          description: Lag to and from it, in records.
+                          minimum: 0.0
+                          type: integer
+                        lagSeconds:
+                          description: Age of the oldest write that it lacks.
+                          minimum: 0.0
+                          type: integer
+                        member:
+                          description: Whether it is an external member.
+                          type: boolean
+                        name:
+                          description: Its name.
+                          type: string
+                        reason:
+                          description: Why writes do not flow.
+                          type: string
+                        state:
+                          description: One of the states of a group.
+                          type: string
+                        writer:
+                          description: The cluster that accepts writes, or `Any`.
+                          type: string
+                      required:
+                      - fullResyncs
+                      - lagRecords
+                      - lagSeconds
+                      - member
+                      - name
+                      - state
+                      - writer
+                      type: object
+                    type: array
+                required:
+                - cluster
+                - remotes
+                type: object
               epochs:
                 default: ""
                 description: Epochs of the groups, in their order, for example `2/1`.
@@ -2178,7 +2287,7 @@ spec:
                       description: Why it is not `Active`.
                       type: string
                     serverId:
-                      description: Server id of its instances.
+                      description: Server id of its instances; 0 for an external member.
                       minimum: 0.0
                       type: integer
                     state:

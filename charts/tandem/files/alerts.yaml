@@ -132,6 +132,47 @@ groups:
           summary: 'the volume of {{ $labels.namespace }}/{{ $labels.pod }} is nearly full'
           description: 'Less than 10 % is free. Writes are refused when the volume is full. Increase spec.storage.size.'
           runbook_url: 'RUNBOOKS#tandemvolumefull'
+      - alert: TandemDuplicationDisconnected
+        expr: >-
+          max by (namespace, pod, remote) (tandem_duplication_connected) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} is not connected to cluster {{ $labels.remote }}'
+          description: 'Writes are not duplicated, and the log grows.'
+          runbook_url: 'RUNBOOKS#tandemduplicationdisconnected'
+      - alert: TandemDuplicationLagging
+        expr: >-
+          max by (namespace, pod, remote) (tandem_duplication_lag_seconds) > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'cluster {{ $labels.remote }} is more than a minute behind {{ $labels.namespace }}/{{ $labels.pod }}'
+          description: 'These writes would be missing there after a forced switchover.'
+          runbook_url: 'RUNBOOKS#tandemduplicationlagging'
+      - alert: TandemDuplicationLogLarge
+        expr: >-
+          sum by (namespace, pod, remote) (tandem_duplication_log_bytes)
+          > on (namespace, pod) group_left () 0.3 * max by (namespace, pod) (tandem_disk_total_bytes)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} keeps much log for cluster {{ $labels.remote }}'
+          description: 'It takes more than 30 % of the volume. Once it is purged, all data must be copied again.'
+          runbook_url: 'RUNBOOKS#tandemduplicationloglarge'
+      - alert: TandemDuplicationNeedsCopy
+        expr: >-
+          max by (namespace, pod, remote) (tandem_duplication_needs_copy) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'cluster {{ $labels.remote }} needs a full copy from {{ $labels.namespace }}/{{ $labels.pod }}'
+          description: 'The log that it needs was purged.'
+          runbook_url: 'RUNBOOKS#tandemduplicationneedscopy'
       - alert: TandemOperatorDown
         expr: >-
           (sum(tandem_operator_leader) or vector(0)) < 1

@@ -6,7 +6,10 @@ What the operator does with objects of the namespaces it serves. A test holds th
   resources: [doublemasters, hubclusters]
   verbs: [get, list, watch, patch]
 - apiGroups: [tandem.dev]
-  resources: [doublemasters/status, hubclusters/status]
+  resources: [duplications]
+  verbs: [list, watch]
+- apiGroups: [tandem.dev]
+  resources: [doublemasters/status, duplications/status, hubclusters/status]
   verbs: [patch]
 # Needed for owner references with the OwnerReferencesPermissionEnforcement admission plugin.
 - apiGroups: [tandem.dev]

@@ -14,7 +14,7 @@ const GAP_MIN: Duration = Duration::from_millis(20);
 
 /// How the clients of stories write: a pause that is short against the gaps that are measured, and a client that
 /// reconnects when an answer takes half a second.
-pub(super) fn pace() -> Pace {
+pub fn pace() -> Pace {
     Pace {
         pause: Duration::from_millis(2),
         timeout: Duration::from_millis(500) * timeout_factor(),

@@ -204,8 +204,8 @@ impl<'a, K: Deployable> Deployed<'a, K> {
                     own.links
                 );
             }
-            for group in &status.groups {
-                master(&status, &group.name).context(told.clone())?;
+            for group in status.group_names() {
+                master(&status, group).context(told.clone())?;
             }
             Ok(status)
         })

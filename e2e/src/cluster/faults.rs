@@ -1,5 +1,6 @@
 //! Fault injection through `e2e/cluster/fault`. All faults are healed before and after each story.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -113,6 +114,11 @@ impl Stage {
     /// Drops packets between two pods, both ways.
     pub fn cut(&self, one: &str, other: &str) -> Result<()> {
         self.fault(&["cut", &self.path(one), &self.path(other)])
+    }
+
+    /// Drops packets between two addresses, both ways.
+    pub fn cut_addresses(&self, one: IpAddr, other: IpAddr) -> Result<()> {
+        self.fault(&["cut", &one.to_string(), &other.to_string()])
     }
 
     /// Drops packets from one pod to another; the other way they pass.

@@ -27,7 +27,11 @@ impl Deployable for HubCluster {
     const NAME: &'static str = "shop";
 
     fn instance_count(&self) -> usize {
-        let members = self.spec.members.iter();
+        let members = self
+            .spec
+            .members
+            .iter()
+            .filter(|member| member.external.is_none());
         let members = members.map(|member| 1 + usize::from(member.replicas));
         members.sum::<usize>() + usize::from(self.spec.hub.instances)
     }

@@ -22,7 +22,7 @@ use super::wait::wait_until;
 pub const RELEASE: &str = "tandem";
 /// Container of its pods.
 pub const CONTAINER: &str = "operator";
-const DEFINITIONS: [&str; 2] = ["doublemasters", "hubclusters"];
+const DEFINITIONS: [&str; 3] = ["doublemasters", "duplications", "hubclusters"];
 
 const RENDER_LIMIT: Duration = Duration::from_mins(2);
 /// How long helm may be built, once on a machine.

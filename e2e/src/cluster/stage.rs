@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use std::fs::File;
 use std::io::Write as _;
 use std::net::IpAddr;
+use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -34,8 +35,8 @@ pub struct Stage {
     namespace: String,
     is_described: Cell<bool>,
     is_removed: Cell<bool>,
-    story: Story,
-    _turn: File,
+    story: Rc<Story>,
+    turn: Rc<File>,
 }
 
 impl Stage {
@@ -64,13 +65,27 @@ impl Stage {
             namespace: format!("story-{}-{}", slug(name), std::process::id()),
             is_described: Cell::new(false),
             is_removed: Cell::new(false),
-            story,
-            _turn: turn,
+            story: Rc::new(story),
+            turn: Rc::new(turn),
         };
         stage.heal_all()?;
         stage.uncordon_all()?;
         stage.create_namespace()?;
         Ok(Some(stage))
+    }
+
+    /// Returns a stage of the same story in another new namespace.
+    pub fn second_namespace(&self) -> Result<Self> {
+        let stage = Self {
+            cluster: self.cluster,
+            namespace: format!("{}-2", self.namespace),
+            is_described: Cell::new(false),
+            is_removed: Cell::new(false),
+            story: Rc::clone(&self.story),
+            turn: Rc::clone(&self.turn),
+        };
+        stage.create_namespace()?;
+        Ok(stage)
     }
 
     /// The cluster.

@@ -42,8 +42,13 @@ pub struct Proxy {
 impl Proxy {
     /// Starts a proxy to the link port of the instance with this client port.
     pub fn to_links_of(client_port: u16) -> Result<Self> {
+        Self::to_port(client_port + LINK_OFFSET)
+    }
+
+    /// Starts a proxy to any port. It listens on the link port of [`Self::port`].
+    pub fn to_port(target: u16) -> Result<Self> {
         let port = ports::free()?;
-        let to = SocketAddr::from((Ipv4Addr::LOCALHOST, client_port + LINK_OFFSET));
+        let to = SocketAddr::from((Ipv4Addr::LOCALHOST, target));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port + LINK_OFFSET))
             .context("failed to listen as a proxy")?;
         listener.set_nonblocking(true)?;

@@ -90,7 +90,7 @@ fn fields_of(plural: &str) -> Vec<String> {
     let mut known = Vec::new();
     fields(&schema["spec"], "spec.", &mut known);
     fields(&schema["status"], "status.", &mut known);
-    assert!(known.len() > 40, "{known:?}");
+    assert!(known.len() > 30, "{known:?}");
     known
 }
 
@@ -147,4 +147,14 @@ fn every_field_of_a_hub_cluster_is_in_one_of_the_references() {
         unknown.is_empty(),
         "{page} has {unknown:#?}, which do not exist"
     );
+}
+
+#[test]
+fn every_field_of_a_duplication_is_on_its_page_and_nothing_else() {
+    let mut known = fields_of("duplications");
+    known.retain(|name| !name.starts_with("status.conditions[]."));
+    let mut listed = listed_in("docs/kubernetes/duplication.md");
+    known.sort();
+    listed.sort();
+    assert_eq!(listed, known);
 }

@@ -9,7 +9,8 @@ use super::helm::helm;
 fn stated() -> Value {
     json!([
         {"apiGroups": ["tandem.dev"], "resources": ["doublemasters", "hubclusters"], "verbs": ["get", "list", "watch", "patch"]},
-        {"apiGroups": ["tandem.dev"], "resources": ["doublemasters/status", "hubclusters/status"],
+        {"apiGroups": ["tandem.dev"], "resources": ["duplications"], "verbs": ["list", "watch"]},
+        {"apiGroups": ["tandem.dev"], "resources": ["doublemasters/status", "duplications/status", "hubclusters/status"],
          "verbs": ["patch"]},
         {"apiGroups": ["tandem.dev"], "resources": ["doublemasters/finalizers", "hubclusters/finalizers"],
          "verbs": ["update"]},

@@ -11,6 +11,7 @@ mod api_away;
 mod away;
 mod ci;
 mod cuts;
+mod duplication;
 mod encryption;
 mod full;
 mod hub;

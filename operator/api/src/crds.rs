@@ -1,17 +1,16 @@
 //! The generated definitions.
 
+use kube::CustomResourceExt;
 use serde_json::Value;
-
-use crate::object::Object;
 
 /// Upper bound of one definition, minified JSON with all descriptions, in bytes.
 pub const SIZE_MAX_BYTES: usize = 64 * 1024;
 
 /// Returns the definition of a kind, and the name of its file under `crds/`.
-pub fn definition<K: Object>() -> serde_json::Result<(String, Value)> {
+pub fn definition<K: CustomResourceExt>() -> serde_json::Result<(String, Value)> {
     let mut crd = serde_json::to_value(K::crd())?;
     drop_unknown_formats(&mut crd);
-    Ok((format!("{}.yaml", K::plural(&())), crd))
+    Ok((format!("{}.yaml", K::api_resource().plural), crd))
 }
 
 /// Removes formats such as `uint8`: the API server warns of those that it does not know, and the
@@ -34,15 +33,16 @@ fn drop_unknown_formats(value: &mut Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{DoubleMaster, HubCluster};
+    use crate::{DoubleMaster, Duplication, HubCluster};
 
     #[test]
     fn definitions_are_structural_and_small() {
         check::<DoubleMaster>("doublemasters.yaml");
+        check::<Duplication>("duplications.yaml");
         check::<HubCluster>("hubclusters.yaml");
     }
 
-    fn check<K: Object>(name: &str) {
+    fn check<K: CustomResourceExt>(name: &str) {
         let (file, crd) = definition::<K>().unwrap();
         assert_eq!(file, name);
         let size = serde_json::to_string(&crd).unwrap().len();

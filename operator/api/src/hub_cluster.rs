@@ -61,11 +61,13 @@ pub const HUB: &str = "hub";
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("self.members.all(m, self.sync.durableAcks <= m.replicas)")
+    validation = Rule::new("self.members.all(m, has(m.external) || self.sync.durableAcks <= m.replicas)")
         .message("sync.durableAcks is greater than the replicas of a member: every write to it would be refused"),
     validation = Rule::new("self.members.all(m, !has(m.serverId) || \
                             self.members.exists_one(o, has(o.serverId) && o.serverId == m.serverId))")
         .message("two members have the same serverId; omit it to have one generated"),
+    validation = Rule::new("self.members.exists(m, !has(m.external))")
+        .message("all members are external; add one that runs here"),
     validation = Rule::new("!has(oldSelf.auth) || has(self.auth)")
         .message("auth cannot be removed; change auth.secretName, or create a new resource"),
     validation = Rule::new("has(self.tls) == has(oldSelf.tls)")
@@ -183,11 +185,15 @@ fn default_grace() -> u32 {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("!(self.name in ['hub', 'ro', 'rw'])")
-        .message("a member cannot be called hub, ro or rw: other groups and Services have these names"),
+    validation = Rule::new("!(self.name in ['hub', 'ro', 'rw', 'duplication'])")
+        .message("a member cannot be called hub, ro, rw or duplication: other groups and Services have these names"),
     validation = Rule::new("has(self.serverId) == has(oldSelf.serverId) && \
                             (!has(self.serverId) || self.serverId == oldSelf.serverId)")
         .message("the serverId of a member is part of the data and cannot change; restore the previous value"),
+    validation = Rule::new("has(self.external) == has(oldSelf.external)")
+        .message("a member cannot move to or from another cluster; add a member with another name"),
+    validation = Rule::new("!has(self.external) || (self.replicas == 1 && !has(self.serverId) && !has(self.scheduling))")
+        .message("an external member is configured where it runs; remove replicas, serverId and scheduling"),
 )]
 pub struct Member {
     /// Name of the member: lower-case letters and digits. Its Service is `<resource>-<name>`.
@@ -213,6 +219,23 @@ pub struct Member {
     /// Type, labels and annotations of its Service.
     #[serde(default)]
     pub service: Service,
+
+    /// Makes it a member that runs in another cluster, as a resource with a Duplication that connects to the
+    /// hub. It has no pods and no Service here.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external: Option<External>,
+}
+
+/// Connection of a member that runs in another cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct External {
+    /// Secret with the invitation, as created by `kubectl tandem invite`.
+    #[schemars(
+        length(min = 1, max = 253),
+        regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$")
+    )]
+    pub secret_name: String,
 }
 
 fn default_replicas() -> u8 {
@@ -303,6 +326,8 @@ pub struct HubServices {
     pub rw: Service,
     /// `<resource>-ro`, which routes to the replicas, or to the masters if no replica is available.
     pub ro: Service,
+    /// `<resource>-duplication`, which exists while other clusters connect to this one.
+    pub duplication: Service,
 }
 
 #[cfg(test)]

@@ -20,7 +20,8 @@ pub use resources::Resources;
 pub use scheduling::Scheduling;
 pub use services::{Service, ServiceType, Services};
 pub use status::{
-    FailoverSummary, FleetStatus, GroupStatus, LinkSummary, MemberStatus, ServiceStatus,
+    FailoverSummary, FleetStatus, GatewayStatus, GroupStatus, LinkSummary, MemberStatus,
+    RemoteSummary, ServiceStatus,
 };
 pub use storage::{ReclaimPolicy, Storage, bytes};
 pub use switch::Switch;

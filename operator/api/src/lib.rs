@@ -6,6 +6,7 @@
 pub mod condition;
 pub mod crds;
 pub mod double_master;
+pub mod duplication;
 pub mod hub_cluster;
 pub mod instances;
 pub mod labels;
@@ -14,6 +15,7 @@ pub mod object;
 
 pub use condition::{Condition, ConditionStatus};
 pub use double_master::{DoubleMaster, DoubleMasterSpec, DoubleMasterStatus};
+pub use duplication::Duplication;
 pub use hub_cluster::{HubCluster, HubClusterSpec, HubClusterStatus};
 pub use instances::FleetStatus;
 pub use names::{GroupName, InstanceName, NameError, ResourceName, ServiceName};

@@ -70,6 +70,16 @@ pub enum Reason {
     PasswordChanged,
     /// A volume could not be expanded.
     VolumeNotExpanded,
+    /// A duplication is starting, copying or paused.
+    DuplicationWaiting,
+    /// Writes are duplicated as they happen.
+    DuplicationReady,
+    /// A duplication has a problem.
+    DuplicationInterrupted,
+    /// A duplication or an external member was removed.
+    DuplicationRemoved,
+    /// Another cluster accepts the writes.
+    WriterChanged,
 }
 
 impl Reason {
@@ -83,6 +93,7 @@ impl Reason {
             | Self::ResyncRequested
             | Self::InstanceRestarted
             | Self::RequestRefused
+            | Self::DuplicationInterrupted
             | Self::VolumeNotExpanded => Severity::Warning,
             Self::FirstPrimary
             | Self::PrimaryResumes
@@ -100,6 +111,10 @@ impl Reason {
             | Self::RequestDone
             | Self::FailoverServed
             | Self::FailoverRestored
+            | Self::DuplicationWaiting
+            | Self::DuplicationReady
+            | Self::DuplicationRemoved
+            | Self::WriterChanged
             | Self::PasswordChanging
             | Self::PasswordChanged => Severity::Normal,
         }

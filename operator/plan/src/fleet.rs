@@ -26,11 +26,12 @@ mod words;
 
 pub use bounds::check_config;
 pub(crate) use bounds::check_size;
+pub(crate) use groups::LAGGING_MS;
 pub use invalid::InvalidSpec;
 pub use plan::{FleetPlan, plan};
 pub(crate) use server_ids::assign;
 pub(crate) use settings::{Settings, check_count};
 pub use specification::{
-    ACKS_KEY, Edge, Fleet, GroupSpec, HUB_KEY, LOG_AGE_KEY, LOG_LIMIT_KEY, ON_LOST_PLACE_KEY, Part,
-    Template,
+    ACKS_KEY, DUPLICATION_KEY, Edge, Fleet, GroupSpec, HUB_KEY, LOG_AGE_KEY, LOG_LIMIT_KEY,
+    ON_LOST_PLACE_KEY, Part, Template,
 };

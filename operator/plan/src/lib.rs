@@ -15,6 +15,7 @@ pub mod claim;
 pub mod detection;
 pub mod diagnosis;
 mod double_master;
+pub mod duplication;
 pub mod election;
 pub mod events;
 pub mod explanation;

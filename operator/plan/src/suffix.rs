@@ -4,3 +4,5 @@
 pub const SUFFIX_RW: &str = "rw";
 /// Suffix of the service that points at the replicas.
 pub const SUFFIX_RO: &str = "ro";
+/// Suffix of the service that other clusters connect to.
+pub const SUFFIX_DUPLICATION: &str = "duplication";

@@ -296,6 +296,11 @@ fn without_positions(status: &InstanceStatus) -> InstanceStatus {
         (receiver.last_ack_ms, receiver.last_durable_ms) = (0, 0);
         receiver.echoes = 0;
     }
+    let clusters = status.cluster.iter_mut();
+    for one in clusters.flat_map(|cluster| &mut cluster.duplications) {
+        (one.pending, one.incoming, one.lag_ms, one.log_bytes) = (0, 0, 0, 0);
+        (one.confirmed, one.traffic) = Default::default();
+    }
     for reservation in &mut status.reservations {
         reservation.log_bytes = 0;
         reservation.away_ms = reservation.away_ms.map(|_| 0);

@@ -12,6 +12,7 @@ use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Api, ResourceExt};
 use tandem_api::instances::is_secured;
 use tandem_api::labels;
+use tandem_plan::fleet::{DUPLICATION_KEY, Fleet};
 use tandem_plan::{Kind, Request};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
 use tokio::task::JoinSet;
@@ -38,11 +39,12 @@ const CONCURRENT_STARTS: usize = 8;
 /// State that the controllers of all kinds share.
 #[derive(Clone)]
 pub struct Shared {
-    world: Arc<World>,
+    pub(super) world: Arc<World>,
+    is_duplication_enabled: bool,
     image: String,
     metrics: Arc<Metrics>,
     lease: Option<String>,
-    recorder: Recorder,
+    pub(super) recorder: Recorder,
     beginning: Arc<Semaphore>,
 }
 
@@ -70,8 +72,27 @@ impl Shared {
             metrics,
             lease,
             recorder,
+            is_duplication_enabled: true,
             beginning: Arc::new(Semaphore::new(CONCURRENT_STARTS)),
         }
+    }
+
+    /// Sets the emergency switch for the duplications of all resources.
+    #[must_use]
+    pub fn with_duplication(mut self, is_enabled: bool) -> Self {
+        self.is_duplication_enabled = is_enabled;
+        self
+    }
+
+    /// Validates a resource, with the settings of the operator applied.
+    fn read<K: Kind>(&self, object: &K) -> Result<(K::Valid, Wanted), Error> {
+        let (mut valid, mut wanted) = Wanted::read(object, &self.image)?;
+        if !self.is_duplication_enabled {
+            let fleet: &mut Fleet = valid.as_mut();
+            fleet.derived_config.insert(DUPLICATION_KEY, "no".into());
+            wanted.live.insert(DUPLICATION_KEY.into(), "no".into());
+        }
+        Ok((valid, wanted))
     }
 }
 
@@ -170,7 +191,7 @@ impl<K: Kind> Dispatcher<K> {
         if is_secured(object.meta()).is_none() {
             return self.decide_secrets(&key);
         }
-        let (valid, wanted) = match Wanted::read(object, &self.shared.image) {
+        let (valid, wanted) = match self.shared.read(object) {
             Ok(read) => read,
             Err(error) => return self.refuse(object, &key, &error),
         };

@@ -5,9 +5,10 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube::Api;
 use kube::api::{Patch, PatchParams};
+use kube::{Api, Resource};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tandem_api::condition::rfc3339;
 use tandem_api::{Condition, ConditionStatus, FleetStatus, Object, Status};
 use tokio::sync::watch;
@@ -106,10 +107,10 @@ pub(super) async fn patch_all<K: Object>(
 }
 
 /// Writes the status of a resource.
-pub(super) async fn patch<K: Object>(
+pub(super) async fn patch<K: Resource<DynamicType = ()> + DeserializeOwned>(
     api: &Api<K>,
     name: &str,
-    status: &K::Status,
+    status: &(impl Serialize + std::fmt::Debug),
 ) -> Result<K, kube::Error> {
     // Not a `serde_json::Value`, which takes ten times the memory while the request is queued.
     #[derive(Debug, Serialize)]
@@ -121,7 +122,7 @@ pub(super) async fn patch<K: Object>(
     }
     let patch = Body {
         api_version: &K::api_version(&()),
-        kind: K::KIND,
+        kind: &K::kind(&()),
         status,
     };
     let params = PatchParams::apply(names::FIELD_OWNER).force();
@@ -196,6 +197,14 @@ fn material<S: Status>(status: &S) -> S {
         (group.lag_records, group.lag_seconds) = (0, 0);
         group.reason = without_numbers(&group.reason);
     }
+    for remote in status
+        .duplication
+        .iter_mut()
+        .flat_map(|all| &mut all.remotes)
+    {
+        (remote.lag_records, remote.lag_seconds) = (0, 0);
+        remote.reason = without_numbers(&remote.reason);
+    }
     for member in &mut status.members {
         member.position.clear();
         member.lag_records = 0;
@@ -211,7 +220,7 @@ fn material<S: Status>(status: &S) -> S {
 }
 
 /// Masks ages and counts in a text, but keeps digits that are part of a name.
-fn without_numbers(text: &str) -> String {
+pub(super) fn without_numbers(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         let is_in_name =

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use tandem_api::GroupName;
+use tandem_plan::duplication::{Invitation, check_cluster_name};
 
 /// Inspect and control Tandem resources
 #[derive(Debug, Parser)]
@@ -87,6 +88,65 @@ pub enum Verb {
     },
     /// Print the logs of one or all instances
     Logs(Logs),
+    /// Let another cluster connect to a resource, and print the manifest to apply there
+    Invite(Box<Invite>),
+    /// List the duplicated databases in the namespace
+    Dups(Dups),
+}
+
+/// Arguments of `invite`.
+#[derive(Debug, Clone, Args)]
+pub struct Invite {
+    /// Name of the resource
+    pub name: String,
+    /// Name of the other cluster, or of an external member
+    #[arg(long, value_name = "CLUSTER", value_parser = cluster_name)]
+    pub to: String,
+    /// Name of this cluster [default: the name that it has, or that of the resource]
+    #[arg(long = "as", value_name = "CLUSTER", value_parser = cluster_name)]
+    pub own_name: Option<String>,
+    /// Address that the other cluster connects to; can be repeated [default: that of the Service]
+    #[arg(long = "address", value_name = "HOST:PORT", value_parser = Invitation::address)]
+    pub addresses: Vec<(String, u16)>,
+    /// Name of the resource in the other cluster [default: the same name]
+    #[arg(long, value_name = "NAME")]
+    pub remote_resource: Option<String>,
+    /// Kind of the resource in the other cluster
+    #[arg(long, value_name = "KIND", default_value = "DoubleMaster", value_parser = ["DoubleMaster", "HubCluster"])]
+    pub remote_kind: String,
+    /// The only cluster that accepts writes [default: both]
+    #[arg(long, value_name = "CLUSTER", value_parser = cluster_name)]
+    pub writer: Option<String>,
+    /// Start even if both clusters have data, and merge it
+    #[arg(long)]
+    pub merge: bool,
+    /// Generate a new key and print only the Secret. The previous key stays valid
+    #[arg(long, conflicts_with_all = ["local", "writer", "merge"])]
+    pub renew: bool,
+    /// Use this manifest of `tandem local` in place of Kubernetes, and append to it
+    #[arg(long, value_name = "FILE")]
+    pub local: Option<PathBuf>,
+    /// Time to wait for the address of the Service
+    #[arg(long, default_value = "5m", value_parser = seconds)]
+    pub timeout: Duration,
+}
+
+fn cluster_name(text: &str) -> Result<String, &'static str> {
+    check_cluster_name(text).map(|()| text.into())
+}
+
+/// Arguments of `dups`.
+#[derive(Debug, Clone, Args)]
+pub struct Dups {
+    /// Number of pending records up to which a database counts as finished
+    #[arg(short, long, default_value_t = 0)]
+    pub gap: u64,
+    /// List only unfinished databases
+    #[arg(short, long)]
+    pub unfinished: bool,
+    /// Output format
+    #[arg(short, long, value_enum, default_value_t = Output::Table)]
+    pub output: Output,
 }
 
 /// Arguments of `switchover` and `failover`.

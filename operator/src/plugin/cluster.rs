@@ -13,6 +13,8 @@ use kube::core::Object;
 use kube::{Api, Client, Config};
 use serde::Deserialize;
 use serde_json::json;
+use tandem_api::Duplication;
+use tandem_api::hub_cluster::Member;
 use tandem_api::instances::{Auth, FailoverSummary, FleetStatus, Tls, secret_name};
 use tandem_plan::report::FailoverReport;
 
@@ -41,6 +43,8 @@ pub(super) struct Specification {
     pub(super) auth: Option<Auth>,
     /// Encryption.
     pub(super) tls: Option<Tls>,
+    /// Members, if the kind has them.
+    pub(super) members: Vec<Member>,
 }
 
 /// A connection and the namespace that is looked at.
@@ -79,9 +83,23 @@ impl Cluster {
         Ok(Self { client, namespace })
     }
 
+    /// Returns the objects of one kind in the namespace.
+    pub(super) fn api<K>(&self) -> Api<K>
+    where
+        K: kube::Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>,
+    {
+        Api::namespaced(self.client.clone(), &self.namespace)
+    }
+
+    /// Returns all Duplications in the namespace.
+    pub(super) async fn duplications(&self) -> Result<Vec<Duplication>, Error> {
+        let found = self.api().list(&ListParams::default()).await;
+        Ok(found.map_err(Error::api("list duplications"))?.items)
+    }
+
     /// Returns the pods.
     pub(super) fn pods(&self) -> Api<Pod> {
-        Api::namespaced(self.client.clone(), &self.namespace)
+        self.api()
     }
 
     /// Returns the resource with this name, of any kind.
@@ -128,7 +146,7 @@ impl Cluster {
         name: &str,
         groups: &[&str],
     ) -> Result<Vec<(String, Lease)>, Error> {
-        let leases: Api<Lease> = Api::namespaced(self.client.clone(), &self.namespace);
+        let leases: Api<Lease> = self.api();
         let mut claims = Vec::new();
         for slot in groups {
             let found = leases
@@ -170,7 +188,7 @@ impl Cluster {
     }
 
     fn volumes(&self) -> Api<PersistentVolumeClaim> {
-        Api::namespaced(self.client.clone(), &self.namespace)
+        self.api()
     }
 
     /// Deletes a volume claim, unless it has changed since it was read.
@@ -191,7 +209,7 @@ impl Cluster {
 
     /// Returns the events of the resource, oldest first.
     pub(super) async fn events(&self, name: &str) -> Result<Vec<Event>, Error> {
-        let events: Api<Event> = Api::namespaced(self.client.clone(), &self.namespace);
+        let events: Api<Event> = self.api();
         let selector = format!("involvedObject.name={name}");
         let wanted = ListParams::default().fields(&selector).limit(EVENTS_MAX);
         let mut found = events
@@ -214,7 +232,7 @@ impl Cluster {
         let Some((name, key)) = report_place(&summary.report) else {
             return Ok(None);
         };
-        let maps: Api<ConfigMap> = Api::namespaced(self.client.clone(), &self.namespace);
+        let maps: Api<ConfigMap> = self.api();
         let data = maps
             .get_opt(name)
             .await
@@ -250,7 +268,7 @@ impl Cluster {
     }
 
     async fn secret(&self, name: &str) -> Result<BTreeMap<String, ByteString>, Error> {
-        let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &self.namespace);
+        let secrets: Api<Secret> = self.api();
         let secret = secrets.get(name).await;
         let secret = secret.map_err(Error::api(format!("get secrets/{name}")))?;
         Ok(secret.data.unwrap_or_default())

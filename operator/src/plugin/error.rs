@@ -89,6 +89,9 @@ pub(super) enum Error {
     /// The answer could not be written down.
     #[error("failed to encode the answer")]
     Yaml(#[source] serde_saphyr::ser::Error),
+    /// A manifest of `tandem local` cannot be used.
+    #[error(transparent)]
+    Manifest(#[from] crate::error::Error),
 }
 
 impl Error {
@@ -140,7 +143,7 @@ impl Error {
                  of them take the state of its source"
             }
             Self::Refused(_) => "`kubectl tandem explain` shows why",
-            Self::Runtime(_) | Self::Json(_) | Self::Yaml(_) => return None,
+            Self::Runtime(_) | Self::Manifest(_) | Self::Json(_) | Self::Yaml(_) => return None,
         };
         Some(text.into())
     }

@@ -13,6 +13,7 @@ mod listen;
 mod machine;
 mod ports;
 mod proc_table;
+mod remotes;
 mod secret;
 mod state;
 
@@ -20,7 +21,8 @@ pub use atomic::{Durable, write_atomically};
 pub use claims::ClaimFiles;
 pub use layout::Layout;
 pub use machine::{Opened, Options, ProcessRuntime};
-pub use ports::Ports;
+pub use ports::{BASE_DEFAULT, Ports};
 pub use proc_table::{ProcessId, SESSION_VARIABLE, enter_own_session};
+pub use remotes::{DuplicationStatuses, read_duplications};
 pub use secret::{random_password, read_password};
 pub use state::{PublishedStatus, State, retained};

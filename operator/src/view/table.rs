@@ -2,10 +2,11 @@
 
 use std::fmt::Write as _;
 
-use tandem_api::instances::{GroupStatus, LinkSummary, MemberStatus};
+use tandem_api::instances::{GatewayStatus, GroupStatus, LinkSummary, MemberStatus};
 use tandem_api::{ConditionStatus, FleetStatus};
 
 const GROUP_HEAD: [&str; 5] = ["GROUP", "STATE", "MASTER", "LAG", "REASON"];
+const REMOTE_HEAD: [&str; 5] = ["REMOTE", "STATE", "WRITER", "LAG", "REASON"];
 const HEAD: [&str; 10] = [
     "MEMBER", "SLOT", "ROLE", "ID", "EPOCH", "ADDRESS", "PID", "LAG", "LINKS", "REASON",
 ];
@@ -30,6 +31,7 @@ pub fn render(status: &FleetStatus) -> String {
         text.push_str(&align(&rows));
         text.push('\n');
     }
+    text.extend(status.duplication.as_ref().map(remotes));
     for service in &status.services {
         let targets = if service.targets.is_empty() {
             "none".into()
@@ -128,11 +130,30 @@ fn group(group: &GroupStatus) -> Vec<String> {
     ]
 }
 
+fn remotes(status: &GatewayStatus) -> String {
+    let mut rows = vec![REMOTE_HEAD.map(String::from).to_vec()];
+    rows.extend(status.remotes.iter().map(|remote| {
+        vec![
+            remote.name.clone(),
+            remote.state.clone(),
+            remote.writer.clone(),
+            remote.lag_records.to_string(),
+            remote.reason.clone(),
+        ]
+    }));
+    let gateway = status.gateway.as_deref().unwrap_or("none");
+    format!(
+        "cluster {}, gateway {gateway}\n{}\n",
+        status.cluster,
+        align(&rows)
+    )
+}
+
 fn link(link: &LinkSummary) -> String {
     format!("{}<-{}:{}", link.kind, link.source, link.state)
 }
 
-fn align(rows: &[Vec<String>]) -> String {
+pub(crate) fn align(rows: &[Vec<String>]) -> String {
     let columns = rows.first().map_or(0, Vec::len);
     let widths: Vec<usize> = (0..columns)
         .map(|column| {

@@ -100,3 +100,30 @@ async fn a_double_master_of_the_same_name_keeps_its_objects() {
         () = second => {}
     }
 }
+
+/// The Duplications are never listed here, as if their definition were missing.
+#[tokio::test]
+async fn an_external_member_has_no_pods_but_a_way_to_the_hub() {
+    let server = Server::new();
+    let mut spec = spec();
+    spec["members"][0]["external"] = json!({"secretName": "east"});
+    spec["services"] = json!({"duplication": {"type": "LoadBalancer"}});
+    put(&server, "hubclusters", "HubCluster", &spec);
+    let (shared, scope, _watching) = shared(&server);
+    let is_deployed = |server: &Server| {
+        let cluster = server.get("hubclusters", "s").unwrap_or_default();
+        server.names("pods") == ["s-hub-0", "s-west-0"]
+            && server.names("services") == ["s", "s-duplication", "s-ro", "s-rw", "s-west"]
+            && server.names("networkpolicies") == ["s", "s-duplication"]
+            && cluster["status"]["groups"][2]["reason"]
+                .to_string()
+                .contains("kubectl tandem invite")
+    };
+    tokio::select! {
+        () = dispatch::<HubCluster>(shared, scope) => panic!("the controllers ended"),
+        () = server.wait("the hub waits for the member", is_deployed) => {}
+    }
+    let service = &server.get("services", "s-duplication").unwrap()["spec"];
+    assert_eq!(service["type"], "LoadBalancer");
+    assert_eq!(service["ports"][0]["targetPort"], 9379);
+}

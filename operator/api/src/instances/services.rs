@@ -23,15 +23,29 @@ pub struct Services {
     pub a: Service,
     /// `<resource>-b`, which routes to the master of slot `b`.
     pub b: Service,
+    /// `<resource>-duplication`, which exists while other clusters connect to this one.
+    pub duplication: Service,
 }
 
 impl Services {
     /// Returns the settings of each Service by the suffix of its name.
     pub fn by_suffix(&self) -> BTreeMap<String, Service> {
-        let Self { rw, ro, a, b } = self;
-        [("rw", rw), ("ro", ro), ("a", a), ("b", b)]
-            .map(|(suffix, service)| (suffix.to_string(), service.clone()))
-            .into()
+        let Self {
+            rw,
+            ro,
+            a,
+            b,
+            duplication,
+        } = self;
+        [
+            ("rw", rw),
+            ("ro", ro),
+            ("a", a),
+            ("b", b),
+            ("duplication", duplication),
+        ]
+        .map(|(suffix, service)| (suffix.to_string(), service.clone()))
+        .into()
     }
 }
 

@@ -68,6 +68,9 @@ pub struct FleetStatus {
     /// Summary of the latest failover or switchover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failover: Option<FailoverSummary>,
+    /// Connections to other clusters, if there are any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duplication: Option<GatewayStatus>,
 }
 
 impl AsRef<Self> for FleetStatus {
@@ -101,7 +104,7 @@ impl FleetStatus {
 pub struct GroupStatus {
     /// Name of the group: a slot of a `DoubleMaster`, or a member of a `HubCluster` or its `hub`.
     pub name: String,
-    /// Server id of its instances.
+    /// Server id of its instances; 0 for an external member.
     pub server_id: u32,
     /// Its master.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -248,4 +251,39 @@ pub struct FailoverSummary {
     /// Location of the full report.
     #[serde(default)]
     pub report: String,
+}
+
+/// Connections to other clusters.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct GatewayStatus {
+    /// Name of this cluster.
+    pub cluster: String,
+    /// The master that holds the connections.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<String>,
+    /// State of every other cluster.
+    pub remotes: Vec<RemoteSummary>,
+}
+
+/// State of another cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RemoteSummary {
+    /// Its name.
+    pub name: String,
+    /// Whether it is an external member.
+    pub member: bool,
+    /// One of the states of a group.
+    pub state: String,
+    /// Why writes do not flow.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+    /// The cluster that accepts writes, or `Any`.
+    pub writer: String,
+    /// Lag to and from it, in records.
+    pub lag_records: u64,
+    /// Age of the oldest write that it lacks.
+    pub lag_seconds: u64,
+    /// Full copies of a database since the gateway started.
+    pub full_resyncs: u64,
 }

@@ -9,7 +9,7 @@ use super::specification::Part;
 use super::view::View;
 
 /// Lag from which a group counts as lagging.
-const LAGGING_MS: u64 = 10_000;
+pub(crate) const LAGGING_MS: u64 = 10_000;
 
 /// How far a group takes part in the exchange of writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

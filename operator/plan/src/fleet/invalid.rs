@@ -47,6 +47,11 @@ pub enum InvalidSpec {
     /// The name of a member is unusable.
     #[error("spec.members contains an invalid name")]
     MemberName(#[source] NameError),
+    /// An external member has settings of pods or Services.
+    #[error(
+        "member {0} is external and is configured where it runs; keep only its name and `external`"
+    )]
+    ExternalSettings(String),
     /// The name of a member is taken.
     #[error("spec.members contains `{name}`, which is already in use; choose another name")]
     MemberNameTaken {

@@ -83,6 +83,7 @@ impl Settings<'_> {
             generation: meta.generation.unwrap_or(1),
             groups,
             edges,
+            external: Vec::new(),
             uid: meta.uid.clone().unwrap_or_default(),
             config: config.clone(),
             derived_config,

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tandem_api::duplication::DuplicationSpec;
 use tandem_api::instances::{
     ImagePullPolicy, LIVE_KEYS, ReclaimPolicy, Resources, Scheduling, Service, Storage, Tls,
     live_key,
@@ -23,8 +24,12 @@ pub const LOG_LIMIT_KEY: &str = "peer-log-limit";
 /// Server configuration key for the age of the log that is kept for an absent group.
 pub const LOG_AGE_KEY: &str = "peer-log-max-age";
 
+/// Server configuration key of the emergency switch for duplications.
+pub const DUPLICATION_KEY: &str = "duplication-enabled";
+
 /// Live keys that are set from fields of the specification, with the defaults of the server.
-const FIELD_KEYS: [(&str, &str); 4] = [
+const FIELD_KEYS: [(&str, &str); 5] = [
+    (DUPLICATION_KEY, "yes"),
     (ACKS_KEY, "0"),
     (LOG_LIMIT_KEY, "0"),
     (LOG_AGE_KEY, "0"),
@@ -111,6 +116,8 @@ pub struct Fleet {
     pub groups: Vec<GroupSpec>,
     /// Replication links between the groups.
     pub edges: Vec<Edge>,
+    /// Members that run in other clusters, as the duplications that connect them.
+    pub external: Vec<DuplicationSpec>,
     /// Uid of the resource, from which server ids are generated.
     pub uid: String,
     /// Server configuration, without the keys that the operator sets.

@@ -65,6 +65,7 @@ pub(super) fn build(view: &View<'_>, waits_for: &[Waiting], previous: &[Conditio
         observed_generation: view.fleet.generation,
         observed_at: rfc3339(view.now_ms),
         operator_lease: None,
+        duplication: None,
         conditions: add_obstacles(view, conditions(view, previous), previous),
         writers: writers.join(","),
         epochs: epochs.join("/"),

@@ -7,7 +7,7 @@ use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
 use super::links::{plan_link, plan_peers};
 use super::members::plan_members;
 use super::reservations::given_up;
-use super::specification::{Fleet, Part};
+use super::specification::{DUPLICATION_KEY, Fleet, Part};
 use super::state::GroupState;
 use crate::events::{Event, Reason};
 use crate::lifecycle;
@@ -278,10 +278,16 @@ pub(super) fn foreign_volume(
 fn plan_settings(fleet: &Fleet, own: &GroupState<'_>, observed: &Observed) -> Vec<Step> {
     own.instances
         .iter()
-        .filter(|name| observed.heard(name, &fleet.timing).is_some())
         .filter_map(|name| {
+            let status = observed.heard(name, &fleet.timing)?;
             let have = observed.instances.get(name)?.settings.as_ref()?;
-            let settings = fleet.settings_to_apply(have);
+            let mut settings = fleet.settings_to_apply(have);
+            // The switch changes with a restart of the operator, which does not know what it was.
+            if status.cluster.is_some() && !have.contains_key(DUPLICATION_KEY) {
+                settings
+                    .entry(DUPLICATION_KEY.into())
+                    .or_insert_with(|| "yes".into());
+            }
             let instance = name.clone();
             (!settings.is_empty()).then_some(Step::Configure { instance, settings })
         })

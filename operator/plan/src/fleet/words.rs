@@ -26,5 +26,5 @@ pub(super) fn pair_or_more(fleet: &Fleet, pair: &'static str, more: &'static str
 }
 
 fn is_pair(fleet: &Fleet) -> bool {
-    fleet.groups.len() == 2
+    fleet.groups.len() == 2 && fleet.hub().is_none()
 }

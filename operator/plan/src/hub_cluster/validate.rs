@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use tandem_api::duplication::{Dial, DuplicationSpec, Keep, Remote, Source};
 use tandem_api::hub_cluster::{HUB, Hub, Member, OnLostPlace};
 use tandem_api::instances::{Scheduling, Service, bytes};
-use tandem_api::{GroupName, HubCluster, HubClusterSpec};
+use tandem_api::{GroupName, HubCluster, HubClusterSpec, Object as _};
 use tandem_proto::status::SERVER_ID_MAX;
 
 use super::links::edges;
@@ -13,11 +14,12 @@ use crate::fleet::{
     Fleet, GroupSpec, InvalidSpec, LOG_AGE_KEY, LOG_LIMIT_KEY, ON_LOST_PLACE_KEY, Part, Settings,
     Template, assign, check_count, check_size,
 };
-use crate::suffix::{SUFFIX_RO, SUFFIX_RW};
+use crate::suffix::{SUFFIX_DUPLICATION, SUFFIX_RO, SUFFIX_RW};
 
 const MEMBERS_MIN: usize = 2;
 const MEMBERS_MAX: usize = 20;
 const INSTANCES_MAX: usize = 5;
+const ABSENCE_SECONDS_DEFAULT: u32 = 86_400;
 
 /// Checks an object.
 pub(super) fn validate(object: &HubCluster) -> Result<Fleet, InvalidSpec> {
@@ -34,6 +36,18 @@ pub(super) fn validate(object: &HubCluster) -> Result<Fleet, InvalidSpec> {
         groups.push(group_of_member(spec, member)?);
     }
     check_different(&groups)?;
+    let mut members = spec.members.iter();
+    groups.retain(|_| {
+        members
+            .next()
+            .is_some_and(|member| member.external.is_none())
+    });
+    check_count(
+        "the number of spec.members that are not external",
+        groups.len(),
+        1,
+        MEMBERS_MAX,
+    )?;
     groups.push(group_of_hub(spec)?);
     assign(
         object.metadata.uid.as_deref().unwrap_or_default(),
@@ -54,13 +68,49 @@ pub(super) fn validate(object: &HubCluster) -> Result<Fleet, InvalidSpec> {
         reclaim_policy: spec.reclaim_policy,
         pause: spec.pause,
     };
-    settings.fleet(object, groups, edges, |group| {
+    let mut fleet = settings.fleet(object, groups, edges, |group| {
         format!("the number of replicas of member {}", group.name)
+    })?;
+    let members = spec.members.iter();
+    fleet.external = members
+        .filter_map(|member| duplication(&fleet, &spec.hub, member))
+        .collect();
+    Ok(fleet)
+}
+
+/// Returns the duplication that connects an external member.
+fn duplication(fleet: &Fleet, hub: &Hub, member: &Member) -> Option<DuplicationSpec> {
+    let remote = Remote {
+        name: member.name.clone(),
+        secret_name: member.external.as_ref()?.secret_name.clone(),
+        dial: Dial::In,
+    };
+    let source = Source {
+        kind: HubCluster::KIND.into(),
+        name: fleet.name.to_string(),
+    };
+    let bound = fleet.config.get("member-absence-bound");
+    let bound = bound
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(ABSENCE_SECONDS_DEFAULT);
+    Some(DuplicationSpec {
+        keep: Keep {
+            max_bytes: hub.spool.max_bytes.clone(),
+            max_age_seconds: hub.spool.max_age_seconds.or(Some(bound)),
+        },
+        ..DuplicationSpec::new(source, remote)
     })
 }
 
 fn group_of_member(spec: &HubClusterSpec, member: &Member) -> Result<GroupSpec, InvalidSpec> {
     let name = GroupName::parse(&member.name).map_err(InvalidSpec::MemberName)?;
+    let has_settings = member.replicas != 1
+        || member.server_id.is_some()
+        || member.scheduling.is_some()
+        || member.service != Service::default();
+    if member.external.is_some() && has_settings {
+        return Err(InvalidSpec::ExternalSettings(member.name.clone()));
+    }
     if let Some(found) = member
         .server_id
         .filter(|id| *id == 0 || *id > SERVER_ID_MAX)
@@ -113,7 +163,7 @@ fn template(
 
 /// Checks that names and stated server ids are unique, and that no name is that of another group or Service.
 fn check_different(groups: &[GroupSpec]) -> Result<(), InvalidSpec> {
-    let mut names = BTreeSet::from([HUB, SUFFIX_RO, SUFFIX_RW]);
+    let mut names = BTreeSet::from([HUB, SUFFIX_DUPLICATION, SUFFIX_RO, SUFFIX_RW]);
     let mut ids = BTreeMap::new();
     for group in groups {
         if !names.insert(group.name.as_str()) {
@@ -158,6 +208,7 @@ fn services(spec: &HubClusterSpec) -> BTreeMap<String, Service> {
     let shared = [
         (SUFFIX_RW, &spec.services.rw),
         (SUFFIX_RO, &spec.services.ro),
+        (SUFFIX_DUPLICATION, &spec.services.duplication),
     ];
     let shared = shared.map(|(suffix, service)| (suffix.to_string(), service.clone()));
     members.chain(shared).collect()

@@ -395,3 +395,8 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         hub: name.group() == "hub",
     }
 }
+
+/// An instance that has just answered.
+pub(crate) fn answering(name: &InstanceName) -> InstanceObservation {
+    observation(name, InstanceFixture::default())
+}

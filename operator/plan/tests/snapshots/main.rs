@@ -6,6 +6,7 @@
 )]
 
 mod detection;
+mod duplication;
 mod failover;
 mod fixture;
 mod formation;

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kube::api::DynamicObject;
+use tandem_plan::duplication::Ingress;
 use tandem_plan::events::{Event, Reason};
-use tandem_plan::suffix::SUFFIX_RW;
+use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RW};
 use tokio::sync::Notify;
 use tokio::task::{Id, JoinSet};
 use tokio::time::{sleep_until, timeout};
@@ -15,7 +16,7 @@ use tokio::time::{sleep_until, timeout};
 use super::arrange::Repair;
 use super::failures::{Part, Target};
 use super::machine::KubernetesRuntime;
-use super::objects::children::{Child, KINDS, children};
+use super::objects::children::{Child, KINDS, children, for_remotes};
 use super::wanted::Wanted;
 use crate::error::{Error, chain};
 use crate::view::Announcer;
@@ -90,7 +91,7 @@ impl Keeper {
         }
         // Start the writes of the latest plan first, because clients wait for them.
         let planned = self.runtime.take_due().into_iter();
-        for repair in planned {
+        for repair in planned.chain(self.runtime.route_to_gateway(&wanted)) {
             self.begin(
                 &wanted,
                 repair.target.clone(),
@@ -136,7 +137,13 @@ impl Keeper {
     /// Returns the writes that objects other than pods, volumes and claims need.
     fn differences(&self, wanted: &Wanted) -> Vec<(Target, Write)> {
         let world = self.runtime.world();
-        let all = children(wanted);
+        let mut all = children(wanted);
+        let mut undecided = None;
+        match self.runtime.ingress() {
+            Ingress::Open(_) => all.extend(for_remotes(wanted)),
+            Ingress::Unknown => undecided = Some(wanted.valid.name.service(SUFFIX_DUPLICATION)),
+            Ingress::Closed => {}
+        }
         let part = Part::Whole;
         let mut found = Vec::new();
         for child in &all {
@@ -170,6 +177,7 @@ impl Keeper {
             let unwanted = cache.of(&wanted.key).into_iter().filter(|(name, live)| {
                 !all.iter()
                     .any(|child| child.kind == kind && child.name() == name)
+                    && undecided.as_ref().is_none_or(|kept| kept.as_str() != name)
                     && super::ownership::check(kind, &live.metadata, wanted).is_ok()
                     && live.metadata.deletion_timestamp.is_none()
             });
@@ -225,7 +233,11 @@ impl Task {
             Write::Create => {
                 let is_target =
                     |child: &Child| child.kind == target.kind && child.name() == target.name;
-                let Some(child) = children(wanted).into_iter().find(is_target) else {
+                let Some(child) = children(wanted)
+                    .into_iter()
+                    .chain(for_remotes(wanted))
+                    .find(is_target)
+                else {
                     return Ok(());
                 };
                 writes.create(wanted, target, child.value).await?;

@@ -7,9 +7,10 @@ use std::time::Instant;
 
 use k8s_openapi::api::core::v1::Pod;
 use tandem_api::{GroupName, InstanceName};
+use tandem_plan::duplication::{Declared, Ingress, Report};
 use tandem_plan::observed::Retained;
 use tandem_plan::outcome::{ClaimStep, DesiredInstance};
-use tandem_plan::suffix::{SUFFIX_RO, SUFFIX_RW};
+use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RO, SUFFIX_RW};
 use tandem_plan::{Claim, Obstacle, ObstacleKind, Request};
 use tokio::sync::Notify;
 
@@ -18,6 +19,7 @@ use super::arrange::{self, Repair, Services};
 use super::claims::Claims;
 use super::endpoints::Endpoints;
 use super::failures::{Part, Target};
+use super::invitations::Invitations;
 use super::lives::Lives;
 use super::names;
 use super::owned::Owned;
@@ -32,6 +34,7 @@ use super::writes::Writes;
 use crate::error::Error;
 use crate::instance_client::{Access, Identity};
 use crate::runtime::{Arrangement, Claimed, Runtime, Seen};
+use crate::view::Announcer;
 
 /// Instances as pods.
 #[derive(Debug)]
@@ -45,6 +48,8 @@ pub struct KubernetesRuntime {
     /// Service targets of the latest plan.
     targets: Mutex<Option<Services>>,
     routes: Routes,
+    invitations: Invitations,
+    ingress: Mutex<Ingress>,
     endpoints: Mutex<Endpoints>,
     /// Pending patches of the latest reconcile.
     due: Mutex<Vec<Repair>>,
@@ -65,6 +70,8 @@ impl KubernetesRuntime {
             answered: Answered::default(),
             targets: Mutex::default(),
             routes: Routes::default(),
+            invitations: Invitations::default(),
+            ingress: Mutex::default(),
             endpoints: Mutex::default(),
             due: Mutex::default(),
             changed,
@@ -153,6 +160,23 @@ impl KubernetesRuntime {
     /// Takes what has to be written after the latest round.
     pub(super) fn take_due(&self) -> Vec<Repair> {
         std::mem::take(&mut *lock(&self.due))
+    }
+
+    /// Returns whether other clusters connect to this one, by the latest plan.
+    pub(super) fn ingress(&self) -> Ingress {
+        lock(&self.ingress).clone()
+    }
+
+    /// Returns the change that points the Service for other clusters at the gateway, if it is due.
+    pub(super) fn route_to_gateway(&self, wanted: &Wanted) -> Option<Repair> {
+        let Ingress::Open(Some(gateway)) = self.ingress() else {
+            return None;
+        };
+        let targets = [(wanted.valid.name.service(SUFFIX_DUPLICATION), vec![gateway])];
+        arrange::services(wanted, &targets.into(), |name| {
+            self.own(wanted).service(name)
+        })
+        .pop()
     }
 
     fn set_due(&self, repairs: Vec<Repair>) {
@@ -270,6 +294,47 @@ impl Runtime for KubernetesRuntime {
     fn access(&self) -> Access {
         let access = self.access.read();
         access.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn duplications(&self) -> Declared {
+        let wanted = self.wanted();
+        let declared = self.world.duplications.of(&wanted.key, wanted.kind);
+        let specs = declared.objects.iter().map(|object| &object.spec);
+        let specs = specs.chain(&wanted.valid.external);
+        let names: Vec<&String> = specs.map(|spec| &spec.remote.secret_name).collect();
+        let invitations =
+            self.invitations
+                .get(&self.world, &wanted.key.namespace, &names, &self.changed);
+        let is_read = invitations.values().all(Option::is_some);
+        let pending = || Err("it is being read".to_string());
+        let invitations = invitations.into_iter();
+        Declared {
+            invitations: invitations
+                .map(|(name, found)| (name, found.unwrap_or_else(pending)))
+                .collect(),
+            // Until then the objects keep their status, so that a new operator causes no false alarm.
+            ..if is_read {
+                declared
+            } else {
+                Declared::default()
+            }
+        }
+    }
+
+    fn report_duplications(&self, reports: Vec<Report>, _: &Announcer) -> Result<(), Error> {
+        for report in reports {
+            self.world
+                .duplications
+                .report(&self.wanted().key.namespace, report);
+        }
+        Ok(())
+    }
+
+    async fn expose(&self, ingress: Ingress) -> Result<(), Error> {
+        if std::mem::replace(&mut *lock(&self.ingress), ingress.clone()) != ingress {
+            self.kept.notify_one();
+        }
+        Ok(())
     }
 
     fn requests(&self) -> Vec<Request> {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use kube::api::PostParams;
 use tandem_api::labels;
 use tandem_api::{GroupName, InstanceName, ResourceName, ServiceName};
+use tandem_proto::status::duplication::DUPLICATION_PORT_OFFSET;
 
 /// Field manager of everything that the operator applies.
 pub const FIELD_OWNER: &str = "tandem-operator";
@@ -21,6 +22,8 @@ pub fn created_by_us() -> PostParams {
 pub const PORT_REDIS: u16 = 6379;
 /// Port for replication links.
 pub const PORT_LINK: u16 = 8379;
+/// Port for other clusters. Only the gateway listens on it.
+pub const PORT_DUPLICATION: u16 = PORT_REDIS + DUPLICATION_PORT_OFFSET;
 /// Port for metrics and probes.
 pub const PORT_METRICS: u16 = 9121;
 

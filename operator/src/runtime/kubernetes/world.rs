@@ -21,6 +21,7 @@ use tandem_api::labels;
 use tokio::sync::{Notify, Semaphore};
 
 use super::cache::{Cache, Key};
+use super::duplications::Duplications;
 use super::listing::Listings;
 use super::nodes::NodeView;
 use super::objects::children::KINDS;
@@ -81,6 +82,8 @@ pub struct World {
     pub slices: Cache<EndpointSlice>,
     /// All other managed objects, by kind.
     pub children: BTreeMap<&'static str, Cache<DynamicObject>>,
+    /// The `Duplication` objects.
+    pub duplications: Duplications,
     /// Progress of the initial lists.
     pub(super) listings: Listings,
     /// Permits for background writes.
@@ -110,6 +113,7 @@ impl World {
             leases: Cache::default(),
             slices: Cache::default(),
             children,
+            duplications: Duplications::default(),
             listings: Listings::default(),
             quiet_writes: Semaphore::new(QUIET_WRITES),
             pod_starts: Semaphore::new(POD_STARTS),
@@ -160,6 +164,11 @@ impl World {
         self.leases.forget(key);
         self.slices.forget(key);
         self.children.values().for_each(|cache| cache.forget(key));
+    }
+
+    /// Wakes the controller of a resource.
+    pub fn reconcile_now(&self, key: &Key) {
+        self.wake(key, Wakes::Plan);
     }
 
     pub(super) fn wake(&self, key: &Key, wakes: Wakes) {

@@ -4,6 +4,7 @@
 //! .tandem/dm/  lock            held by the one runtime that works here
 //!              state.json      resource, ports, processes
 //!              status.json     the latest status, for `tandem status`
+//!              duplications.json   the status of each Duplication
 //!              runtime.log     log lines of the runtime
 //!              claims/a.json   who may be primary, under which epoch
 //!              failovers/      one report a failover
@@ -37,6 +38,7 @@ impl Layout {
             self.lock(),
             self.state(),
             self.status(),
+            self.duplications(),
             self.log(),
             self.claims(),
             self.failovers(),
@@ -62,6 +64,11 @@ impl Layout {
     /// Latest published status.
     pub fn status(&self) -> PathBuf {
         self.root.join("status.json")
+    }
+
+    /// Status of the duplications.
+    pub fn duplications(&self) -> PathBuf {
+        self.root.join("duplications.json")
     }
 
     /// Log of the runtime.

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tandem_api::{GroupName, InstanceName, ServiceName};
+use tandem_plan::duplication::{Declared, Ingress, Report};
 use tandem_plan::fleet::Fleet;
 use tandem_plan::observed::Retained;
 use tandem_plan::outcome::{ClaimStep, DesiredInstance};
@@ -23,11 +24,13 @@ use super::layout::Layout;
 use super::listen::{check_ports, listen};
 use super::ports::{BASE_DEFAULT, Ports};
 use super::proc_table::ProcessId;
+use super::remotes::Remotes;
 use super::secret;
 use super::state::{PublishedStatus, State, retained, with_directory};
 use crate::error::Error;
 use crate::instance_client::Access;
 use crate::runtime::{Claimed, Runtime, Seen};
+use crate::view::Announcer;
 
 /// Time that a server has to shut down.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -60,6 +63,7 @@ pub struct ProcessRuntime {
     fronts: BTreeMap<ServiceName, Front>,
     /// Identities of the data that existed at startup.
     retained: BTreeMap<InstanceName, Retained>,
+    remotes: Remotes,
     state: Mutex<State>,
     changed: Arc<Notify>,
     /// Held for as long as the runtime lives.
@@ -118,6 +122,7 @@ impl ProcessRuntime {
         let state = State::new(valid.name.as_str(), &ports, ProcessId::own(), manifest);
         let mut runtime = Self {
             claims: ClaimFiles::new(layout.clone()),
+            remotes: Remotes::open(&layout),
             layout,
             valid: valid.in_force(&retained).into_owned(),
             ports,
@@ -189,6 +194,12 @@ impl ProcessRuntime {
     fn is_wanted(&self, name: &InstanceName) -> bool {
         let group = self.valid.group_of(name);
         group.is_some_and(|group| name.ordinal() <= group.replicas)
+    }
+
+    /// Replaces the declared duplications.
+    pub fn declare(&self, declared: Declared) {
+        self.remotes.declare(declared);
+        self.changed.notify_one();
     }
 
     /// Layout of the directory.
@@ -327,6 +338,27 @@ impl Runtime for ProcessRuntime {
 
     fn retained(&self) -> BTreeMap<InstanceName, Retained> {
         self.retained.clone()
+    }
+
+    fn duplications(&self) -> Declared {
+        self.remotes.declared()
+    }
+
+    fn report_duplications(
+        &self,
+        reports: Vec<Report>,
+        announcer: &Announcer,
+    ) -> Result<(), Error> {
+        for report in &reports {
+            for event in &report.events {
+                announcer.say(format!("{}: {}", report.name, event.message));
+            }
+        }
+        self.remotes.report(&self.layout, reports)
+    }
+
+    async fn expose(&self, ingress: Ingress) -> Result<(), Error> {
+        self.remotes.expose(&self.ports, ingress).await
     }
 
     fn access(&self) -> Access {

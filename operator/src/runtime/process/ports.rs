@@ -2,15 +2,17 @@
 //!
 //! ```text
 //! base + 0  -rw    base + 1  -ro    base + 2 + g   service of group g
-//! base + 11 + 10 g + n              instance n of group g, where there are at most two groups
-//! base + 101 + 10 g + n             the same where there are more
+//! base + 11 + 10 g + n              instance n of group g, in a pair
+//! base + 101 + 10 g + n             the same with a hub
 //! + 2000                            link port of each instance
+//! + 3000                            port for other clusters: of the gateway, and of the service at base + 3000
 //! ```
 //!
 //! A group keeps its number `g` while other groups come and go.
 
 use std::collections::BTreeMap;
 
+use tandem_api::hub_cluster::HUB;
 use tandem_api::{GroupName, InstanceName, ServiceName};
 use tandem_plan::Address;
 use tandem_plan::fleet::Fleet;
@@ -19,7 +21,7 @@ use tandem_plan::suffix::{SUFFIX_RO, SUFFIX_RW};
 use crate::error::Error;
 
 /// Base when nothing says otherwise.
-pub(super) const BASE_DEFAULT: u16 = 7000;
+pub const BASE_DEFAULT: u16 = 7000;
 
 /// Distance of link ports from client ports, as in Pika v4.
 const LINK_OFFSET: u16 = 2000;
@@ -80,7 +82,7 @@ impl Ports {
     }
 
     fn first_instance(&self) -> u16 {
-        if self.groups.len() > 2 {
+        if self.groups.len() > 2 || self.groups.iter().any(|group| group.as_str() == HUB) {
             INSTANCES_OF_MORE
         } else {
             INSTANCES_OF_PAIR

@@ -131,7 +131,7 @@ impl PublishedStatus {
     }
 }
 
-fn read_json<T: for<'de> Deserialize<'de>>(path: &Path) -> Result<Option<T>, Error> {
+pub(super) fn read_json<T: for<'de> Deserialize<'de>>(path: &Path) -> Result<Option<T>, Error> {
     let bytes = match std::fs::read(path) {
         Ok(bytes) => bytes,
         // Below a file there is nothing either; writing there says what is wrong.
@@ -148,7 +148,11 @@ fn read_json<T: for<'de> Deserialize<'de>>(path: &Path) -> Result<Option<T>, Err
         })
 }
 
-fn write_json<T: Serialize>(path: &Path, value: &T, what: &'static str) -> Result<(), Error> {
+pub(super) fn write_json<T: Serialize>(
+    path: &Path,
+    value: &T,
+    what: &'static str,
+) -> Result<(), Error> {
     let bytes =
         serde_json::to_vec_pretty(value).map_err(|source| Error::Encode { what, source })?;
     write_atomically(path, &bytes, Durable::No)

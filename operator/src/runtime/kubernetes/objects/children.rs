@@ -13,6 +13,7 @@ use kube::api::DynamicObject;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use tandem_api::labels;
+use tandem_plan::suffix::SUFFIX_DUPLICATION;
 
 use super::super::difference::{Entries, Tie, content, metadata, take_away_unstated};
 use super::super::names::{self, POD, ROLE_PRIMARY, ROLE_REPLICA, selector};
@@ -108,6 +109,13 @@ pub fn children(wanted: &Wanted) -> Vec<Child> {
 pub fn needed_by_pods(wanted: &Wanted) -> Vec<Child> {
     let all = [child(&account(wanted)), child(&config(wanted))];
     all.into_iter().flatten().collect()
+}
+
+/// Returns the objects through which other clusters reach the gateway.
+pub fn for_remotes(wanted: &Wanted) -> Vec<Child> {
+    let service = child(&service::pointed(wanted, SUFFIX_DUPLICATION));
+    let policy = child(&network::for_remotes(wanted)).filter(|_| wanted.valid.has_network_policy);
+    service.into_iter().chain(policy).collect()
 }
 
 fn account(wanted: &Wanted) -> ServiceAccount {

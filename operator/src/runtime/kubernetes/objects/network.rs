@@ -6,8 +6,9 @@ use k8s_openapi::api::networking::v1::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use tandem_plan::suffix::SUFFIX_DUPLICATION;
 
-use super::super::names::selector;
+use super::super::names::{PORT_DUPLICATION, selector};
 use super::super::wanted::Wanted;
 use super::meta::meta;
 
@@ -47,6 +48,30 @@ pub(super) fn policy(wanted: &Wanted) -> NetworkPolicy {
                 },
             ]),
             ..NetworkPolicySpec::default()
+        }),
+    }
+}
+
+/// Returns the policy that opens the port for other clusters. Their addresses are not known; mutual
+/// TLS authenticates them.
+pub(super) fn for_remotes(wanted: &Wanted) -> NetworkPolicy {
+    let port = NetworkPolicyPort {
+        port: Some(IntOrString::Int(PORT_DUPLICATION.into())),
+        protocol: Some("TCP".into()),
+        ..NetworkPolicyPort::default()
+    };
+    let rule = NetworkPolicyIngressRule {
+        ports: Some(vec![port]),
+        from: None,
+    };
+    NetworkPolicy {
+        metadata: meta(
+            wanted,
+            wanted.valid.name.service(SUFFIX_DUPLICATION).as_str(),
+        ),
+        spec: policy(wanted).spec.map(|spec| NetworkPolicySpec {
+            ingress: Some(vec![rule]),
+            ..spec
         }),
     }
 }

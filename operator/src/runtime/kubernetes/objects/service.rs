@@ -2,10 +2,12 @@
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use tandem_plan::suffix::SUFFIX_RO;
+use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RO};
 
 use super::super::difference::{STATED, stated};
-use super::super::names::{PORT_LINK, PORT_METRICS, PORT_REDIS, READER, pod_selector, selector};
+use super::super::names::{
+    PORT_DUPLICATION, PORT_LINK, PORT_METRICS, PORT_REDIS, READER, pod_selector, selector,
+};
 use super::super::wanted::Wanted;
 use super::meta::meta;
 
@@ -40,11 +42,19 @@ pub(super) fn pointed(wanted: &Wanted, suffix: &str) -> Service {
     for (key, value) in offered.labels {
         labels.entry(key).or_insert(value);
     }
+    let port = match suffix {
+        // Pods do not declare this port, so that a duplication does not replace them.
+        SUFFIX_DUPLICATION => ServicePort {
+            target_port: Some(IntOrString::Int(PORT_DUPLICATION.into())),
+            ..port(suffix, PORT_DUPLICATION)
+        },
+        _ => port("redis", PORT_REDIS),
+    };
     Service {
         metadata,
         spec: Some(ServiceSpec {
             selector: Some(selected),
-            ports: Some(vec![port("redis", PORT_REDIS)]),
+            ports: Some(vec![port]),
             publish_not_ready_addresses: Some(suffix != SUFFIX_RO),
             type_: Some(offered.kind.as_str().into()),
             // Any other value would keep clients from a writer on another node, or at one that it left.

@@ -1,0 +1,18 @@
+//! The objects and Secrets that a runtime has found for one resource.
+
+use std::collections::BTreeMap;
+
+use tandem_api::Duplication;
+
+use super::invitation::Invitation;
+
+/// The duplications that users have declared for one resource.
+#[derive(Debug, Clone, Default)]
+pub struct Declared {
+    /// The objects with their latest status, oldest first.
+    pub objects: Vec<Duplication>,
+    /// Whether these are known to be all objects. Otherwise no remote is removed.
+    pub is_complete: bool,
+    /// Contents of Secrets by name, or what is wrong with them. Secrets that do not exist are absent.
+    pub invitations: BTreeMap<String, Result<Invitation, String>>,
+}

@@ -1,0 +1,251 @@
+//! The table of contents: gateway, declared remotes, remotes to remove.
+
+use std::collections::BTreeMap;
+
+use tandem_api::InstanceName;
+use tandem_api::duplication::Dial;
+use tandem_api::instances::{GatewayStatus, RemoteSummary};
+
+use super::declared::Declared;
+use super::gateway::{Choice, Found, Gateway};
+use super::invitation::check_cluster_name;
+use super::removal::{Removal, was_member};
+use super::status::{self, Report};
+use super::step::{Command, Outcome, Step};
+use super::wanted::{Wanted, collect};
+use super::{summary, writer};
+use crate::events::{Event, Reason};
+use crate::fleet::Fleet;
+use crate::observed::Observed;
+
+/// Whether other clusters connect to this one.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Ingress {
+    /// Not known. An existing Service stays, because a new one might get another address.
+    #[default]
+    Unknown,
+    /// None does.
+    Closed,
+    /// A Service leads to this instance. Without one, it keeps its target.
+    Open(Option<InstanceName>),
+}
+
+/// Everything to do for the duplications of a resource.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct DuplicationPlan {
+    /// The instance that receives the steps.
+    pub gateway: Option<InstanceName>,
+    /// Commands, in order.
+    pub steps: Vec<Step>,
+    /// The Service for other clusters.
+    pub ingress: Ingress,
+    /// Status and events of each object.
+    pub reports: Vec<Report>,
+    /// Addition to the status of the resource; `None` without remotes.
+    pub summary: Option<GatewayStatus>,
+    /// Events of the resource.
+    pub events: Vec<Event>,
+}
+
+impl DuplicationPlan {
+    fn add(&mut self, remote: &str, commands: impl IntoIterator<Item = Command>) {
+        self.steps.extend(commands.into_iter().map(|command| Step {
+            remote: remote.into(),
+            command,
+        }));
+    }
+
+    fn describe(&mut self, remote: RemoteSummary) {
+        let remotes = &mut self.summary.get_or_insert_default().remotes;
+        if remotes.iter().all(|known| known.name != remote.name) {
+            remotes.push(remote);
+        }
+    }
+}
+
+/// Plans for one resource. It holds only timers and recent answers, which a restart may lose.
+#[derive(Debug, Default)]
+pub struct Planner {
+    choice: Choice,
+    removals: BTreeMap<(InstanceName, String), Removal>,
+    /// Answers to the latest steps. A success counts for one plan, an error until the next attempt.
+    outcomes: Vec<Outcome>,
+}
+
+impl Planner {
+    /// Records the answers to the steps of an earlier plan.
+    pub fn record(&mut self, outcomes: Vec<Outcome>) {
+        self.outcomes = outcomes;
+    }
+
+    /// Plans. `masters` are those of all groups that have one; `now_ms` is Unix time.
+    pub fn plan(
+        &mut self,
+        fleet: &Fleet,
+        declared: &Declared,
+        masters: &[&InstanceName],
+        observed: &Observed,
+        now_ms: u64,
+    ) -> DuplicationPlan {
+        let gateway = self.choice.choose(fleet, masters, observed, now_ms);
+        let cluster = gateway.and_then(Gateway::cluster);
+        let in_use = cluster.filter(|cluster| !cluster.remotes.is_empty());
+        let (wanted, name) = collect(fleet, declared, in_use.map(|cluster| &*cluster.name));
+        let mut plan = DuplicationPlan {
+            gateway: gateway.map(|gateway| gateway.instance.clone()),
+            ingress: ingress(&wanted, gateway, declared),
+            ..DuplicationPlan::default()
+        };
+        let is_named = cluster.map(|cluster| &*cluster.name) == name;
+        let active = gateway.filter(|gateway| gateway.is_active() && is_named);
+        if gateway.is_some() && active.is_none() {
+            plan.add("", name.map(|name| Command::Cluster(name.into())));
+        }
+        for one in &wanted {
+            let found = match active {
+                Some(gateway) => Some(gateway.find(&one.spec.remote.name)),
+                None => (gateway.is_some() && in_use.is_none()).then(Found::default),
+            };
+            if let Some(found) = found.as_ref().filter(|_| active.is_some()) {
+                plan.add(&one.spec.remote.name, one.commands(found));
+            }
+            self.report(&mut plan, one, found.as_ref(), now_ms);
+        }
+        match active.filter(|_| declared.is_complete) {
+            Some(gateway) => self.remove_others(&mut plan, fleet, &wanted, gateway, now_ms),
+            None => self.removals.clear(),
+        }
+        if let Some(summary) = &mut plan.summary {
+            summary.cluster = name.unwrap_or_default().into();
+            summary.gateway = active.map(|gateway| gateway.instance.to_string());
+        }
+        for (step, _) in self.outcomes.extract_if(.., |(_, answer)| answer.is_ok()) {
+            if step.command == Command::Forget {
+                let message = format!("The duplication with {} has ended", step.remote);
+                plan.events
+                    .push(Event::new(Reason::DuplicationRemoved, message));
+            }
+        }
+        // A new operator waits for the first answers before it reports that there is no gateway.
+        let is_starting = observed.instances.values().any(|seen| {
+            seen.ran_before && seen.answer.is_none() && seen.silent_ms < 2 * fleet.timing.hang_ms
+        });
+        if is_starting && gateway.is_none() {
+            plan.reports.clear();
+        }
+        if fleet.pause {
+            plan.steps.clear();
+        }
+        plan
+    }
+
+    /// Returns the error of the last attempt at one of these steps.
+    fn refusal(&self, steps: &[Step], remote: &str) -> Option<&str> {
+        self.outcomes.iter().find_map(|(step, answer)| {
+            let is_due = [remote, ""].contains(&step.remote.as_str()) && steps.contains(step);
+            answer.as_ref().err().filter(|_| is_due).map(String::as_str)
+        })
+    }
+
+    /// Describes a declared remote, and plans the switchover that its object asks for.
+    fn report(
+        &self,
+        plan: &mut DuplicationPlan,
+        wanted: &Wanted<'_>,
+        found: Option<&Found<'_>>,
+        now_ms: u64,
+    ) {
+        let (spec, remote) = (wanted.spec, &wanted.spec.remote.name);
+        let problem = status::problem(wanted, found, self.refusal(&plan.steps, remote));
+        let nothing = Found::default();
+        let found = found.unwrap_or(&nothing);
+        plan.describe(summary::remote(
+            remote,
+            wanted.object.is_none(),
+            found,
+            problem.clone(),
+        ));
+        let Some(object) = wanted.object else {
+            return;
+        };
+        let mut report = Report::new(object, problem, now_ms);
+        if wanted.terms.is_ok() && !found.duplications.is_empty() {
+            let first = plan.steps.len();
+            let status = &mut report.status;
+            let previous = std::mem::take(&mut status.databases);
+            status.status = status::phase(found).as_str().into();
+            status.lag_seconds = 0;
+            for one in &found.duplications {
+                let mut database = status::database(one, &previous);
+                plan.add(
+                    remote,
+                    writer::plan(spec, one, &self.outcomes, &mut database),
+                );
+                status.lag_seconds = status.lag_seconds.max(database.lag_seconds);
+                status.databases.push(database);
+            }
+            let switches = &plan.steps[first..];
+            let why = self
+                .refusal(switches, remote)
+                .unwrap_or("it is being requested");
+            let pending = (!switches.is_empty()).then_some(why);
+            report.describe_writer(&spec.writer, found, pending, now_ms);
+        }
+        plan.reports.push(report);
+    }
+
+    fn remove_others(
+        &mut self,
+        plan: &mut DuplicationPlan,
+        fleet: &Fleet,
+        wanted: &[Wanted<'_>],
+        gateway: Gateway<'_>,
+        now_ms: u64,
+    ) {
+        let mut previous = std::mem::take(&mut self.removals);
+        for name in gateway.remotes().iter().map(|remote| &remote.name) {
+            // An invalid name may be a misspelling of this one.
+            let mut declared = wanted.iter().map(|one| &one.spec.remote.name);
+            if declared.any(|one| one == name || check_cluster_name(one).is_err()) {
+                continue;
+            }
+            let key = (gateway.instance.clone(), name.clone());
+            let mut removal = previous
+                .remove(&key)
+                .unwrap_or_else(|| Removal::new(now_ms));
+            let found = gateway.find(name);
+            let is_member = was_member(fleet, &found);
+            plan.add(name, removal.commands(&found, is_member, now_ms));
+            self.removals.insert(key, removal);
+            let mut reasons = found.duplications.iter().map(|one| one.reason.as_str());
+            let obstacle = reasons.find(|reason| is_member && !reason.is_empty());
+            let why = self
+                .refusal(&plan.steps, name)
+                .or(obstacle)
+                .unwrap_or(if is_member {
+                    "It hands its writes over to the hub"
+                } else {
+                    "Its Duplication was deleted"
+                });
+            plan.describe(summary::remote(
+                name,
+                is_member,
+                &found,
+                Some(("Leaving", why.into())),
+            ));
+        }
+    }
+}
+
+fn ingress(wanted: &[Wanted<'_>], gateway: Option<Gateway<'_>>, declared: &Declared) -> Ingress {
+    let mut known = gateway.into_iter().flat_map(Gateway::remotes);
+    if wanted.iter().any(|one| one.spec.remote.dial == Dial::In)
+        || known.any(|remote| remote.addresses.is_empty())
+    {
+        Ingress::Open(gateway.map(|gateway| gateway.instance.clone()))
+    } else if declared.is_complete && gateway.is_some() {
+        Ingress::Closed
+    } else {
+        Ingress::Unknown
+    }
+}

@@ -1,0 +1,215 @@
+//! Status, conditions and events of a `Duplication`.
+
+use std::collections::BTreeSet;
+
+use tandem_api::condition::rfc3339;
+use tandem_api::duplication::{DatabaseStatus, DuplicationStatus};
+use tandem_api::{Condition, ConditionStatus, Duplication};
+use tandem_proto::status::duplication::{self as server, Phase};
+
+use super::gateway::Found;
+use super::wanted::{Problem, Wanted};
+use super::writer;
+use crate::events::{Event, Reason};
+
+/// The news for one object.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Report {
+    /// Name of the object.
+    pub name: String,
+    /// Its uid.
+    pub uid: Option<String>,
+    /// Its status. The next plan needs it.
+    pub status: DuplicationStatus,
+    /// Changes since the previous status.
+    pub events: Vec<Event>,
+}
+
+/// Returns the phase of the least advanced database.
+pub(super) fn phase(found: &Found<'_>) -> Phase {
+    let phases = found.duplications.iter().map(|one| one.phase);
+    phases.min().unwrap_or_default()
+}
+
+/// Returns the writers of all databases.
+pub(super) fn writers(found: &Found<'_>) -> String {
+    let all = found.duplications.iter();
+    let names: BTreeSet<&str> = all.map(|one| writer::name(&one.writer)).collect();
+    Vec::from_iter(names).join(",")
+}
+
+/// Returns why a remote is not as declared, or why its writes do not flow. `found` is `None`
+/// without a gateway. `refusal` is the error of a command that is still due.
+pub(super) fn problem(
+    wanted: &Wanted<'_>,
+    found: Option<&Found<'_>>,
+    refusal: Option<&str>,
+) -> Option<Problem> {
+    let terms = match (&wanted.terms, &wanted.invitation) {
+        (Err(problem), _) | (_, Err(problem)) => return Some(problem.clone()),
+        (Ok(terms), Ok(_)) => terms,
+    };
+    if let Some(refusal) = refusal {
+        return Some(("Refused", refusal.into()));
+    }
+    let Some(found) = found else {
+        let source = &wanted.spec.source.name;
+        let message =
+            format!("{source} has no gateway at the moment; see `kubectl tandem status {source}`");
+        return Some(("NoGateway", message));
+    };
+    let is_defined = terms
+        .iter()
+        .all(|terms| found.database(terms.database).is_some());
+    let Some(remote) = found.remote.filter(|_| is_defined) else {
+        return Some(("Starting", "The duplication is being created".into()));
+    };
+    let all = || found.duplications.iter();
+    if all().any(|one| one.phase == Phase::Paused) {
+        return Some((
+            "Paused",
+            "Nothing is sent; set spec.state to Log to resume".into(),
+        ));
+    }
+    if !remote.is_connected && all().all(|one| !one.needs_copy) {
+        let message = format!("{} is not connected: {}", remote.name, remote.reason);
+        return Some(("Disconnected", message));
+    }
+    let worst = all().min_by_key(|one| (!one.needs_copy, one.phase, one.reason.is_empty()))?;
+    let (reason, default) = match worst.phase {
+        Phase::Copy => ("Copying", "the existing data is being copied"),
+        _ if worst.needs_copy => (
+            "NeedsCopy",
+            "the log was purged, so all data will be copied",
+        ),
+        Phase::Init => ("Starting", "the log is being reserved"),
+        Phase::Prepare => ("Starting", "the other cluster has not agreed yet"),
+        _ if worst.reason.is_empty() => return None,
+        _ => ("Interrupted", ""),
+    };
+    let why = if worst.reason.is_empty() {
+        default
+    } else {
+        &worst.reason
+    };
+    Some((reason, format!("Database {}: {why}", worst.terms.database)))
+}
+
+/// Returns the state of a database, with what `previous` remembers of the same duplication.
+pub(super) fn database(
+    found: &server::DuplicationStatus,
+    previous: &[DatabaseStatus],
+) -> DatabaseStatus {
+    let mut previous = previous.iter();
+    let previous =
+        previous.find(|old| (old.source, old.dup_id) == (found.terms.database, found.id));
+    let previous = previous.cloned().unwrap_or_default();
+    DatabaseStatus {
+        source: found.terms.database,
+        target: found.terms.target,
+        dup_id: found.id,
+        status: found.phase.as_str().into(),
+        // A new gateway may not know the latest confirmation yet.
+        confirmed: found.confirmed.max(previous.confirmed),
+        pending: found.pending,
+        lag_seconds: found.lag_ms / 1000,
+        writer: writer::name(&found.writer).into(),
+        ..previous
+    }
+}
+
+impl Report {
+    /// Returns the previous status with a new condition `Ready`.
+    pub fn new(object: &Duplication, problem: Option<(&'static str, String)>, now_ms: u64) -> Self {
+        let mut report = Self {
+            name: object.metadata.name.clone().unwrap_or_default(),
+            uid: object.metadata.uid.clone(),
+            status: object.status.clone().unwrap_or_default(),
+            events: Vec::new(),
+        };
+        report.status.observed_generation = object.metadata.generation.unwrap_or(1);
+        let event = match &problem {
+            None => Reason::DuplicationReady,
+            Some(("Starting" | "Copying" | "Paused", _)) => Reason::DuplicationWaiting,
+            Some(_) => Reason::DuplicationInterrupted,
+        };
+        let is_ready = problem.is_none();
+        let flows = || format!("Writes are duplicated with {}", object.spec.remote.name);
+        let why = problem.unwrap_or_else(|| ("Streaming", flows()));
+        report.set("Ready", is_ready, why, Some(event), now_ms);
+        report
+    }
+
+    /// Sets the conditions of the writer. `pending` says why a change has not been accepted yet.
+    pub(super) fn describe_writer(
+        &mut self,
+        wanted: &str,
+        found: &Found<'_>,
+        pending: Option<&str>,
+        now_ms: u64,
+    ) {
+        let current = writers(found);
+        let mut waits = found.duplications.iter().map(|one| &one.writer.waits_for);
+        let progress = match (pending, waits.find(|what| !what.is_empty())) {
+            (Some(why), _) => Some((
+                "Pending",
+                format!("The switchover to {wanted} has not begun: {why}"),
+            )),
+            (None, Some(what)) => Some(("Waiting", format!("The switchover has begun: {what}"))),
+            (None, None) => None,
+        };
+        let is_switching = progress.is_some();
+        let settled = ("Settled", format!("The writer is {current}"));
+        if !is_switching {
+            if !self.status.writer.is_empty() && self.status.writer != current {
+                self.events
+                    .push(Event::new(Reason::WriterChanged, &settled.1));
+            }
+            self.status.writer.clone_from(&current);
+        }
+        self.set(
+            "SwitchingOver",
+            is_switching,
+            progress.unwrap_or(settled),
+            None,
+            now_ms,
+        );
+        let is_moved = !is_switching && current != wanted;
+        let why = if is_moved {
+            let message = format!(
+                "spec.writer is {wanted}, but the writer was changed to {current} elsewhere; update spec.writer"
+            );
+            ("ChangedElsewhere", message)
+        } else {
+            ("AsSpecified", String::new())
+        };
+        self.set("WriterMoved", is_moved, why, None, now_ms);
+    }
+
+    /// Sets a condition. A new reason causes `event`.
+    fn set(&mut self, kind: &str, holds: bool, why: Problem, event: Option<Reason>, now_ms: u64) {
+        let (reason, message) = why;
+        if self
+            .status
+            .condition(kind)
+            .is_none_or(|old| old.reason != reason)
+        {
+            self.events
+                .extend(event.map(|event| Event::new(event, &message)));
+        }
+        let conditions = &mut self.status.conditions;
+        let condition = Condition {
+            kind: kind.into(),
+            status: ConditionStatus::of(holds),
+            reason: reason.into(),
+            message,
+            observed_generation: self.status.observed_generation,
+            last_transition_time: rfc3339(now_ms),
+        }
+        .keep_transition(conditions);
+        match conditions.iter_mut().find(|old| old.kind == kind) {
+            Some(old) => *old = condition,
+            None => conditions.push(condition),
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Commands for the gateway. Each one can be repeated.
+
+use tandem_api::duplication::ANY;
+use tandem_proto::status::duplication::Terms;
+
+use super::invitation::SharedKey;
+
+/// A `DUP` command.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Command {
+    /// Names this cluster, and makes the group of the instance the gateway.
+    Cluster(String),
+    /// Stores the keys and addresses of the remote.
+    Remote(Vec<SharedKey>, Vec<(String, u16)>),
+    /// Removes the remote from the address book.
+    Forget,
+    /// Creates a duplication, or updates its terms.
+    Add {
+        /// Its definition.
+        terms: Terms,
+        /// Whether it is created paused.
+        is_paused: bool,
+    },
+    /// Resumes the duplication with this database and id.
+    Start(u32, u64),
+    /// Pauses it.
+    Pause(u32, u64),
+    /// Removes it.
+    Remove(u32, u64),
+    /// Starts a switchover.
+    Writer {
+        /// Number of the database.
+        database: u32,
+        /// Name of the new writer, or `Any`.
+        cluster: String,
+        /// Whether the previous writer is not waited for.
+        force: bool,
+    },
+}
+
+/// A command and the remote that it concerns.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Step {
+    /// Name of the remote; empty if it concerns all.
+    pub remote: String,
+    /// The command.
+    pub command: Command,
+}
+
+/// A step and the answer of the gateway.
+pub type Outcome = (Step, Result<(), String>);
+
+impl Step {
+    /// Returns the arguments of `DUP`. They may contain keys, and must not be logged.
+    pub fn arguments(&self) -> Vec<String> {
+        let remote = &self.remote;
+        let flag = |word, is_set| if is_set { word } else { "" };
+        let mut more = Vec::new();
+        let line = match &self.command {
+            Command::Cluster(name) => format!("CLUSTER {name}"),
+            Command::Remote(keys, addresses) => {
+                for key in keys {
+                    more.extend(["KEY".into(), key.0.clone()]);
+                }
+                for (host, port) in addresses {
+                    more.extend(["DIAL".into(), host.clone(), port.to_string()]);
+                }
+                format!("REMOTE {remote}")
+            }
+            Command::Forget => format!("FORGET {remote}"),
+            Command::Add { terms, is_paused } => format!(
+                "ADD {} {remote} TARGET {} DIRECTION {} {} KEEPBYTES {} KEEPSECONDS {} {}",
+                terms.database,
+                terms.target,
+                terms.direction.as_str(),
+                flag("MERGE", terms.merges),
+                terms.keep_bytes,
+                terms.keep_seconds,
+                flag("FREEZED", *is_paused),
+            ),
+            Command::Start(database, id) => format!("START {database} {id}"),
+            Command::Pause(database, id) => format!("PAUSE {database} {id}"),
+            Command::Remove(database, id) => format!("REMOVE {database} {id}"),
+            Command::Writer {
+                database,
+                cluster,
+                force,
+            } => {
+                let cluster = if cluster == ANY { "ANY" } else { cluster };
+                format!("WRITER {database} {cluster} {}", flag("FORCE", *force))
+            }
+        };
+        line.split_whitespace()
+            .map(String::from)
+            .chain(more)
+            .collect()
+    }
+}

@@ -1,0 +1,88 @@
+//! Other clusters in the status of the resource itself. External members appear among its groups.
+
+use tandem_api::instances::{GatewayStatus, GroupStatus, RemoteSummary};
+use tandem_api::{Condition, ConditionStatus, FleetStatus};
+use tandem_proto::status::duplication::Phase;
+
+use super::gateway::Found;
+use super::status::{phase, writers};
+use super::wanted::Problem;
+use crate::fleet::LAGGING_MS;
+
+/// Describes a remote with the states of a group.
+pub(super) fn remote(
+    name: &str,
+    is_member: bool,
+    found: &Found<'_>,
+    problem: Option<Problem>,
+) -> RemoteSummary {
+    let all = || found.duplications.iter();
+    let lag_ms = all().map(|one| one.lag_ms).max().unwrap_or(0);
+    let state = match problem.as_ref().map(|problem| problem.0) {
+        None if lag_ms >= LAGGING_MS => "Lagging",
+        None => "Active",
+        Some("Leaving") => "Leaving",
+        Some("Copying") => "Syncing",
+        Some("NeedsCopy") => "LostPlace",
+        Some(reason) if reason != "NoGateway" && phase(found) < Phase::Copy => "Joining",
+        Some(_) => "Isolated",
+    };
+    RemoteSummary {
+        name: name.into(),
+        member: is_member,
+        state: state.into(),
+        reason: problem.map(|problem| problem.1).unwrap_or_default(),
+        writer: writers(found),
+        lag_records: all().map(|one| one.pending.max(one.incoming)).sum(),
+        lag_seconds: lag_ms / 1000,
+        full_resyncs: all().map(|one| one.traffic.copies).sum(),
+    }
+}
+
+/// Adds the other clusters to a status. `previous` are the conditions that were published last.
+pub fn add_summary(
+    status: &mut FleetStatus,
+    summary: Option<GatewayStatus>,
+    previous: &[Condition],
+) {
+    let remotes = summary.iter().flat_map(|summary| &summary.remotes);
+    for remote in remotes.filter(|remote| remote.member) {
+        if status.groups.iter().all(|group| group.name != remote.name) {
+            add_member(status, remote, previous);
+        }
+    }
+    status.duplication = summary;
+}
+
+fn add_member(status: &mut FleetStatus, remote: &RemoteSummary, previous: &[Condition]) {
+    status.groups.push(GroupStatus {
+        name: remote.name.clone(),
+        state: remote.state.clone(),
+        reason: remote.reason.clone(),
+        lag_records: remote.lag_records,
+        lag_seconds: remote.lag_seconds,
+        full_resyncs: remote.full_resyncs,
+        ..GroupStatus::default()
+    });
+    if remote.state == "Leaving" {
+        return;
+    }
+    status.lag_records = status.lag_records.max(remote.lag_records);
+    let is_active = remote.reason.is_empty();
+    let (active, all) = status.active_members.split_once('/').unwrap_or_default();
+    let [active, all] = [active, all].map(|count| count.parse().unwrap_or(0_u32));
+    status.active_members = format!("{}/{}", active + u32::from(is_active), all + 1);
+    let mut conditions = status.conditions.iter_mut();
+    let connected =
+        conditions.find(|one| one.kind == "Connected" && one.status == ConditionStatus::True);
+    if let Some(connected) = connected.filter(|_| !is_active) {
+        *connected = Condition {
+            status: ConditionStatus::False,
+            reason: "ExternalMember".into(),
+            message: format!("Member {}: {}.", remote.name, remote.reason),
+            last_transition_time: status.observed_at.clone(),
+            ..connected.clone()
+        }
+        .keep_transition(previous);
+    }
+}

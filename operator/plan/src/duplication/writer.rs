@@ -1,0 +1,58 @@
+//! Decides when `spec.writer` starts a switchover.
+//!
+//! The objects of two clusters may disagree forever. If both operators acted on the difference
+//! between their object and the servers, they would move the writer back and forth. So each acts
+//! once on a change of its own object, and records that in the status.
+
+use tandem_api::duplication::{ANY, DatabaseStatus, DuplicationSpec};
+use tandem_proto::status::duplication::{DuplicationStatus, WriterStatus};
+
+use super::step::{Command, Outcome};
+
+/// Returns the name of the writer, as in `spec.writer`.
+pub(super) fn name(writer: &WriterStatus) -> &str {
+    writer.cluster.as_deref().unwrap_or(ANY)
+}
+
+/// Returns the command that is due for a database, or records in `status` that there is none.
+/// `outcomes` are those that have arrived since the previous plan.
+pub(super) fn plan(
+    spec: &DuplicationSpec,
+    found: &DuplicationStatus,
+    outcomes: &[Outcome],
+    status: &mut DatabaseStatus,
+) -> Option<Command> {
+    for (step, answer) in outcomes {
+        if let Command::Writer {
+            database,
+            cluster,
+            force,
+        } = &step.command
+            && (&step.remote, *database) == (&spec.remote.name, status.source)
+            && answer.is_ok()
+        {
+            status.observed_writer = Some(cluster.clone());
+            status.observed_force |= force;
+        }
+    }
+    status.observed_force &= spec.force;
+    let (is_changed, force) = if let Some(observed) = &status.observed_writer {
+        let is_newly_forced = spec.force && !status.observed_force;
+        (*observed != spec.writer || is_newly_forced, spec.force)
+    } else {
+        // The object may come from a backup. It neither replaces a writer nor uses force.
+        status.observed_force = spec.force;
+        (found.writer.cluster.is_none(), false)
+    };
+    let is_reached = name(&found.writer) == spec.writer && found.writer.waits_for.is_empty();
+    if is_changed && !is_reached {
+        return Some(Command::Writer {
+            database: status.source,
+            cluster: spec.writer.clone(),
+            force,
+        });
+    }
+    status.observed_writer = Some(spec.writer.clone());
+    status.observed_force = spec.force;
+    None
+}

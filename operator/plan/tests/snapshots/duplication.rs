@@ -1,0 +1,267 @@
+//! Commands for the gateway, over several plans.
+
+#![expect(clippy::unwrap_used, reason = "helpers of a test fail the test")]
+
+use serde_json::{from_value, json};
+use tandem_api::duplication::State;
+use tandem_api::{DoubleMaster, Duplication, HubCluster, InstanceName};
+use tandem_plan::duplication::{
+    Declared, DuplicationPlan, Ingress, Invitation, Planner, SharedKey,
+};
+use tandem_plan::fleet::Fleet;
+use tandem_plan::{Kind as _, Observed};
+use tandem_proto::status::duplication::{
+    ClusterStatus, DuplicationStatus, Phase, RemoteStatus, Terms,
+};
+
+use crate::fixture::answering;
+
+const NOTHING: [&str; 0] = [];
+const REMOVAL: [&str; 2] = ["REMOVE 0 7", "FORGET tj"];
+
+struct World {
+    fleet: Fleet,
+    declared: Declared,
+    masters: Vec<&'static str>,
+    cluster: Option<ClusterStatus>,
+    planner: Planner,
+    last: DuplicationPlan,
+    now_ms: u64,
+}
+
+impl World {
+    /// The pair `bj`, whose only database streams to and from `tj`.
+    fn streaming() -> Self {
+        let pair = DoubleMaster::new(
+            "dm",
+            from_value(json!({"config": {"databases": "1"}})).unwrap(),
+        );
+        let spec = json!({
+            "source": {"kind": "DoubleMaster", "name": "dm"},
+            "remote": {"name": "tj", "secretName": "s", "dial": "In"},
+        });
+        let key = SharedKey::new([0; 32]);
+        let remote = RemoteStatus {
+            name: "tj".into(),
+            key_ids: vec![key.id()],
+            is_connected: true,
+            ..RemoteStatus::default()
+        };
+        let terms = Terms {
+            remote: "tj".into(),
+            ..Terms::default()
+        };
+        let duplication = DuplicationStatus {
+            id: 7,
+            terms,
+            phase: Phase::Log,
+            ..DuplicationStatus::default()
+        };
+        let invitation = Invitation {
+            cluster: "bj".into(),
+            keys: vec![key],
+            addresses: Vec::new(),
+        };
+        let mut world = Self {
+            fleet: pair.validate().unwrap(),
+            declared: Declared {
+                objects: vec![Duplication::new("d", from_value(spec).unwrap())],
+                is_complete: true,
+                invitations: [("s".into(), Ok(invitation))].into(),
+            },
+            masters: vec!["dm-a-0", "dm-b-0"],
+            cluster: Some(ClusterStatus {
+                name: "bj".into(),
+                gateway: 1,
+                remotes: vec![remote],
+                duplications: vec![duplication],
+            }),
+            planner: Planner::default(),
+            last: DuplicationPlan::default(),
+            now_ms: 0,
+        };
+        assert_eq!(world.after(0), NOTHING);
+        assert_eq!(world.reason("Ready"), "Streaming");
+        world
+    }
+
+    /// A hub from whose members `tj` was removed.
+    fn leaving() -> Self {
+        let mut world = Self::streaming();
+        let spec = from_value(json!({"members": [{"name": "a"}, {"name": "b"}]})).unwrap();
+        world.fleet = HubCluster::new("dm", spec).validate().unwrap();
+        world.masters.push("dm-hub-0");
+        world.cluster().gateway = 3;
+        world.declared.objects.clear();
+        world.database().incoming = 100;
+        assert_eq!(world.after(0), NOTHING);
+        world
+    }
+
+    /// Plans after some seconds, and returns the commands.
+    fn after(&mut self, seconds: u64) -> Vec<String> {
+        self.now_ms += seconds * 1000;
+        let mut observed = Observed::default();
+        for name in &self.masters {
+            let name = InstanceName::parse(name).unwrap();
+            let mut seen = answering(&name);
+            seen.answer.as_mut().unwrap().status.cluster = self.cluster.clone().map(Box::new);
+            observed.instances.insert(name, seen);
+        }
+        let masters: Vec<_> = observed.instances.keys().collect();
+        self.last = self.planner.plan(
+            &self.fleet,
+            &self.declared,
+            &masters,
+            &observed,
+            self.now_ms,
+        );
+        for (object, report) in self.declared.objects.iter_mut().zip(&self.last.reports) {
+            object.status = Some(report.status.clone());
+        }
+        self.last
+            .steps
+            .iter()
+            .map(|step| step.arguments().join(" "))
+            .collect()
+    }
+
+    fn answer(&mut self, answer: Result<(), &str>) {
+        let steps = self.last.steps.iter().cloned();
+        self.planner.record(
+            steps
+                .map(|step| (step, answer.map_err(String::from)))
+                .collect(),
+        );
+    }
+
+    fn reason(&self, condition: &str) -> &str {
+        &self.last.reports[0]
+            .status
+            .condition(condition)
+            .unwrap()
+            .reason
+    }
+
+    fn object(&mut self) -> &mut Duplication {
+        &mut self.declared.objects[0]
+    }
+
+    fn cluster(&mut self) -> &mut ClusterStatus {
+        self.cluster.get_or_insert_default()
+    }
+
+    fn database(&mut self) -> &mut DuplicationStatus {
+        &mut self.cluster().duplications[0]
+    }
+}
+
+#[test]
+fn the_cluster_is_named_first_and_a_refusal_shows_in_the_status() {
+    let mut world = World::streaming();
+    world.object().spec.state = State::Paused;
+    assert_eq!(world.after(1), ["PAUSE 0 7"]);
+    world.cluster = None;
+    world.object().spec.keep.max_bytes = Some("1Ki".into());
+    assert_eq!(world.after(1), ["CLUSTER bj"]);
+    (world.cluster().name, world.cluster().gateway) = ("bj".into(), 1);
+    let remote = format!("REMOTE tj KEY {}", "0".repeat(64));
+    let add = "ADD 0 tj TARGET 0 DIRECTION both KEEPBYTES 1024 KEEPSECONDS 0 FREEZED";
+    assert_eq!(world.after(1), [&remote, add]);
+    assert!(!format!("{:?}", world.last).contains(&"0".repeat(64)));
+    world.answer(Err("no"));
+    assert_eq!(world.after(1), [&remote, add]);
+    assert_eq!(world.reason("Ready"), "Refused");
+}
+
+#[test]
+fn only_a_deleted_object_removes_a_duplication() {
+    let harmless: [fn(&mut World); 6] = [
+        |world| world.declared = Declared::default(),
+        |world| world.declared.invitations.clear(),
+        |world| world.declared.invitations = [("s".into(), Err("forbidden".into()))].into(),
+        |world| world.object().spec.remote.name = "TJ".into(),
+        |world| {
+            world.object().spec.databases =
+                from_value(json!([{"source": 9, "target": 0}])).unwrap();
+        },
+        |world| (world.fleet.pause, world.declared.objects) = (true, Vec::new()),
+    ];
+    for (case, change) in harmless.iter().enumerate() {
+        let mut world = World::streaming();
+        change(&mut world);
+        assert_eq!([world.after(1), world.after(60)], [NOTHING; 2], "{case}");
+        assert_ne!(world.last.ingress, Ingress::Closed, "{case}");
+    }
+    let mut world = World::streaming();
+    world.declared.objects.clear();
+    assert_eq!(world.after(1), NOTHING);
+    assert_eq!(world.after(2), REMOVAL);
+}
+
+#[test]
+fn a_change_of_the_writer_is_requested_until_it_is_accepted_and_never_again() {
+    let mut world = World::streaming();
+    world.object().spec.writer = "bj".into();
+    assert_eq!(world.after(1), ["WRITER 0 bj"]);
+    world.answer(Err("a replica is missing"));
+    assert_eq!(world.after(1), ["WRITER 0 bj"]);
+    assert_eq!(world.reason("SwitchingOver"), "Pending");
+    world.answer(Ok(()));
+    // The other cluster made a change at the same time, and won.
+    world.database().writer.cluster = Some("tj".into());
+    assert_eq!(world.after(1), NOTHING);
+    world.planner = Planner::default();
+    assert_eq!(world.after(1), NOTHING);
+    assert_eq!(world.reason("WriterMoved"), "ChangedElsewhere");
+
+    world.object().spec.force = true;
+    assert_eq!(world.after(1), ["WRITER 0 bj FORCE"]);
+    world.answer(Ok(()));
+    assert_eq!([world.after(1), world.after(1)], [NOTHING; 2]);
+    // An object from a backup has no status.
+    world.object().status = None;
+    assert_eq!([world.after(1), world.after(1)], [NOTHING; 2]);
+}
+
+#[test]
+fn the_gateway_moves_only_if_its_group_stays_without_master_and_confirmed_never_falls() {
+    let mut world = World::streaming();
+    world.database().confirmed = Some(50);
+    world.after(1);
+    world.masters = vec!["dm-b-0"];
+    assert_eq!([world.after(1), world.after(4)], [NOTHING; 2]);
+    assert_eq!(world.after(1), ["CLUSTER bj"]);
+    world.cluster().gateway = 2;
+    world.database().confirmed = Some(40);
+    world.masters.push("dm-a-1");
+    assert_eq!(world.after(60), NOTHING);
+    assert_eq!(
+        world.last.ingress,
+        Ingress::Open(InstanceName::parse("dm-b-0").ok())
+    );
+    assert_eq!(
+        world.last.reports[0].status.databases[0].confirmed,
+        Some(50)
+    );
+}
+
+#[test]
+fn a_member_hands_over_what_it_had_even_if_it_goes_on_writing() {
+    let mut world = World::leaving();
+    assert_eq!(world.after(2), NOTHING);
+    world.database().traffic.received_records = 99;
+    assert_eq!(world.after(60), NOTHING);
+    world.database().traffic.received_records = 100;
+    assert_eq!(world.after(1), REMOVAL);
+}
+
+#[test]
+fn an_unreachable_member_has_time_to_reconnect_to_each_gateway() {
+    let mut world = World::leaving();
+    world.cluster().remotes[0].is_connected = false;
+    assert_eq!(world.after(6), NOTHING);
+    world.masters = vec!["dm-hub-1"];
+    assert_eq!([world.after(1), world.after(6)], [NOTHING; 2]);
+    assert_eq!(world.after(1), REMOVAL);
+}

@@ -1,0 +1,160 @@
+//! Watches the `Duplication` objects and writes their status. The controller of each source plans
+//! for them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::join_all;
+use kube::runtime::WatchStreamExt as _;
+use kube::runtime::watcher::{self, Event, watcher};
+use kube::{Api, Resource as _, ResourceExt as _};
+use tandem_api::Duplication;
+use tandem_api::duplication::DuplicationStatus;
+use tandem_plan::duplication::Report;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::announce;
+use super::dispatch::Shared;
+use super::publish::{patch, without_numbers};
+use crate::clock::unix_ms;
+use crate::error::chain;
+use crate::runtime::kubernetes::duplications::Watched;
+use crate::runtime::kubernetes::{Key, Scope, World};
+use crate::view::Announcer;
+
+/// A controller reports every second. Without a report for this long, the source has none.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Minimum interval between writes that only update counters.
+const COUNTERS_INTERVAL: Duration = Duration::from_secs(10);
+const WRITE_INTERVAL: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Watches the objects in `scope`. Never returns.
+pub async fn watch_duplications(shared: Shared, scope: Scope) {
+    let streams = scope.streams().into_iter();
+    join_all(streams.map(|namespace| follow(&shared, namespace))).await;
+}
+
+async fn follow(shared: &Shared, only: Option<String>) {
+    let (world, all) = (&shared.world, &shared.world.duplications);
+    let api: Api<Duplication> = world.api(only.as_deref());
+    let mut events = watcher(api, watcher::Config::default())
+        .default_backoff()
+        .boxed();
+    let place = |object: &Duplication| (object.namespace().unwrap_or_default(), object.name_any());
+    let put = |mut object: Duplication| {
+        (object.metadata.managed_fields, object.metadata.annotations) = (None, None);
+        let source = Key::new(place(&object).0, object.spec.source.name.clone());
+        all.put(object, |object| start(shared, object));
+        world.reconcile_now(&source);
+    };
+    let mut listed = BTreeSet::new();
+    while let Some(event) = events.next().await {
+        match event {
+            Ok(Event::Init) => listed.clear(),
+            Ok(Event::InitApply(object)) => {
+                listed.insert(place(&object));
+                put(object);
+            }
+            Ok(Event::InitDone) => {
+                all.retain(|namespace, name| {
+                    only.as_ref().is_some_and(|only| only != namespace)
+                        || listed.contains(&(namespace.into(), name.into()))
+                });
+                all.set_listed(only.clone());
+            }
+            Ok(Event::Apply(object)) => put(object),
+            Ok(Event::Delete(object)) => {
+                let gone = place(&object);
+                all.retain(|namespace, name| namespace != gone.0 || name != gone.1);
+            }
+            Err(error) => tracing::warn!(
+                error = %chain(&error),
+                "watch of Duplications failed, retrying; check that the chart tandem-crds is up to date"
+            ),
+        }
+    }
+}
+
+fn start(shared: &Shared, object: Duplication) -> Watched {
+    let mut tasks = JoinSet::new();
+    let (announcer, events) = Announcer::channel();
+    tasks.spawn(announce::publish(
+        shared.recorder.clone(),
+        object.object_ref(&()),
+        events,
+    ));
+    let written = object.status.clone().unwrap_or_default();
+    let (latest, reports) = watch::channel(object);
+    tasks.spawn(write_status(Arc::clone(&shared.world), reports, written));
+    Watched {
+        latest,
+        announcer,
+        tasks,
+    }
+}
+
+async fn write_status(
+    world: Arc<World>,
+    mut reports: watch::Receiver<Duplication>,
+    mut written: DuplicationStatus,
+) {
+    let namespace = reports.borrow().namespace().unwrap_or_default();
+    let name = reports.borrow().name_any();
+    let api: Api<Duplication> = world.api(Some(&namespace));
+    let mut written_at = Instant::now();
+    loop {
+        match timeout(SOURCE_TIMEOUT, reports.changed()).await {
+            Ok(Ok(())) => {}
+            Ok(Err(_)) => return,
+            Err(_) => {
+                let report = without_source(&reports.borrow());
+                world.duplications.report(&namespace, report);
+            }
+        }
+        let status = reports
+            .borrow_and_update()
+            .status
+            .clone()
+            .unwrap_or_default();
+        let is_due = written_at.elapsed() >= COUNTERS_INTERVAL
+            || without_counters(&status) != without_counters(&written);
+        if status == written || !is_due {
+            continue;
+        }
+        match Box::pin(patch(&api, &name, &status)).await {
+            Ok(_) => (written, written_at) = (status, Instant::now()),
+            Err(error) => {
+                tracing::warn!(duplication = name, error = %chain(&error), "failed to write the status, retrying");
+                sleep(RETRY_DELAY).await;
+            }
+        }
+        sleep(WRITE_INTERVAL).await;
+    }
+}
+
+fn without_source(object: &Duplication) -> Report {
+    let source = &object.spec.source;
+    let message = format!(
+        "{} {} does not exist in this namespace or cannot be managed; check `kubectl get tandem`",
+        source.kind, source.name
+    );
+    Report::new(object, Some(("NoSource", message)), unix_ms())
+}
+
+fn without_counters(status: &DuplicationStatus) -> DuplicationStatus {
+    let mut status = status.clone();
+    status.lag_seconds = 0;
+    for condition in &mut status.conditions {
+        condition.message = without_numbers(&condition.message);
+    }
+    for database in &mut status.databases {
+        (database.pending, database.lag_seconds) = (0, 0);
+        database.confirmed = database.confirmed.map(|_| 0);
+    }
+    status
+}
