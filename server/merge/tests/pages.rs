@@ -278,3 +278,32 @@ fn a_removal_that_looks_at_each_element_does_not_need_memory_for_all() {
         assert_eq!(object.has_content(), is_left);
     }
 }
+
+#[test]
+fn a_failed_read_does_not_damage_the_order_of_a_few_long_members() {
+    let mut world = World::new(Kind::Zset);
+    let mut draft = Draft::new(&world.paged, &world.origins, Some(OriginIndex(0)), NOW);
+    for member in 0..40 {
+        draft.put(
+            KEY,
+            Kind::Zset,
+            &[member; 2_000],
+            &f64::from(member).to_le_bytes(),
+        );
+    }
+    let mut effects = EffectWriter::default();
+    draft.finish(&mut effects);
+    apply(&mut world.paged, effects.bytes(), 1, &world.origins);
+    world.begin_checkpoint();
+    world.end_checkpoint();
+    world.paged.get_mut(KEY).unwrap().cool(&(0..40));
+
+    let count = || {
+        let draft = Draft::new(&world.paged, &world.origins, None, NOW);
+        draft.by_score(KEY).range(0..40).count()
+    };
+    let leaves = std::mem::take(&mut *world.leaves.lock().unwrap());
+    assert_eq!(count(), 0);
+    *world.leaves.lock().unwrap() = leaves;
+    assert_eq!(count(), 40);
+}

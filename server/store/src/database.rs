@@ -20,7 +20,7 @@ mod waiting;
 pub use apply::{Applied, OriginMap};
 pub(crate) use apply::{context_of, lock_effects};
 pub use begin::Repair;
-pub(crate) use checkpoint::{RUNS_MAX, Upkeep};
+pub(crate) use checkpoint::Upkeep;
 pub use forget::{Dropped, Ended, Found};
 pub use key::LockedKey;
 pub use keyspace::CURSOR_SHIFT;

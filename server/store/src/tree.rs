@@ -3,9 +3,11 @@
 //!
 //! ```text
 //! hash of the key u64 | key                state
+//! 2^64 - 1            | 0                  number of keys, and of those with an expiry
 //! 2^64 - 1            | number of a page   leaf of a large collection
 //! ```
 
+mod compact;
 mod error;
 mod memory;
 mod pages;
@@ -14,12 +16,14 @@ mod rows;
 pub use error::TreeError;
 pub(crate) use pages::check_read;
 
+use crate::counts::Counts;
 use crate::disk::{Disk, RealDisk};
+use compact::Turnover;
 use lsm_tree::checksum::ChecksummedWriter;
 use lsm_tree::config::{CompressionPolicy, PinningPolicy};
 use lsm_tree::{
-    AbstractTree, Cache, CompressionType, Config, DescriptorTable, Guard, SequenceNumberCounter,
-    Slice, compaction::Leveled,
+    AbstractTree, Cache, CompressionType, Config, DescriptorTable, Guard, SeqNo,
+    SequenceNumberCounter, Slice,
 };
 use memory::MemoryTrees;
 use parking_lot::Mutex;
@@ -97,7 +101,8 @@ pub struct Tree {
     version: AtomicU64,
     /// Held during a compaction.
     compacting: Mutex<()>,
-    /// Removes the directory once it has no readers.
+    turnover: Mutex<Turnover>,
+    /// Removes the directory once nobody reads it any more.
     is_to_be_deleted: AtomicBool,
 }
 
@@ -126,6 +131,8 @@ impl Drop for Tree {
 
 /// Length of the hash in front of each tree key.
 const HASH_BYTES: usize = 8;
+/// Key of the row with the counts: the number that no page has.
+const COUNTS_KEY: [u8; 8] = [0; 8];
 
 fn tree_key(hash: u64, key: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(HASH_BYTES + key.len());
@@ -196,6 +203,7 @@ impl Tree {
             empty: AtomicBool::new(true),
             version: AtomicU64::new(0),
             compacting: Mutex::new(()),
+            turnover: Mutex::default(),
             is_to_be_deleted: AtomicBool::new(false),
         }
     }
@@ -252,6 +260,18 @@ impl Tree {
         Ok(found.flatten())
     }
 
+    /// Returns the counts that were written with the last run of a checkpoint.
+    pub(crate) fn counts(&self) -> Result<Option<Counts>, TreeError> {
+        let row = self.get(pages::HASH, &COUNTS_KEY)?;
+        Ok(row.and_then(|row| match row.as_chunks() {
+            ([keys, expires], []) => Some(Counts {
+                keys: i64::from_le_bytes(*keys),
+                expires: i64::from_le_bytes(*expires),
+            }),
+            _ => None,
+        }))
+    }
+
     /// The object of a state that this tree holds.
     pub fn load(&self, key: &[u8], state: &[u8]) -> Result<Object, DecodeError> {
         Object::load(key, state, &self.pages)
@@ -265,12 +285,14 @@ impl Tree {
     /// Numbers of all pages.
     #[cfg(test)]
     pub(crate) fn page_numbers(&self) -> Vec<u64> {
-        let Some(Rows::Files { tree, visible, .. }) = self.rows.get() else {
+        let Some(Rows::Files { tree, .. }) = self.rows.get() else {
             return Vec::new();
         };
-        let rows = tree.range(pages::HASH.to_be_bytes().., visible.get(), None);
+        let rows = tree.range(pages::HASH.to_be_bytes().., SeqNo::MAX, None);
         let keys = rows.map(|row| row.key().expect("reads"));
-        keys.map(|key| pages::number_of(&key)).collect()
+        keys.map(|key| pages::number_of(&key))
+            .filter(|number| *number > 0)
+            .collect()
     }
 
     /// Names pages that have never been used. To be called by one thread at a time.
@@ -295,15 +317,15 @@ impl Tree {
         // Pages lie behind the last hash that a key may have.
         let upper = Bound::Excluded(last.saturating_add(1).to_be_bytes().to_vec());
         let range = (Bound::Included(first.to_be_bytes().to_vec()), upper);
-        let (tree, seqno) = match self.rows.get() {
+        let tree = match self.rows.get() {
             None => return Box::new(std::iter::empty()),
-            Some(Rows::Files { tree, visible, .. }) => (tree, visible.get()),
+            Some(Rows::Files { tree, .. }) => tree,
             Some(Rows::Memory(tree)) => {
                 let pairs = tree.range(range).into_iter();
                 return Box::new(pairs.map(|pair| Ok(Stored::new(pair))));
             }
         };
-        let pairs = tree.range(range, seqno, None).map(move |guard| {
+        let pairs = tree.range(range, SeqNo::MAX, None).map(move |guard| {
             let pair = guard.into_inner().map_err(|source| TreeError {
                 verb: "scan",
                 directory: directory.clone(),
@@ -333,6 +355,7 @@ impl Tree {
             count: 0,
             key: Vec::new(),
             directory: &self.directory,
+            turnover: Turnover::default(),
         };
         fill(&mut sink)?;
         if sink.count == 0 {
@@ -347,29 +370,10 @@ impl Tree {
             (Run::Memory(_), Rows::Files { .. }) => {}
         }
         rows.renew();
+        self.turnover.lock().add(sink.turnover);
         self.empty.store(false, Ordering::Release);
         self.version.fetch_add(1, Ordering::AcqRel);
         Ok(())
-    }
-
-    /// Merges runs until reads are cheap again. Blocks; for a background thread.
-    pub fn compact(&self) -> Result<(), TreeError> {
-        let Some(rows) = self.rows.get() else {
-            return Ok(());
-        };
-        let Rows::Files { tree, visible, .. } = rows else {
-            return Ok(());
-        };
-        let _one_at_a_time = self.compacting.lock();
-        let strategy = Arc::new(Leveled::default());
-        let compacted = tree.compact(strategy, visible.get());
-        rows.renew();
-        compacted.map_err(|e| self.error("compact", e))
-    }
-
-    /// Whether a compaction is running.
-    pub fn is_compacting(&self) -> bool {
-        self.compacting.is_locked()
     }
 
     /// Sorted runs that a read may have to look into.
@@ -477,6 +481,7 @@ pub struct Sink<'t> {
     /// Memory of a key with its hash.
     key: Vec<u8>,
     directory: &'t Path,
+    turnover: Turnover,
 }
 
 impl std::fmt::Debug for Sink<'_> {
@@ -488,8 +493,18 @@ impl std::fmt::Debug for Sink<'_> {
 }
 
 impl Sink<'_> {
+    /// Takes the counts of the tree with this run, unless the run is empty. They stand between keys and pages.
+    pub(crate) fn put_counts(&mut self, counts: Counts) -> Result<(), TreeError> {
+        if self.count == 0 {
+            return Ok(());
+        }
+        let row = [counts.keys, counts.expires].map(i64::to_le_bytes);
+        self.put(pages::HASH, &COUNTS_KEY, Some(row.as_flattened()))
+    }
+
     /// Takes the next page; `None` removes it. Pages follow all keys.
     pub(crate) fn put_page(&mut self, page: PageId, leaf: Option<&[u8]>) -> Result<(), TreeError> {
+        self.turnover.note(leaf);
         self.put(pages::HASH, &page.get().to_be_bytes(), leaf)
     }
 

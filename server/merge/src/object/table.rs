@@ -8,7 +8,7 @@ pub(crate) use part::shown_value;
 
 use super::cell::Cell;
 use super::counter::Entry;
-use super::leaf::{Content, Leaf, ROWS_MAX, Row};
+use super::leaf::{Content, Leaf, Row};
 use super::order::{Order, Target, key_of};
 use super::rows::{self, Rows};
 use super::written::{UNWRITTEN, Written};
@@ -27,7 +27,8 @@ pub(crate) struct Table {
     shown: Rows,
     /// Those of which only dead contributions are left.
     unseen: Option<Box<Rows>>,
-    /// The members of a sorted set by score. Made on first use, and always there when they are more than a leaf holds.
+    /// The members of a sorted set by score. Made on first use, and always there when they are more than a leaf holds:
+    /// it is never made from leaves on disk, whose reading may fail.
     by_score: OnceLock<Box<Rows>>,
     marks: Marks,
     /// No element has anything stamped later.
@@ -166,7 +167,7 @@ impl Table {
     pub(crate) fn heap_bytes(&self) -> usize {
         let shown = self.shown.heap_bytes();
         let by_score = match self.by_score.get() {
-            Some(scores) if self.shown.len() > ROWS_MAX => scores.heap_bytes(),
+            Some(scores) if self.shown.is_tree() => scores.heap_bytes(),
             // A small order counts as much as the members, made or not: reading must not change the sum.
             _ if self.kind == Kind::Zset => shown,
             _ => 0,
@@ -261,7 +262,7 @@ impl Table {
             }
         }
         self.shown.change(target, new);
-        if self.kind == Kind::Zset && new.is_some() && self.shown.len() == ROWS_MAX + 1 {
+        if self.kind == Kind::Zset && self.shown.is_tree() {
             self.by_score();
         }
     }
@@ -561,7 +562,7 @@ impl Builder {
             unseen: (!unseen.is_empty()).then(|| Box::new(unseen)),
             ..self.table
         };
-        if table.kind == Kind::Zset && table.shown.len() > ROWS_MAX {
+        if table.kind == Kind::Zset && table.shown.is_tree() {
             table.by_score();
         }
         table

@@ -85,14 +85,14 @@ impl Leaves {
 }
 
 impl Cells {
-    /// Hands every dirty object to the tree in one sorted run; `grown` is raised by the number of
-    /// keys that the tree gains (also on failure: their flags say so already, and they stay dirty).
+    /// Hands every dirty object to the tree in one sorted run; the tree's `counts` are raised by the
+    /// keys that it gains (also on failure: their flags say so already, and they stay dirty).
     /// Objects stay marked [`flags::FLUSHING`] until [`Cells::flushed`]. `seal` runs when all is
     /// written and before any of it counts: a tree in force must never be ahead of the log.
     pub fn ingest_dirty(
         &self,
         tree: &Arc<Tree>,
-        grown: &mut Counts,
+        counts: &mut Counts,
         seal: impl FnOnce() -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         let mut leaves = Leaves::default();
@@ -103,7 +103,7 @@ impl Cells {
             for (at, slice) in (0..SHARDS).flat_map(|at| (0..SLICES).map(move |slice| (at, slice)))
             {
                 self.warm(at, slice);
-                *grown += self.take_dirty((at, slice), &mut arena, &mut spans);
+                *counts += self.take_dirty((at, slice), &mut arena, &mut spans);
                 spans
                     .sort_unstable_by(|a, b| (a.hash, a.key(&arena)).cmp(&(b.hash, b.key(&arena))));
                 let run: Vec<_> = spans.drain(..).map(|span| span.apart(&arena)).collect();
@@ -123,6 +123,7 @@ impl Cells {
                     sink.put(span.hash, &key, state)?;
                 }
             }
+            sink.put_counts(*counts)?;
             leaves.write(sink)?;
             seal()
         });

@@ -47,8 +47,12 @@ pub(super) fn begin(
     let manifest = Manifest::load(disk, directory).map_err(StoreError::io("read the manifest"))?;
     let mut from = point.serve_from;
     let damage = match manifest {
-        Ok(Some(manifest)) => match Tree::open(engine, &directory.join(&manifest.tree)) {
+        Ok(Some(mut manifest)) => match Tree::open(engine, &directory.join(&manifest.tree)) {
             Ok(tree) => {
+                // After a crash between a run and its manifest, the tree is newer. A damaged row is no reason to give it up.
+                if let Ok(Some(counts)) = tree.counts() {
+                    manifest.counts = counts;
+                }
                 return Ok(Begun {
                     manifest,
                     tree: Arc::new(tree),

@@ -31,8 +31,6 @@ pub(crate) struct Upkeep {
     pub(crate) tree_changed: bool,
 }
 
-/// Sorted runs that make reads slow enough to compact.
-pub(crate) const RUNS_MAX: usize = 4;
 /// Sorted runs from which on writers should slow down, so that compactions keep up.
 const RUNS_SLOW: usize = 16;
 /// Sorted runs that make the next checkpoint wait for a compaction.
@@ -96,13 +94,26 @@ impl Database {
         let tree = self.cells.tree();
         if tree.run_count() > RUNS_WAIT {
             // Nothing more is written before there are fewer runs.
-            tree.compact()?;
+            self.compact(&tree)?;
         }
         drop(upkeep);
-        if tree.run_count() > RUNS_MAX && !tree.is_compacting() {
-            tree.compact()?;
+        if !tree.is_compacting() {
+            self.compact(&tree)?;
         }
         Ok(true)
+    }
+
+    /// Compacts a tree of this database if that is due.
+    pub(crate) fn compact(&self, tree: &Tree) -> Result<(), StoreError> {
+        let space = self.disk.space(&self.directory);
+        Ok(tree.compact(space.map_or(u64::MAX, |space| space.free_bytes))?)
+    }
+
+    /// Makes the log durable. To be called before a run counts: a tree must never be ahead of the log.
+    pub(crate) fn persist_log(&self) -> Result<(), StoreError> {
+        self.flush_all()?;
+        self.log.sync()?;
+        Ok(())
     }
 
     fn write_checkpoint(&self, upkeep: &mut Upkeep, distrusted: bool) -> Result<bool, StoreError> {
@@ -124,11 +135,9 @@ impl Database {
         if replay_from == upkeep.replay_from && !upkeep.tree_changed && !distrusted {
             return Ok(true);
         }
-        let ingested = self.cells.ingest_dirty(&tree, &mut upkeep.tree_counts, || {
-            self.flush_all()?;
-            self.log.sync()?;
-            Ok(())
-        });
+        let ingested = self
+            .cells
+            .ingest_dirty(&tree, &mut upkeep.tree_counts, || self.persist_log());
         if !Arc::ptr_eq(&tree, &self.cells.tree()) {
             // Writes after the flush went to the tree that was removed.
             self.cells.flushed_in_vain();

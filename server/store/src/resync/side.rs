@@ -2,7 +2,7 @@
 
 use crate::cells::Cells;
 use crate::counts::Counts;
-use crate::database::{Database, RUNS_MAX, context_of, lock_effects};
+use crate::database::{Database, context_of, lock_effects};
 use crate::error::StoreError;
 use crate::hash::{SHARDS, SLICES};
 use crate::tree::{Tree, check_read};
@@ -113,12 +113,9 @@ impl Side {
         let max = database.options.side_bytes;
         let (mut bytes, mut unsaved) = self.cells.memory();
         if unsaved.is_worth_writing(max, self.logged) {
-            self.write_dirty()?;
+            self.write_dirty(database)?;
             unsaved.dirty = 0;
-            let tree = self.cells.tree();
-            if tree.run_count() > RUNS_MAX {
-                tree.compact()?;
-            }
+            database.compact(&self.cells.tree())?;
         }
         let wanted = bytes.saturating_sub(unsaved.dirty + max);
         if wanted > 0 {
@@ -132,11 +129,11 @@ impl Side {
     }
 
     /// Writes all dirty objects to the tree.
-    pub(super) fn write_dirty(&mut self) -> Result<(), StoreError> {
+    pub(super) fn write_dirty(&mut self, database: &Database) -> Result<(), StoreError> {
         let tree = self.cells.tree();
-        // No manifest names this tree yet; the switch makes the log durable before one does.
+        // During the switch, the manifest names this tree while own records are still applied to it.
         self.cells
-            .ingest_dirty(&tree, &mut self.tree_counts, || Ok(()))?;
+            .ingest_dirty(&tree, &mut self.tree_counts, || database.persist_log())?;
         self.cells.flushed();
         self.logged = 0;
         Ok(())

@@ -50,7 +50,7 @@ impl FullResync {
         self.follow_own(side)?;
         let database = Arc::clone(&self.database);
         let mut upkeep = database.upkeep.lock();
-        side.write_dirty()?;
+        side.write_dirty(&database)?;
         for tree in side.retired.drain(..) {
             tree.delete_when_unused();
         }
@@ -65,9 +65,7 @@ impl FullResync {
             serve_from: database.serve_from(),
             hollow: database.is_hollow(),
         };
-        // The tree must never be ahead of the log.
-        database.flush_all()?;
-        database.log.sync()?;
+
         // From here on the new tree may be named, even if storing fails.
         self.is_named = true;
         upkeep.tree_changed = true;
@@ -128,7 +126,7 @@ impl FullResync {
     fn switch_replaced(&mut self, side: &mut Side) -> Result<(), StoreError> {
         let database = Arc::clone(&self.database);
         let mut upkeep = database.upkeep.lock();
-        side.write_dirty()?;
+        side.write_dirty(&database)?;
         for tree in side.retired.drain(..) {
             tree.delete_when_unused();
         }

@@ -2,7 +2,7 @@
 
 use super::memory::MemoryTree;
 use lsm_tree::table::filter::standard_bloom::Builder;
-use lsm_tree::{AbstractTree, AnyTree, Guard, SequenceNumberCounter, Slice};
+use lsm_tree::{AbstractTree, AnyTree, Guard, SeqNo, SequenceNumberCounter, Slice};
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 
@@ -84,8 +84,8 @@ impl Rows {
     /// The key of the last row.
     pub(super) fn last_key(&self) -> Result<Option<Slice>> {
         match self {
-            Self::Files { tree, visible, .. } => {
-                let last = tree.last_key_value(visible.get(), None);
+            Self::Files { tree, .. } => {
+                let last = tree.last_key_value(SeqNo::MAX, None);
                 last.map(Guard::key).transpose()
             }
             Self::Memory(tree) => Ok(tree.last_key()),

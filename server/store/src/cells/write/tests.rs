@@ -234,3 +234,56 @@ fn a_leaf_that_cannot_be_read_fails_the_command_and_changes_nothing() {
     assert_eq!(site.database.commit().head(), head);
     site.clock += 1;
 }
+
+#[test]
+fn a_crash_between_the_run_and_the_manifest_keeps_the_counts() {
+    let mut site = site();
+    checkpoint(&site.database);
+    site.command(|draft| draft.set(name(2).as_bytes(), b"v", stamp_of_ms(LATE_MS)));
+    site.images
+        .armed
+        .store(true, std::sync::atomic::Ordering::Relaxed);
+    checkpoint(&site.database);
+    let (before, after) = site.images.taken.lock().take().expect("a manifest");
+    for image in [before, after] {
+        let counts = open(image.path()).cells.counts();
+        assert_eq!((counts.keys, counts.expires), (2, 1));
+    }
+}
+
+#[test]
+fn replaced_and_removed_leaves_give_their_space_back() {
+    let mut site = site();
+    let tree = site.database.cells.tree().name();
+    let tables = site.directory.path().join(tree).join("tables");
+    let bytes = || -> u64 {
+        let files = std::fs::read_dir(&tables).expect("lists");
+        files
+            .map(|file| file.and_then(|file| file.metadata()).expect("a file").len())
+            .sum()
+    };
+    checkpoint(&site.database);
+    let live = bytes();
+    for round in 0..12 {
+        put(&mut site, 0..FIELDS, &format!("{round:03}"));
+        checkpoint(&site.database);
+        assert!(bytes() < 3 * live, "{} bytes for {live}", bytes());
+    }
+    site.command(|draft| assert!(draft.delete(name(1).as_bytes())));
+    checkpoint(&site.database);
+    assert!(bytes() < live / 10, "{} bytes are left", bytes());
+}
+
+#[test]
+fn a_small_stream_is_read_back_from_the_tree() {
+    let mut site = Site::new(1, 1).write_as_master();
+    site.command(|draft| {
+        for entry in 0..10 {
+            draft.put(name(1).as_bytes(), Kind::Stream, &[entry], b"v");
+        }
+    });
+    let before = site.digest();
+    checkpoint(&site.database);
+    forget(&site.database);
+    assert_eq!(site.digest(), before);
+}

@@ -52,3 +52,18 @@ fn a_hash_that_does_not_fit_in_memory_is_taken_and_merged_in_parts() {
         assert_eq!(a.digest(), b.digest());
     }
 }
+
+#[test]
+fn own_records_reach_the_new_tree_only_when_they_are_durable() {
+    let a = Site::new(1, 1).write_as_master();
+    let mut b = Site::new(2, 1).write_as_master();
+    let mut resync = Resync::begin(&a, &b, Mode::Merge);
+    while resync.scan(&b, 20_000) {}
+    for field in 0..20 {
+        put(&mut b, field, b'x');
+    }
+    assert!(resync.is_ready());
+    let side = resync.receiver.side().expect("takes records");
+    assert!(!side.cells.tree().is_empty());
+    assert_eq!(b.database.log.durable(), b.database.commit().head());
+}
