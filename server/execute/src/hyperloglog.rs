@@ -10,8 +10,8 @@ use crate::refusal::{Done, Refusal};
 use crate::string::string_at;
 use estimate::estimate;
 use place::place;
-use tandem_merge::Draft;
 use tandem_merge::hyperloglog::{HyperLogLog, largest_registers};
+use tandem_merge::{Draft, Patch};
 use tandem_proto::Reply;
 
 /// Reads the HyperLogLog at a key; refuses everything else.
@@ -30,13 +30,19 @@ fn write(draft: &mut Draft<'_>, key: &[u8], bytes: &[u8]) -> Done {
 /// `PFADD key [element...]`
 fn pfadd(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let stored = read(draft, args[1])?;
-    let mut has_changed = stored.is_none();
+    let is_new = stored.is_none();
     let mut log = stored.unwrap_or_default();
+    let (is_dense, mut raised) = (!log.is_sparse(), Vec::new());
     for element in &args[2..] {
         let (register, value) = place(element);
-        has_changed |= log.raise(register, value)?;
+        if log.raise(register, value)? {
+            raised.push(Patch::register(register, value));
+        }
     }
-    if has_changed {
+    let has_changed = is_new || !raised.is_empty();
+    if has_changed && is_dense {
+        draft.patch(args[1], Patch::Raise(&raised))?;
+    } else if has_changed {
         log.forget_count();
         let bytes = log.into_bytes();
         write(draft, args[1], &bytes)?;

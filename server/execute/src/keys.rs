@@ -13,6 +13,7 @@ pub(crate) mod fast;
 pub(crate) mod object;
 pub(crate) mod sort;
 
+use crate::env::Env;
 use crate::refusal::{Done, Refusal};
 use tandem_merge::Draft;
 use tandem_proto::Reply;
@@ -48,25 +49,43 @@ fn admit_copy(source: &[u8], target: &[u8], draft: &Draft<'_>) -> Done {
     Ok(())
 }
 
+/// Moves a key that exists, in constant time where that is possible.
+fn move_key(source: &[u8], target: &[u8], draft: &mut Draft<'_>, env: &Env<'_>) -> Done {
+    if env.is_shared() || !draft.refer(source, target, true) {
+        admit_copy(source, target, draft)?;
+        draft.rename(source, target);
+    }
+    Ok(())
+}
+
 /// `RENAME key newkey`
-pub(crate) fn rename(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    admit_copy(args[1], args[2], draft)?;
-    if !draft.rename(args[1], args[2]) {
+pub(crate) fn rename(
+    args: &[&[u8]],
+    draft: &mut Draft<'_>,
+    env: &Env<'_>,
+    reply: &mut Reply<'_>,
+) -> Done {
+    if draft.kind(args[1]).is_none() {
         return Err(Refusal::NoSuchKey);
     }
+    move_key(args[1], args[2], draft, env)?;
     reply.ok();
     Ok(())
 }
 
 /// `RENAMENX key newkey`
-pub(crate) fn renamenx(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
+pub(crate) fn renamenx(
+    args: &[&[u8]],
+    draft: &mut Draft<'_>,
+    env: &Env<'_>,
+    reply: &mut Reply<'_>,
+) -> Done {
     if draft.kind(args[1]).is_none() {
         return Err(Refusal::NoSuchKey);
     }
     let is_free = draft.kind(args[2]).is_none();
     if is_free {
-        admit_copy(args[1], args[2], draft)?;
-        draft.rename(args[1], args[2]);
+        move_key(args[1], args[2], draft, env)?;
     }
     reply.integer(is_free.into());
     Ok(())

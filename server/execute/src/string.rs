@@ -14,7 +14,8 @@ pub(crate) mod set;
 use crate::argument::integer;
 use crate::refusal::{Done, Refusal};
 use std::borrow::Cow;
-use tandem_merge::{Draft, Kind, NEVER};
+use std::ops::Range;
+use tandem_merge::{Draft, Kind, NEVER, Patch};
 use tandem_proto::{Reply, number};
 
 /// Longest string: Redis' `proto-max-bulk-len`.
@@ -45,6 +46,14 @@ pub(crate) fn string_at<'d>(
         None => Ok(None),
         Some(Kind::String) => Ok(draft.string(key)),
         Some(_) => Err(Refusal::WrongType),
+    }
+}
+
+/// The length of the string at a key; refuses another type.
+pub(crate) fn length_at(draft: &Draft<'_>, key: &[u8]) -> Result<Option<usize>, Refusal> {
+    match draft.string_length(key) {
+        None if draft.kind(key).is_some() => Err(Refusal::WrongType),
+        length => Ok(length),
     }
 }
 
@@ -131,80 +140,56 @@ fn pairs<'a, 'b>(
 /// `APPEND key value`
 pub(crate) fn append(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let (key, tail) = (args[1], args[2]);
-    let Some(old) = string_at(draft, key)? else {
-        draft.set(key, tail, NEVER);
-        reply.integer(tail.len() as i64);
-        return Ok(());
+    let length = match length_at(draft, key)? {
+        Some(old) if tail.is_empty() => old,
+        Some(old) if (old + tail.len()) as u64 > STRING_BYTES_MAX => return Err(Refusal::TooLong),
+        _ => draft.patch(key, Patch::Append(tail))?,
     };
-    if (old.len() + tail.len()) as u64 > STRING_BYTES_MAX {
-        return Err(Refusal::TooLong);
-    }
-    draft.admit(key, old.len() + tail.len())?;
-    reply.integer((old.len() + tail.len()) as i64);
-    if !tail.is_empty() {
-        let value = [&*old, tail].concat();
-        draft.replace(key, &value);
-    }
+    reply.integer(length as i64);
     Ok(())
 }
 
 /// `STRLEN key`
 pub(crate) fn strlen(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    reply.integer(string_at(draft, args[1])?.map_or(0, |value| value.len() as i64));
+    reply.integer(length_at(draft, args[1])?.unwrap_or(0) as i64);
     Ok(())
 }
 
 /// `GETRANGE key start end`, `SUBSTR key start end`
 pub(crate) fn getrange(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let (start, end) = (integer(args[2])?, integer(args[3])?);
-    let value = string_at(draft, args[1])?.unwrap_or_default();
-    reply.bulk(slice(&value, start, end));
+    let length = length_at(draft, args[1])?.unwrap_or(0);
+    reply.bulk(&draft.substring(args[1], range(length as i64, start, end)));
     Ok(())
 }
 
 /// The bytes from `start` to `end`, both inclusive; negative ones count from the end, -1 is the
 /// last. `getrangeCommand` in Redis' `t_string.c`.
-fn slice(value: &[u8], start: i64, end: i64) -> &[u8] {
+fn range(length: i64, start: i64, end: i64) -> Range<usize> {
     if start < 0 && end < 0 && start > end {
-        return &[];
+        return 0..0;
     }
-    let length = value.len() as i64;
+
     let from_front = |at: i64| if at < 0 { (length + at).max(0) } else { at };
     let (start, end) = (from_front(start), from_front(end).min(length - 1));
     if start > end {
-        return &[];
+        return 0..0;
     }
-    value.get(start as usize..=end as usize).unwrap_or_default()
+    start as usize..end as usize + 1
 }
 
 /// `SETRANGE key offset value`
 pub(crate) fn setrange(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    let (key, patch) = (args[1], args[3]);
-    let offset = u64::try_from(integer(args[2])?).map_err(|_| Refusal::Offset)?;
-    let old = string_at(draft, key)?;
-    if patch.is_empty() {
-        reply.integer(old.map_or(0, |value| value.len() as i64));
-        return Ok(());
+    let (key, bytes) = (args[1], args[3]);
+    let offset = usize::try_from(integer(args[2])?).map_err(|_| Refusal::Offset)?;
+    let mut length = length_at(draft, key)?.unwrap_or(0);
+    if !bytes.is_empty() {
+        if offset.saturating_add(bytes.len()) as u64 > STRING_BYTES_MAX {
+            return Err(Refusal::TooLong);
+        }
+        length = draft.patch(key, Patch::Write { offset, bytes })?;
     }
-    let end = offset.saturating_add(patch.len() as u64);
-    if end > STRING_BYTES_MAX {
-        return Err(Refusal::TooLong);
-    }
-    let (offset, end) = (offset as usize, end as usize);
-    let exists = old.is_some();
-    let old = old.unwrap_or_default();
-    draft.admit(key, old.len().max(end))?;
-    let mut value = Vec::with_capacity(old.len().max(end));
-    value.extend_from_slice(&old);
-    value.resize(old.len().max(end), 0);
-    value[offset..end].copy_from_slice(patch);
-    drop(old);
-    if exists {
-        draft.replace(key, &value);
-    } else {
-        draft.set(key, &value, NEVER);
-    }
-    reply.integer(value.len() as i64);
+    reply.integer(length as i64);
     Ok(())
 }
 

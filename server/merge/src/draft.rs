@@ -5,18 +5,20 @@
 //! The record's own dot is not known yet: inside the draft it counts as newer than everything.
 //! [`direct`] holds the same for single commands, without the overlay: the hot path.
 
+mod copy;
 pub mod direct;
 mod list;
 mod net;
 mod ordered;
 mod pending;
+mod string;
 
 pub use ordered::Elements;
 
 use crate::effect::{Kind, Number};
 use crate::object::{Amount, Object};
 use crate::origin::{OriginIndex, Origins};
-use crate::position::Side;
+
 use crate::record::{RECORD_BYTES_MAX, TooLarge};
 use crate::stamp::{NEVER, Stamp};
 use pending::Pending;
@@ -28,6 +30,11 @@ use std::collections::BTreeMap;
 pub trait Objects {
     /// The object of a key, when there is one.
     fn object(&self, key: &[u8]) -> Option<&Object>;
+
+    /// Whether a record may refer to this collection instead of listing its elements (rule 19).
+    fn may_refer_to(&self, _object: &Object) -> bool {
+        false
+    }
 }
 
 /// Why an addition was refused. Nothing was changed.
@@ -182,9 +189,13 @@ impl<'o> Draft<'o> {
     }
 
     fn pending(&mut self, key: &[u8]) -> Change<'_, 'o> {
-        if !self.keys.contains_key(key) {
-            let pending = Pending::new(self.base(key), self.now);
-            self.keys.insert(key.to_vec(), pending);
+        match self.keys.get(key) {
+            None => {
+                let pending = Pending::new(self.base(key), self.now);
+                self.keys.insert(key.to_vec(), pending);
+            }
+            Some(pending) if pending.reference.is_some() => self.spell_out(key),
+            Some(_) => {}
         }
         self.changes += 1;
         let pending = self.keys.get_mut(key).expect("inserted above");
@@ -254,7 +265,13 @@ impl<'o> Draft<'o> {
         let plain = base
             .into_iter()
             .flat_map(move |base| base.elements(kind, self.now, self.origins));
-        let view = pending.map(|pending| pending.view(kind, self.origins).shown());
+        let string = pending
+            .filter(|_| kind == Kind::String)
+            .and_then(|_| self.string(key));
+        let plain = plain.chain(string.map(|value| (&[][..], value)));
+        let view = pending
+            .filter(|_| kind != Kind::String)
+            .map(|pending| pending.view(kind, self.origins).shown());
         let rows = view.into_iter().flat_map(|rows| rows.iter());
         plain.chain(rows.map(|row| (row.name, Cow::Borrowed(row.value))))
     }
@@ -306,7 +323,7 @@ impl<'o> Draft<'o> {
     }
 
     /// A string's new value while type and TTL stay as they are, so that a concurrent change of the
-    /// TTL merges: SET KEEPTTL, APPEND, SETRANGE. A key that shows no string becomes one.
+    /// TTL merges: SET KEEPTTL. A key that shows no string becomes one.
     pub fn replace(&mut self, key: &[u8], value: &[u8]) {
         if self.kind(key) == Some(Kind::String) {
             self.put(key, Kind::String, &[], value);
@@ -384,7 +401,7 @@ impl<'o> Draft<'o> {
         if self.kind(key).is_none() {
             return false;
         }
-        self.pending(key).clear();
+        self.clear(key);
         true
     }
 
@@ -392,6 +409,9 @@ impl<'o> Draft<'o> {
     pub fn expire(&mut self, key: &[u8], deadline: Stamp) -> bool {
         if self.kind(key).is_none() {
             return false;
+        }
+        if deadline >= self.now && self.expire_reference(key, deadline) {
+            return true;
         }
         let now = self.now;
         let mut pending = self.pending(key);
@@ -409,53 +429,8 @@ impl<'o> Draft<'o> {
         if self.deadline(key).is_none() {
             return false;
         }
-        self.pending(key).ttl = Some(NEVER);
-        true
-    }
-
-    /// RENAME: what `src` shows becomes all of `dst`. False when `src` shows nothing.
-    pub fn rename(&mut self, src: &[u8], dst: &[u8]) -> bool {
-        if src == dst {
-            return self.kind(src).is_some();
-        }
-        self.transfer(src, dst, true)
-    }
-
-    /// COPY with REPLACE: what `src` shows becomes all of `dst`. False when `src` shows nothing or
-    /// is `dst`.
-    pub fn copy(&mut self, src: &[u8], dst: &[u8]) -> bool {
-        src != dst && self.transfer(src, dst, false)
-    }
-
-    fn transfer(&mut self, src: &[u8], dst: &[u8], take: bool) -> bool {
-        let Some(kind) = self.kind(src) else {
-            return false;
-        };
-        let deadline = self.deadline(src);
-        let elements: Vec<(Vec<u8>, Vec<u8>)> = self
-            .elements(src, kind)
-            .map(|(name, value)| (name.to_vec(), value.into_owned()))
-            .collect();
-        if take {
-            self.pending(src).clear();
-        }
-        let origins = self.origins;
-        let mut pending = self.pending(dst);
-        pending.clear();
-        if kind == Kind::List {
-            drop(pending);
-            for (_, value) in &elements {
-                self.push(dst, Side::Right, value);
-            }
-            pending = self.pending(dst);
-        } else {
-            pending.create(kind);
-            for (name, value) in &elements {
-                pending.put(kind, name, value, origins);
-            }
-        }
-        if deadline.is_some() || kind == Kind::String {
-            pending.ttl = Some(deadline.unwrap_or(NEVER));
+        if !self.expire_reference(key, NEVER) {
+            self.pending(key).ttl = Some(NEVER);
         }
         true
     }

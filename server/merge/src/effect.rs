@@ -1,6 +1,6 @@
 //! Effects: what a record does to cells, net per cell and absolute, so that replay is harmless.
 //!
-//! Order inside a record: flush, clears, ends, other types, cuts, removes and puts, adds. An effect on the
+//! Order inside a record: flush or copies, clears, ends, other types, cuts, removes and puts, adds. An effect on the
 //! key of the effect before it does not repeat the key. Watermarks (rule 9) name origins in full.
 //!
 //! ```text
@@ -92,6 +92,20 @@ pub enum Effect<'a> {
         /// Its sum including this record.
         sum: Number,
     },
+    /// RENAME, COPY of a large collection: a clear, and then the elements that another key shows, under the record's
+    /// dot. This effect alone is not absolute (rule 19). An object applies the clear, and the store the rest.
+    Copy {
+        /// The key.
+        key: &'a [u8],
+        /// The key that has the elements.
+        source: &'a [u8],
+        /// Their type.
+        kind: Kind,
+        /// Whether the same record clears the source, so that its pages can be taken over.
+        moves: bool,
+        /// Observed contributions to the key.
+        watermarks: Watermarks<'a>,
+    },
     /// SET: a clear, and type, value and deadline under one dot (rule 12).
     SetString {
         /// The key.
@@ -115,8 +129,18 @@ const ADD: u8 = 7;
 const SET: u8 = 8;
 const SET_TTL: u8 = 9;
 const CUT: u8 = 10;
+const COPY: u8 = 16;
+const MOVE: u8 = 17;
 const HAS_WATERMARKS: u8 = 0x80;
 const SAME_KEY: u8 = 0x40;
+
+/// Whether encoded effects begin with [`Effect::Copy`].
+#[inline]
+pub fn has_copies(effects: &[u8]) -> bool {
+    effects
+        .first()
+        .is_some_and(|tag| matches!(tag & !HAS_WATERMARKS, COPY | MOVE))
+}
 
 impl<'a> Effect<'a> {
     /// The key it works on; `None` for a flush.
@@ -129,6 +153,7 @@ impl<'a> Effect<'a> {
             | Self::Put { key, .. }
             | Self::Remove { key, .. }
             | Self::Cut { key, .. }
+            | Self::Copy { key, .. }
             | Self::Add { key, .. }
             | Self::SetString { key, .. } => Some(key),
         }
@@ -151,6 +176,7 @@ impl<'a> Effect<'a> {
             | Self::Others { watermarks, .. }
             | Self::Put { watermarks, .. }
             | Self::Remove { watermarks, .. }
+            | Self::Copy { watermarks, .. }
             | Self::SetString { watermarks, .. } => *watermarks,
             Self::Cut { .. } | Self::Add { .. } => Watermarks::default(),
         }
@@ -206,6 +232,8 @@ impl EffectWriter {
             Effect::Put { .. } => PUT,
             Effect::Remove { .. } => REMOVE,
             Effect::Cut { .. } => CUT,
+            Effect::Copy { moves: false, .. } => COPY,
+            Effect::Copy { moves: true, .. } => MOVE,
             Effect::Add { .. } => ADD,
             Effect::SetString {
                 deadline: NEVER, ..
@@ -227,6 +255,10 @@ impl EffectWriter {
                 put_prefixed(&mut self.bytes, value);
             }
             Effect::Remove { cell, .. } => cell.encode(&mut self.bytes),
+            Effect::Copy { source, kind, .. } => {
+                put_prefixed(&mut self.bytes, source);
+                self.bytes.push(*kind as u8);
+            }
             Effect::Cut { first, last, .. } => {
                 put_prefixed(&mut self.bytes, first);
                 // Mostly one element is taken.
@@ -341,6 +373,13 @@ impl<'a> EffectReader<'a> {
                 let last = if last.is_empty() { first } else { last };
                 Effect::Cut { key, first, last }
             }
+            COPY | MOVE => Effect::Copy {
+                key,
+                source: reader.prefixed("source")?,
+                kind: kind(reader)?,
+                moves: op == MOVE,
+                watermarks: Watermarks::default(),
+            },
             ADD => Effect::Add {
                 key,
                 kind: kind(reader)?,
@@ -384,6 +423,7 @@ fn set_watermarks<'a>(effect: &mut Effect<'a>, new: Watermarks<'a>) {
         | Effect::Others { watermarks, .. }
         | Effect::Put { watermarks, .. }
         | Effect::Remove { watermarks, .. }
+        | Effect::Copy { watermarks, .. }
         | Effect::SetString { watermarks, .. } => *watermarks = new,
         Effect::Cut { .. } | Effect::Add { .. } => {}
     }

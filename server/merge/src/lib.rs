@@ -9,6 +9,7 @@ pub mod history;
 pub mod hyperloglog;
 pub mod object;
 pub mod origin;
+pub mod patch;
 mod position;
 pub mod record;
 pub mod rules;
@@ -28,6 +29,7 @@ pub use object::{
     score,
 };
 pub use origin::{Dot, ORIGINS_MAX, Origin, OriginIndex, OriginSet, Origins};
+pub use patch::Patch;
 pub use position::{Side, TooDeep};
 pub use record::RecordHeader;
 pub use stamp::{Clock, End, NEVER, Stamp};

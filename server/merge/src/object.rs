@@ -4,6 +4,7 @@
 //! value ([`packed`]), and so is a [`small`] collection. Everything else is a boxed `General`.
 
 mod cell;
+mod copy;
 pub(crate) mod counter;
 mod disk;
 mod encode;

@@ -2,10 +2,12 @@
 //!
 //! The main state of a database and the side state of a full resync are both one of these.
 
+mod copy;
 mod evict;
 mod flush;
 mod guards;
 mod key;
+mod run;
 mod write;
 
 pub use guards::Guards;
@@ -23,6 +25,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tandem_merge::{
     Context, Dot, Effect, EffectReader, NEVER, Object, OriginIndex, OriginSet, Origins, Stamp,
+    VersionVector,
 };
 
 /// Shards over a tree.
@@ -44,6 +47,7 @@ pub struct Cells {
     large_bytes: usize,
     /// The counts of the last report.
     reported: Mutex<Counts>,
+    copies: Mutex<run::Copies>,
 }
 
 /// How long a report waits for shards that are in use.
@@ -71,6 +75,7 @@ impl Cells {
             last_large: Mutex::new(None),
             large_bytes,
             reported: Mutex::default(),
+            copies: Mutex::default(),
         };
         // The contents of the tree are not known by slice: all are walked through once, if anything ends.
         let due = if counts.expires > 0 || counted {
@@ -245,16 +250,20 @@ impl Cells {
     }
 
     /// Applies a record's effects to locked shards whose objects are loaded. A flush needs all
-    /// shards and an empty tree to go on with, from `fresh`; it returns the old tree.
+    /// shards and an empty tree to go on with, from `fresh`; it returns the old tree. A record with copies
+    /// needs `seen`, the version vector of its writer.
     pub fn apply(
         &self,
         guards: &mut Guards<'_>,
         effects: &[u8],
-        dot: Dot,
-        stamp: Stamp,
+        (dot, stamp): (Dot, Stamp),
         context: Context<'_>,
+        seen: Option<&VersionVector>,
         fresh: &mut dyn FnMut() -> Arc<Tree>,
     ) -> Result<Option<Arc<Tree>>, StoreError> {
+        if let Some(seen) = seen {
+            self.copy(guards, effects, (dot, stamp), (context, seen))?;
+        }
         let mut reader = EffectReader::new(effects);
         let mut old_tree = None;
         while let Some(effect) = reader.next_effect()? {
@@ -264,6 +273,9 @@ impl Cells {
                     Some(self.flush(guards, effect.watermarks(), written, context, fresh())?);
                 continue;
             };
+            if matches!(effect, Effect::Copy { .. }) {
+                continue;
+            }
             self.note(&effect, dot.origin);
             let hash = hash_key(key);
             let Some(shard) = guards.shard_mut(hash) else {
@@ -368,7 +380,7 @@ impl Cells {
         }
         let mut shard = self.shards[shard_of(hash)].lock();
         self.load(&mut shard, hash, part.key())?;
-        shard.absorb(hash, part);
+        shard.join(hash, part, Object::absorb);
         Ok(check_read()?)
     }
 
@@ -460,6 +472,7 @@ impl Cells {
             .store(other.contributors().0, Ordering::Release);
         self.remembers
             .store(other.remembers.load(Ordering::Acquire), Ordering::Release);
+        std::mem::swap(&mut *self.copies.lock(), &mut *other.copies.lock());
         self.replace_tree(other.tree())
     }
 }

@@ -18,7 +18,7 @@ mod sending;
 mod waiting;
 
 pub use apply::{Applied, OriginMap};
-pub(crate) use apply::{context_of, lock_effects};
+pub(crate) use apply::{context_of, is_at_writer_state, lock_effects};
 pub use begin::Repair;
 pub(crate) use checkpoint::Upkeep;
 pub use forget::{Dropped, Ended, Found};
@@ -41,6 +41,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use tandem_merge::effect::has_copies;
 use tandem_merge::record::{RECORD_BYTES_MAX, encode_plain};
 use tandem_merge::{
     Clock, Context, Dot, EffectWriter, History, Object, Objects, Origin, OriginIndex, Origins,
@@ -158,6 +159,8 @@ pub struct Database {
     pub(crate) pin: AtomicU64,
     /// Whether a full resync is being received.
     pub(crate) resyncing: AtomicBool,
+    /// Full resyncs for which it is being scanned.
+    pub(crate) scans: AtomicUsize,
     /// Heap bytes of the objects of its side tree.
     pub(crate) side_bytes: AtomicUsize,
     next_tree: Arc<AtomicU64>,
@@ -488,6 +491,15 @@ impl Objects for Locked<'_> {
         let read = || self.database.cells.read(hash, key);
         self.cold.get(hash, key, read)
     }
+
+    /// Whether it is large, and a reference would neither cause a full resync nor interrupt one.
+    fn may_refer_to(&self, object: &Object) -> bool {
+        let database = self.database;
+        let is_sent = self.guards.shards().any(|shard| shard.unsent.is_none());
+        let is_scanned = database.scans.load(Ordering::Acquire) > 0;
+        object.is_large(database.options.large_bytes)
+            && !(is_sent || is_scanned || database.is_resyncing() || database.has_holes())
+    }
 }
 
 impl Locked<'_> {
@@ -566,13 +578,14 @@ impl Locked<'_> {
             return Ok(None);
         }
         let database = self.database;
+        let seen = has_copies(effects.bytes()).then(|| database.commit().history.vv.clone());
         let receipt = database.append_own(self.own, effects.bytes(), self.now, false, &[])?;
         let old = database.cells.apply(
             &mut self.guards,
             effects.bytes(),
-            receipt.dot,
-            receipt.stamp,
+            (receipt.dot, receipt.stamp),
             Context::Everything,
+            seen.as_ref(),
             &mut || database.fresh_tree(),
         );
         let old = old.inspect_err(|error| database.log.give_up(error))?;

@@ -33,6 +33,12 @@ pub enum StoreError {
     /// A record must not be applied; the link stops.
     #[error(transparent)]
     Refused(#[from] Refused),
+    /// A record refers to a collection that may be different here (MODEL.md, rule 19). The link has to merge the state
+    /// of its source instead.
+    #[error(
+        "a large collection was renamed or copied concurrently with other writes; the link continues with a full resync"
+    )]
+    NeedsState,
     /// The operating system failed.
     #[error("failed to {verb}")]
     Io {

@@ -57,7 +57,7 @@ pub struct Shard {
 }
 
 /// Returns the flags that the tree stores with an object.
-pub(crate) fn tree_flags(object: &Object) -> u8 {
+fn tree_flags(object: &Object) -> u8 {
     let counts = Counts::of(object);
     let present = if counts.keys > 0 {
         flags::TREE_PRESENT
@@ -70,6 +70,25 @@ pub(crate) fn tree_flags(object: &Object) -> u8 {
         0
     };
     present | expires
+}
+
+/// Marks a dirty object as handed to a checkpoint. Returns what the tree gains by it.
+pub(crate) fn begin_flush(object: &mut Object) -> Counts {
+    let flags = object.flags();
+    let mut grown = Counts::of(object);
+    grown -= Counts {
+        keys: i64::from(flags & flags::TREE_PRESENT != 0),
+        expires: i64::from(flags & flags::TREE_EXPIRES != 0),
+    };
+    // A small one that is not touched from here on goes as soon as memory is short.
+    let cooled = if object.heap_bytes() > LARGE_BYTES {
+        0
+    } else {
+        flags::TOUCHED
+    };
+    let kept = flags & !(flags::DIRTY | cooled | flags::TREE_PRESENT | flags::TREE_EXPIRES);
+    object.set_flags(kept | flags::FLUSHING | flags::IN_TREE | tree_flags(object));
+    grown
 }
 
 /// When an object has to be looked at: at once when it has leftovers, else at its end.

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! hash of the key u64 | key                state
-//! 2^64 - 1            | 0                  number of keys, and of those with an expiry
+//! 2^64 - 1            | 0                  summary of the last checkpoint
 //! 2^64 - 1            | number of a page   leaf of a large collection
 //! ```
 
@@ -12,13 +12,14 @@ mod error;
 mod memory;
 mod pages;
 mod rows;
+mod summary;
+mod turnover;
 
 pub use error::TreeError;
 pub(crate) use pages::check_read;
+pub(crate) use summary::Summary;
 
-use crate::counts::Counts;
 use crate::disk::{Disk, RealDisk};
-use compact::Turnover;
 use lsm_tree::checksum::ChecksummedWriter;
 use lsm_tree::config::{CompressionPolicy, PinningPolicy};
 use lsm_tree::{
@@ -34,6 +35,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_merge::{DecodeError, Object, PageId, Pages};
+use turnover::Turnover;
 
 /// Resources that all trees of a process share: block cache and open files.
 #[derive(Clone)]
@@ -102,7 +104,7 @@ pub struct Tree {
     /// Held during a compaction.
     compacting: Mutex<()>,
     turnover: Mutex<Turnover>,
-    /// Removes the directory once nobody reads it any more.
+    /// Removes the directory once it has no readers.
     is_to_be_deleted: AtomicBool,
 }
 
@@ -131,8 +133,6 @@ impl Drop for Tree {
 
 /// Length of the hash in front of each tree key.
 const HASH_BYTES: usize = 8;
-/// Key of the row with the counts: the number that no page has.
-const COUNTS_KEY: [u8; 8] = [0; 8];
 
 fn tree_key(hash: u64, key: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(HASH_BYTES + key.len());
@@ -258,18 +258,6 @@ impl Tree {
         let found = self.rows.get().map(|rows| rows.get(&tree_key(hash, key)));
         let found = found.transpose().map_err(|e| self.error("read", e))?;
         Ok(found.flatten())
-    }
-
-    /// Returns the counts that were written with the last run of a checkpoint.
-    pub(crate) fn counts(&self) -> Result<Option<Counts>, TreeError> {
-        let row = self.get(pages::HASH, &COUNTS_KEY)?;
-        Ok(row.and_then(|row| match row.as_chunks() {
-            ([keys, expires], []) => Some(Counts {
-                keys: i64::from_le_bytes(*keys),
-                expires: i64::from_le_bytes(*expires),
-            }),
-            _ => None,
-        }))
     }
 
     /// The object of a state that this tree holds.
@@ -493,13 +481,9 @@ impl std::fmt::Debug for Sink<'_> {
 }
 
 impl Sink<'_> {
-    /// Takes the counts of the tree with this run, unless the run is empty. They stand between keys and pages.
-    pub(crate) fn put_counts(&mut self, counts: Counts) -> Result<(), TreeError> {
-        if self.count == 0 {
-            return Ok(());
-        }
-        let row = [counts.keys, counts.expires].map(i64::to_le_bytes);
-        self.put(pages::HASH, &COUNTS_KEY, Some(row.as_flattened()))
+    /// Gives the run up: none of it becomes visible.
+    pub(crate) fn discard(&mut self) {
+        self.count = 0;
     }
 
     /// Takes the next page; `None` removes it. Pages follow all keys.

@@ -1,11 +1,11 @@
 //! BITFIELD: integers of 1 to 64 bits anywhere in a string.
 
-use super::{Changing, position};
+use super::position;
 use crate::argument::{integer, is};
 use crate::env::Env;
 use crate::refusal::{Done, Refusal};
-use crate::string::string_at;
-use tandem_merge::Draft;
+use crate::string::length_at;
+use tandem_merge::{Draft, Patch};
 use tandem_proto::{Reply, number};
 
 /// Bytes that hold any field, wherever in the first one it begins.
@@ -70,32 +70,20 @@ impl Field {
         })
     }
 
-    fn first_byte(self) -> usize {
-        self.offset as usize / 8
-    }
-
-    /// The bytes from the first one of the field on as one number; behind the string are zeros.
-    fn window(self, string: &[u8]) -> u128 {
-        let mut window = [0; WINDOW_BYTES];
-        let bytes = string.get(self.first_byte()..).unwrap_or_default();
-        let count = bytes.len().min(WINDOW_BYTES);
-        window[..count].copy_from_slice(&bytes[..count]);
-        u128::from_be_bytes(window)
-    }
-
-    fn read(self, string: &[u8]) -> i64 {
-        let top = self.window(string) << (self.offset % 8);
+    fn read(self, draft: &Draft<'_>, key: &[u8]) -> i64 {
+        let first = self.offset as usize / 8;
+        let window = draft.substring(key, first..first + WINDOW_BYTES);
+        let top = window.try_into().map_or(0, u128::from_be_bytes) << (self.offset % 8);
         self.wrap((top >> (WINDOW_BITS - self.bits)) as i128)
     }
 
-    /// Writes a number that fits. The string reaches up to the last bit.
-    fn write(self, string: &mut [u8], number: i64) {
-        let below = WINDOW_BITS - self.bits - (self.offset % 8) as u32;
-        let mask = u128::MAX >> (WINDOW_BITS - self.bits) << below;
-        let window = self.window(string) & !mask | (number as u128) << below & mask;
-        let bytes = &mut string[self.first_byte()..];
-        let count = bytes.len().min(WINDOW_BYTES);
-        bytes[..count].copy_from_slice(&window.to_be_bytes()[..count]);
+    /// The patch that writes a number which fits.
+    fn patch(self, number: i64) -> Patch<'static> {
+        Patch::Bits {
+            offset: self.offset as usize,
+            count: self.bits as usize,
+            bits: number as u64,
+        }
     }
 
     /// Wraps a number around to the width of this field.
@@ -179,33 +167,36 @@ impl Operation {
     }
 
     /// Carries it out, and gives its result; `None` when the number does not fit.
-    fn run(&self, string: &mut Changing) -> Option<i64> {
-        let old = self.field.read(&string.bytes);
+    fn run(
+        &self,
+        draft: &mut Draft<'_>,
+        key: &[u8],
+        env: &Env<'_>,
+    ) -> Result<Option<i64>, Refusal> {
+        let old = self.field.read(draft, key);
         let wanted = match self.action {
-            Action::Get => return Some(old),
+            Action::Get => return Ok(Some(old)),
             Action::Set(value) if self.field.is_signed => value.into(),
             Action::Set(value) => (value as u64).into(),
             Action::Add(delta) => i128::from(old) + i128::from(delta),
         };
-        let new = self.field.fit(wanted, self.overflow)?;
-        if new != old {
-            self.field.write(&mut string.bytes, new);
-            string.has_changed = true;
+        let Some(new) = self.field.fit(wanted, self.overflow) else {
+            return Ok(None);
+        };
+        if new != old || env.is_shared() {
+            draft.patch(key, self.field.patch(new))?;
         }
-        Some(if matches!(self.action, Action::Set(_)) {
-            old
-        } else {
-            new
-        })
+        let is_set = matches!(self.action, Action::Set(_));
+        Ok(Some(if is_set { old } else { new }))
     }
 }
 
 /// Answers operations that only read.
 fn answer(operations: &[Operation], key: &[u8], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    let string = string_at(draft, key)?.unwrap_or_default();
+    length_at(draft, key)?;
     reply.array(operations.len());
     for operation in operations {
-        reply.integer(operation.field.read(&string));
+        reply.integer(operation.field.read(draft, key));
     }
     Ok(())
 }
@@ -222,15 +213,21 @@ pub(super) fn bitfield(
     let Some(last) = operations.iter().filter_map(Operation::last_written).max() else {
         return answer(&operations, args[1], draft, reply);
     };
-    let mut string = Changing::open(draft, args[1], last)?;
+    let (key, offset) = (args[1], last as usize / 8 + 1);
+    let length = length_at(draft, key)?.unwrap_or(0);
+    // Nothing may be refused once the reply has begun.
+    draft.admit(key, length.max(offset))?;
+    if length < offset {
+        draft.patch(key, Patch::Write { offset, bytes: &[] })?;
+    }
     reply.array(operations.len());
     for operation in &operations {
-        match operation.run(&mut string) {
+        match operation.run(draft, key, env)? {
             Some(number) => reply.integer(number),
             None => reply.null(),
         }
     }
-    string.store(draft, args[1], env);
+
     Ok(())
 }
 

@@ -4,6 +4,7 @@
 //! one, and if it is not the client's own, runs [`copy_across`] with the drafts of both.
 
 use crate::argument::{integer_between, is};
+use crate::env::Env;
 use crate::refusal::{Done, Refusal};
 use std::borrow::Cow;
 use tandem_merge::{Draft, Kind, NEVER, Side};
@@ -86,7 +87,12 @@ pub(crate) fn move_here(args: &[&[u8]]) -> Done {
 }
 
 /// `COPY source target [DB n] [REPLACE]` where `n` is the draft's own database.
-pub(crate) fn copy(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
+pub(crate) fn copy(
+    args: &[&[u8]],
+    draft: &mut Draft<'_>,
+    env: &Env<'_>,
+    reply: &mut Reply<'_>,
+) -> Done {
     let request = CopyRequest::read(args)?;
     if request.source == request.target {
         return Err(Refusal::SameKey);
@@ -95,7 +101,8 @@ pub(crate) fn copy(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>)
     if may {
         super::admit_copy(request.source, request.target, draft)?;
     }
-    reply.integer((may && draft.copy(request.source, request.target)).into());
+    let refers = may && !env.is_shared() && draft.refer(request.source, request.target, false);
+    reply.integer((refers || may && draft.copy(request.source, request.target)).into());
     Ok(())
 }
 

@@ -285,8 +285,7 @@ pub fn add(
     let seen = object.filter(|_| shown.is_some());
     let old = seen.map_or(Amount::Absent, |object| {
         let hide = object.hidden_upto(now);
-        let cell = object.cell(kind, element, origins);
-        cell.parts(hide, origins).amount(kind)
+        object.parts(kind, element, hide, origins).amount(kind)
     });
     let target = sum(kind, old, delta)?;
     let site = Site {
@@ -468,6 +467,10 @@ pub(crate) fn addition(
     hide: Stamp,
     origins: &Origins,
 ) -> Option<Addition> {
+    if base.is_some_and(|base| base.patched(kind).is_some()) {
+        // Patches apply after contributions, so the sum has to replace them.
+        return None;
+    }
     let old = base.zip(own).and_then(|(base, own)| {
         base.cell(kind, element, origins)
             .live_entries(hide)

@@ -1,4 +1,4 @@
-//! The net effects of a draft: flush first, then key by key clear, end, other types, cuts, cells, adds.
+//! The net effects of a draft: flush or copies first, then key by key clear, end, other types, cuts, cells, adds.
 
 use super::Draft;
 use super::pending::{Pending, Touched};
@@ -16,6 +16,7 @@ impl Draft<'_> {
                 watermarks: Watermarks(&self.flush_watermarks),
             });
         }
+        self.write_copies(out);
         let mut watermarks = Vec::new();
         for (key, pending) in &self.keys {
             let mut writer = Net {
@@ -26,6 +27,27 @@ impl Draft<'_> {
                 out,
             };
             writer.write(self.flushed);
+        }
+    }
+
+    fn write_copies(&self, out: &mut EffectWriter) {
+        let keys = self.keys.iter();
+        let mut copies: Vec<_> = keys
+            .filter_map(|(key, pending)| Some((key, pending.reference?)))
+            .collect();
+        copies.sort_unstable_by_key(|(_, reference)| reference.order);
+        for (key, reference) in copies {
+            let mut watermarks = Vec::new();
+            if let Some(replaced) = reference.replaced {
+                replaced.observed_watermarks(Observed::All, false, self.origins, &mut watermarks);
+            }
+            out.push(&Effect::Copy {
+                key,
+                source: reference.source.key(),
+                kind: reference.kind,
+                moves: reference.moves,
+                watermarks: Watermarks(&watermarks),
+            });
         }
     }
 }
@@ -127,6 +149,14 @@ impl Net<'_, '_> {
                 cell: CellId::Ttl,
                 value,
                 watermarks,
+            });
+        }
+        for (name, value) in &pending.patches {
+            self.out.push(&Effect::Put {
+                key,
+                cell: CellId::Element(Kind::String, name),
+                value,
+                watermarks: Watermarks::default(),
             });
         }
         self.write_cuts();

@@ -3,6 +3,7 @@
 use crate::effect::{Kind, Number};
 use crate::object::{Cell, Object, Parts, Share, Table};
 use crate::origin::{Origin, OriginIndex, Origins};
+use crate::patch::{self, Patch};
 use crate::position;
 use crate::stamp::{NEVER, Stamp};
 use std::borrow::Cow;
@@ -44,6 +45,8 @@ pub(crate) struct Touched {
 /// Pending writes to one key.
 pub(crate) struct Pending<'o> {
     pub(crate) base: Option<&'o Object>,
+    /// With a reference, the base is its source, and only the deadline may be written.
+    pub(crate) reference: Option<Reference<'o>>,
     /// The base's content up to this stamp has expired; 0: none.
     pub(crate) hide: Stamp,
     /// Nothing of the base is left.
@@ -60,6 +63,8 @@ pub(crate) struct Pending<'o> {
     pub(crate) cells: [BTreeMap<Vec<u8>, Touched>; Kind::ALL.len()],
     /// Parts of the base's list that were removed: positions of the first and the last element.
     pub(crate) cuts: Vec<(Vec<u8>, Vec<u8>)>,
+    /// Encoded patches of the base's string, as long as its value is not written.
+    pub(crate) patches: Vec<(patch::Name, Vec<u8>)>,
     /// The elements of the type that the key shows, as the transaction sees them. Built on the first ordered read,
     /// and updated from then on: a few writes to many elements need no copy.
     view: OnceCell<Table>,
@@ -67,6 +72,18 @@ pub(crate) struct Pending<'o> {
     gain: [isize; Kind::ALL.len()],
     /// Bytes of the elements written, names included.
     pub(crate) bytes: usize,
+}
+
+/// The stored collection that a key becomes a copy of.
+#[derive(Clone, Copy)]
+pub(crate) struct Reference<'o> {
+    pub(crate) source: &'o Object,
+    /// The key's own object.
+    pub(crate) replaced: Option<&'o Object>,
+    pub(crate) kind: Kind,
+    pub(crate) moves: bool,
+    /// Place among the changes of the draft: a later copy may replace this one's source.
+    pub(crate) order: usize,
 }
 
 fn bytes_of(name: &[u8], cell: &Touched) -> usize {
@@ -82,6 +99,7 @@ impl<'o> Pending<'o> {
         Self {
             base,
             hide: base.map_or(0, |base| base.hidden_upto(now)),
+            reference: None,
             gone: base.is_none(),
             buried: false,
             swept: 0,
@@ -89,6 +107,7 @@ impl<'o> Pending<'o> {
             ttl: None,
             cells: [const { BTreeMap::new() }; Kind::ALL.len()],
             cuts: Vec::new(),
+            patches: Vec::new(),
             view: OnceCell::new(),
             gain: [0; Kind::ALL.len()],
             bytes: 0,
@@ -104,6 +123,12 @@ impl<'o> Pending<'o> {
         } else {
             self.base
         }
+    }
+
+    pub(crate) fn patches(&self) -> impl Iterator<Item = Patch<'_>> {
+        self.patches
+            .iter()
+            .filter_map(|(_, bytes)| Patch::decode(bytes))
     }
 
     fn touched(&self, kind: Kind, element: &[u8]) -> Option<&Touched> {
@@ -128,6 +153,17 @@ impl<'o> Pending<'o> {
         let base = self
             .base_of(kind)
             .filter(|_| !touched.is_some_and(|cell| cell.replaced));
+        if let (Some(base), None, Kind::String) = (base, touched, kind) {
+            let parts = base.parts(kind, element, self.hide, origins);
+            if self.patches.is_empty() {
+                return parts;
+            }
+            let mut text = parts.shown(kind).unwrap_or_default().into_owned();
+            for patch in self.patches() {
+                patch.apply(&mut text);
+            }
+            return Parts::of(Some(text.into()));
+        }
         let view = base.map_or_else(Cell::default, |base| base.cell(kind, element, origins));
         match touched {
             None => view.parts(self.hide, origins),
@@ -238,6 +274,9 @@ impl<'o> Pending<'o> {
         origins: &Origins,
         change: impl FnOnce(&mut Touched),
     ) {
+        for (_, replaced) in self.patches.drain(..) {
+            self.bytes -= replaced.len();
+        }
         let before = self.is_visible(kind, element, origins);
         let cells = &mut self.cells[kind as usize];
         let cell = match cells.get_mut(element) {
@@ -262,6 +301,7 @@ impl<'o> Pending<'o> {
         self.ttl = None;
         self.cells = [const { BTreeMap::new() }; Kind::ALL.len()];
         self.cuts.clear();
+        self.patches.clear();
         self.view = OnceCell::new();
         self.gain = [0; Kind::ALL.len()];
         self.bytes = 0;
@@ -376,6 +416,9 @@ impl<'o> Pending<'o> {
         own: Option<OriginIndex>,
         origins: &Origins,
     ) -> Option<Addition> {
+        if !self.patches.is_empty() {
+            return None;
+        }
         let cell = self.touched(kind, element);
         if let Some(old) = cell.and_then(|cell| cell.addition) {
             return Some(Addition {

@@ -263,6 +263,14 @@ pub(crate) struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
+    /// A value without contributions.
+    pub(crate) fn of(value: Option<Cow<'a, [u8]>>) -> Self {
+        Self {
+            value,
+            shares: SmallVec::new(),
+        }
+    }
+
     /// Returns the visible value.
     pub(crate) fn shown(mut self, kind: Kind) -> Option<Cow<'a, [u8]>> {
         if self.shares.is_empty() {

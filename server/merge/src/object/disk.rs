@@ -77,7 +77,9 @@ impl Object {
         };
         let is_large = general.heap_bytes() >= bytes_min;
         let mut tables = general.tables.iter();
-        tables.any(|table| table.has_pages() || (is_large && table.shown().is_tree()))
+        // A string is needed as a whole.
+        let has_leaves = |table: &Table| table.kind != Kind::String && table.shown().is_tree();
+        tables.any(|table| table.has_pages() || (is_large && has_leaves(table)))
     }
 
     /// Appends the state of a large object as its tree has to hold it. Returns the leaves that have to be written with it,

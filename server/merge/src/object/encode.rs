@@ -213,8 +213,8 @@ fn take_element<'a>(
         return Err(reader.error("score of eight bytes"));
     }
     let name = match kind {
-        Kind::String if !name.is_empty() => {
-            return Err(reader.error("string without element name"));
+        Kind::String if !crate::patch::is_element(name) => {
+            return Err(reader.error("name of a patch"));
         }
         Kind::List if !cell.counts.is_empty() => {
             return Err(reader.error("list without contributions"));

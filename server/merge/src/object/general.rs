@@ -8,6 +8,7 @@ use crate::codec::DecodeError;
 use crate::context::Context;
 use crate::effect::{CellId, Effect, Kind, Watermark, Watermarks};
 use crate::origin::{Dot, OriginIndex, OriginSet, Origins};
+use crate::patch;
 use crate::rules::{Rule, off};
 use crate::stamp::{End, NEVER, Stamp};
 use smallvec::SmallVec;
@@ -98,7 +99,9 @@ impl General {
     pub(crate) fn to_scalar(&self) -> Option<Scalar<'_>> {
         let cell = match &self.tables[..] {
             [] => Cell::default(),
-            [table] if table.kind == Kind::String => table.rows().next()?.cell(),
+            [table] if table.kind == Kind::String && !table.is_patched() => {
+                table.rows().next()?.cell()
+            }
             _ => return None,
         };
         let born = match &self.types[..] {
@@ -196,7 +199,7 @@ impl General {
             self.apply_watermark(effect.watermarks(), is_flush, from, origins);
         }
         match effect {
-            Effect::Flush { .. } | Effect::Clear { .. } => {
+            Effect::Flush { .. } | Effect::Clear { .. } | Effect::Copy { .. } => {
                 self.remove_all(Scope::All, context, origins);
             }
             Effect::Expire { end, .. } => self.remove_all(Scope::UpTo(*end), context, origins),
@@ -290,6 +293,15 @@ impl General {
                     });
                 }
             }
+            CellId::Element(Kind::String, element) => {
+                self.table_mut(Kind::String).put_text(
+                    element,
+                    context,
+                    (dot, stamp),
+                    value,
+                    origins,
+                );
+            }
             CellId::Element(kind, element) => {
                 self.table_mut(*kind)
                     .put(element, context, (dot, stamp), value, origins);
@@ -382,8 +394,10 @@ pub(crate) fn check(effect: &Effect<'_>) -> Result<(), DecodeError> {
         Effect::Put {
             cell: CellId::Element(Kind::String, element),
             ..
+        } if !patch::is_element(element) => {
+            return Err(bad("name of a patch"));
         }
-        | Effect::Remove {
+        Effect::Remove {
             cell: CellId::Element(Kind::String, element),
             ..
         }

@@ -65,6 +65,14 @@ pub(crate) enum Content<'a> {
 }
 
 impl<'a> Row<'a> {
+    /// Bytes of its value and its cell.
+    pub(crate) fn bytes(&self) -> usize {
+        match self.content {
+            Content::Plain(_) => self.value.len(),
+            Content::Full(cell) => self.value.len() + cell.len(),
+        }
+    }
+
     /// All cells of the element.
     pub(crate) fn cell(&self) -> Cell<'a> {
         match self.content {

@@ -11,8 +11,10 @@ mod builder;
 mod change;
 mod disk;
 mod iter;
+mod redot;
 
 pub(crate) use builder::Builder;
+pub(crate) use redot::Redot;
 
 use super::leaf::{Leaf, Row, SHARED_BYTES};
 use super::order::{Order, Target};
@@ -27,6 +29,8 @@ pub(crate) struct Rows {
     root: Node,
     /// Where leaves are read from that are not in memory; `None`: no leaf is on disk.
     pages: Option<Arc<Pages>>,
+    /// The record that made it a copy of another tree.
+    redot: Option<Arc<Redot>>,
 }
 
 /// A node with what its parent has to know of it.
@@ -111,10 +115,10 @@ impl Rows {
         Child::leaf(leaf.used().into()).into()
     }
 
-    /// Returns the leaf, if there is only one.
+    /// Returns the leaf, if there is only one and its dots count.
     pub(crate) fn only_leaf(&self) -> Option<Leaf<'_>> {
         match &self.root {
-            Node::Leaf(leaf) => Some(Leaf::new(leaf)),
+            Node::Leaf(leaf) if self.redot.is_none() => Some(Leaf::new(leaf)),
             _ => None,
         }
     }
@@ -146,7 +150,9 @@ impl Rows {
             node = &children[pick(children, target)].node;
         }
         let leaf = self.leaf(node);
-        leaf.search(target).ok().map(|index| leaf.row(index))
+        leaf.search(target)
+            .ok()
+            .map(|index| self.dotted(leaf.row(index)))
     }
 
     /// The index of the element at a position, or of the first one behind it.

@@ -1,15 +1,19 @@
 //! The elements of one type of one key.
 
+mod builder;
+mod copy;
 mod disk;
 mod part;
+mod text;
 
+pub(crate) use builder::Builder;
 pub(crate) use disk::Tree;
 pub(crate) use part::shown_value;
 
 use super::cell::Cell;
 use super::counter::Entry;
 use super::leaf::{Content, Leaf, Row};
-use super::order::{Order, Target, key_of};
+use super::order::{Order, Target};
 use super::rows::{self, Rows};
 use super::written::{UNWRITTEN, Written};
 use crate::context::Context;
@@ -17,7 +21,7 @@ use crate::effect::{Kind, Watermark};
 use crate::origin::{Dot, OriginIndex, OriginSet, Origins};
 use crate::stamp::{NEVER, Stamp};
 use std::ops::Range;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 /// The elements of one type of one key: of a list by position, of others by place. A copy takes constant time.
 #[derive(Debug, Clone)]
@@ -30,6 +34,8 @@ pub(crate) struct Table {
     /// The members of a sorted set by score. Made on first use, and always there when they are more than a leaf holds:
     /// it is never made from leaves on disk, whose reading may fail.
     by_score: OnceLock<Box<Rows>>,
+    /// A string with its patches applied. Made on first use.
+    text: OnceLock<Arc<Vec<u8>>>,
     marks: Marks,
     /// No element has anything stamped later.
     newest: Stamp,
@@ -103,6 +109,7 @@ impl Table {
             shown: Rows::default(),
             unseen: None,
             by_score: OnceLock::new(),
+            text: OnceLock::new(),
             marks: Marks::default(),
             newest: 0,
             contributors: OriginSet::default(),
@@ -169,7 +176,8 @@ impl Table {
         let by_score = match self.by_score.get() {
             Some(scores) if self.shown.is_tree() => scores.heap_bytes(),
             // A small order counts as much as the members, made or not: reading must not change the sum.
-            _ if self.kind == Kind::Zset => shown,
+            // So does the text of a string.
+            _ if self.kind == Kind::Zset || self.is_patched() => shown,
             _ => 0,
         };
         shown + by_score + self.unseen.as_ref().map_or(0, |rows| rows.heap_bytes())
@@ -188,7 +196,7 @@ impl Table {
         let mut unseen = unseen.peekable();
         let mut next = shown.next();
         std::iter::from_fn(move || match (&next, unseen.peek()) {
-            (Some(one), Some(other)) if is_before(other, one) => unseen.next(),
+            (Some(one), Some(other)) if is_before(self.kind, other, one) => unseen.next(),
             (None, _) => unseen.next(),
             _ => std::mem::replace(&mut next, shown.next()),
         })
@@ -249,6 +257,7 @@ impl Table {
 
     /// Changes what a reader sees of an element, and the order by score with it.
     fn show(&mut self, target: &Target<'_>, new: Option<&Row<'_>>) {
+        self.text.take();
         if let Some(scores) = self.by_score.get_mut() {
             let old = self.shown.find(target);
             if old.map(|row| row.value) != new.map(|row| row.value) {
@@ -312,6 +321,9 @@ impl Table {
         value: &[u8],
         origins: &Origins,
     ) {
+        if self.shown.supersedes(written.0) {
+            return;
+        }
         self.newest = self.newest.max(written.1);
         let target = self.target(name, origins);
         let old = if self.is_covered(context) {
@@ -410,6 +422,10 @@ impl Table {
         entry: Entry,
         origins: &Origins,
     ) {
+        let sequence = entry.sequence;
+        if self.shown.supersedes(Dot { origin, sequence }) {
+            return;
+        }
         self.newest = self.newest.max(entry.stamp);
         self.contributors.join(OriginSet::of(origin));
         self.change(name, origins, |cell| cell.add(origin, entry));
@@ -482,14 +498,19 @@ impl Table {
                 changed.push((row.name.to_vec(), before, Stored::new(&cell, value)));
             }
         }
+        // Only the order of a list needs origins, and a list has no contributions.
+        let origins = Origins::default();
         for (name, before, cell) in &changed {
-            self.store(&Target::named(name), *before, cell);
+            self.store(&self.target(name, &origins), *before, cell);
         }
     }
 }
 
 /// Whether an element stands before another one; for types that have elements which are not shown.
-fn is_before(one: &Row<'_>, other: &Row<'_>) -> bool {
+fn is_before(kind: Kind, one: &Row<'_>, other: &Row<'_>) -> bool {
+    if kind == Kind::String {
+        return one.name < other.name;
+    }
     let target = Target::named(other.name);
     let order = target.compare(Order::Place.key(one.name, &[]), || one.name);
     order.is_lt()
@@ -500,71 +521,5 @@ fn without_write<'a>(row: &Row<'a>) -> Row<'a> {
     Row {
         content: Content::Plain(UNWRITTEN),
         ..*row
-    }
-}
-
-/// Makes a table of elements that come in order.
-pub(crate) struct Builder {
-    table: Table,
-    shown: rows::Builder,
-    unseen: rows::Builder,
-}
-
-impl Builder {
-    pub(crate) fn new(kind: Kind) -> Self {
-        Self {
-            table: Table::new(kind),
-            shown: rows::Builder::default(),
-            unseen: rows::Builder::default(),
-        }
-    }
-
-    /// Adds an element behind all others; nothing when its cell is empty. `value` is what a reader sees.
-    pub(crate) fn push(&mut self, name: &[u8], cell: &Cell<'_>, value: Option<&[u8]>) {
-        if cell.is_void() {
-            return;
-        }
-        let table = &mut self.table;
-        for (origin, _) in &cell.counts {
-            table.contributors.join(OriginSet::of(*origin));
-        }
-        let marks = Marks::of(cell);
-        table.newest = table.newest.max(cell.newest());
-        table.marks.counted += marks.counted;
-        table.marks.dead += marks.dead;
-        let mut encoded = Vec::new();
-        let content = if let Some(written) = cell.as_plain() {
-            Content::Plain(written)
-        } else {
-            cell.encode(&mut encoded);
-            Content::Full(&encoded)
-        };
-        let rows = if value.is_some() {
-            &mut self.shown
-        } else {
-            &mut self.unseen
-        };
-        let value = value.unwrap_or_default();
-        rows.push(
-            key_of(table.kind, name),
-            &Row {
-                name,
-                value,
-                content,
-            },
-        );
-    }
-
-    pub(crate) fn finish(self) -> Table {
-        let unseen = self.unseen.finish();
-        let table = Table {
-            shown: self.shown.finish(),
-            unseen: (!unseen.is_empty()).then(|| Box::new(unseen)),
-            ..self.table
-        };
-        if table.kind == Kind::Zset && table.shown.is_tree() {
-            table.by_score();
-        }
-        table
     }
 }

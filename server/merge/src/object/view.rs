@@ -1,6 +1,7 @@
 //! The clients' view of a key at a time (MODEL.md, rules 1, 9, 11 and 12).
 
 use super::cell::{Cell, Rank, rank};
+use super::counter::Parts;
 use super::general::{General, TypeDot};
 use super::leaf::Row;
 use super::small::Small;
@@ -246,6 +247,9 @@ impl Object {
         hide: Stamp,
         origins: &Origins,
     ) -> Option<Cow<'a, [u8]>> {
+        if let Some(table) = self.patched(kind) {
+            return table.text(hide, origins);
+        }
         let row = match self.form() {
             Form::Small(small) if hide == 0 => small.find(kind, element),
             Form::General(general) if hide == 0 => {
@@ -265,9 +269,11 @@ impl Object {
         origins: &'a Origins,
     ) -> impl Iterator<Item = (&'a [u8], Cow<'a, [u8]>)> + 'a {
         let hide = self.hidden_upto(now);
-        let whole = self.table(kind).filter(|_| hide == 0);
+        let patched = self.patched(kind);
+        let text = patched.and_then(|table| table.text(hide, origins));
+        let whole = self.table(kind).filter(|_| hide == 0 && patched.is_none());
         let small = self.small(kind).filter(|_| hide == 0);
-        let cells = (whole.is_none() && small.is_none()).then(|| self.cells(kind));
+        let cells = (whole.or(patched).is_none() && small.is_none()).then(|| self.cells(kind));
         let filtered = cells.into_iter().flatten().filter_map(move |(name, cell)| {
             cell.read(kind, hide, origins).map(|value| (name, value))
         });
@@ -275,6 +281,7 @@ impl Object {
         rows.chain(small.into_iter().flat_map(Small::rows))
             .map(|row| (row.name, Cow::Borrowed(row.value)))
             .chain(filtered)
+            .chain(text.map(|text| (&[][..], text)))
     }
 
     /// The element at an end of a list when expiry is left aside.
@@ -292,6 +299,29 @@ impl Object {
         match self.form() {
             Form::Small(small) if small.kind() == kind => Some(small),
             _ => None,
+        }
+    }
+
+    /// The value and the patches of a string that has some; `None` for other types.
+    #[inline]
+    pub(crate) fn patched(&self, kind: Kind) -> Option<&Table> {
+        if kind != Kind::String {
+            return None;
+        }
+        self.table(kind).filter(|table| table.is_patched())
+    }
+
+    /// The parts of an element that count for a reader who sees only what is stamped after `hide`.
+    pub(crate) fn parts(
+        &self,
+        kind: Kind,
+        element: &[u8],
+        hide: Stamp,
+        origins: &Origins,
+    ) -> Parts<'_> {
+        match self.patched(kind) {
+            Some(table) => Parts::of(table.text(hide, origins)),
+            None => self.cell(kind, element, origins).parts(hide, origins),
         }
     }
 

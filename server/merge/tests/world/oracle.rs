@@ -97,6 +97,7 @@ pub(crate) fn entry(record: &Record, held: Held, runs: &mut Runs) -> Entry {
                 acts.push(Act::Put(cell(key, id), value.to_vec()));
             }
             Effect::Remove { key, cell: id, .. } => acts.push(Act::Remove(cell(key, id))),
+            Effect::Copy { .. } => unreachable!("this world has no large collections"),
             Effect::Cut { .. } => unreachable!("this world has no lists"),
             Effect::Add {
                 key,

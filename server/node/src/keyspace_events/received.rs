@@ -34,6 +34,10 @@ pub(super) fn events(database: u32, record: &[u8]) -> Vec<Happened<'_>> {
 fn event(effect: &Effect<'_>) -> Option<Event> {
     let (kind, name) = match effect {
         Effect::Clear { .. } => return Some(Event::DEL),
+        Effect::Copy { moves, .. } => {
+            let name = if *moves { "rename_to" } else { "copy_to" };
+            return Some(Event::new(EventClasses::GENERIC, name));
+        }
         Effect::Expire { .. } => return Some(Event::EXPIRED),
         Effect::Put {
             cell: CellId::Ttl,

@@ -128,6 +128,10 @@ impl Puller {
             if !progress.switched.is_empty() && !session.is_resyncing() {
                 *self.dial.requested_resync.lock() = None;
             }
+            if matches!(taken, Err(ReceiveError::Store(StoreError::NeedsState))) {
+                let mut requested = self.dial.requested_resync.lock();
+                requested.get_or_insert(FullMode::Merge);
+            }
 
             // Before the ack, so that `WAIT` also waits until changed users are in effect.
             if changed.contains(&SYSTEM) {

@@ -140,3 +140,23 @@ fn a_chained_replica_has_its_primarys_group() {
     wait_for_link(&chained);
     assert_eq!(chained.status().server_id, 1);
 }
+
+#[test]
+fn a_rename_from_before_the_pair_reaches_the_other_master() {
+    let one = Site::start(&["--server-id", "1"]);
+    let two = Site::start(&["--server-id", "2"]);
+    let mut client = one.client();
+    for field in 0..100 {
+        client.integer(&["HSET", "a", &field.to_string(), &"v".repeat(1_000)]);
+    }
+    let head = || one.database(0).commit().head();
+    let before = head();
+    client.ok(&["RENAME", "a", "b"]);
+    assert!(head() - before < 1_000, "the record refers to the source");
+    two.client().integer(&["HSET", "a", "theirs", "v"]);
+    set_peer(&one, &two, "2", &[]);
+    set_peer(&two, &one, "1", &[]);
+    converged(&one, &two);
+    let lengths = ["a", "b"].map(|key| two.client().integer(&["HLEN", key]));
+    assert_eq!(lengths, [1, 100]);
+}

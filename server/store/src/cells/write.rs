@@ -12,9 +12,9 @@ use crate::counts::Counts;
 use crate::error::StoreError;
 use crate::flags;
 use crate::hash::{SHARDS, SLICES, hash_key, shard_of};
-use crate::shard::{LARGE_BYTES, Shard, tree_flags};
+use crate::shard::{LARGE_BYTES, Shard, begin_flush};
 use crate::span::Span;
-use crate::tree::{Sink, Tree, TreeError, check_read};
+use crate::tree::{Sink, Summary, Tree, TreeError, check_read};
 use lsm_tree::Slice;
 use std::sync::Arc;
 use tandem_merge::{NewPage, Object, PageId, is_paged};
@@ -25,7 +25,10 @@ const SETTLED_MAX: usize = 256;
 /// Leaves of large collections that a run writes and removes.
 #[derive(Default)]
 struct Leaves {
-    removed: Vec<PageId>,
+    /// Pages of the states that are replaced.
+    replaced: Vec<PageId>,
+    /// Those that new states have still, maybe under another key.
+    kept: Vec<PageId>,
     /// By hash and key of their object.
     written: Vec<(u64, Slice, Vec<NewPage>)>,
 }
@@ -41,33 +44,27 @@ impl Leaves {
         let mut state = Vec::new();
         let written = object.encode_paged(&mut state, &mut tree.new_page()?);
         check_read()?;
+        self.kept.append(&mut object.pages());
         self.written.push((hash, key.clone(), written));
         Ok(state.into())
     }
 
-    /// Removes the leaves of the state that the tree has of an object, except those that the object has still.
-    fn replace(
-        &mut self,
-        tree: &Tree,
-        (hash, key): (u64, &Slice),
-        object: Option<&Object>,
-    ) -> Result<(), StoreError> {
-        let Some(state) = tree.get(hash, key)?.filter(|state| is_paged(state)) else {
-            return Ok(());
-        };
-        let mut kept = object.map_or_else(Vec::new, Object::pages);
-        kept.sort_unstable();
-        let old = tree.load(key, &state)?.pages().into_iter();
-        self.removed
-            .extend(old.filter(|page| kept.binary_search(page).is_err()));
+    /// Notes the leaves of the state that the tree has of a key.
+    fn replace(&mut self, tree: &Tree, (hash, key): (u64, &Slice)) -> Result<(), StoreError> {
+        if let Some(state) = tree.get(hash, key)?.filter(|state| is_paged(state)) {
+            self.replaced.append(&mut tree.load(key, &state)?.pages());
+        }
         Ok(())
     }
 
     /// Ends the run. Numbers of new pages are higher than those of all others.
     fn write(&mut self, sink: &mut Sink<'_>) -> Result<(), TreeError> {
-        self.removed.sort_unstable();
-        for page in &self.removed {
-            sink.put_page(*page, None)?;
+        self.replaced.sort_unstable();
+        self.kept.sort_unstable();
+        for page in &self.replaced {
+            if self.kept.binary_search(page).is_err() {
+                sink.put_page(*page, None)?;
+            }
         }
         for (_, _, pages) in &mut self.written {
             let mut done = Ok(());
@@ -97,6 +94,7 @@ impl Cells {
     ) -> Result<(), StoreError> {
         let mut leaves = Leaves::default();
         tree.pages().reset_changed();
+        let copies = self.begin_run();
         let result = tree.ingest(|sink| {
             let mut arena = Vec::new();
             let mut spans: Vec<Span> = Vec::new();
@@ -115,7 +113,7 @@ impl Cells {
                 for (span, key, mut state) in run {
                     let place = (span.hash, &key);
                     if span.was_paged {
-                        leaves.replace(tree, place, span.large.as_ref())?;
+                        leaves.replace(tree, place)?;
                     }
                     if let Some(object) = &span.large {
                         state = Some(leaves.encode(tree, place, object)?);
@@ -123,13 +121,23 @@ impl Cells {
                     sink.put(span.hash, &key, state)?;
                 }
             }
-            sink.put_counts(*counts)?;
+            *counts += self.end_run();
+            if !Arc::ptr_eq(tree, &self.tree()) {
+                // A flush of the whole database has overtaken the run, which may have one half of a copy.
+                sink.discard();
+                return Ok(());
+            }
+            sink.put_summary(&Summary {
+                counts: *counts,
+                copies,
+            })?;
             leaves.write(sink)?;
             seal()
         });
         if result.is_ok() {
             self.settle_leaves(tree, &leaves.written);
         } else {
+            *counts += self.end_run();
             self.settle(|flags| flags | flags::DIRTY);
         }
         result
@@ -145,32 +153,20 @@ impl Cells {
         let mut guard = self.shards[at].lock();
         let shard: &mut Shard = &mut guard;
         let (mut grown, mut cleaned) = (Counts::default(), 0);
+        let early = self.pass((at, slice));
         for object in shard.slice_mut(slice) {
-            let flags = object.flags();
-            if flags & flags::DIRTY == 0 {
+            if object.flags() & flags::DIRTY == 0 || early.iter().any(|one| one.key == object.key())
+            {
                 continue;
             }
-            grown += Counts::of(object);
-            grown -= Counts {
-                keys: i64::from(flags & flags::TREE_PRESENT != 0),
-                expires: i64::from(flags & flags::TREE_EXPIRES != 0),
-            };
-            let bytes = object.heap_bytes();
-            cleaned += bytes;
-            // A small object that is not used again is evicted as soon as memory is short.
-            let cooled = if bytes > LARGE_BYTES {
-                0
-            } else {
-                flags::TOUCHED
-            };
+            grown += begin_flush(object);
+            cleaned += object.heap_bytes();
             let hash = hash_key(object.key());
             spans.push(Span::copy(hash, object, self.large_bytes, arena));
-            object.set_flags(
-                (flags & !(flags::DIRTY | cooled | flags::TREE_PRESENT | flags::TREE_EXPIRES))
-                    | flags::FLUSHING
-                    | flags::IN_TREE
-                    | tree_flags(object),
-            );
+        }
+        for one in early {
+            let copy = |object| Span::copy(one.hash, object, self.large_bytes, arena);
+            spans.extend(one.object.as_ref().map(copy));
         }
         for span in spans {
             span.was_paged = shard.paged.contains_key(&span.hash);

@@ -6,9 +6,11 @@ use crate::error::StoreError;
 use crate::hash::hash_key;
 use std::sync::atomic::Ordering;
 use tandem_merge::codec::DecodeError;
+use tandem_merge::effect::has_copies;
 use tandem_merge::history::Admission;
 use tandem_merge::{
-    Context, Dot, EffectReader, Origin, OriginIndex, RecordHeader, Row, VersionVector,
+    Context, Dot, Effect, EffectReader, History, Origin, OriginIndex, RecordHeader, Row,
+    VersionVector,
 };
 
 /// Maps a link's origin numbers to this database's.
@@ -121,6 +123,11 @@ impl Database {
         if commit.history.admit(&header, own)? == Admission::Skip {
             return Ok(Applied::Skipped(dot));
         }
+        let seen = has_copies(effects).then(|| commit.history.vv.clone());
+        if seen.is_some() && (self.is_resyncing() || !is_at_writer_state(&commit.history, &header))
+        {
+            return Err(StoreError::NeedsState);
+        }
         header.encode(&mut encoded);
         let history = &commit.history;
         let lsn = commit
@@ -135,7 +142,13 @@ impl Database {
         if vector.is_some() && !effects.is_empty() {
             self.concurrent.fetch_add(1, Ordering::Relaxed);
         }
-        self.apply_effects(&mut guards, effects, &header, vector.as_ref())?;
+        self.apply_effects(
+            &mut guards,
+            effects,
+            &header,
+            vector.as_ref(),
+            seen.as_ref(),
+        )?;
         if guards.shards().any(|shard| shard.interests.has_ready()) {
             self.cells.has_ready.store(true, Ordering::Release);
         }
@@ -152,6 +165,7 @@ impl Database {
         effects: &[u8],
         header: &RecordHeader,
         vector: Option<&VersionVector>,
+        seen: Option<&VersionVector>,
     ) -> Result<(), StoreError> {
         let dot = Dot {
             origin: header.origin,
@@ -160,9 +174,14 @@ impl Database {
         let context = context_of(vector, header);
         let old = self
             .cells
-            .apply(guards, effects, dot, header.stamp, context, &mut || {
-                self.fresh_tree()
-            })
+            .apply(
+                guards,
+                effects,
+                (dot, header.stamp),
+                context,
+                seen,
+                &mut || self.fresh_tree(),
+            )
             .inspect_err(|error| {
                 // An invalid record is the sender's fault and has changed nothing.
                 if matches!(error, StoreError::Tree(_)) {
@@ -180,6 +199,11 @@ impl Database {
     pub fn take_owed_sign(&self) -> bool {
         self.owes_sign.swap(false, Ordering::AcqRel)
     }
+}
+
+/// Whether exactly the records are held that the writer of an admitted record held, so that the data is the same.
+pub(crate) fn is_at_writer_state(history: &History, header: &RecordHeader) -> bool {
+    !history.vv.has_holes() && matches!(history.context(header), Context::Everything)
 }
 
 /// The context of a record: everything, or this vector with the origin's own past.
@@ -209,6 +233,9 @@ pub(crate) fn lock_effects<'c>(
     while let Some(effect) = reader.next_effect()? {
         has_watermarks |= !effect.watermarks().is_empty();
         effect.watermarks().for_each(|_, _, _| {})?;
+        if let Effect::Copy { source, .. } = effect {
+            keys.push(source);
+        }
         match effect.key() {
             Some(key) if keys.last() != Some(&key) => keys.push(key),
             Some(_) => {}

@@ -12,10 +12,10 @@ use crate::error::StoreError;
 use crate::log::has_segments;
 use crate::manifest::Manifest;
 use crate::sync_point::SyncPoint;
-use crate::tree::{Engine, Tree};
+use crate::tree::{Engine, Tree, TreeError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tandem_merge::History;
+use tandem_merge::{Dot, History};
 
 /// Handling of files that are missing or damaged, where the log alone cannot make up for them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +32,8 @@ pub enum Repair {
 pub(super) struct Begun {
     pub(super) manifest: Manifest,
     pub(super) tree: Arc<Tree>,
+    /// Records whose copies the tree has.
+    pub(super) copies: Vec<Dot>,
     /// Why manifest and tree are not those that were in force.
     pub(super) damage: Option<String>,
 }
@@ -47,18 +49,8 @@ pub(super) fn begin(
     let manifest = Manifest::load(disk, directory).map_err(StoreError::io("read the manifest"))?;
     let mut from = point.serve_from;
     let damage = match manifest {
-        Ok(Some(mut manifest)) => match Tree::open(engine, &directory.join(&manifest.tree)) {
-            Ok(tree) => {
-                // After a crash between a run and its manifest, the tree is newer. A damaged row is no reason to give it up.
-                if let Ok(Some(counts)) = tree.counts() {
-                    manifest.counts = counts;
-                }
-                return Ok(Begun {
-                    manifest,
-                    tree: Arc::new(tree),
-                    damage: None,
-                });
-            }
+        Ok(Some(manifest)) => match resume(manifest.clone(), engine, directory) {
+            Ok(begun) => return Ok(begun),
             // A file that is inaccessible now may be intact.
             Err(error) if is_out_of_reach(&error) => return Err(error.into()),
             Err(error) => {
@@ -79,6 +71,22 @@ pub(super) fn begin(
     let number = trees.iter().map(|(number, _)| *number).max().unwrap_or(0) + 1;
     let name = format!("tree-{number}");
     empty(name, from, engine, directory, Some(damage))
+}
+
+/// Opens the tree of a manifest.
+fn resume(mut manifest: Manifest, engine: &Engine, directory: &Path) -> Result<Begun, TreeError> {
+    let tree = Arc::new(Tree::open(engine, &directory.join(&manifest.tree))?);
+    let mut copies = Vec::new();
+    // After a crash between a run and its manifest, the tree is newer.
+    if let Some(summary) = tree.summary()? {
+        (manifest.counts, copies) = (summary.counts, summary.copies);
+    }
+    Ok(Begun {
+        manifest,
+        tree,
+        copies,
+        damage: None,
+    })
 }
 
 /// Whether the system refused access to a file, for want of rights, descriptors or a working device: that
@@ -123,6 +131,7 @@ fn empty(
     Ok(Begun {
         manifest,
         tree: Arc::new(opened),
+        copies: Vec::new(),
         damage,
     })
 }

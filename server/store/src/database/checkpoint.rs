@@ -160,6 +160,7 @@ impl Database {
             .store(&*self.disk, &self.directory)
             .map_err(StoreError::io("write the manifest"))?;
         self.cells.flushed();
+        self.cells.forget_copies(&manifest.history.vv);
         self.manifest_in_force(upkeep, replay_from);
         Ok(true)
     }

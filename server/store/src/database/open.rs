@@ -1,6 +1,6 @@
 //! Opening a database: the manifest's tree, and one unbroken run of the log on top of it.
 
-use super::begin::{Begun, Repair, begin};
+use super::begin::{Repair, begin};
 use super::checkpoint::Upkeep;
 use super::{Commit, Database, Options};
 use crate::cells::Cells;
@@ -17,6 +17,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
+use tandem_merge::effect::has_copies;
 use tandem_merge::history::{Admission, Refused};
 use tandem_merge::{
     Clock, Context, Dot, Effect, EffectReader, History, OriginIndex, Origins, RecordHeader,
@@ -44,6 +45,7 @@ struct Replay {
     fresh: Box<dyn FnMut() -> Arc<Tree>>,
     retired: Vec<Arc<Tree>>,
     replayed: u64,
+    repair: Repair,
 }
 
 impl Replay {
@@ -74,6 +76,13 @@ impl Replay {
         let vector = self.history.last_context(header.origin).cloned();
         let vector = vector.unwrap_or_default();
         self.history.note(&header);
+        let seen = has_copies(effects).then_some(&vector);
+        if seen.is_some() && self.history.vv.has_holes() && self.repair != Repair::GiveUp {
+            // Its source may lack elements, and a repair would take them for removed from the copy (rule 19).
+            let sequence = header.sequence;
+            add_hole(&mut self.history.vv, header.origin, sequence, sequence);
+            return Ok(());
+        }
         let (mut guards, _) = lock_effects(&self.cells, effects)?;
         let dot = Dot {
             origin: header.origin,
@@ -87,9 +96,14 @@ impl Replay {
             context_of(Some(&vector), &header)
         };
         let fresh = &mut self.fresh;
-        let old = self
-            .cells
-            .apply(&mut guards, effects, dot, header.stamp, context, fresh)?;
+        let old = self.cells.apply(
+            &mut guards,
+            effects,
+            (dot, header.stamp),
+            context,
+            seen,
+            fresh,
+        )?;
         check_read()?;
         self.retired.extend(old);
         self.replayed += 1;
@@ -133,18 +147,17 @@ impl Replay {
         recovered: &Recovered,
         damage: Option<String>,
         point: &SyncPoint,
-        repair: Repair,
     ) -> Result<OpenReport, StoreError> {
         self.learn(&recovered.announced);
         if damage.is_some() || !recovered.corruptions.is_empty() {
             self.lost_since(point);
         }
-        let given_up = match repair {
+        let given_up = match self.repair {
             Repair::GiveUp => self.history.give_up_holes(),
             Repair::Refuse | Repair::Fill => 0,
         };
         match damage {
-            Some(damage) if self.history.vv.has_holes() && repair == Repair::Refuse => {
+            Some(damage) if self.history.vv.has_holes() && self.repair == Repair::Refuse => {
                 Err(StoreError::Damaged { damage })
             }
             damage => Ok(OpenReport {
@@ -226,11 +239,8 @@ impl Database {
             SyncPoint::load(&**disk, directory).map_err(StoreError::io("read the sync point"))?;
         let listed = engine.list(&**disk, directory);
         let trees = tree_numbers(listed.map_err(StoreError::io("list trees"))?);
-        let Begun {
-            manifest,
-            tree,
-            damage,
-        } = begin(&**disk, directory, engine, &trees, &point)?;
+        let begun = begin(&**disk, directory, engine, &trees, &point)?;
+        let (manifest, tree, damage) = (begun.manifest, begun.tree, begun.damage);
         let next_tree = Arc::new(AtomicU64::new(next_number(&trees, &manifest.tree)));
         let origins = Arc::new(manifest.history.origins.clone());
         let mut replay = Replay {
@@ -244,7 +254,9 @@ impl Database {
             fresh: fresh_trees(engine, directory, &next_tree),
             retired: Vec::new(),
             replayed: 0,
+            repair: options.repair,
         };
+        replay.cells.restore_copies(begun.copies);
         let known = Known {
             from: manifest.replay_from,
             durable: point.lsn,
@@ -252,7 +264,7 @@ impl Database {
             drops_unreadable: options.repair != Repair::Refuse,
         };
         let recovered = replay_log(disk, directory, known, &mut replay)?;
-        let report = replay.settle(&recovered, damage, &point, options.repair);
+        let report = replay.settle(&recovered, damage, &point);
         let report = report.inspect_err(|_| tree.delete_when_unused())?;
         remove_others(engine, &trees, &manifest.tree, &replay.history);
         let mut history = replay.history;
@@ -304,6 +316,7 @@ impl Database {
             distrusts_log: AtomicBool::new(report.damage.is_some() || report.given_up > 0),
             pin: AtomicU64::new(u64::MAX),
             resyncing: AtomicBool::new(false),
+            scans: AtomicUsize::new(0),
             side_bytes: AtomicUsize::new(0),
             next_tree,
             sharing: Mutex::new(()),

@@ -30,6 +30,8 @@ pub struct FullResync {
     /// Whether a manifest may name the new tree.
     pub(super) is_named: bool,
     stage: Stage,
+    /// Join of what the source held at each chunk.
+    scanned: VersionVector,
     /// The own log from where the floor was taken.
     pub(super) own: LogReader,
     map: Arc<OriginMap>,
@@ -135,6 +137,7 @@ impl FullResync {
             mode,
             tree,
             is_named: false,
+            scanned: VersionVector::new(),
             stage: Stage::Scan(ingest, Box::new(floor)),
             own,
             map: Arc::new(map.clone()),
@@ -161,6 +164,7 @@ impl FullResync {
         let Stage::Scan(ingest, _) = &self.stage else {
             return Err(StoreError::Resync("a chunk after the scan".to_owned()));
         };
+        self.scanned.join(&self.map.vector(chunk.vv.rows())?);
         if ingest.chunk(chunk, packed, Arc::clone(&self.map)) {
             return Ok(());
         }
@@ -181,7 +185,10 @@ impl FullResync {
             return Err(StoreError::Resync("the scan ended twice".to_owned()));
         };
         let mut side = ingest.end()?;
-        side.begin(*floor);
+        if self.mode == Mode::Merge {
+            self.scanned.join(&self.database.commit().history.vv);
+        }
+        side.begin(*floor, std::mem::take(&mut self.scanned));
         side.learn(&self.database.commit().history.origins);
         self.stage = Stage::Records(Box::new(side));
         Ok(())

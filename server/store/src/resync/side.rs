@@ -2,14 +2,15 @@
 
 use crate::cells::Cells;
 use crate::counts::Counts;
-use crate::database::{Database, context_of, lock_effects};
+use crate::database::{Database, context_of, is_at_writer_state, lock_effects};
 use crate::error::StoreError;
 use crate::hash::{SHARDS, SLICES};
 use crate::tree::{Tree, check_read};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tandem_merge::effect::has_copies;
 use tandem_merge::history::Admission;
-use tandem_merge::{Dot, History, Origins, RecordHeader};
+use tandem_merge::{Dot, History, Origins, RecordHeader, VersionVector};
 
 /// Records after which its memory is looked at, or bytes of them.
 const LOOK_EVERY: (usize, usize) = (16, 64 << 10);
@@ -18,6 +19,8 @@ const LOOK_EVERY: (usize, usize) = (16, 64 << 10);
 pub(super) struct Side {
     pub(super) cells: Cells,
     pub(super) history: History,
+    /// No scanned object is newer than this.
+    scanned: VersionVector,
     /// Keys with content in the tree.
     pub(super) tree_counts: Counts,
     /// Trees that a flush of the whole database has replaced.
@@ -37,6 +40,7 @@ impl Side {
         Self {
             cells: Cells::new(tree, &origins, counts, large_bytes),
             history,
+            scanned: VersionVector::new(),
             tree_counts: counts.0,
             retired: Vec::new(),
             unseen: (0, 0),
@@ -45,7 +49,8 @@ impl Side {
     }
 
     /// The scan is complete: records follow on top of this floor.
-    pub(super) fn begin(&mut self, floor: History) {
+    pub(super) fn begin(&mut self, floor: History, scanned: VersionVector) {
+        self.scanned = scanned;
         self.cells.set_origins(&Arc::new(floor.origins.clone()));
         self.history = floor;
     }
@@ -77,6 +82,13 @@ impl Side {
             .last_context(header.origin)
             .cloned()
             .unwrap_or_default();
+        let seen = has_copies(effects).then_some(&vector);
+        if seen.is_some()
+            && !(self.scanned.within(&self.history.vv) && is_at_writer_state(&self.history, header))
+        {
+            let text = "a large collection was renamed or copied during the full resync, which starts again";
+            return Err(StoreError::Resync(text.to_owned()));
+        }
         self.history.note(header);
         let (mut guards, _) = lock_effects(&self.cells, effects)?;
         let dot = Dot {
@@ -85,9 +97,14 @@ impl Side {
         };
         let context = context_of(Some(&vector), header);
         let mut fresh = || database.fresh_tree();
-        let old = self
-            .cells
-            .apply(&mut guards, effects, dot, header.stamp, context, &mut fresh)?;
+        let old = self.cells.apply(
+            &mut guards,
+            effects,
+            (dot, header.stamp),
+            context,
+            seen,
+            &mut fresh,
+        )?;
         check_read()?;
         drop(guards);
         if old.is_some() {

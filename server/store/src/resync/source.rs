@@ -9,6 +9,7 @@ use crate::error::StoreError;
 use crate::hash::{SHARDS, SLICES, hash_key};
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tandem_merge::{History, PartEnd, SparseVector};
 
 /// A range of hashes, whole, as of one moment.
@@ -44,6 +45,12 @@ impl std::fmt::Debug for Source {
     }
 }
 
+impl Drop for Source {
+    fn drop(&mut self) {
+        self.database.scans.fetch_sub(1, Ordering::AcqRel);
+    }
+}
+
 impl Source {
     /// Begins a scan. The log has to be sent from [`lsn`](Self::lsn) on afterwards.
     pub fn begin(database: &Arc<Database>) -> Result<Self, StoreError> {
@@ -56,6 +63,7 @@ impl Source {
             return Err(StoreError::Resync(text.to_owned()));
         }
         database.flush(lsn)?;
+        database.scans.fetch_add(1, Ordering::AcqRel);
         let database = Arc::clone(database);
         Ok(Self {
             database,

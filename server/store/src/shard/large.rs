@@ -1,11 +1,11 @@
 //! Large collections, whose leaves are on disk as well.
 
-use super::Shard;
+use super::{Shard, begin_flush};
 use crate::counts::Counts;
 use crate::flags;
 use crate::hash::{hash_key, slice_of, table_hash};
 use std::sync::Arc;
-use tandem_merge::{NewPage, Object, Pages};
+use tandem_merge::{NewPage, Object, Origins, Pages};
 
 impl Shard {
     /// Hashes of objects in a slice that may have leaves on disk.
@@ -53,15 +53,37 @@ impl Shard {
         }
     }
 
-    /// Takes in another part of an object, none of whose elements is here.
-    pub(crate) fn absorb(&mut self, hash: u64, part: Object) {
+    /// Hands an object to a checkpoint if it is dirty, and returns a copy of it.
+    pub(crate) fn take_if_dirty(
+        &mut self,
+        hash: u64,
+        key: &[u8],
+        grown: &mut Counts,
+    ) -> Option<Object> {
+        let object = self
+            .find_mut(hash, key)
+            .filter(|object| object.flags() & flags::DIRTY != 0)?;
+        *grown += begin_flush(object);
+        let copy = object.clone();
+        self.unsaved.drop_dirty(copy.heap_bytes());
+        self.unsaved.flushing += copy.heap_bytes();
+        Some(copy)
+    }
+
+    /// Takes in a part of an object; `join` adds it to what is here.
+    pub(crate) fn join(
+        &mut self,
+        hash: u64,
+        part: Object,
+        join: fn(&mut Object, Object, &Origins),
+    ) {
         let origins = Arc::clone(&self.origins);
         let Some(object) = self.find_mut(hash, part.key()) else {
             self.insert(hash, part);
             return;
         };
         let (had, before, flags) = (Counts::of(object), object.heap_bytes(), object.flags());
-        object.absorb(part, &origins);
+        join(object, part, &origins);
         object.set_flags((flags & !flags::LOADED) | flags::DIRTY | flags::TOUCHED);
         let (has, after) = (Counts::of(object), object.heap_bytes());
         self.counts += has;

@@ -6,8 +6,8 @@
 use super::Tree;
 use super::error::TreeError;
 use super::rows::Rows;
+use lsm_tree::AbstractTree;
 use lsm_tree::compaction::Leveled;
-use lsm_tree::{AbstractTree, AnyTree};
 use std::sync::Arc;
 
 /// Sorted runs that make reads slow enough to compact.
@@ -16,44 +16,6 @@ const RUNS_MAX: usize = 4;
 const GARBAGE_BYTES_MIN: u64 = if cfg!(test) { 32 << 10 } else { 32 << 20 };
 /// Size of a table, as the levelled strategy has it.
 const TABLE_BYTES: u64 = 64 << 20;
-/// Size of a page that is assumed until one was written.
-const PAGE_BYTES: u64 = 4 << 10;
-
-/// Pages that this process has written and removed.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Turnover {
-    written: u64,
-    written_bytes: u64,
-    /// Removed pages that may still take space.
-    removed: u64,
-}
-
-impl Turnover {
-    /// Counts a page; `None` is one that is removed.
-    pub(super) fn note(&mut self, leaf: Option<&[u8]>) {
-        self.written += u64::from(leaf.is_some());
-        self.written_bytes += leaf.map_or(0, <[u8]>::len) as u64;
-        self.removed += u64::from(leaf.is_none());
-    }
-
-    pub(super) fn add(&mut self, other: Self) {
-        self.written += other.written;
-        self.written_bytes += other.written_bytes;
-        self.removed += other.removed;
-    }
-
-    /// Estimates the bytes that tombstones hide. Pages are counted separately, because they may be much larger than
-    /// the average row.
-    fn garbage_bytes(&mut self, tree: &AnyTree) -> u64 {
-        let tombstones = tree.tombstone_count();
-        self.removed = self.removed.min(tombstones);
-        let rows = (tree.approximate_len() as u64).saturating_sub(tombstones);
-        let row_bytes = tree.disk_space() / rows.max(1);
-        let page_bytes = self.written_bytes.checked_div(self.written);
-        let pages = self.removed * page_bytes.unwrap_or(PAGE_BYTES);
-        pages.max(tombstones.saturating_mul(row_bytes))
-    }
-}
 
 impl Tree {
     /// Runs a compaction if one is due. `free_bytes` is the space left on the volume. Blocks; for a background thread.

@@ -133,3 +133,28 @@ fn counters_that_one_record_cannot_remove_go_in_parts() {
     assert_eq!(site.row(1).high, 1_201);
     assert_eq!(site.row(2).high, 6, "five parts of 32 MiB and the rest");
 }
+
+#[test]
+fn a_rename_behind_damage_in_the_log_is_a_hole_too() {
+    let mut site = Site::new(u64::MAX).write_as(1);
+    for number in 0..100 {
+        site.write("a", |draft| {
+            draft.put(
+                b"a",
+                Kind::Hash,
+                format!("field-{number}").as_bytes(),
+                &[0; 2_000],
+            );
+        });
+        site.sync();
+    }
+    let mut locked = site.database.lock_all(stamp_of_ms(site.now_ms()));
+    let effects = draft(&locked, |draft| assert!(draft.refer(b"a", b"b", true)));
+    locked.commit(&effects).unwrap();
+    drop(locked);
+    site.database.seal().unwrap();
+    site.spoil(1, "field-20");
+    let site = site.crash(Crash::Power);
+    assert_eq!(site.row(1).holes.last(), Some(&(101, 101)));
+    assert!(site.get("a").is_some() && site.get("b").is_none());
+}

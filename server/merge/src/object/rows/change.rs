@@ -31,6 +31,7 @@ impl Rows {
         }
         *self = Self {
             pages: self.pages.take(),
+            redot: self.redot.take(),
             ..root.into()
         };
     }
@@ -73,6 +74,7 @@ impl From<Child> for Rows {
             bytes: root.bytes,
             root: root.node,
             pages: None,
+            redot: None,
         }
     }
 }

@@ -31,7 +31,7 @@ impl Rows {
     pub(crate) fn visit(&self, each: &mut dyn FnMut(Row<'_>) -> bool) {
         let mut visit_leaf = |leaf: &[u8]| {
             let leaf = Leaf::new(leaf);
-            (0..leaf.len()).all(|index| each(leaf.row(index)))
+            (0..leaf.len()).all(|index| each(self.dotted(leaf.row(index))))
         };
         if !self.is_tree() {
             visit_leaf(self.root.bytes(None));

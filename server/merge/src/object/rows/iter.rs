@@ -91,10 +91,11 @@ impl<'a> Iterator for Iter<'a> {
     #[inline]
     fn next(&mut self) -> Option<Row<'a>> {
         let index = self.left.next()?;
-        self.front.row(index).or_else(|| {
+        let row = self.front.row(index).or_else(|| {
             self.front = self.rows.run(index);
             self.front.row(index)
-        })
+        });
+        row.map(|row| self.rows.dotted(row))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -105,10 +106,11 @@ impl<'a> Iterator for Iter<'a> {
 impl DoubleEndedIterator for Iter<'_> {
     fn next_back(&mut self) -> Option<Self::Item> {
         let index = self.left.next_back()?;
-        self.back.row(index).or_else(|| {
+        let row = self.back.row(index).or_else(|| {
             self.back = self.rows.run(index);
             self.back.row(index)
-        })
+        });
+        row.map(|row| self.rows.dotted(row))
     }
 }
 

@@ -8,11 +8,14 @@ use crate::effect::Kind;
 use crate::object::leaf::{Leaf, Row};
 use crate::object::order::{Order, Target};
 use crate::object::pages::{PageId, Pages};
-use crate::object::rows::Rows;
+use crate::object::rows::{Redot, Rows};
 use crate::origin::{OriginSet, Origins};
 use crate::stamp::Stamp;
 use std::ops::Range;
 use std::sync::Arc;
+
+/// Bit beside the type: a [`Redot`] follows.
+const HAS_REDOT: u8 = 0x80;
 
 /// One of the trees of a collection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +52,13 @@ impl Table {
         out: &mut Vec<u8>,
         write: &mut dyn FnMut(Tree, &Arc<[u8]>) -> PageId,
     ) {
-        out.push(self.kind as u8);
+        match self.shown.redot() {
+            Some(redot) => {
+                out.push(self.kind as u8 | HAS_REDOT);
+                redot.encode(out);
+            }
+            None => out.push(self.kind as u8),
+        }
         put_varint(out, u64::from(self.marks.counted));
         put_varint(out, u64::from(self.marks.dead));
         put_varint(out, self.newest);
@@ -72,14 +81,20 @@ impl Table {
         reader: &mut Reader<'_>,
         pages: &Arc<Pages>,
     ) -> Result<Self, DecodeError> {
-        let kind = Kind::from_u8(reader.byte("kind")?).ok_or(reader.error("kind"))?;
+        let tag = reader.byte("kind")?;
+        let kind = Kind::from_u8(tag & !HAS_REDOT).ok_or(reader.error("kind"))?;
+        let redot = (tag & HAS_REDOT != 0).then(|| Redot::decode(reader));
+        let redot = redot.transpose()?;
         let marks = Marks {
             counted: reader.varint32("counted elements")?,
             dead: reader.varint32("dead elements")?,
         };
         let newest = reader.varint("newest stamp")?;
         let contributors = OriginSet(reader.varint("contributors")?);
-        let shown = Rows::decode_leaves(reader, pages)?;
+        let mut shown = Rows::decode_leaves(reader, pages)?;
+        if let Some(redot) = redot {
+            shown.set_redot(redot);
+        }
         let unseen = Rows::decode_leaves(reader, pages)?;
         let mut table = Self {
             shown,
@@ -102,7 +117,9 @@ impl Table {
         let mut unseen = unseen.peekable();
         let mut goes_on = true;
         self.shown.visit(&mut |row| {
-            while goes_on && let Some(other) = unseen.next_if(|other| is_before(other, &row)) {
+            while goes_on
+                && let Some(other) = unseen.next_if(|other| is_before(self.kind, other, &row))
+            {
                 goes_on = each(other);
             }
             goes_on = goes_on && each(row);

@@ -3,7 +3,7 @@
 macro_rules! bitmap_commands {
     ($next:ident $($rest:tt)*) => { $next! { $($rest)* Bitmap {
         SetBit "setbit" 4 [WRITE DENYOOM] [at(1, ReadUpdate)]
-            "2.2.0" "O(N) for a string of N bytes, which is written as a whole"
+            "2.2.0" "O(1), amortised"
             "key offset value"
             "Sets or clears a bit of a string, and returns its old value.",
         GetBit "getbit" 3 [READONLY FAST] [at(1, Read)]
@@ -23,7 +23,7 @@ macro_rules! bitmap_commands {
             "(AND | OR | XOR | NOT) destkey key..."
             "Combines the bits of strings, and stores the result.",
         BitField "bitfield" -2 [WRITE DENYOOM] [at(1, ReadUpdate)]
-            "3.2.0" "O(M) for M integers read; O(N) to change a string of N bytes, which is written as a whole"
+            "3.2.0" "O(M) for M integers, amortised"
             "key [GET encoding offset | [OVERFLOW (WRAP | SAT | FAIL)] (SET encoding offset value \
              | INCRBY encoding offset increment)]..."
             "Reads and changes integers of any width in a string.",

@@ -55,11 +55,11 @@ macro_rules! generic_commands {
             "key"
             "Takes the expiry from a key.",
         Rename "rename" 3 [WRITE] [at(1, Take), at(2, Replace)]
-            "1.0.0" "O(N) for N elements"
+            "1.0.0" "O(1); O(N) for N elements if there are several masters"
             "key newkey"
             "Moves a key to another name, over what was there.",
         RenameNx "renamenx" 3 [WRITE FAST] [at(1, Take), at(2, Create)]
-            "1.0.0" "O(N) for N elements"
+            "1.0.0" "O(1); O(N) for N elements if there are several masters"
             "key newkey"
             "Moves a key to another name that is free.",
         Copy "copy" -3 [WRITE DENYOOM] [at(1, Read), at(2, Replace)]

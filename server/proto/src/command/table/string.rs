@@ -49,7 +49,7 @@ macro_rules! string_commands {
             "(key value)..."
             "Sets several keys if none of them exists.",
         Append "append" 3 [WRITE DENYOOM FAST] [at(1, Insert)]
-            "2.0.0" "O(N) for a string of N bytes"
+            "2.0.0" "O(M) for M bytes written, amortised"
             "key value"
             "Adds bytes at the end of a string.",
         StrLen "strlen" 2 [READONLY FAST] [at(1, Look)]
@@ -65,7 +65,7 @@ macro_rules! string_commands {
             "key start end"
             "Reads part of a string; the old name of GETRANGE.",
         SetRange "setrange" 4 [WRITE DENYOOM] [at(1, Update)]
-            "2.2.0" "O(N) for a string of N bytes"
+            "2.2.0" "O(M) for M bytes written, amortised"
             "key offset value"
             "Overwrites part of a string from an offset.",
         Lcs "lcs" -3 [READONLY] [at(1, Read), at(2, Read)]

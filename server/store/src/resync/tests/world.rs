@@ -10,9 +10,10 @@ use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tandem_merge::patch::LONG_BYTES;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{
-    Draft, EffectWriter, History, Kind, NEVER, Number, Objects, Origin, Side, VersionVector,
+    Draft, EffectWriter, History, Kind, NEVER, Number, Objects, Origin, Patch, Side, VersionVector,
 };
 
 /// A real disk that keeps a copy of the directory from right before and right after each manifest.
@@ -179,7 +180,15 @@ impl Site {
         let value = format!("{}-{}", self.life.server_id, draw);
         let now = stamp_of_ms(self.clock);
         match random.u64(..100) {
-            0..25 => self.command(|draft| draft.set(key, value.as_bytes(), NEVER)),
+            0..6 => self.command(|draft| {
+                let key = name(draw % 3);
+                let (offset, bytes) = (LONG_BYTES + number as usize, value.as_bytes());
+                let patches = [Patch::Write { offset, bytes }, Patch::Append(bytes)];
+                draft
+                    .patch(key.as_bytes(), patches[offset % 2])
+                    .expect("fits");
+            }),
+            6..25 => self.command(|draft| draft.set(key, value.as_bytes(), NEVER)),
             25..35 => self.command(|draft| {
                 draft.set(key, value.as_bytes(), now + stamp_of_ms(number));
             }),

@@ -1,0 +1,118 @@
+//! RENAME and COPY. The record lists all elements, or refers to the source (MODEL.md, rule 19).
+
+use super::Draft;
+use super::pending::{Pending, Reference};
+use crate::effect::Kind;
+use crate::position::Side;
+use crate::stamp::{NEVER, Stamp};
+
+impl Draft<'_> {
+    /// RENAME: what `src` shows becomes all of `dst`. False when `src` shows nothing.
+    pub fn rename(&mut self, src: &[u8], dst: &[u8]) -> bool {
+        if src == dst {
+            return self.kind(src).is_some();
+        }
+        self.transfer(src, dst, true)
+    }
+
+    /// COPY with REPLACE: what `src` shows becomes all of `dst`. False when `src` shows nothing or
+    /// is `dst`.
+    pub fn copy(&mut self, src: &[u8], dst: &[u8]) -> bool {
+        src != dst && self.transfer(src, dst, false)
+    }
+
+    fn transfer(&mut self, src: &[u8], dst: &[u8], take: bool) -> bool {
+        let Some(kind) = self.kind(src) else {
+            return false;
+        };
+        let deadline = self.deadline(src);
+        let elements: Vec<(Vec<u8>, Vec<u8>)> = self
+            .elements(src, kind)
+            .map(|(name, value)| (name.to_vec(), value.into_owned()))
+            .collect();
+        if take {
+            self.clear(src);
+        }
+        self.clear(dst);
+        let origins = self.origins;
+        let mut pending = self.pending(dst);
+        if kind == Kind::List {
+            drop(pending);
+            for (_, value) in &elements {
+                self.push(dst, Side::Right, value);
+            }
+            pending = self.pending(dst);
+        } else {
+            pending.create(kind);
+            for (name, value) in &elements {
+                pending.put(kind, name, value, origins);
+            }
+        }
+        if deadline.is_some() || kind == Kind::String {
+            pending.ttl = Some(deadline.unwrap_or(NEVER));
+        }
+        true
+    }
+
+    /// RENAME if it `moves`, else COPY, in constant time. False when the record cannot refer to the source; nothing was
+    /// changed then. Not for data that other groups write to: they would need a full resync.
+    pub fn refer(&mut self, src: &[u8], dst: &[u8], moves: bool) -> bool {
+        let (Some(source), Some(kind)) = (self.base(src), self.kind(src)) else {
+            return false;
+        };
+        let is_as_stored = !self.keys.contains_key(src) && source.hidden_upto(self.now) == 0;
+        let is_collection = kind != Kind::String && !source.has_other_than(kind);
+        if src == dst || !is_as_stored || !is_collection || !self.objects.may_refer_to(source) {
+            return false;
+        }
+        self.changes += 1;
+        let mut pending = Pending::new(Some(source), self.now);
+        pending.create(kind);
+        pending.ttl = source.visible_deadline(self.now);
+        pending.reference = Some(Reference {
+            source,
+            replaced: self.base(dst),
+            kind,
+            moves,
+            order: self.changes,
+        });
+        if let Some(replaced) = self.keys.insert(dst.to_vec(), pending) {
+            self.bytes -= replaced.bytes;
+        }
+        if moves {
+            self.pending(src).clear();
+        }
+        true
+    }
+
+    /// Removes all of a key, without spelling out a reference first.
+    pub(super) fn clear(&mut self, key: &[u8]) {
+        if self
+            .keys
+            .get(key)
+            .is_some_and(|pending| pending.reference.is_some())
+        {
+            self.keys.remove(key);
+        }
+        self.pending(key).clear();
+    }
+
+    /// Sets the deadline of a key that refers to another one. False for other keys.
+    pub(super) fn expire_reference(&mut self, key: &[u8], deadline: Stamp) -> bool {
+        let Some(pending) = self
+            .keys
+            .get_mut(key)
+            .filter(|pending| pending.reference.is_some())
+        else {
+            return false;
+        };
+        pending.ttl = Some(deadline);
+        self.changes += 1;
+        true
+    }
+
+    /// Replaces a reference by the elements, so that the transaction can go on to change them.
+    pub(super) fn spell_out(&mut self, key: &[u8]) {
+        self.transfer(key, key, false);
+    }
+}

@@ -1,0 +1,127 @@
+//! Reading and changing a part of a string without copying the rest (MODEL.md, rule 18).
+
+use super::Draft;
+use super::pending::Pending;
+use crate::effect::Kind;
+use crate::object::Table;
+use crate::origin::Origins;
+use crate::patch::{self, LONG_BYTES, Patch};
+use crate::record::TooLarge;
+use std::borrow::Cow;
+use std::ops::Range;
+
+/// Most patches of one string in a record: each read in the transaction looks at all of them.
+const PATCHES_MAX: usize = 1_024;
+
+impl Draft<'_> {
+    /// Returns a string, and the patches of this draft that it still lacks.
+    fn unpatched(&self, key: &[u8]) -> Option<(Cow<'_, [u8]>, impl Iterator<Item = Patch<'_>>)> {
+        let pending = self.keys.get(key).filter(|pending| {
+            !pending.patches.is_empty()
+                && !pending
+                    .patches()
+                    .any(|patch| matches!(patch, Patch::Raise(_)))
+        });
+        let string = match pending {
+            Some(pending) => pending.base?.string(self.now, self.origins)?,
+            None => self.string(key)?,
+        };
+        Some((string, pending.map(Pending::patches).into_iter().flatten()))
+    }
+
+    /// Returns the length of the value, when the key shows a string.
+    pub fn string_length(&self, key: &[u8]) -> Option<usize> {
+        let (string, patches) = self.unpatched(key)?;
+        Some(patches.fold(string.len(), |length, patch| patch.length_after(length)))
+    }
+
+    /// Returns these bytes of a string. Those behind its end are zeros, as are all when the key shows no string.
+    pub fn substring(&self, key: &[u8], range: Range<usize>) -> Vec<u8> {
+        let mut window = vec![0; range.len()];
+        if let Some((string, patches)) = self.unpatched(key) {
+            Patch::Append(&string).paint(0, range.start, &mut window);
+            let mut length = string.len();
+            for patch in patches {
+                patch.paint(length, range.start, &mut window);
+                length = patch.length_after(length);
+            }
+        }
+        window
+    }
+
+    /// Changes a part of a string, and returns its new length. A key that shows no string becomes one.
+    pub fn patch(&mut self, key: &[u8], patch: Patch<'_>) -> Result<usize, TooLarge> {
+        let before = self.string_length(key);
+        let length = patch.length_after(before.unwrap_or(0));
+        // A later change writes the whole value.
+        self.admit(key, length)?;
+        if before.is_some() {
+            let (now, origins) = (self.now, self.origins);
+            let life = self.own.and_then(|own| origins.origin(own));
+            let mut pending = self.pending(key);
+            pending.own(Kind::String, now, origins);
+            if pending.patch_written(patch)
+                || life.is_some_and(|life| {
+                    pending.patch_base(patch, length, life.incarnation, origins)
+                })
+            {
+                return Ok(length);
+            }
+        }
+        let mut value = self.string(key).unwrap_or_default().into_owned();
+        patch.apply(&mut value);
+        self.replace(key, &value);
+        Ok(length)
+    }
+}
+
+impl Pending<'_> {
+    /// Changes the value that the transaction has written. False when there is none.
+    fn patch_written(&mut self, patch: Patch<'_>) -> bool {
+        let cell = self.cells[Kind::String as usize]
+            .values_mut()
+            .find(|cell| cell.addition.is_none());
+        let Some(value) = cell.and_then(|cell| cell.put.as_mut()) else {
+            return false;
+        };
+        self.bytes -= value.len();
+        patch.apply(value);
+        self.bytes += value.len();
+        true
+    }
+
+    /// Adds a patch that gives the stored string this length. False when the whole value has to be written: it is short,
+    /// or has grown by half since it was written last, in length or by the memory of its patches.
+    fn patch_base(
+        &mut self,
+        patch: Patch<'_>,
+        length: usize,
+        incarnation: u64,
+        origins: &Origins,
+    ) -> bool {
+        let is_as_stored =
+            !self.gone && self.hide == 0 && self.cells[Kind::String as usize].is_empty();
+        let Some(base) = self.base.filter(|_| is_as_stored && length >= LONG_BYTES) else {
+            return false;
+        };
+        let values = base.cell(Kind::String, &[], origins).dots;
+        let value = values.iter().map(|one| one.value.len()).max().unwrap_or(0);
+        let encoded = patch.encode();
+        let stored = base.patched(Kind::String).map(Table::shown);
+        // Concurrent values do not count: two masters would answer each other's whole values with whole values.
+        let first = stored.and_then(|rows| rows.at(0));
+        let patches = stored.zip(first).map_or(0, |(rows, first)| {
+            rows.heap_bytes().saturating_sub(first.bytes())
+        });
+        let grown = (patches + self.bytes + encoded.len()).max(length.saturating_sub(value));
+        if grown > value / 2 || self.patches.len() >= PATCHES_MAX {
+            return false;
+        }
+        let last = self.patches.last().map(|(name, _)| &name[..]);
+        let last = last.or_else(|| Some(stored?.iter().next_back()?.name));
+        let name = patch::name_behind(last.unwrap_or_default(), incarnation);
+        self.bytes += encoded.len();
+        self.patches.push((name, encoded));
+        true
+    }
+}

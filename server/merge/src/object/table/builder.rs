@@ -1,0 +1,75 @@
+//! Making a table of elements that come in order, in linear time.
+
+use super::{Marks, Table};
+use crate::effect::Kind;
+use crate::object::cell::Cell;
+use crate::object::leaf::{Content, Row};
+use crate::object::order::key_of;
+use crate::object::rows;
+use crate::origin::OriginSet;
+
+/// Makes a table of elements that come in order.
+pub(crate) struct Builder {
+    table: Table,
+    shown: rows::Builder,
+    unseen: rows::Builder,
+}
+
+impl Builder {
+    pub(crate) fn new(kind: Kind) -> Self {
+        Self {
+            table: Table::new(kind),
+            shown: rows::Builder::default(),
+            unseen: rows::Builder::default(),
+        }
+    }
+
+    /// Adds an element behind all others; nothing when its cell is empty. `value` is what a reader sees.
+    pub(crate) fn push(&mut self, name: &[u8], cell: &Cell<'_>, value: Option<&[u8]>) {
+        if cell.is_void() {
+            return;
+        }
+        let table = &mut self.table;
+        for (origin, _) in &cell.counts {
+            table.contributors.join(OriginSet::of(*origin));
+        }
+        let marks = Marks::of(cell);
+        table.newest = table.newest.max(cell.newest());
+        table.marks.counted += marks.counted;
+        table.marks.dead += marks.dead;
+        let mut encoded = Vec::new();
+        let content = if let Some(written) = cell.as_plain() {
+            Content::Plain(written)
+        } else {
+            cell.encode(&mut encoded);
+            Content::Full(&encoded)
+        };
+        let rows = if value.is_some() {
+            &mut self.shown
+        } else {
+            &mut self.unseen
+        };
+        let value = value.unwrap_or_default();
+        rows.push(
+            key_of(table.kind, name),
+            &Row {
+                name,
+                value,
+                content,
+            },
+        );
+    }
+
+    pub(crate) fn finish(self) -> Table {
+        let unseen = self.unseen.finish();
+        let table = Table {
+            shown: self.shown.finish(),
+            unseen: (!unseen.is_empty()).then(|| Box::new(unseen)),
+            ..self.table
+        };
+        if table.kind == Kind::Zset && table.shown.is_tree() {
+            table.by_score();
+        }
+        table
+    }
+}

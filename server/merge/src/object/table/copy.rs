@@ -1,0 +1,28 @@
+//! A collection as the content of another key (MODEL.md, rule 19).
+
+use super::Table;
+use crate::object::rows::Redot;
+use crate::origin::Origins;
+
+impl Table {
+    /// Returns the elements that a reader sees as writes of one record. Takes constant time.
+    pub(crate) fn copied(&self, redot: Redot) -> Self {
+        let mut copy = Self {
+            shown: self.shown.clone(),
+            by_score: self.by_score.clone(),
+            newest: redot.written.1,
+            ..Self::new(self.kind)
+        };
+        copy.shown.set_redot(redot);
+        copy
+    }
+
+    /// Replaces a cleared collection by a copy. The dead contributions that the clear has left stay (rule 9).
+    pub(crate) fn adopt(&mut self, copy: Self, origins: &Origins) {
+        let left = std::mem::replace(self, copy);
+        self.contributors.join(left.contributors);
+        for row in left.rows() {
+            self.change(row.name, origins, |cell| cell.counts = row.cell().counts);
+        }
+    }
+}

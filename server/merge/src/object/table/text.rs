@@ -1,0 +1,77 @@
+//! A string with patches (MODEL.md, rule 18). What a reader sees is built on first use and kept up from then on.
+
+use super::Table;
+use crate::context::Context;
+use crate::effect::Kind;
+use crate::object::written::Written;
+use crate::origin::Origins;
+use crate::patch::Patch;
+use crate::stamp::{NEVER, Stamp};
+use std::borrow::Cow;
+use std::sync::Arc;
+
+/// Most patches that are applied again because a concurrent one stands before them.
+const REAPPLIED_MAX: usize = 1_024;
+
+impl Table {
+    /// Whether it is a string with patches.
+    #[inline]
+    pub(crate) fn is_patched(&self) -> bool {
+        self.kind == Kind::String
+            && (self.shown.len() > 1 || self.shown.at(0).is_some_and(|row| !row.name.is_empty()))
+    }
+
+    /// Returns the string for a reader who sees only what is stamped after `hide`.
+    pub(crate) fn text(&self, hide: Stamp, origins: &Origins) -> Option<Cow<'_, [u8]>> {
+        if let Some(text) = self.text.get().filter(|_| hide == 0) {
+            return Some(Cow::Borrowed(text));
+        }
+        if !self.is_visible(hide) {
+            return None;
+        }
+        let (mut text, mut count) = (Vec::new(), 0);
+        for row in self.shown.iter() {
+            let Some(value) = row.cell().read(Kind::String, hide, origins) else {
+                continue;
+            };
+            count += 1;
+            if row.name.is_empty() {
+                text = value.into_owned();
+            } else if let Some(patch) = Patch::decode(&value) {
+                patch.apply(&mut text);
+            }
+        }
+        // Some have expired, or could not be read.
+        if count < self.shown.len() {
+            return Some(Cow::Owned(text));
+        }
+        Some(Cow::Borrowed(self.text.get_or_init(|| Arc::new(text))))
+    }
+
+    /// Writes a patch, or the value, which also replaces the patches that its writer had seen.
+    pub(crate) fn put_text(
+        &mut self,
+        name: &[u8],
+        context: Context<'_>,
+        written: Written,
+        value: &[u8],
+        origins: &Origins,
+    ) {
+        let text = self.text.take().filter(|_| !name.is_empty());
+        if name.is_empty() && self.is_patched() {
+            self.remove_all(context, NEVER, origins);
+        }
+        let place = self.shown.rank(&self.target(name, origins));
+        self.put(name, context, written, value, origins);
+        if let (Some(mut text), Err(at)) = (text, place)
+            && self.shown.len() - at <= REAPPLIED_MAX
+            && let Some(patch) = Patch::decode(value)
+        {
+            let later = self.shown.iter_range(at + 1..usize::MAX);
+            let later: Vec<_> = later.filter_map(|row| Patch::decode(row.value)).collect();
+            if patch.apply_before(&later, Arc::make_mut(&mut text)) {
+                self.text = text.into();
+            }
+        }
+    }
+}

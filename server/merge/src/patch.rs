@@ -1,0 +1,204 @@
+//! Changes to a part of a string (MODEL.md, rule 18).
+//!
+//! A patch of a long string is an element beside its value, so it is logged, replicated and merged like the field of a
+//! hash. A reader applies all patches to the value, in the order of their names.
+//!
+//! ```text
+//! name  = a number above that of all patches that its writer saw u64 | incarnation of the writer u64
+//! value = 0 | bytes     1 | offset | bytes     2 | offset | count | bits     3 | (register u16, value u8) ...
+//! ```
+
+use crate::codec::{Reader, put_varint};
+use crate::hyperloglog::{HyperLogLog, REGISTERS};
+use crate::record::RECORD_BYTES_MAX;
+
+/// Length from which on a string is patched. A dense HyperLogLog is longer.
+pub const LONG_BYTES: usize = 8 << 10;
+
+/// The name of a patch.
+pub(crate) type Name = [u8; 16];
+
+/// Returns the name of a patch that follows the element `last`.
+pub(crate) fn name_behind(last: &[u8], incarnation: u64) -> Name {
+    let last = last.first_chunk().copied().map_or(0, u64::from_be_bytes);
+    (u128::from(last.saturating_add(1)) << 64 | u128::from(incarnation)).to_be_bytes()
+}
+
+/// Whether a string can have an element of this name: its value, or a patch.
+pub(crate) fn is_element(name: &[u8]) -> bool {
+    name.is_empty() || name.len() == size_of::<Name>()
+}
+
+/// A change to a string. A string that is too short for it is padded with zeros.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Patch<'a> {
+    /// APPEND.
+    Append(&'a [u8]),
+    /// SETRANGE.
+    Write {
+        /// Index of the first byte.
+        offset: usize,
+        /// The new bytes.
+        bytes: &'a [u8],
+    },
+    /// SETBIT, BITFIELD.
+    Bits {
+        /// Index of the first bit. Bit 0 is the highest one of the first byte.
+        offset: usize,
+        /// Number of bits, at most 64.
+        count: usize,
+        /// Has the new bits as its lowest ones.
+        bits: u64,
+    },
+    /// PFADD: registers, each as [`Patch::register`] returns it. Leaves a string alone that is no HyperLogLog.
+    Raise(&'a [[u8; 3]]),
+}
+
+impl<'a> Patch<'a> {
+    /// Encodes a register of a HyperLogLog and its new value.
+    pub fn register(index: usize, value: u8) -> [u8; 3] {
+        [index as u8, (index >> 8) as u8, value]
+    }
+
+    pub(crate) fn encode(self) -> Vec<u8> {
+        let (tag, numbers, bytes): (u8, &[u64], &[u8]) = match self {
+            Self::Append(bytes) => (0, &[], bytes),
+            Self::Write { offset, bytes } => (1, &[offset as u64], bytes),
+            Self::Bits {
+                offset,
+                count,
+                bits,
+            } => (2, &[offset as u64, count as u64, bits], &[]),
+            Self::Raise(registers) => (3, &[], registers.as_flattened()),
+        };
+        let mut out = Vec::with_capacity(16 + bytes.len());
+        out.push(tag);
+        for number in numbers {
+            put_varint(&mut out, *number);
+        }
+        out.extend_from_slice(bytes);
+        out
+    }
+
+    /// Reads a patch; `None` for bytes that no writer makes.
+    pub(crate) fn decode(bytes: &'a [u8]) -> Option<Self> {
+        let (tag, rest) = bytes.split_first()?;
+        let mut reader = Reader::new(rest);
+        let mut up_to = |max: usize| {
+            let number = reader.varint("number").ok()?;
+            (number <= max as u64).then_some(number as usize)
+        };
+        Some(match tag {
+            0 => Self::Append(rest),
+            1 => Self::Write {
+                offset: up_to(RECORD_BYTES_MAX)?,
+                bytes: reader.rest(),
+            },
+            2 => Self::Bits {
+                offset: up_to(8 * RECORD_BYTES_MAX)?,
+                count: up_to(64)?,
+                bits: reader.varint("bits").ok()?,
+            },
+            3 => Self::Raise(rest.as_chunks().0),
+            _ => return None,
+        })
+    }
+
+    /// Returns the length that it gives a string of this length; for registers, a dense HyperLogLog.
+    pub(crate) fn length_after(self, length: usize) -> usize {
+        match self {
+            Self::Append(bytes) => length + bytes.len(),
+            Self::Write { offset, bytes } => length.max(offset + bytes.len()),
+            Self::Bits { offset, count, .. } => length.max((offset + count).div_ceil(8)),
+            Self::Raise(_) => length,
+        }
+    }
+
+    /// Changes a string.
+    pub fn apply(self, string: &mut Vec<u8>) {
+        if let Self::Raise(registers) = self {
+            raise(string, registers);
+            return;
+        }
+        let (before, after) = (string.len(), self.length_after(string.len()));
+        if after > string.capacity() {
+            string.reserve_exact(after - before + before / 8);
+        }
+        string.resize(after, 0);
+        self.paint(before, 0, string);
+    }
+
+    /// Changes the bytes from `start` on of a string that had this length before. Registers are left out.
+    pub(crate) fn paint(self, length: usize, start: usize, window: &mut [u8]) {
+        match self {
+            Self::Append(bytes) => Self::Write {
+                offset: length,
+                bytes,
+            }
+            .paint(length, start, window),
+            Self::Write { offset, bytes } => {
+                let (from, to) = (
+                    offset.max(start),
+                    (offset + bytes.len()).min(start + window.len()),
+                );
+                if from < to {
+                    window[from - start..to - start]
+                        .copy_from_slice(&bytes[from - offset..to - offset]);
+                }
+            }
+            Self::Bits {
+                offset,
+                count,
+                bits,
+            } => {
+                let end = offset + count;
+                for at in offset.max(8 * start)..end.min(8 * (start + window.len())) {
+                    let (byte, shift) = (&mut window[at / 8 - start], 7 - at % 8);
+                    let bit = (bits >> (end - 1 - at)) as u8 & 1;
+                    *byte = *byte & !(1 << shift) | bit << shift;
+                }
+            }
+            Self::Raise(_) => {}
+        }
+    }
+
+    /// Changes a string that already has the patches which stand behind this one. False when it has to be built from
+    /// the start instead.
+    pub(crate) fn apply_before(self, later: &[Self], string: &mut Vec<u8>) -> bool {
+        let mut appended = 0;
+        for other in later {
+            match (self, other) {
+                (Self::Append(_), Self::Append(bytes)) => appended += bytes.len(),
+                // These can be applied twice.
+                (
+                    Self::Write { .. } | Self::Bits { .. },
+                    Self::Write { .. } | Self::Bits { .. },
+                )
+                | (Self::Raise(_), Self::Raise(_)) => {}
+                _ => return false,
+            }
+        }
+        string.truncate(string.len() - appended);
+        self.apply(string);
+        for patch in later {
+            patch.apply(string);
+        }
+        true
+    }
+}
+
+/// Raises registers. The result is dense, so that its bytes do not depend on the order of patches.
+fn raise(string: &mut Vec<u8>, registers: &[[u8; 3]]) {
+    if !string.is_empty() && HyperLogLog::read(string.as_slice().into()).is_none() {
+        return;
+    }
+    let mut log = HyperLogLog::read(std::mem::take(string).into()).unwrap_or_default();
+    if log.make_dense().is_ok() {
+        for [low, high, value] in registers {
+            let index = usize::from(u16::from_le_bytes([*low, *high]));
+            // Only the sparse form can be corrupted.
+            log.raise(index % REGISTERS, value % 64).ok();
+        }
+    }
+    *string = log.into_bytes();
+}

@@ -1,0 +1,54 @@
+//! The progress of a checkpoint's run, as far as copies of large collections depend on it.
+
+use super::guards::Guards;
+use crate::counts::Counts;
+use crate::hash::{hash_key, shard_of, slice_of};
+use std::collections::BTreeSet;
+use tandem_merge::{Dot, Object};
+
+/// State that copies and checkpoints share. Locked after shards.
+#[derive(Debug, Default)]
+pub(super) struct Copies {
+    /// Records whose copies the objects have, as far as a restart may replay them.
+    pub(super) applied: BTreeSet<Dot>,
+    /// The run that is taking dirty objects.
+    pub(super) run: Option<Run>,
+}
+
+/// Progress of a run.
+#[derive(Debug, Default)]
+pub(super) struct Run {
+    /// The last shard and slice that it has taken.
+    pub(super) passed: Option<(usize, usize)>,
+    /// Keys behind that which were taken ahead of their turn.
+    pub(super) early: Vec<Early>,
+    /// Keys that the tree gains by them.
+    pub(super) grown: Counts,
+}
+
+/// A key as it was before a copy.
+#[derive(Debug)]
+pub(super) struct Early {
+    pub(super) hash: u64,
+    pub(super) key: Vec<u8>,
+    /// `None`: it was as the tree has it.
+    pub(super) object: Option<Object>,
+}
+
+impl Run {
+    /// Takes a key as it is now, unless the run has it already.
+    pub(super) fn take_early(&mut self, guards: &mut Guards<'_>, key: &[u8]) {
+        let hash = hash_key(key);
+        let is_passed = self.passed >= Some((shard_of(hash), slice_of(hash)));
+        if is_passed || self.early.iter().any(|one| one.key == key) {
+            return;
+        }
+        let shard = guards.shard_mut(hash);
+        let object = shard.and_then(|shard| shard.take_if_dirty(hash, key, &mut self.grown));
+        self.early.push(Early {
+            hash,
+            key: key.to_vec(),
+            object,
+        });
+    }
+}

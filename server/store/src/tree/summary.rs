@@ -1,0 +1,67 @@
+//! What a checkpoint says about the tree as a whole. It is a row of the same run, so it is also right after a crash
+//! between the run and its manifest.
+//!
+//! ```text
+//! keys i64 | keys with an expiry i64 | (origin, sequence) of each record with copies
+//! ```
+
+use super::error::TreeError;
+use super::{Sink, Tree, pages};
+use crate::counts::Counts;
+use std::io;
+use tandem_merge::codec::{Reader, put_varint};
+use tandem_merge::{DecodeError, Dot, OriginIndex};
+
+/// Key of the row: the number that no page has.
+const KEY: [u8; 8] = [0; 8];
+
+/// The summary of a tree.
+#[derive(Debug)]
+pub(crate) struct Summary {
+    pub(crate) counts: Counts,
+    /// Records whose copies the tree has, as far as a restart may replay them.
+    pub(crate) copies: Vec<Dot>,
+}
+
+impl Summary {
+    fn decode(row: &[u8]) -> Result<Self, DecodeError> {
+        let mut reader = Reader::new(row);
+        let counts = Counts {
+            keys: reader.fixed64("key count")? as i64,
+            expires: reader.fixed64("expires count")? as i64,
+        };
+        let mut copies = Vec::new();
+        while !reader.is_empty() {
+            copies.push(Dot {
+                origin: OriginIndex(reader.varint32("origin")?),
+                sequence: reader.varint("sequence")?,
+            });
+        }
+        Ok(Self { counts, copies })
+    }
+}
+
+impl Tree {
+    /// Returns the summary; `None` if no checkpoint has written to this tree.
+    pub(crate) fn summary(&self) -> Result<Option<Summary>, TreeError> {
+        let row = self.get(pages::HASH, &KEY)?;
+        let summary = row.map(|row| Summary::decode(&row)).transpose();
+        summary.map_err(|error| self.error("read", io::Error::other(error).into()))
+    }
+}
+
+impl Sink<'_> {
+    /// Takes the summary, unless the run is empty. It stands between keys and pages.
+    pub(crate) fn put_summary(&mut self, summary: &Summary) -> Result<(), TreeError> {
+        if self.count == 0 {
+            return Ok(());
+        }
+        let Counts { keys, expires } = summary.counts;
+        let mut row = [keys, expires].map(i64::to_le_bytes).concat();
+        for dot in &summary.copies {
+            put_varint(&mut row, dot.origin.0.into());
+            put_varint(&mut row, dot.sequence);
+        }
+        self.put(pages::HASH, &KEY, Some(row))
+    }
+}
