@@ -92,7 +92,7 @@ pub(crate) fn cache_bytes(total: u64) -> u64 {
 }
 
 /// Memory for code, threads and their buffers, in addition to the budget.
-const PROGRAM_BYTES: u64 = 32 << 20;
+const PROGRAM_BYTES: u64 = 20 << 20;
 
 /// Returns the limit for objects in memory: the budget without the block cache and without an
 /// eighth for allocator overhead and compactions.
@@ -147,9 +147,9 @@ mod tests {
         let target = |resident: u64| eviction_target(total, resident * MIB) / MIB;
         assert_eq!(object_bytes(total), 600 * MIB);
         assert_eq!(target(0), 600);
-        assert_eq!(target(882), 600);
-        assert_eq!(target(982), 500);
-        assert_eq!(target(1_032), 250);
+        assert_eq!(target(870), 600);
+        assert_eq!(target(970), 500);
+        assert_eq!(target(1_020), 250);
         assert_eq!(target(3_000), 75, "never everything");
         assert_eq!(eviction_target(0, 100 * MIB), 0);
     }
