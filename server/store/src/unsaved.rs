@@ -28,6 +28,9 @@ impl Unsaved {
             self.dirty += after;
             if flags & flags::LOADED != 0 {
                 self.read += after;
+            } else if before > 0 {
+                // The first patch of a string doubles its memory, and adds little to the log.
+                self.read += after.saturating_sub(before);
             }
         }
     }
@@ -83,6 +86,13 @@ mod tests {
             unsaved.change(flags::LOADED, MIB, MIB + 10);
         }
         assert!(unsaved.is_worth_writing(20 * MIB, 300));
+    }
+
+    #[test]
+    fn strings_that_grow_by_their_first_patch_make_room_at_once() {
+        let mut unsaved = Unsaved::default();
+        unsaved.change(0, 30 * MIB, 60 * MIB);
+        assert!(unsaved.is_worth_writing(20 * MIB, 100));
     }
 
     #[test]
