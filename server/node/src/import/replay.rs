@@ -10,7 +10,7 @@ use crate::publication::Topic;
 use std::time::{Duration, Instant};
 use tandem_execute::{CopyRequest, copy_across, execute, is_data_command, read_libraries};
 use tandem_merge::Kind;
-use tandem_proto::command::{CommandId, CommandSpec, lookup};
+use tandem_proto::command::{CommandId, CommandSpec, Group, lookup};
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_store::{SYSTEM, StoreError};
@@ -131,7 +131,10 @@ fn write(
         keys.iter().try_for_each(|key| locked.load(key))?;
     }
     let written = writer.write(locked, |draft, env| {
+        let life = env.life;
         commands.iter().try_for_each(|Command { spec, args }| {
+            // Redis moves the position of a group by id alone, which is right for the entries of a single writer.
+            env.life = if spec.group == Group::Stream { 0 } else { life };
             checked(spec.name, |reply| execute(spec, args, draft, env, reply))
         })
     });

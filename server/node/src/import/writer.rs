@@ -83,8 +83,7 @@ impl<'s> Writer<'s> {
         let mut env = Env {
             now: present.now,
             wall_ms: present.wall_ms,
-            // No other master writes during an import.
-            life: 0,
+            life: self.server.instance.life(),
             random: &mut || fastrand::u64(..),
         };
         let mut draft = draft(&locked);
