@@ -20,27 +20,37 @@ mod stream;
 mod value;
 
 use crate::argument::{integer, is};
+use crate::env::Env;
 use crate::expiry::{Present, TimeForm, has_come};
 use crate::refusal::{Done, Refusal};
-use length::{put_length, put_string};
+use length::{put_length, put_number, put_string};
 use piece::Piece;
 use reader::{RdbError, Reader};
 use tandem_merge::record::{RECORD_BYTES_MAX, TooLarge};
-use tandem_merge::stamp::deadline_of_ms;
+use tandem_merge::stamp::{deadline_of_ms, ms_of};
 use tandem_merge::{Draft, Kind};
 use tandem_proto::Reply;
 
 /// `DUMP key`
-pub(crate) fn dump(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
+pub(crate) fn dump(
+    args: &[&[u8]],
+    draft: &Draft<'_>,
+    present: Present,
+    reply: &mut Reply<'_>,
+) -> Done {
     let Some(kind) = draft.kind(args[1]) else {
         reply.null();
         return Ok(());
     };
+    let unix_ms = |deadline| present.unix_ms(ms_of(deadline));
+    let field_deadlines = draft.field_deadlines(args[1]).into_iter();
+    let earliest_ms = field_deadlines.map(|(_, at)| unix_ms(at)).min();
     let (number, version) = match kind {
         Kind::String => (0, footer::VERSION),
         Kind::List => (1, footer::VERSION),
         Kind::Set => (2, footer::VERSION),
-        Kind::Hash => (4, footer::VERSION),
+        Kind::Hash if earliest_ms.is_some() => (24, 12),
+        Kind::Hash | Kind::FieldExpiry => (4, footer::VERSION),
         Kind::Zset => (5, footer::VERSION),
         Kind::Stream => (19, 10),
     };
@@ -50,8 +60,16 @@ pub(crate) fn dump(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> 
     } else if kind == Kind::Stream {
         crate::stream::dump::dump(draft, args[1], &mut out)?;
     } else {
+        out.extend(earliest_ms.into_iter().flat_map(u64::to_le_bytes));
         put_length(draft.element_count(args[1], kind), &mut out);
         for (name, value) in draft.elements(args[1], kind) {
+            if let Some(earliest_ms) = earliest_ms {
+                let deadline = draft.field_deadline(args[1], name);
+                put_number(
+                    deadline.map_or(0, |at| unix_ms(at) - earliest_ms + 1),
+                    &mut out,
+                );
+            }
             if kind != Kind::List {
                 put_string(name, &mut out);
             }
@@ -59,7 +77,7 @@ pub(crate) fn dump(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> 
                 Kind::List | Kind::Hash => put_string(&value, &mut out),
                 // A score is eight bytes here as there.
                 Kind::Zset => out.extend_from_slice(&value),
-                Kind::Set | Kind::String | Kind::Stream => {}
+                Kind::Set | Kind::String | Kind::Stream | Kind::FieldExpiry => {}
             }
         }
     }
@@ -117,7 +135,7 @@ impl Options {
 pub(crate) fn restore(
     args: &[&[u8]],
     draft: &mut Draft<'_>,
-    present: Present,
+    env: &Env<'_>,
     reply: &mut Reply<'_>,
 ) -> Done {
     let (key, ttl, payload) = (args[1], args[2], args[3]);
@@ -131,13 +149,13 @@ pub(crate) fn restore(
         _ if options.is_absolute => Some(TimeForm::UnixMilliseconds),
         _ => Some(TimeForm::Milliseconds),
     };
-    let end_ms = end_ms.map(|form| form.moment_ms(ttl, present, "restore"));
+    let end_ms = end_ms.map(|form| form.moment_ms(ttl, env.present(), "restore"));
     let end_ms = end_ms.transpose()?;
     let content = check_payload(payload)?;
     draft.delete(key);
     if end_ms.is_none_or(|end_ms| !has_come(end_ms, draft.now())) {
         read_content(content, &mut |piece| {
-            piece.write(key, draft);
+            piece.write(key, draft, env);
             Ok(())
         })?;
         if let Some(end_ms) = end_ms {

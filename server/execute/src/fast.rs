@@ -29,6 +29,9 @@ pub fn fast(
     out: &mut EffectWriter,
     reply: &mut Reply<'_>,
 ) -> bool {
+    if object.is_some_and(Object::has_field_expiry) {
+        return false;
+    }
     let one = One {
         object,
         own,

@@ -1,6 +1,7 @@
 //! Hashes: fields and their values.
 
 pub(crate) mod commands;
+mod expiry;
 pub(crate) mod fast;
 
 use crate::argument::{float, integer};
@@ -27,7 +28,11 @@ pub(crate) fn is_hash(draft: &Draft<'_>, key: &[u8]) -> Result<bool, Refusal> {
 /// The encoding that Redis would use.
 pub(crate) fn encoding(draft: &Draft<'_>, key: &[u8]) -> &'static str {
     if HASH.is_listpack(draft, key) {
-        "listpack"
+        if draft.field_deadlines(key).is_empty() {
+            "listpack"
+        } else {
+            "listpackex"
+        }
     } else {
         "hashtable"
     }

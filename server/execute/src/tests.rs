@@ -276,6 +276,7 @@ fn reading_leaves_no_effect() {
             CommandId::GeoSearch => "GEOSEARCH z FROMLONLAT 0 0 BYRADIUS 1 km".to_owned(),
             CommandId::GeoRadiusRo => "GEORADIUS_RO z 0 0 1 km".to_owned(),
             CommandId::GeoRadiusByMemberRo => "GEORADIUSBYMEMBER_RO z m 1 km".to_owned(),
+            _ if spec.syntax.contains("FIELDS") => format!("{} h FIELDS 1 f", spec.name),
             _ if spec.flags.contains(Flags::MOVABLE_KEYS) => format!("{} 1 {key}", spec.name),
             _ => format!("{} {key}{}", spec.name, " 0".repeat(count - 2)),
         };

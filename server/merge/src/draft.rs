@@ -7,6 +7,7 @@
 
 mod copy;
 pub mod direct;
+mod fields;
 mod list;
 mod net;
 mod ordered;
@@ -191,7 +192,7 @@ impl<'o> Draft<'o> {
     fn pending(&mut self, key: &[u8]) -> Change<'_, 'o> {
         match self.keys.get(key) {
             None => {
-                let pending = Pending::new(self.base(key), self.now);
+                let pending = Pending::new(self.base(key), self.now, self.origins);
                 self.keys.insert(key.to_vec(), pending);
             }
             Some(pending) if pending.reference.is_some() => self.spell_out(key),
@@ -282,7 +283,7 @@ impl<'o> Draft<'o> {
             return 0;
         }
         match self.keys.get(key) {
-            Some(pending) => pending.count(kind),
+            Some(pending) => pending.count(kind, self.origins),
             None => self
                 .base(key)
                 .map_or(0, |base| base.element_count(kind, self.now, self.origins)),
@@ -364,15 +365,18 @@ impl<'o> Draft<'o> {
         };
         let target = direct::sum(kind, old, delta)?;
         pending.own(kind, now, origins);
+        let deadline = pending.deadline_for_addition(kind, element, origins);
         let addition = pending
             .addition(kind, element, delta, own, origins)
             .filter(|_| target.adds);
         let Some(addition) = addition else {
             let value = crate::object::counter::value_of(kind, target.value);
             pending.put(kind, element, &value, origins);
+            pending.set_field_deadline(kind, element, deadline, origins);
             return Ok(target.value);
         };
         pending.add(kind, element, addition, origins);
+        pending.set_field_deadline(kind, element, deadline, origins);
         Ok(match target.value {
             Number::Float(value) => {
                 direct::float_after(pending.parts(kind, element, origins).amount(kind), value)

@@ -8,6 +8,7 @@ mod copy;
 pub(crate) mod counter;
 mod disk;
 mod encode;
+pub(crate) mod fields;
 mod general;
 mod leaf;
 mod merge;
@@ -282,7 +283,10 @@ impl Object {
         match self.form() {
             Form::Packed(bytes) => packed::holds_content(bytes),
             Form::Small(_) => true,
-            Form::General(general) => !general.tables.is_empty(),
+            Form::General(general) => general
+                .tables
+                .iter()
+                .any(|table| table.kind != Kind::FieldExpiry),
         }
     }
 

@@ -22,6 +22,10 @@ const REDIS: &[(&str, &str)] = &[
          hsetnx hstrlen hvals",
     ),
     (
+        "Expiry of hash fields (Redis 7.4 and later)",
+        "hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl",
+    ),
+    (
         "Sets",
         "sadd scard sdiff sdiffstore sinter sintercard sinterstore sismember smembers smismember \
          smove spop srandmember srem sscan sunion sunionstore",

@@ -16,7 +16,8 @@ const FAMILIES: &[&str] = &[
     "SETBIT $key $offset 1; SETBIT $key $offset 0; BITFIELD $key INCRBY u8 $offset $number; \
      BITOP XOR $key $key $other",
     "PFADD $key $value; PFMERGE $key $other",
-    "HSET $key $name $value; HSET $key $name $number; HINCRBY $key $name $number; HDEL $key $name",
+    "HSET $key $name $value; HSET $key $name $number; HINCRBY $key $name $number; HDEL $key $name; \
+     HPEXPIRE $key $ttl FIELDS 2 $name $name; HPERSIST $key FIELDS 1 $name",
     "SADD $key $name; SADD $key $number; SREM $key $name; SPOP $key; SPOP $key $count; \
      SMOVE $key $other $name; SUNIONSTORE $key $key $other; SINTERSTORE $key $key $other",
     "ZADD $key $number $name; ZINCRBY $key $number $name; ZREM $key $name; ZPOPMIN $key; \

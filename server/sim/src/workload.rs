@@ -47,6 +47,11 @@ fn run(
     if !is_done {
         let mut draft = Draft::new(&locked, origins, own, env.now);
         for (spec, args) in &calls {
+            if (env.random)().is_multiple_of(4)
+                && let Some(key) = spec.keys_in(args).next()
+            {
+                draft.sweep_fields(key);
+            }
             execute(spec, args, &mut draft, env, reply);
         }
         draft.finish(&mut effects);

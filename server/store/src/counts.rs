@@ -7,7 +7,7 @@ use tandem_merge::{NEVER, Object};
 pub struct Counts {
     /// Keys with content, expired ones included.
     pub keys: i64,
-    /// Those of them that have an end.
+    /// Those of them that have an end, or fields that expire.
     pub expires: i64,
 }
 
@@ -18,7 +18,7 @@ impl Counts {
         let has_content = object.has_content();
         Self {
             keys: i64::from(has_content),
-            expires: i64::from(has_content && has_end(object)),
+            expires: i64::from(has_content && (has_end(object) || object.has_field_expiry())),
         }
     }
 }

@@ -7,7 +7,7 @@ mod large;
 
 use crate::agenda::Agenda;
 use crate::background::free;
-use crate::counts::{Counts, has_end};
+use crate::counts::Counts;
 use crate::flags;
 use crate::hash::{SLICES, hash_key, slice_of, table_hash};
 use crate::interests::Interests;
@@ -96,10 +96,17 @@ pub(crate) fn begin_flush(object: &mut Object) -> Counts {
 fn next_look(object: &Object) -> Stamp {
     if object.has_dead() || (!object.holds_content() && !object.is_void()) {
         0
-    } else if has_end(object) {
-        object.deadline()
     } else {
-        NEVER
+        next_end(object)
+    }
+}
+
+/// Returns when the key or the first of its fields expires.
+#[inline]
+fn next_end(object: &Object) -> Stamp {
+    match object.deadline() {
+        0 => object.next_field_expiry(),
+        end => end.min(object.next_field_expiry()),
     }
 }
 
@@ -239,7 +246,7 @@ impl Shard {
             && let Some(object) = slice.get_bucket_mut(place.0)
         {
             let (had, before, flags) = (Counts::of(object), object.heap_bytes(), object.flags());
-            let former = object.deadline();
+            let former = next_end(object);
             let is_known = is_known(object, self.unsent);
             if before > FREED_HERE_MAX && object.goes_whole(effect, context) {
                 free(std::mem::replace(object, Object::new(key)));

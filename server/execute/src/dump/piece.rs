@@ -1,5 +1,6 @@
 //! Values are read in pieces, so that a collection never has to fit in memory or in one record.
 
+use crate::env::Env;
 use crate::stream::StreamPiece;
 use tandem_merge::{Draft, Kind, NEVER, Side};
 
@@ -19,6 +20,8 @@ pub enum Piece {
     Scored(Vec<u8>, f64),
     /// A field of a hash, and its value.
     Field(Vec<u8>, Vec<u8>),
+    /// The same with its expiry in Unix milliseconds.
+    ExpiringField(Vec<u8>, Vec<u8>, i64),
     /// A part of a stream.
     Stream(StreamPiece),
 }
@@ -30,13 +33,16 @@ impl Piece {
             Self::String(text) | Self::Item(text) | Self::Member(text) => text.len(),
             Self::Scored(member, _) => member.len() + size_of::<f64>(),
             Self::Field(name, value) => name.len() + value.len(),
+            Self::ExpiringField(name, value, _) => {
+                3 * (name.len() + size_of::<i64>()) + value.len()
+            }
             Self::Stream(piece) => piece.bytes(),
         };
         content + ELEMENT_BYTES
     }
 
     /// Adds it to a key that holds nothing but the earlier pieces of the same value.
-    pub fn write(&self, key: &[u8], draft: &mut Draft<'_>) {
+    pub fn write(&self, key: &[u8], draft: &mut Draft<'_>, env: &Env<'_>) {
         match self {
             Self::String(value) => draft.set(key, value, NEVER),
             Self::Item(value) => _ = draft.push(key, Side::Right, value),
@@ -45,6 +51,10 @@ impl Piece {
                 draft.put(key, Kind::Zset, member, &score.to_le_bytes());
             }
             Self::Field(name, value) => _ = draft.put(key, Kind::Hash, name, value),
+            Self::ExpiringField(name, value, unix_ms) => {
+                draft.put(key, Kind::Hash, name, value);
+                draft.expire_field(key, name, env.deadline_at(*unix_ms));
+            }
             Self::Stream(piece) => piece.write(key, draft),
         }
     }

@@ -38,6 +38,22 @@ pub(super) fn read<R: Read, E: From<RdbError>>(
         19 => value.stream(2),
         20 => value.packed(Listpack, member),
         21 => value.stream(3),
+        // Valkey 9. Release candidates of Redis 7.4 used this number differently.
+        22 => value.each(|from| Ok(field_until(from.string()?, from.string()?, from.time()?))),
+        24 => {
+            let earliest_ms = value.reader.time()?;
+            value.each(|from| {
+                let distance = from.length()?.checked_sub(1);
+                let unix_ms = distance.map_or(0, |ms| earliest_ms.saturating_add_unsigned(ms));
+                Ok(field_until(from.string()?, from.string()?, unix_ms))
+            })
+        }
+        25 => {
+            value.reader.time()?;
+            value.packed(Listpack, |from| {
+                Ok(field_until(from.text()?, from.text()?, from.integer()?))
+            })
+        }
         26 => value.stream(4),
         27 => value.stream(5),
         _ => Err(RdbError::Type(number).into()),
@@ -93,4 +109,12 @@ fn scored(from: &mut Packed<'_>) -> Result<Piece, RdbError> {
 
 fn field(from: &mut Packed<'_>) -> Result<Piece, RdbError> {
     Ok(Piece::Field(from.text()?, from.text()?))
+}
+
+/// Returns a field, which expires if the time is positive.
+fn field_until(name: Vec<u8>, value: Vec<u8>, unix_ms: i64) -> Piece {
+    match unix_ms {
+        1.. => Piece::ExpiringField(name, value, unix_ms),
+        _ => Piece::Field(name, value),
+    }
 }

@@ -1,7 +1,9 @@
 //! Dispatch table of the commands on hashes.
 
-use super::HASH;
+use super::{HASH, expiry};
 use crate::env::Env;
+use crate::expiry::TimeForm;
+use crate::keys::expire::TimeLeft;
 use crate::refusal::Done;
 use crate::{random, scan};
 use tandem_merge::Draft;
@@ -15,6 +17,13 @@ pub(crate) fn run(
     env: &mut Env<'_>,
     reply: &mut Reply<'_>,
 ) -> Option<Done> {
+    let present = env.present();
+    let expire = |form, draft: &mut Draft<'_>, reply: &mut Reply<'_>| {
+        expiry::hexpire(args, (form, id.spec().name), draft, present, reply)
+    };
+    let ttl = |form, draft: &mut Draft<'_>, reply: &mut Reply<'_>| {
+        expiry::httl(args, form, draft, present, reply)
+    };
     Some(match id {
         CommandId::HSet => super::hset(args, draft, reply),
         CommandId::HSetNx => super::hsetnx(args, draft, reply),
@@ -32,6 +41,16 @@ pub(crate) fn run(
         CommandId::HIncrByFloat => super::hincrbyfloat(args, draft, reply),
         CommandId::HScan => scan::scan(&HASH, args, draft, reply),
         CommandId::HRandField => random::choose(&HASH, args, draft, env, reply),
+        CommandId::HExpire => expire(TimeForm::Seconds, draft, reply),
+        CommandId::HPExpire => expire(TimeForm::Milliseconds, draft, reply),
+        CommandId::HExpireAt => expire(TimeForm::UnixSeconds, draft, reply),
+        CommandId::HPExpireAt => expire(TimeForm::UnixMilliseconds, draft, reply),
+        CommandId::HTtl => ttl(TimeLeft::Seconds, draft, reply),
+        CommandId::HPTtl => ttl(TimeLeft::Milliseconds, draft, reply),
+        CommandId::HExpireTime => ttl(TimeLeft::UnixSeconds, draft, reply),
+        CommandId::HPExpireTime => ttl(TimeLeft::UnixMilliseconds, draft, reply),
+        CommandId::HPersist => expiry::hpersist(args, draft, reply),
+        CommandId::HSetEx => expiry::hsetex(args, draft, present, reply),
         _ => return None,
     })
 }

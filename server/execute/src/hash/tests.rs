@@ -1,6 +1,6 @@
 //! Claims about hashes.
 
-use crate::testing::{Site, run_cases};
+use crate::testing::{Site, run_cases, shown};
 use std::collections::BTreeSet;
 use tandem_proto::Protocol;
 use tandem_proto::value::{Value, decode};
@@ -181,4 +181,36 @@ fn all_fields_keep_their_values() {
             .collect::<Vec<_>>(),
         fields
     );
+}
+
+/// The cases are the answers of Redis 7.4, and those of Redis 8 for HSETEX.
+#[test]
+fn the_expiry_of_fields_is_answered_as_in_redis() {
+    let (commands, _) = run_cases(include_str!("../../tests/cases/hash_expiry.txt"));
+    assert!(commands > 50, "{commands} commands");
+}
+
+#[test]
+fn an_expired_field_is_gone_before_it_is_swept() {
+    let mut site = Site::new();
+    for line in [
+        "HSET h a 1 b 2 c 3",
+        "HPEXPIRE h 10 FIELDS 2 a b",
+        "EXPIRE h 100",
+        "@11",
+    ] {
+        site.run(line);
+    }
+    for (line, reply) in [
+        ("HGETALL h", "*2|$1|c|$1|3"),
+        ("HINCRBY h a 5", ":5"),
+        ("HTTL h FIELDS 2 a b", "*2|:-1|:-2"),
+        ("HPEXPIRE h 10 FIELDS 3 a b c", "*3|:1|:-2|:1"),
+        ("@11", ""),
+        ("EXISTS h", ":0"),
+        ("SADD h m", ":1"),
+        ("TTL h", ":-1"),
+    ] {
+        assert_eq!(shown(&site.run(line)), reply, "{line}");
+    }
 }

@@ -144,6 +144,9 @@ fn transfer(request: &CopyRequest<'_>, kind: Kind, source: &Draft<'_>, target: &
             target.put(request.target, kind, element, &value);
         }
     }
+    for (field, deadline) in source.field_deadlines(request.source) {
+        target.expire_field(request.target, &field, deadline);
+    }
     if let Some(deadline) = deadline {
         target.expire(request.target, deadline);
     }

@@ -18,7 +18,7 @@ use tandem_proto::Reply;
     clippy::struct_excessive_bools,
     reason = "four options, each given or not"
 )]
-struct Conditions {
+pub(crate) struct Conditions {
     /// NX: the key has no end yet.
     none: bool,
     /// XX: it has one.
@@ -32,7 +32,7 @@ struct Conditions {
 impl Conditions {
     /// `parseExtendedExpireArgumentsOrReply` in Redis' `expire.c`. The option that does not exist
     /// comes back, since its error repeats it.
-    fn parse<'a>(options: &[&'a [u8]]) -> Result<Result<Self, Refusal>, &'a [u8]> {
+    pub(crate) fn parse<'a>(options: &[&'a [u8]]) -> Result<Result<Self, Refusal>, &'a [u8]> {
         let mut parsed = Self::default();
         for option in options {
             let condition = [
@@ -59,7 +59,7 @@ impl Conditions {
         )
     }
 
-    fn hold(self, old_ms: Option<u64>, new_ms: i64) -> bool {
+    pub(crate) fn hold(self, old_ms: Option<u64>, new_ms: i64) -> bool {
         let old_ms = old_ms.map(|old| old as i64);
         !(self.none && old_ms.is_some()
             || self.some && old_ms.is_none()

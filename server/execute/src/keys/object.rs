@@ -51,7 +51,7 @@ pub(crate) fn memory(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -
 fn encoding(key: &[u8], kind: Kind, draft: &Draft<'_>) -> &'static str {
     match kind {
         Kind::String => string::encoding(draft, key),
-        Kind::Hash => hash::encoding(draft, key),
+        Kind::Hash | Kind::FieldExpiry => hash::encoding(draft, key),
         Kind::Set => set::encoding(draft, key),
         Kind::Zset => zset::encoding(draft, key),
         Kind::List => list::encoding(draft, key),

@@ -148,7 +148,7 @@ pub(super) fn xadd(
         draft.delete(key);
     }
     let fields = (!goes).then_some(request.fields);
-    append(&mut state, (writer, id), fields, |name, value| {
+    append(&mut state, (env, id), fields, |name, value| {
         draft.put(key, Kind::Stream, name, value);
     });
     remove_all(key, &going, draft);
@@ -174,7 +174,7 @@ pub(crate) fn xadd_fast(
     let id = request.id.choose(state.last, env.wall_ms, env.life).ok()?;
     append(
         &mut state,
-        (env.life, id),
+        (env, id),
         Some(request.fields),
         |name, value| {
             one.put(args[1], Kind::Stream, name, value, out);
@@ -188,11 +188,11 @@ pub(crate) fn xadd_fast(
 /// has no `fields`.
 fn append(
     state: &mut State,
-    (writer, id): (Writer, StreamId),
+    (env, id): (&Env<'_>, StreamId),
     fields: Option<&[&[u8]]>,
     mut put: impl FnMut(&[u8], &[u8]),
 ) {
-    let number = state.add(id);
+    let (writer, number) = (env.life, state.add(id, env.now));
     if let Some(fields) = fields {
         let number = if writer == 0 { 0 } else { number };
         put(&Name::entry(id), &encode(writer, number, fields));

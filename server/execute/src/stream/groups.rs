@@ -3,7 +3,7 @@
 use super::consumer::Consumer;
 use super::group::begin;
 use super::id::StreamId;
-use super::layout::{Name, id_in};
+use super::layout::Name;
 use super::refuse;
 use super::state::State;
 use super::trim::remove_all;
@@ -157,26 +157,13 @@ fn remove_consumer(
     consumer: &[u8],
     draft: &mut Draft<'_>,
 ) -> Result<i64, Refusal> {
-    let (names, count) = {
-        let stream = Stream::open(draft, key)?;
-        let theirs = stream.range(stream.below(&Name::all_pending_of(group, consumer)));
-        let count = theirs.len();
-        let theirs = theirs.flat_map(|(name, _)| {
-            let id = id_in(name);
-            let pending = stream
-                .pending(group, id)
-                .filter(|one| one.consumer == consumer);
-            [
-                pending.map(|_| Name::pending(group, id)),
-                Some(Name::copied(name)),
-            ]
-        });
-        let itself = stream
-            .consumer(group, consumer)
-            .map(|_| Name::consumer(group, consumer));
-        let names: Vec<Name> = theirs.flatten().chain(itself).collect();
-        (names, count)
-    };
-    remove_all(key, &names, draft);
-    Ok(count as i64)
+    let all = (StreamId::LEAST, StreamId::MOST);
+    let theirs: Vec<_> = Stream::open(draft, key)?
+        .pending_between(group, Some(consumer), all)
+        .collect();
+    for (id, pending) in &theirs {
+        pending.remove((key, group), *id, draft);
+    }
+    remove_all(key, &[Name::consumer(group, consumer)], draft);
+    Ok(theirs.len() as i64)
 }

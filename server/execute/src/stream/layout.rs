@@ -121,6 +121,11 @@ impl Name {
         Self::all_pending_of(group, consumer).with(&id.to_bytes())
     }
 
+    /// Returns the consumer in a name that begins with this result of [`Name::pending_by_consumer`].
+    pub(super) fn consumer_in<'n>(&self, name: &'n [u8]) -> &'n [u8] {
+        &name[self.len() + size_of::<u32>()..name.len() - size_of::<StreamId>()]
+    }
+
     pub(super) fn all_written(writer: Writer) -> Self {
         Self::new(Part::Written).with(&writer.to_be_bytes())
     }

@@ -3,6 +3,7 @@
 use super::id::StreamId;
 use super::layout::{Fields, Name, Value, id_in};
 use super::refuse;
+use super::trim::remove_all;
 use super::view::Stream;
 use crate::argument::{integer, is};
 use crate::env::Env;
@@ -44,16 +45,13 @@ impl Pending {
         before: Option<&Self>,
         draft: &mut Draft<'_>,
     ) {
+        if let Some(before) = before {
+            before.remove_by_consumer((key, group), id, draft);
+        }
         let value = Value::default().text(&self.consumer);
         let value = value.number(self.delivered_ms).number(self.count);
         draft.put(key, Kind::Stream, &Name::pending(group, id), &value.0);
-        if before.is_some_and(|before| before.consumer == self.consumer) {
-            return;
-        }
-        if let Some(before) = before {
-            let name = Name::pending_of(group, &before.consumer, id);
-            draft.remove(key, Kind::Stream, &name);
-        }
+        // Also if the consumer stays: both elements have to survive a concurrent XACK.
         let name = Name::pending_of(group, &self.consumer, id);
         draft.put(key, Kind::Stream, &name, &[]);
     }
@@ -61,11 +59,26 @@ impl Pending {
     /// Removes it.
     pub(super) fn remove(&self, (key, group): (&[u8], &[u8]), id: StreamId, draft: &mut Draft<'_>) {
         draft.remove(key, Kind::Stream, &Name::pending(group, id));
-        draft.remove(
-            key,
-            Kind::Stream,
-            &Name::pending_of(group, &self.consumer, id),
-        );
+        self.remove_by_consumer((key, group), id, draft);
+    }
+
+    /// Takes it from its consumer, and from those that other masters have given it to at the same time.
+    fn remove_by_consumer(
+        &self,
+        (key, group): (&[u8], &[u8]),
+        id: StreamId,
+        draft: &mut Draft<'_>,
+    ) {
+        let name = Name::pending(group, id);
+        let stored = draft.stored_values(key, Kind::Stream, &name);
+        let others = stored
+            .map(|value| Fields::of(value).text())
+            .filter(|other| *other != self.consumer);
+        let consumers = others.chain([self.consumer.as_slice()]);
+        let names: Vec<Name> = consumers
+            .map(|consumer| Name::pending_of(group, consumer, id))
+            .collect();
+        remove_all(key, &names, draft);
     }
 }
 
@@ -100,7 +113,12 @@ impl Stream<'_> {
 
     /// How many a consumer has.
     pub(super) fn pending_count_of(&self, group: &[u8], consumer: &[u8]) -> usize {
-        self.below(&Name::all_pending_of(group, consumer)).len()
+        if self.below(&Name::pending_by_consumer(group)).len() == self.pending_count(group) {
+            return self.below(&Name::all_pending_of(group, consumer)).len();
+        }
+        // Some entries were given to several consumers.
+        self.pending_between(group, Some(consumer), (StreamId::LEAST, StreamId::MOST))
+            .count()
     }
 
     /// How many a group has.
@@ -208,9 +226,16 @@ fn summarize(stream: &Stream<'_>, group: &[u8], reply: &mut Reply<'_>) {
     };
     id_in(first).answer(reply);
     id_in(all.next_back().map_or(first, |(last, _)| last)).answer(reply);
-    let counts = stream.consumers(group);
-    let counts = counts.map(|(name, _)| (name, stream.pending_count_of(group, name)));
-    let counts: Vec<_> = counts.filter(|(_, count)| *count > 0).collect();
+    // A consumer can have entries although another master has deleted it, so the names come from the entries.
+    let start = Name::pending_by_consumer(group);
+    let (mut places, mut counts) = (stream.below(&start), Vec::new());
+    while let Some((name, _)) = stream.range(places.clone()).next() {
+        let consumer = start.consumer_in(name);
+        counts.push((consumer, stream.pending_count_of(group, consumer)));
+        places.start = stream.below(&Name::all_pending_of(group, consumer)).end;
+    }
+    counts.retain(|(_, count)| *count > 0);
+    counts.sort_unstable();
     reply.array(counts.len());
     for (name, count) in counts {
         reply.array(2);

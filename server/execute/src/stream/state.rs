@@ -3,7 +3,7 @@
 use super::id::StreamId;
 use super::layout::{Fields, Name, Value, Writer, id_in, writer_in};
 use super::view::Stream;
-use tandem_merge::{Draft, Kind};
+use tandem_merge::{Draft, Kind, Stamp};
 
 /// The additions of one writer.
 #[derive(Debug, Clone, Copy, Default)]
@@ -68,7 +68,11 @@ impl State {
     }
 
     /// Notes a new entry, and returns its number.
-    pub(super) fn add(&mut self, id: StreamId) -> u64 {
+    pub(super) fn add(&mut self, id: StreamId, now: Stamp) -> u64 {
+        if self.writer != 0 && self.own.number == 0 {
+            // A cursor can outlive a deletion of the stream, and would skip numbers that are used again.
+            self.own.number = now;
+        }
         self.last = id;
         self.own.last = id;
         self.own.added = self.own.added.wrapping_add(1);

@@ -102,7 +102,7 @@ impl End<'_> {
     }
 }
 
-fn time_form(option: &[u8]) -> Option<TimeForm> {
+pub(crate) fn time_form(option: &[u8]) -> Option<TimeForm> {
     let forms = [
         ("ex", TimeForm::Seconds),
         ("px", TimeForm::Milliseconds),

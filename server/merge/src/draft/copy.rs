@@ -26,6 +26,7 @@ impl Draft<'_> {
             return false;
         };
         let deadline = self.deadline(src);
+        let field_deadlines = self.field_deadlines(src);
         let elements: Vec<(Vec<u8>, Vec<u8>)> = self
             .elements(src, kind)
             .map(|(name, value)| (name.to_vec(), value.into_owned()))
@@ -48,6 +49,9 @@ impl Draft<'_> {
                 pending.put(kind, name, value, origins);
             }
         }
+        for (field, deadline) in field_deadlines {
+            pending.set_field_deadline(kind, &field, deadline, origins);
+        }
         if deadline.is_some() || kind == Kind::String {
             pending.ttl = Some(deadline.unwrap_or(NEVER));
         }
@@ -61,12 +65,13 @@ impl Draft<'_> {
             return false;
         };
         let is_as_stored = !self.keys.contains_key(src) && source.hidden_upto(self.now) == 0;
-        let is_collection = kind != Kind::String && !source.has_other_than(kind);
+        let is_collection =
+            kind != Kind::String && !source.has_other_than(kind) && !source.has_field_expiry();
         if src == dst || !is_as_stored || !is_collection || !self.objects.may_refer_to(source) {
             return false;
         }
         self.changes += 1;
-        let mut pending = Pending::new(Some(source), self.now);
+        let mut pending = Pending::new(Some(source), self.now, self.origins);
         pending.create(kind);
         pending.ttl = source.visible_deadline(self.now);
         pending.reference = Some(Reference {

@@ -194,7 +194,7 @@ impl Net<'_, '_> {
         for kind in Kind::ALL {
             for (name, touched) in &pending.cells[kind as usize] {
                 let cell = CellId::Element(kind, name);
-                let left = !pending.gone && pending.swept & !(1 << kind as u8) == 0;
+                let left = !pending.gone && pending.swept & !(1 << kind.owner() as u8) == 0;
                 let base = pending.base.filter(|_| left);
                 let is_held = || base.is_some_and(|base| base.has_cell(&cell, self.origins));
                 if !touched.replaced || (touched.put.is_none() && !is_held()) {

@@ -30,7 +30,7 @@ fn pair(row: Row<'_>) -> (&[u8], &[u8]) {
 impl<'a> Elements<'a> {
     /// Returns the elements of an object that shows this type, in the order in which clients see them.
     pub fn of(object: &'a Object, kind: Kind, now: Stamp, origins: &'a Origins) -> Self {
-        let table = object.view(kind, object.hidden_upto(now), origins);
+        let table = object.view(kind, now, origins);
         let order = if kind == Kind::Zset {
             Order::Score
         } else {
@@ -127,6 +127,22 @@ impl Draft<'_> {
         }
     }
 
+    /// Returns the values of all concurrent writes to an element, as they were before this draft.
+    pub fn stored_values(
+        &self,
+        key: &[u8],
+        kind: Kind,
+        name: &[u8],
+    ) -> impl Iterator<Item = &[u8]> {
+        let cell = self
+            .base(key)
+            .map(|base| base.cell(kind, name, self.origins));
+        cell.unwrap_or_default()
+            .dots
+            .into_iter()
+            .map(|one| one.value)
+    }
+
     /// The elements of a stream by name; none when the key shows another type.
     pub fn by_name(&self, key: &[u8]) -> Elements<'_> {
         let table = self.view(key, Kind::Stream);
@@ -143,7 +159,7 @@ impl Draft<'_> {
         }
         match (self.keys.get(key), self.base(key)) {
             (Some(pending), _) => Cow::Borrowed(pending.view(kind, self.origins)),
-            (None, Some(base)) => base.view(kind, base.hidden_upto(self.now), self.origins),
+            (None, Some(base)) => base.view(kind, self.now, self.origins),
             (None, None) => Cow::Owned(Table::new(kind)),
         }
     }

@@ -47,6 +47,7 @@ pub(crate) struct Pending<'o> {
     pub(crate) base: Option<&'o Object>,
     /// With a reference, the base is its source, and only the deadline may be written.
     pub(crate) reference: Option<Reference<'o>>,
+    pub(crate) now: Stamp,
     /// The base's content up to this stamp has expired; 0: none.
     pub(crate) hide: Stamp,
     /// Nothing of the base is left.
@@ -68,6 +69,8 @@ pub(crate) struct Pending<'o> {
     /// The elements of the type that the key shows, as the transaction sees them. Built on the first ordered read,
     /// and updated from then on: a few writes to many elements need no copy.
     view: OnceCell<Table>,
+    /// Number of the base's fields that have expired.
+    expired: OnceCell<usize>,
     /// By type: how many more elements are visible than the base still shows.
     gain: [isize; Kind::ALL.len()],
     /// Bytes of the elements written, names included.
@@ -91,16 +94,18 @@ fn bytes_of(name: &[u8], cell: &Touched) -> usize {
 }
 
 fn bit(kind: Kind) -> u8 {
-    1 << kind as u8
+    1 << kind.owner() as u8
 }
 
 impl<'o> Pending<'o> {
-    pub(crate) fn new(base: Option<&'o Object>, now: Stamp) -> Self {
+    pub(crate) fn new(base: Option<&'o Object>, now: Stamp, origins: &Origins) -> Self {
         Self {
             base,
+            now,
+            expired: OnceCell::new(),
             hide: base.map_or(0, |base| base.hidden_upto(now)),
             reference: None,
-            gone: base.is_none(),
+            gone: base.is_none_or(|base| base.has_only_expired_fields(now, origins)),
             buried: false,
             swept: 0,
             types: 0,
@@ -117,7 +122,7 @@ impl<'o> Pending<'o> {
     // -- reading -----------------------------------------------------------------------------------
 
     /// The base as far as it still shows cells of this type.
-    fn base_of(&self, kind: Kind) -> Option<&'o Object> {
+    pub(super) fn base_of(&self, kind: Kind) -> Option<&'o Object> {
         if self.gone || self.swept & !bit(kind) != 0 {
             None
         } else {
@@ -131,7 +136,7 @@ impl<'o> Pending<'o> {
             .filter_map(|(_, bytes)| Patch::decode(bytes))
     }
 
-    fn touched(&self, kind: Kind, element: &[u8]) -> Option<&Touched> {
+    pub(super) fn touched(&self, kind: Kind, element: &[u8]) -> Option<&Touched> {
         self.cells[kind as usize].get(element)
     }
 
@@ -143,7 +148,7 @@ impl<'o> Pending<'o> {
         !touched.is_some_and(|cell| cell.replaced)
             && self.base_of(kind).is_some_and(|base| {
                 let cell = base.cell(kind, element, origins);
-                cell.is_visible(self.hide)
+                cell.is_visible(self.hide) && !base.has_expired(kind, element, self.now, origins)
             })
     }
 
@@ -152,7 +157,8 @@ impl<'o> Pending<'o> {
         let touched = self.touched(kind, element);
         let base = self
             .base_of(kind)
-            .filter(|_| !touched.is_some_and(|cell| cell.replaced));
+            .filter(|_| !touched.is_some_and(|cell| cell.replaced))
+            .filter(|base| !base.has_expired(kind, element, self.now, origins));
         if let (Some(base), None, Kind::String) = (base, touched, kind) {
             let parts = base.parts(kind, element, self.hide, origins);
             if self.patches.is_empty() {
@@ -185,13 +191,15 @@ impl<'o> Pending<'o> {
         self.parts(kind, element, origins).shown(kind)
     }
 
-    pub(crate) fn count(&self, kind: Kind) -> usize {
+    pub(crate) fn count(&self, kind: Kind, origins: &Origins) -> usize {
         if let Some(view) = self.view_of(kind) {
             return view.shown().len();
         }
-        let base = self
-            .base_of(kind)
-            .map_or(0, |base| base.count_after(kind, self.hide));
+        let base = self.base_of(kind).map_or(0, |base| {
+            let expired = || base.expired(kind, self.now, origins).count();
+            let expired = (kind == Kind::Hash).then(|| *self.expired.get_or_init(expired));
+            base.count_after(kind, self.hide) - expired.unwrap_or(0)
+        });
         base.saturating_add_signed(self.gain[kind as usize])
     }
 
@@ -207,7 +215,7 @@ impl<'o> Pending<'o> {
             return self.base?.kind_after(self.hide, origins);
         }
         let mut best = None;
-        for kind in Kind::ALL {
+        for kind in Kind::ALL.into_iter().filter(|kind| kind.owner() == *kind) {
             let visible = if let Some(view) = self.view_of(kind) {
                 !view.shown().is_empty()
             } else if self.base_of(kind).is_none() {
@@ -218,7 +226,7 @@ impl<'o> Pending<'o> {
                         .base_of(kind)
                         .is_some_and(|base| base.has_visible(kind, self.hide))
             } else {
-                self.count(kind) > 0
+                self.count(kind, origins) > 0
             };
             if !visible {
                 continue;
@@ -256,7 +264,7 @@ impl<'o> Pending<'o> {
     pub(crate) fn view(&self, kind: Kind, origins: &Origins) -> &Table {
         self.view.get_or_init(|| {
             let base = self.base_of(kind);
-            let base = base.map(|base| base.view(kind, self.hide, origins));
+            let base = base.map(|base| base.view(kind, self.now, origins));
             let mut view = base.map_or_else(|| Table::new(kind), Cow::into_owned);
             for name in self.cells[kind as usize].keys() {
                 view.set_view(name, self.read(kind, name, origins).as_deref(), origins);
@@ -334,12 +342,12 @@ impl<'o> Pending<'o> {
         }
         let others = self
             .base_of(kind)
-            .is_some_and(|base| base.has_other_than(kind));
+            .is_some_and(|base| base.has_other_type(kind));
         if others {
             self.swept |= bit(kind);
         }
         self.types &= bit(kind);
-        for other in Kind::ALL.into_iter().filter(|other| *other != kind) {
+        for other in Kind::ALL.into_iter().filter(|other| other.owner() != kind) {
             if self.cells[other as usize].is_empty() && self.gain[other as usize] == 0 {
                 continue;
             }
@@ -364,7 +372,8 @@ impl<'o> Pending<'o> {
                 addition: None,
             };
         });
-        if let Some(view) = self.view.get_mut() {
+        self.set_field_deadline(kind, element, NEVER, origins);
+        if let Some(view) = self.view.get_mut().filter(|view| view.kind == kind) {
             view.set_view(element, Some(value), origins);
         }
     }
@@ -377,7 +386,8 @@ impl<'o> Pending<'o> {
                 addition: None,
             };
         });
-        if let Some(view) = self.view.get_mut() {
+        self.set_field_deadline(kind, element, NEVER, origins);
+        if let Some(view) = self.view.get_mut().filter(|view| view.kind == kind) {
             view.set_view(element, None, origins);
         }
     }

@@ -19,28 +19,41 @@ pub enum Kind {
     List = 4,
     /// Values by name, in the order of names.
     Stream = 5,
+    /// The expiry of the fields of a hash. No key shows this type.
+    FieldExpiry = 6,
 }
 
 impl Kind {
     /// All kinds in the fixed order.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::String,
         Self::Hash,
         Self::Set,
         Self::Zset,
         Self::List,
         Self::Stream,
+        Self::FieldExpiry,
     ];
 
     /// The name that TYPE shows.
     pub fn name(self) -> &'static str {
         match self {
             Self::String => "string",
-            Self::Hash => "hash",
+            Self::Hash | Self::FieldExpiry => "hash",
             Self::Set => "set",
             Self::Zset => "zset",
             Self::List => "list",
             Self::Stream => "stream",
+        }
+    }
+
+    /// Returns the type of key that elements of this kind belong to.
+    #[inline]
+    pub(crate) fn owner(self) -> Self {
+        if self == Self::FieldExpiry {
+            Self::Hash
+        } else {
+            self
         }
     }
 

@@ -254,7 +254,7 @@ impl General {
         } else {
             NEVER
         };
-        let stays = |kind: Kind| matches!(scope, Scope::OtherThan(kept) if kept == kind);
+        let stays = |kind: Kind| matches!(scope, Scope::OtherThan(kept) if kept == kind.owner());
         self.types
             .retain(|one| stays(one.kind) || !context.covers(one.dot) || one.stamp > upto);
         if !matches!(scope, Scope::OtherThan(_)) {

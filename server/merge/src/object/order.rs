@@ -39,7 +39,7 @@ impl<'o> Order<'o> {
     pub(crate) fn of(kind: Kind, origins: &'o Origins) -> Self {
         match kind {
             Kind::List => Self::Position(origins),
-            Kind::Stream | Kind::String => Self::Name,
+            Kind::Stream | Kind::String | Kind::FieldExpiry => Self::Name,
             _ => Self::Place,
         }
     }
@@ -73,7 +73,7 @@ impl<'o> Order<'o> {
 pub(crate) fn key_of(kind: Kind, name: &[u8]) -> u64 {
     match kind {
         Kind::List => position::key(name),
-        Kind::Stream | Kind::String => beginning(name),
+        Kind::Stream | Kind::String | Kind::FieldExpiry => beginning(name),
         _ => place(name),
     }
 }

@@ -230,6 +230,9 @@ impl Table {
     }
 
     pub(crate) fn is_visible(&self, hide: Stamp) -> bool {
+        if self.kind == Kind::FieldExpiry {
+            return false;
+        }
         if hide == 0 {
             return !self.shown.is_empty();
         }

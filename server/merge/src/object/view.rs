@@ -65,7 +65,8 @@ impl Object {
 
     /// The type the key shows; `None` when nothing is visible.
     pub fn kind(&self, now: Stamp, origins: &Origins) -> Option<Kind> {
-        self.kind_after(self.hidden_upto(now), origins)
+        let kind = self.kind_after(self.hidden_upto(now), origins);
+        kind.filter(|kind| *kind != Kind::Hash || !self.has_only_expired_fields(now, origins))
     }
 
     pub(crate) fn kind_after(&self, hide: Stamp, origins: &Origins) -> Option<Kind> {
@@ -165,14 +166,22 @@ impl Object {
         }
     }
 
-    /// Whether anything is held of other types than this one, visible or not.
+    /// Whether anything is held besides the elements of this type.
     pub(crate) fn has_other_than(&self, kind: Kind) -> bool {
+        self.has_other_type(kind) || self.has_field_expiry()
+    }
+
+    /// Whether anything is held of other types than this one, visible or not.
+    pub(crate) fn has_other_type(&self, kind: Kind) -> bool {
         match self.form() {
             Form::Packed(bytes) => kind != Kind::String && !packed::is_void(bytes),
             Form::Small(small) => small.kind() != kind,
             Form::General(general) => {
                 general.types.iter().any(|one| one.kind != kind)
-                    || general.tables.iter().any(|table| table.kind != kind)
+                    || general
+                        .tables
+                        .iter()
+                        .any(|table| table.kind.owner() != kind)
             }
         }
     }
@@ -237,7 +246,8 @@ impl Object {
         now: Stamp,
         origins: &Origins,
     ) -> Option<Cow<'a, [u8]>> {
-        self.element_after(kind, element, self.hidden_upto(now), origins)
+        let value = self.element_after(kind, element, self.hidden_upto(now), origins);
+        value.filter(|_| !self.has_expired(kind, element, now, origins))
     }
 
     fn element_after<'a>(
@@ -278,10 +288,12 @@ impl Object {
             cell.read(kind, hide, origins).map(|value| (name, value))
         });
         let rows = whole.into_iter().flat_map(|table| table.shown().iter());
+        let is_due = self.next_field_expiry() < now;
         rows.chain(small.into_iter().flat_map(Small::rows))
             .map(|row| (row.name, Cow::Borrowed(row.value)))
             .chain(filtered)
             .chain(text.map(|text| (&[][..], text)))
+            .filter(move |(name, _)| !is_due || !self.has_expired(kind, name, now, origins))
     }
 
     /// The element at an end of a list when expiry is left aside.
@@ -326,15 +338,25 @@ impl Object {
     }
 
     /// The elements of a type, if the object has the general form.
-    fn table(&self, kind: Kind) -> Option<&Table> {
+    #[inline]
+    pub(super) fn table(&self, kind: Kind) -> Option<&Table> {
         match self.form() {
             Form::General(general) => general.table(kind),
             _ => None,
         }
     }
 
-    /// The elements of a type that a reader sees who sees only what is stamped after `hide`.
-    pub(crate) fn view(&self, kind: Kind, hide: Stamp, origins: &Origins) -> Cow<'_, Table> {
+    /// The elements of a type that a reader sees at a time.
+    pub(crate) fn view(&self, kind: Kind, now: Stamp, origins: &Origins) -> Cow<'_, Table> {
+        let mut view = self.view_after(kind, self.hidden_upto(now), origins);
+        for field in self.expired(kind, now, origins) {
+            view.to_mut().set_view(field, None, origins);
+        }
+        view
+    }
+
+    /// The elements of a type that are stamped after `hide`.
+    fn view_after(&self, kind: Kind, hide: Stamp, origins: &Origins) -> Cow<'_, Table> {
         if hide == 0
             && let Some(table) = self.table(kind)
         {
@@ -371,8 +393,8 @@ impl Object {
     }
 
     /// How many elements of a type are visible. Takes no time unless a deadline has passed.
-    pub fn element_count(&self, kind: Kind, now: Stamp, _origins: &Origins) -> usize {
-        self.count_after(kind, self.hidden_upto(now))
+    pub fn element_count(&self, kind: Kind, now: Stamp, origins: &Origins) -> usize {
+        self.count_after(kind, self.hidden_upto(now)) - self.expired(kind, now, origins).count()
     }
 
     pub(crate) fn count_after(&self, kind: Kind, hide: Stamp) -> usize {

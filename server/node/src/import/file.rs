@@ -145,6 +145,12 @@ fn convert_key(
             Piece::Member(member) => ("SADD", command![member]),
             Piece::Scored(member, score) => ("ZADD", command![format!("{score:e}"), member]),
             Piece::Field(field, value) => ("HSET", command![field, value]),
+            Piece::ExpiringField(field, value, unix_ms) => {
+                let time = unix_ms.to_string();
+                return output(&command![
+                    "HSETEX", name, "PXAT", time, "FIELDS", "1", field, value
+                ]);
+            }
             Piece::Stream(piece) => {
                 if is_new {
                     // A stream can exist without entries.

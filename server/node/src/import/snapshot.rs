@@ -73,7 +73,7 @@ impl Batch {
         writer.write(writer.lock(database, &names)?, |draft, env| {
             for (key, pieces) in &keys {
                 for piece in pieces {
-                    piece.write(&key.name, draft);
+                    piece.write(&key.name, draft, env);
                 }
                 if let Some(unix_ms) = key.expiry_ms {
                     draft.expire(&key.name, env.deadline_at(unix_ms));

@@ -88,7 +88,7 @@ fn event(effect: &Effect<'_>) -> Option<Event> {
     };
     let class = match kind {
         Kind::String => EventClasses::STRING,
-        Kind::Hash => EventClasses::HASH,
+        Kind::Hash | Kind::FieldExpiry => EventClasses::HASH,
         Kind::Set => EventClasses::SET,
         Kind::Zset => EventClasses::ZSET,
         Kind::List => EventClasses::LIST,

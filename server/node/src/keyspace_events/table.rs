@@ -180,7 +180,8 @@ fn event(id: CommandId, args: &[&[u8]], access: Access) -> Option<Event> {
         }
         Id::Incr | Id::Decr | Id::DecrBy => "incrby",
         Id::SetBit | Id::BitField => "setbit",
-        Id::HSetNx | Id::HMSet => "hset",
+        Id::HSetNx | Id::HMSet | Id::HSetEx => "hset",
+        Id::HPExpire | Id::HExpireAt | Id::HPExpireAt => "hexpire",
         Id::BLPop => "lpop",
         Id::BRPop => "rpop",
         Id::LMPop => pop(behind_keys(1)),

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_merge::draft::direct;
 use tandem_merge::stamp::ms_of;
-use tandem_merge::{EffectWriter, Objects, OriginIndex, Stamp};
+use tandem_merge::{Draft, EffectWriter, Objects, OriginIndex, Stamp};
 use tandem_store::database::{Commit, Ended, Found};
 use tandem_store::hash::SHARDS;
 use tandem_store::{Database, StoreError};
@@ -166,7 +166,7 @@ impl Judge<'_> {
     fn settle(&self, found: &Found, swept: &mut Swept) -> Result<(), StoreError> {
         let done = self.remove_found(found, swept);
         if done.is_err() {
-            let left = found.hollow.iter().chain(&found.dead);
+            let left = found.hollow.iter().chain(&found.dead).chain(&found.fields);
             self.database.keep(left.map(Vec::as_slice));
         }
         done
@@ -193,8 +193,12 @@ impl Judge<'_> {
         }
         if self.is_writer && !self.is_passive {
             keys.extend(found.hollow.iter().map(Vec::as_slice));
+            for key in &found.fields {
+                self.remove_fields(key, swept)?;
+            }
         } else {
-            self.database.keep(found.hollow.iter().map(Vec::as_slice));
+            let left = found.hollow.iter().chain(&found.fields);
+            self.database.keep(left.map(Vec::as_slice));
         }
         for batch in keys.chunks(BATCH_KEYS) {
             match self.remove(batch, swept) {
@@ -250,6 +254,33 @@ impl Judge<'_> {
             origin.is_some_and(|origin| origin.server_id == self.meta.server_id)
         });
         others.iter().all(|life| life.is_some_and(has_passed)) && (set_here || passed_ms > GRACE_MS)
+    }
+
+    /// Removes expired fields of a hash with one record. If more are left, the key is found again.
+    fn remove_fields(&self, key: &[u8], swept: &mut Swept) -> Result<(), StoreError> {
+        let mut locked = self.database.lock_one(key, self.now)?;
+        let mut draft = Draft::new(&locked, locked.origins_ref(), locked.own(), self.now);
+        let has_expired = draft.sweep_fields(key);
+        let mut effects = EffectWriter::default();
+        draft.finish(&mut effects);
+        let receipt = match locked.commit(&effects) {
+            Err(StoreError::TooLarge { .. }) if !locked.is_shown(key) => {
+                locked.remove_in_batches([(key, Stamp::MAX)])?
+            }
+            receipt => receipt?,
+        };
+        swept.wrote |= receipt.is_some();
+        if has_expired {
+            let deleted = (!locked.is_shown(key)).then_some(Event::DEL);
+            let events = [Event::FIELDS_EXPIRED].into_iter().chain(deleted);
+            let database = self.database.number;
+            self.notifier.publish(events.map(|event| Happened {
+                database,
+                event,
+                key,
+            }));
+        }
+        Ok(())
     }
 
     /// Removes keys whose counters do not fit in one record: first the counters, then each key.

@@ -31,6 +31,7 @@ const FILL: &str = "
         redis.call('XGROUP', 'CREATE', stream, 'group', 0)
         redis.call('XGROUP', 'CREATECONSUMER', stream, 'group', 'idle')
         redis.call('XREADGROUP', 'GROUP', 'group', 'busy', 'COUNT', 150, 'STREAMS', stream, '>')
+        redis.pcall('HEXPIRE', 'hash' .. size, 100000, 'FIELDS', 2, 1, 3)
         redis.call('EXPIRE', 'hash' .. size, 100000)
     end
     redis.call('SELECT', 1)
@@ -62,7 +63,7 @@ const MORE_PATTERNS: &[&str] = &[
     "PUBLISH K V",
     "XADD stream700 MAXLEN ~ 500 LIMIT 100 * F V",
     "XREADGROUP GROUP group F COUNT 2 STREAMS stream700 >",
-    "XAUTOCLAIM stream700 group F 0 - COUNT 1",
+    "XAUTOCLAIM stream700 group idle 0 - COUNT 1",
 ];
 
 struct Source {
@@ -147,7 +148,16 @@ fn describe(client: &mut Client, key: &[u8]) -> Vec<String> {
         },
         "list" => rows(ask("LRANGE K 0 -1"), usize::MAX),
         "set" => rows(ask("SMEMBERS K"), 1),
-        "hash" => rows(ask("HGETALL K"), 2),
+        "hash" => {
+            // Redis before 7.4 answers with an error.
+            let times = ask("HTTL K FIELDS 3 1 2 3");
+            let times = times.as_elements().unwrap_or_default().iter().enumerate();
+            let expiring = times.filter(|(_, time)| time.as_integer() > Some(0));
+            expiring
+                .map(|(at, _)| format!("field {at} expires"))
+                .chain(rows(ask("HGETALL K"), 2))
+                .collect()
+        }
         "zset" => {
             let score = |text: &Value| text.as_str()?.parse::<f32>().ok().map(|score| score + 0.0);
             let members = list(&ask("ZRANGE K 0 -1 WITHSCORES"));

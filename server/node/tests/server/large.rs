@@ -137,3 +137,26 @@ fn site_streams(replica: &Site) -> bool {
     let links = replica.status().links;
     links[0].full_resyncs == 0 && links[0].state == tandem_proto::status::LinkState::Streaming
 }
+
+#[test]
+fn expired_fields_are_freed_after_a_restart_without_being_read() {
+    let mut site = Site::start(&[]);
+    let mut client = site.client();
+    let fill = "for i = 1, 3000 do
+                    redis.call('HSETEX', 'part', 'PX', 1, 'FIELDS', 1, i, string.rep('x', 100))
+                end
+                redis.call('HSETEX', 'whole', 'PX', 1, 'FIELDS', 1, 'f', 'v')
+                return redis.call('HSET', 'part', 'kept', 'v')";
+    client.ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
+    client.integer(&["EVAL", fill, "0"]);
+    client.ok(&["DEBUG", "CHECKPOINT"]);
+    site.restart();
+    let mut client = site.client();
+    until("the fields are removed", || {
+        client
+            .info("keyspace", "db0")
+            .is_some_and(|counts| counts.starts_with("keys=1,expires=0"))
+    });
+    assert_eq!(client.integer(&["HLEN", "part"]), 1);
+    assert!(client.integer(&["MEMORY", "USAGE", "part"]) < 10_000);
+}

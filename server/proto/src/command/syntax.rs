@@ -152,8 +152,8 @@ fn type_of(name: &str) -> &'static str {
         | "score" | "weight" | "width" => "double",
         "unix-time-seconds" | "unix-time-milliseconds" => "unix-time",
         "client-id" | "count" | "cursor" | "decrement" | "destination-db" | "end" | "increment"
-        | "index" | "limit" | "milliseconds" | "numkeys" | "numlocal" | "numreplicas"
-        | "offset" | "port" | "protover" | "seconds" | "start" => "integer",
+        | "index" | "limit" | "milliseconds" | "numfields" | "numkeys" | "numlocal"
+        | "numreplicas" | "offset" | "port" | "protover" | "seconds" | "start" => "integer",
         _ => "string",
     }
 }

@@ -11,6 +11,7 @@ use crate::error::StoreError;
 use crate::hash::{SHARDS, SLICES, hash_key, shard_of, slice_range};
 use crate::shard::Shard;
 use smallvec::SmallVec;
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Dot, NEVER, Object, Stamp};
@@ -47,12 +48,17 @@ pub struct Found {
     pub hollow: Vec<Vec<u8>>,
     /// Keys with dead contributions.
     pub dead: Vec<Vec<u8>>,
+    /// Hashes with fields that are past their end.
+    pub fields: BTreeSet<Vec<u8>>,
 }
 
 impl Found {
     /// Whether there is nothing to do.
     pub fn is_empty(&self) -> bool {
-        self.ended.is_empty() && self.hollow.is_empty() && self.dead.is_empty()
+        self.ended.is_empty()
+            && self.hollow.is_empty()
+            && self.dead.is_empty()
+            && self.fields.is_empty()
     }
 
     /// Takes up what is to be done about an object; gives its end when that lies ahead.
@@ -79,7 +85,12 @@ impl Found {
         } else if object.has_dead() {
             self.dead.push(key());
         }
-        if end < now { NEVER } else { end }
+        let field_end = object.next_field_expiry();
+        if field_end < now && end >= now {
+            self.fields.insert(key());
+        }
+        let ahead = [end, field_end].into_iter().filter(|end| *end >= now);
+        ahead.min().unwrap_or(NEVER)
     }
 
     /// Takes the keys that are past their end out of what is counted.

@@ -133,6 +133,11 @@ fn digest_object(object: &Object, now: Stamp, origins: &Origins) -> Option<u128>
             one.write(name);
         }
         one.write(&value);
+        if kind == Kind::Hash
+            && let Some(deadline) = object.field_deadline(name, now, origins)
+        {
+            one.write_u64(deadline);
+        }
         elements = elements.wrapping_add(one.finish128().as_u128());
     }
     all.write_u128(elements);

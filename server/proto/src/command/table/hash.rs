@@ -66,6 +66,46 @@ macro_rules! hash_commands {
             "6.2.0" "O(N) for N fields returned"
             "key [count [WITHVALUES]]"
             "Picks fields of a hash at random.",
+        HExpire "hexpire" -6 [WRITE DENYOOM FAST] [at(1, Update)]
+            "7.4.0" "O(N) for N fields"
+            "key seconds [NX | XX | GT | LT] FIELDS numfields field..."
+            "Sets the expiry of fields in seconds from now.",
+        HPExpire "hpexpire" -6 [WRITE DENYOOM FAST] [at(1, Update)]
+            "7.4.0" "O(N) for N fields"
+            "key milliseconds [NX | XX | GT | LT] FIELDS numfields field..."
+            "Sets the expiry of fields in milliseconds from now.",
+        HExpireAt "hexpireat" -6 [WRITE DENYOOM FAST] [at(1, Update)]
+            "7.4.0" "O(N) for N fields"
+            "key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field..."
+            "Sets the expiry of fields as a Unix time in seconds.",
+        HPExpireAt "hpexpireat" -6 [WRITE DENYOOM FAST] [at(1, Update)]
+            "7.4.0" "O(N) for N fields"
+            "key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field..."
+            "Sets the expiry of fields as a Unix time in milliseconds.",
+        HTtl "httl" -5 [READONLY FAST] [at(1, Read)]
+            "7.4.0" "O(N) for N fields"
+            "key FIELDS numfields field..."
+            "Returns the expiry of fields in seconds from now.",
+        HPTtl "hpttl" -5 [READONLY FAST] [at(1, Read)]
+            "7.4.0" "O(N) for N fields"
+            "key FIELDS numfields field..."
+            "Returns the expiry of fields in milliseconds from now.",
+        HExpireTime "hexpiretime" -5 [READONLY FAST] [at(1, Read)]
+            "7.4.0" "O(N) for N fields"
+            "key FIELDS numfields field..."
+            "Returns the expiry of fields as a Unix time in seconds.",
+        HPExpireTime "hpexpiretime" -5 [READONLY FAST] [at(1, Read)]
+            "7.4.0" "O(N) for N fields"
+            "key FIELDS numfields field..."
+            "Returns the expiry of fields as a Unix time in milliseconds.",
+        HPersist "hpersist" -5 [WRITE FAST] [at(1, Update)]
+            "7.4.0" "O(N) for N fields"
+            "key FIELDS numfields field..."
+            "Removes the expiry of fields.",
+        HSetEx "hsetex" -6 [WRITE DENYOOM FAST] [at(1, Update)]
+            "8.0.0" "O(N) for N fields"
+            "key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields (field value)..."
+            "Sets fields of a hash with their expiry.",
     } } };
 }
 pub(super) use hash_commands;

@@ -1,0 +1,131 @@
+//! Streams converge, a group skips no entry, and all views of the pending entries agree (MODEL.md, rule 17).
+
+use crate::world::{SITES, World, list};
+use std::collections::BTreeSet;
+use tandem_proto::value::Value;
+
+const WORLDS: u64 = 20_000;
+const STEPS: usize = 24;
+const CONSUMERS: [&str; 2] = ["ann", "bob"];
+
+/// `@` stands for a consumer, `#` for the id of an entry, and `%` for a unique value.
+const COMMANDS: &[&str] = &[
+    "XADD s * f %",
+    "XADD s * f %",
+    "XADD s * f %",
+    "XADD s MAXLEN 4 * f %",
+    "XREADGROUP GROUP g @ STREAMS s >",
+    "XREADGROUP GROUP g @ COUNT 1 STREAMS s >",
+    "XREADGROUP GROUP g @ COUNT 2 NOACK STREAMS s >",
+    "XREADGROUP GROUP g @ STREAMS s 0",
+    "XACK s g #",
+    "XCLAIM s g @ 0 #",
+    "XCLAIM s g @ 0 # FORCE JUSTID",
+    "XAUTOCLAIM s g @ 0 - COUNT 2",
+    "XDEL s #",
+    "XGROUP DELCONSUMER s g @",
+];
+/// Commands after which a site may deliver an entry again. Half of the worlds have them.
+const RESETS: &[&str] = &[
+    CREATE,
+    CREATE,
+    "XGROUP SETID s g 0",
+    "XGROUP DESTROY s g",
+    "DEL s",
+];
+const CREATE: &str = "XGROUP CREATE s g 0 MKSTREAM";
+
+fn text(value: &Value) -> String {
+    value.as_str().expect("a text").to_owned()
+}
+
+/// Returns the unique values of entries.
+fn values(entries: &Value) -> Vec<String> {
+    list(entries)
+        .iter()
+        .map(|entry| text(&list(&list(entry)[1])[1]))
+        .collect()
+}
+
+/// Returns the unique values in a reply of XREADGROUP.
+fn delivered_by(reply: &Value) -> Vec<String> {
+    list(reply)
+        .iter()
+        .flat_map(|stream| values(&list(stream)[1]))
+        .collect()
+}
+
+fn run(seed: u64) {
+    let mut world = World::new(seed);
+    let has_resets = seed % 2 == 1;
+    let commands = [COMMANDS, if has_resets { RESETS } else { &[] }].concat();
+    world.run(0, CREATE);
+    let mut ids = vec![text(&world.run(0, "XADD s * f first"))];
+    world.converge();
+    let mut delivered = BTreeSet::new();
+    for step in 0..STEPS {
+        let at = world.disturb();
+        let line = world.pick(&commands).replace('@', world.pick(&CONSUMERS));
+        let line = line
+            .replace('#', &world.pick(&ids))
+            .replace('%', &step.to_string());
+        let reply = world.run(at, &line);
+        if line.starts_with("XADD") {
+            ids.push(text(&reply));
+        } else if line.ends_with('>') {
+            for value in delivered_by(&reply) {
+                let is_new = delivered.insert((value, at));
+                assert!(is_new || has_resets, "delivered twice{}", world.story);
+            }
+        }
+    }
+    world.converge();
+    let at = world.random.usize(..SITES);
+    world.run(at, CREATE);
+    let mut delivered: BTreeSet<String> = delivered.into_iter().map(|(value, _)| value).collect();
+    for value in delivered_by(&world.run(at, "XREADGROUP GROUP g ann NOACK STREAMS s >")) {
+        assert!(
+            delivered.insert(value) || has_resets,
+            "delivered again{}",
+            world.story
+        );
+    }
+    for value in values(&world.run(at, "XRANGE s - +")) {
+        assert!(delivered.contains(&value), "skipped {value}{}", world.story);
+    }
+    check_pending(&mut world, at);
+}
+
+/// Each consumer finds and counts exactly its share of the group's pending entries.
+fn check_pending(world: &mut World, at: usize) {
+    let (all, summary) = (
+        world.run(at, "XPENDING s g - + 99"),
+        world.run(at, "XPENDING s g"),
+    );
+    for consumer in CONSUMERS {
+        let share = list(&all)
+            .iter()
+            .filter(|row| text(&list(row)[1]) == consumer);
+        let found = world.run(at, &format!("XPENDING s g - + 99 {consumer}"));
+        assert!(
+            share.eq(list(&found)),
+            "{consumer} finds {found:?}{}",
+            world.story
+        );
+        let mut counts = list(&list(&summary)[3]).iter().map(list);
+        let count = counts
+            .find(|row| text(&row[0]) == consumer)
+            .map_or("0".to_owned(), |row| text(&row[1]));
+        assert_eq!(
+            count,
+            list(&found).len().to_string(),
+            "{consumer}{}",
+            world.story
+        );
+    }
+}
+
+#[test]
+fn groups_deliver_every_entry() {
+    (0..WORLDS).for_each(run);
+}

@@ -1,0 +1,183 @@
+//! Changes to the expiry of hash fields. `object/fields.rs` describes how it is stored.
+
+use super::Draft;
+use super::pending::Pending;
+use crate::effect::Kind;
+use crate::object::Object;
+use crate::object::fields::{expiry_name, schedule_name};
+use crate::origin::Origins;
+use crate::stamp::{End, NEVER, Stamp};
+
+/// Most fields that one sweep removes, and the size at which it ends earlier.
+const SWEPT_FIELDS_MAX: usize = 512;
+const SWEPT_BYTES_MAX: usize = 1 << 20;
+
+impl Draft<'_> {
+    /// Returns the deadline of a field that the key shows.
+    pub fn field_deadline(&self, key: &[u8], field: &[u8]) -> Option<Stamp> {
+        let deadline = match self.keys.get(key) {
+            Some(pending) => pending.field_deadline(field, self.origins),
+            None => self
+                .base(key)?
+                .field_deadline(field, self.now, self.origins),
+        };
+        deadline.filter(|at| *at >= self.now && self.kind(key) == Some(Kind::Hash))
+    }
+
+    /// Returns all fields that have a deadline.
+    pub fn field_deadlines(&self, key: &[u8]) -> Vec<(Vec<u8>, Stamp)> {
+        let has_any = match self.keys.get(key) {
+            Some(pending) => pending.has_field_expiry(),
+            None => self.base(key).is_some_and(Object::has_field_expiry),
+        };
+        let fields = self.elements(key, Kind::Hash).take_while(|_| has_any);
+        let expiring = |field: &[u8]| {
+            self.field_deadline(key, field)
+                .map(|at| (field.to_vec(), at))
+        };
+        fields.filter_map(|(field, _)| expiring(field)).collect()
+    }
+
+    /// HEXPIRE, and HPERSIST with [`NEVER`]. A deadline that has passed removes the field.
+    pub fn expire_field(&mut self, key: &[u8], field: &[u8], deadline: Stamp) {
+        if deadline < self.now {
+            self.remove(key, Kind::Hash, field);
+            return;
+        }
+        let Some(value) = self
+            .element(key, Kind::Hash, field)
+            .map(|value| value.to_vec())
+        else {
+            return;
+        };
+        let (now, origins) = (self.now, self.origins);
+        let mut pending = self.pending(key);
+        pending.own(Kind::Hash, now, origins);
+        // The value is written again, so that it survives a removal for the old deadline. Writing the sum of a
+        // counter would lose concurrent increments.
+        if pending.parts(Kind::Hash, field, origins).shares.is_empty() {
+            pending.put(Kind::Hash, field, &value, origins);
+        }
+        pending.set_field_deadline(Kind::Hash, field, deadline, origins);
+    }
+
+    /// Removes some of the expired fields of a key, or the key if all have expired. Returns whether there were any.
+    pub fn sweep_fields(&mut self, key: &[u8]) -> bool {
+        let (now, origins) = (self.now, self.origins);
+        let Some(base) = self.base(key).filter(|_| !self.keys.contains_key(key)) else {
+            return false;
+        };
+        let mut pending = self.pending(key);
+        let pending = &mut *pending;
+        let mut has_removed = pending.gone;
+        for (deadline, field) in base.due_fields(now).take(SWEPT_FIELDS_MAX) {
+            if pending.gone || pending.bytes > SWEPT_BYTES_MAX {
+                break;
+            }
+            let actual = base.field_deadline(field, now, origins).unwrap_or(NEVER);
+            if actual < now {
+                has_removed = true;
+                pending.remove(Kind::Hash, field, origins);
+            } else {
+                // The entry has lost to a concurrent write. Its value gets the deadline of the winner.
+                pending.set_field_deadline(Kind::Hash, field, actual, origins);
+            }
+            pending.remove(Kind::FieldExpiry, &schedule_name(deadline, field), origins);
+        }
+        has_removed
+    }
+}
+
+impl Pending<'_> {
+    #[inline]
+    fn has_field_expiry(&self) -> bool {
+        !self.cells[Kind::FieldExpiry as usize].is_empty()
+            || self
+                .base_of(Kind::Hash)
+                .is_some_and(Object::has_field_expiry)
+    }
+
+    /// Returns the deadline of a field, which may have passed.
+    fn field_deadline(&self, field: &[u8], origins: &Origins) -> Option<Stamp> {
+        match self.touched(Kind::FieldExpiry, &expiry_name(field)) {
+            Some(written) => Some(End::decode(written.put.as_deref()?)?.deadline),
+            None => self
+                .base_of(Kind::Hash)?
+                .field_deadline(field, self.now, origins),
+        }
+    }
+
+    /// Prepares an increment, and returns the deadline to be written with it. Otherwise an increment that survives
+    /// a concurrent removal would never expire.
+    #[inline]
+    pub(super) fn deadline_for_addition(
+        &mut self,
+        kind: Kind,
+        field: &[u8],
+        origins: &Origins,
+    ) -> Stamp {
+        if kind != Kind::Hash || !self.has_field_expiry() {
+            return NEVER;
+        }
+        let deadline = self.field_deadline(field, origins).unwrap_or(NEVER);
+        if deadline < self.now {
+            self.remove(kind, field, origins);
+            return NEVER;
+        }
+        deadline
+    }
+
+    /// Replaces the expiry of an element, if it is a field; [`NEVER`] removes it.
+    #[inline]
+    pub(super) fn set_field_deadline(
+        &mut self,
+        kind: Kind,
+        field: &[u8],
+        deadline: Stamp,
+        origins: &Origins,
+    ) {
+        if kind == Kind::Hash && (deadline != NEVER || self.has_field_expiry()) {
+            self.replace_expiry(field, deadline, origins);
+        }
+    }
+
+    fn replace_expiry(&mut self, field: &[u8], deadline: Stamp, origins: &Origins) {
+        let (name, base) = (expiry_name(field), self.base_of(Kind::Hash));
+        let written = self
+            .touched(Kind::FieldExpiry, &name)
+            .and_then(|one| one.put.clone());
+        let stored = base
+            .into_iter()
+            .flat_map(|base| base.cell(Kind::FieldExpiry, &name, origins).dots);
+        for old in stored
+            .map(|one| one.value)
+            .chain(written.as_deref())
+            .filter_map(End::decode)
+        {
+            self.remove(
+                Kind::FieldExpiry,
+                &schedule_name(old.deadline, field),
+                origins,
+            );
+            self.remove(Kind::FieldExpiry, &name, origins);
+        }
+        if deadline == NEVER {
+            return;
+        }
+        let is_kept = self
+            .touched(Kind::Hash, field)
+            .is_none_or(|one| !one.replaced);
+        let value = base
+            .filter(|_| is_kept)
+            .and_then(|base| base.field_write(field, self.hide, origins));
+        let seen = value.map_or(0, |value| value.stamp);
+        let (bytes, length) = End { deadline, seen }.encode();
+        self.put(Kind::FieldExpiry, &name, &bytes[..length], origins);
+        self.put(
+            Kind::FieldExpiry,
+            &schedule_name(deadline, field),
+            &[],
+            origins,
+        );
+    }
+}
