@@ -37,7 +37,7 @@ impl StoredCatalog {
     /// Returns the current catalog. The databases that it closes accept no write after this call.
     pub(crate) fn refresh(&self, store: &Store, now: Stamp) -> Result<Arc<Catalog>, StoreError> {
         match store.get(SYSTEM) {
-            Some(system) => self.read(store, system, &mut system.lock_one(KEY, now)?),
+            Some(system) => self.enforce(store, system, &mut system.lock_one(KEY, now)?),
             None => Ok(self.known()),
         }
     }
@@ -51,7 +51,7 @@ impl StoredCatalog {
     ) -> Result<Result<T, E>, StoreError> {
         let system = store.database(SYSTEM)?.ok_or(StoreError::NotWriter)?;
         let mut locked = system.lock_one(KEY, now)?;
-        let before = self.read(store, system, &mut locked)?;
+        let before = self.enforce(store, system, &mut locked)?;
         let mut after = Catalog::clone(&before);
         let result = change(&mut after);
         if result.is_err() || after == *before {
@@ -69,13 +69,14 @@ impl StoredCatalog {
         }
         draft.finish(&mut effects);
         locked.commit(&effects)?;
-        self.read(store, system, &mut locked)?;
+        self.enforce(store, system, &mut locked)?;
         drop(locked);
         system.flush_all()?;
         Ok(result)
     }
 
-    fn read(
+    /// Reads the catalog if it has changed, and closes and opens databases accordingly.
+    fn enforce(
         &self,
         store: &Store,
         system: &Database,

@@ -214,6 +214,11 @@ fn admit(
             reply.error(&refusal);
             return Admission::Refused;
         }
+        if server.instance.catalog.is_in_use()
+            && duplication::refuses_write(server, session, spec.id, reply)
+        {
+            return Admission::Refused;
+        }
         session.writes_now(server);
     }
     if server.is_stale() && !spec.flags.contains(Flags::STALE) {

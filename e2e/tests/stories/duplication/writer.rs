@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use tandem_e2e::client::wait_for;
+use tandem_e2e::client::{Client, wait_for};
 use tandem_e2e::story::Story;
+use tandem_proto::value::Value;
 
 use super::site::{Site, ask};
 use crate::stage::{TIMEOUT, replica_of, replica_with_id};
@@ -81,7 +82,15 @@ fn p20_p34_a_forced_writer_opens_at_once_and_the_tail_is_merged_later() -> Resul
     east.run("INCR n")?;
     west.run("DUP WRITER 0 west FORCE")?;
     west.run("INCRBY n 2")?;
+    let mut blocked = Client::connect(east.at().address())?;
+    blocked.queue(["BLPOP", "queue", "0"]);
+    blocked.flush()?;
     west.line.heal();
+    ensure!(
+        matches!(blocked.read()?, Value::Error(_)),
+        "a consumer stays blocked"
+    );
+    east.refuses("DEL missing", CLOSED)?;
     east.equals(&west)?;
     east.wait_for("the new writer", |one| one.writer.epoch == 2)?;
     east.refuses("INCR n", CLOSED)?;

@@ -41,18 +41,19 @@ impl Catalog {
         facts: &Facts,
     ) -> Result<(), String> {
         for theirs in summaries {
-            let known = self.summaries.get(&theirs.name);
-            if known.is_some_and(|known| known.version > theirs.version || known == theirs) {
-                continue;
-            }
+            let (known, is_direct) = (self.summaries.get(&theirs.name), theirs.name == remote);
             if theirs.name == self.name {
-                // A former gateway wrote it, and its catalog has not arrived here.
-                let own = self.summaries.entry(self.name.clone()).or_default();
-                own.version = theirs.version.saturating_add(1);
+                self.receive_own(theirs);
+            } else if known.is_some_and(|known| !self.may_replace(known, theirs, is_direct)) {
+                if is_direct {
+                    return Err(format!(
+                        "another connected cluster is called {remote}; rename this one with DUP CLUSTER"
+                    ));
+                }
             } else if known.is_none() && self.summaries.len() >= CLUSTERS_MAX {
                 return Err(format!("more than {CLUSTERS_MAX} clusters are connected"));
             } else if known.is_none_or(|known| known.version < theirs.version) {
-                if theirs.name == remote {
+                if is_direct {
                     self.check_server_ids(theirs, facts)?;
                 }
                 self.summaries.insert(theirs.name.clone(), theirs.clone());
@@ -61,10 +62,44 @@ impl Catalog {
         Ok(())
     }
 
+    /// Whether a summary is of the known cluster, or of one that was rebuilt in its place.
+    fn may_replace(&self, known: &Summary, new: &Summary, is_direct: bool) -> bool {
+        let neighbours = known.neighbours();
+        known.identity == new.identity
+            || neighbours.is_empty()
+            || (is_direct && neighbours.contains(self.name.as_str()))
+            || !neighbours.is_disjoint(&new.neighbours())
+    }
+
+    /// Handles a summary of this cluster. Another gateway may have written it, whose catalog has not
+    /// arrived here.
+    fn receive_own(&mut self, theirs: &Summary) {
+        if theirs.identity != self.identity {
+            return;
+        }
+        for removed in theirs
+            .definitions()
+            .filter(|one| one.state == State::Removed)
+        {
+            self.definitions
+                .entry(removed.id)
+                .and_modify(|one| one.state = State::Removed);
+        }
+        let own = self.summaries.entry(self.name.clone()).or_default();
+        if own.version <= theirs.version && own != theirs {
+            own.version = theirs.version.saturating_add(1);
+        }
+    }
+
     /// Takes all steps that are possible now, and updates the own summary.
     pub fn advance(&mut self, facts: &Facts) {
+        let mut exchanged = self.databases();
+        exchanged.retain(|database| self.is_exchanged(*database));
+        self.appointments
+            .retain(|database, _| exchanged.contains(database));
+        self.note_data(facts);
         self.summarise(facts);
-        for database in self.databases() {
+        for database in exchanged {
             self.advance_writer(database, facts);
         }
         let steps = self
@@ -78,6 +113,22 @@ impl Catalog {
             (progress.phase, progress.partner) = (phase, partner);
         }
         self.summarise(facts);
+    }
+
+    /// Notes keys that were written while a duplication waited for its other side.
+    fn note_data(&mut self, facts: &Facts) {
+        let waiting = self.active().filter(|one| {
+            let has_keys = facts
+                .own
+                .get(&one.terms.database)
+                .is_some_and(|own| own.has_keys);
+            has_keys && self.mirror(&self.name, &one.terms).is_none()
+        });
+        for id in waiting.map(|one| one.id).collect::<Vec<_>>() {
+            self.definitions
+                .entry(id)
+                .and_modify(|one| one.had_data = true);
+        }
     }
 
     /// Returns the next phase of a duplication with its partner, or `None` if it stays as it is.
@@ -148,6 +199,7 @@ impl Catalog {
             });
             database.members = promised.reduce(|all, one| &all & &one).unwrap_or_default();
             database.appointment = self.appointments.get(number).cloned();
+            database.interruption = self.interruption(*number, facts);
             database.closed_at = self.closed_at(*number, facts);
         }
         let missing = reports().find_map(|report| report?.missing.as_ref());
@@ -156,6 +208,7 @@ impl Catalog {
         let summary = Summary {
             name: self.name.clone(),
             version: own.version,
+            identity: self.identity,
             groups: facts.groups.clone(),
             obstacle,
             databases,

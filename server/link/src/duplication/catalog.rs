@@ -10,7 +10,7 @@ use hmac::{Hmac, Mac as _};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
-use tandem_proto::status::duplication::Phase;
+use tandem_proto::status::duplication::{Direction, Phase};
 
 /// The duplications of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -25,6 +25,7 @@ pub struct Catalog {
     pub summaries: BTreeMap<String, Summary>,
     /// Reports of the own groups, by server id.
     pub groups: BTreeMap<u32, GroupReport>,
+    pub(super) identity: u64,
     pub(super) definitions: BTreeMap<u64, Definition>,
     pub(super) progress: BTreeMap<u64, Progress>,
     pub(super) appointments: BTreeMap<u32, Appointment>,
@@ -44,9 +45,12 @@ pub struct Remote {
 pub struct Key(String);
 
 impl Key {
-    /// Accepts 64 hex digits. A password would not do: its public key could be used to guess it.
+    /// Accepts 64 lower-case hex digits. A password could be guessed from its public key.
     pub fn parse(text: &str) -> Option<Self> {
-        let is_valid = text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let is_valid = text.len() == 64
+            && text
+                .bytes()
+                .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
         is_valid.then(|| Self(text.to_owned()))
     }
 
@@ -117,7 +121,7 @@ pub(super) struct Progress {
 /// Value of one field of the hash.
 #[derive(Serialize, Deserialize)]
 enum Row {
-    Cluster(String, u32),
+    Cluster(String, u64, u32),
     Remote(String, Remote),
     Summary(Summary),
     Group(u32, GroupReport),
@@ -149,7 +153,9 @@ impl Catalog {
         let mut all = Self::default();
         for value in values {
             match serde_json::from_slice(value.as_ref()) {
-                Ok(Row::Cluster(name, gateway)) => (all.name, all.gateway) = (name, gateway),
+                Ok(Row::Cluster(name, identity, gateway)) => {
+                    (all.name, all.identity, all.gateway) = (name, identity, gateway);
+                }
                 Ok(Row::Remote(name, remote)) => drop(all.remotes.insert(name, remote)),
                 Ok(Row::Summary(one)) => drop(all.summaries.insert(one.name.clone(), one)),
                 Ok(Row::Group(server_id, report)) => drop(all.groups.insert(server_id, report)),
@@ -179,7 +185,7 @@ impl Catalog {
         fn rows<K, V>(map: BTreeMap<K, V>, row: fn(K, V) -> Row) -> impl Iterator<Item = Row> {
             map.into_iter().map(move |(key, value)| row(key, value))
         }
-        std::iter::once(Row::Cluster(self.name, self.gateway))
+        std::iter::once(Row::Cluster(self.name, self.identity, self.gateway))
             .chain(rows(self.remotes, Row::Remote))
             .chain(self.summaries.into_values().map(Row::Summary))
             .chain(rows(self.groups, Row::Group))
@@ -219,6 +225,12 @@ impl Catalog {
     pub fn shares(&self, database: u32, remote: &str) -> bool {
         self.active_in(database)
             .any(|one| one.terms.remote == remote)
+    }
+
+    /// Whether a database has a duplication in both directions.
+    pub(super) fn is_exchanged(&self, database: u32) -> bool {
+        self.active_in(database)
+            .any(|one| one.terms.direction == Direction::Both)
     }
 
     pub(super) fn phase(&self, id: u64) -> Phase {

@@ -87,7 +87,7 @@ impl Catalog {
                 self.remotes.remove(&name);
             }
             Command::Add { terms, is_frozen } => id = Some(self.add(terms, is_frozen, facts)?),
-            Command::Change(database, id, phase) => self.change(database, id, phase, facts)?,
+            Command::Change(database, id, phase) => self.change(database, id, phase)?,
             Command::Writer {
                 database,
                 cluster,
@@ -120,6 +120,7 @@ impl Catalog {
                 refuse!("{name} is the name of another cluster; choose a different one");
             }
             self.summaries.remove(&self.name);
+            self.identity = facts.nonce;
         }
         (self.name, self.gateway) = (name, facts.server_id);
         Ok(())
@@ -215,13 +216,7 @@ impl Catalog {
         Ok(())
     }
 
-    fn change(
-        &mut self,
-        database: u32,
-        id: u64,
-        phase: Phase,
-        facts: &Facts,
-    ) -> Result<(), CommandError> {
+    fn change(&mut self, database: u32, id: u64, phase: Phase) -> Result<(), CommandError> {
         let one = self.definitions.get_mut(&id);
         let one = one.filter(|one| one.terms.database == database);
         let one = one.ok_or(CommandError::NotFound(database, id))?;
@@ -233,15 +228,7 @@ impl Catalog {
             Phase::Paused => State::Paused,
             _ => State::Running,
         };
-        if self.writer(database).is_some() && !self.is_exchanged(database) {
-            self.appoint(database, None, false, facts.nonce);
-        }
         Ok(())
-    }
-
-    fn is_exchanged(&self, database: u32) -> bool {
-        self.active_in(database)
-            .any(|one| one.terms.direction == Direction::Both)
     }
 
     fn switch_over(
@@ -260,16 +247,21 @@ impl Catalog {
             if !self.is_exchanged(database) {
                 refuse!("database {database} has no duplication in both directions; add one first");
             }
-            if !is_forced && let Some(obstacle) = self.switchover_obstacle(database, facts) {
+            let is_known =
+                name == self.name || self.co_writers(database).iter().any(|node| node.0 == name);
+            if !is_forced
+                && (is_known || self.shares(database, name))
+                && let Some(obstacle) = self.switchover_obstacle(database, facts)
+            {
                 return Err(CommandError::NotNow(obstacle));
             }
-            if name != self.name && !self.co_writers(database).iter().any(|node| node.0 == name) {
+            if !is_known {
                 refuse!(
                     "{name} does not exchange database {database} with this cluster; see DUP LIST"
                 );
             }
         }
-        self.appoint(database, cluster, is_forced, facts.nonce);
+        self.appoint(database, cluster, is_forced, facts);
         Ok(())
     }
 }

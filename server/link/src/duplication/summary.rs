@@ -12,17 +12,34 @@ pub struct Summary {
     pub name: String,
     /// Rises with each change. The highest version is valid.
     pub version: u64,
+    /// Random number that tells it from another cluster with the same name.
+    pub(super) identity: u64,
     /// Server ids of its groups.
     pub(super) groups: BTreeSet<u32>,
-    /// Why it could not complete a switchover now.
+    /// Names an instance that is missing.
     pub(super) obstacle: Option<String>,
     /// Databases that are or were duplicated.
     pub(super) databases: BTreeMap<u32, DatabaseSummary>,
 }
 
+impl Summary {
+    pub(super) fn definitions(&self) -> impl Iterator<Item = &Definition> {
+        let edges = self.databases.values().flat_map(|one| &one.edges);
+        edges.map(|edge| &edge.definition)
+    }
+
+    /// Returns the clusters that it has duplications with.
+    pub(super) fn neighbours(&self) -> BTreeSet<&str> {
+        let active = self.definitions().filter(|one| one.state != State::Removed);
+        active.map(|one| one.terms.remote.as_str()).collect()
+    }
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DatabaseSummary {
     pub(super) edges: Vec<Edge>,
+    /// Names a duplication that does not stream.
+    pub(super) interruption: Option<String>,
     /// Groups of other clusters that all instances of this cluster count as members.
     pub(super) members: BTreeSet<u32>,
     pub(super) appointment: Option<Appointment>,
@@ -51,9 +68,9 @@ pub(super) struct Definition {
     pub(super) id: u64,
     pub(super) terms: Terms,
     pub(super) state: State,
-    /// Whether the database had keys, or records of other clusters, when the duplication was added.
+    /// Whether the database had keys, or records of other clusters, when the other side was added.
     pub(super) had_data: bool,
-    /// Contents of the database at that time. The log after it is reserved.
+    /// Contents of the database when this side was added. The log after it is reserved.
     pub(super) start: Place,
 }
 
@@ -67,10 +84,12 @@ pub(super) enum State {
 }
 
 /// Identifies and orders appointments. The fields are compared in order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Ticket {
+    /// Unix milliseconds of the last forced appointment up to this one. An isolated cluster may have
+    /// counted more epochs, and must still yield to a writer that was forced later.
+    pub(super) forced_ms: u64,
     pub(super) epoch: u64,
-    pub(super) is_forced: bool,
     /// Random number that decides between concurrent appointments.
     pub(super) nonce: u64,
 }

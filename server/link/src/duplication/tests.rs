@@ -2,7 +2,7 @@
 
 mod world;
 
-use super::{Command, admit};
+use super::{Command, Summary, admit};
 use crate::message::{FullMode, Message, Verdict, Welcome, WelcomeDatabase};
 use std::collections::BTreeSet;
 use tandem_merge::{Origins, VersionVector};
@@ -141,6 +141,90 @@ fn appoint(world: &mut World, at: usize, cluster: usize, is_forced: bool) -> boo
 fn open_clusters(world: &World) -> BTreeSet<usize> {
     let open = world.instances.iter().filter(|one| one.is_open());
     open.map(|one| one.cluster).collect()
+}
+
+/// Returns the chain a - b - c with the writer a, and the id of the duplication of c.
+fn chain() -> (World, u64) {
+    let mut world = World::new(&[&[1], &[2], &[3]]);
+    world.duplicate((0, 0), (1, 0), false);
+    let [_, id] = world.duplicate((1, 0), (2, 0), false);
+    world.settle();
+    assert!(appoint(&mut world, 0, 0, false));
+    world.settle();
+    (world, id)
+}
+
+#[test]
+fn a_cluster_that_leaves_and_returns_does_not_change_the_writer() {
+    let (mut world, id) = chain();
+    world
+        .run(2, Command::Change(0, id, Phase::Removed))
+        .unwrap();
+    world.settle();
+    assert_eq!(open_clusters(&world), [0, 2].into());
+    world.duplicate((1, 0), (2, 0), true);
+    world.settle();
+    assert_eq!(open_clusters(&world), [0].into());
+}
+
+#[test]
+fn no_switchover_begins_while_a_distant_cluster_is_down() {
+    let (mut world, _) = chain();
+    world.instances[2].is_master = false;
+    world.settle();
+    assert!(!appoint(&mut world, 0, 1, false));
+}
+
+#[test]
+fn the_writer_that_was_forced_last_wins() {
+    let (mut world, _) = chain();
+    assert!(appoint(&mut world, 0, 1, false) && appoint(&mut world, 0, 0, true));
+    assert!(appoint(&mut world, 1, 1, true));
+    world.settle();
+    assert_eq!(open_clusters(&world), [1].into());
+}
+
+#[test]
+fn a_name_can_be_used_again_only_in_the_place_of_its_owner() {
+    let (mut world, _) = chain();
+    let namesake = [Summary {
+        name: "a".into(),
+        version: u64::MAX,
+        ..Summary::default()
+    }];
+    for (at, is_accepted) in [(2, false), (1, true)] {
+        let facts = world.facts(at);
+        assert_eq!(
+            world.instances[at]
+                .catalog
+                .receive("a", &namesake, &facts)
+                .is_ok(),
+            is_accepted
+        );
+    }
+}
+
+#[test]
+fn a_former_gateway_learns_of_a_removal_from_the_other_cluster() {
+    let (mut world, id) = chain();
+    let outdated = world.instances[2].catalog.clone();
+    world
+        .run(2, Command::Change(0, id, Phase::Removed))
+        .unwrap();
+    world.settle();
+    world.instances[2].catalog = outdated;
+    world.pass_catalog(1, 2);
+    assert_eq!(world.instances[2].catalog.databases(), [].into());
+}
+
+#[test]
+fn keys_count_as_data_until_the_other_side_is_known() {
+    let mut world = World::new(&[&[1], &[2]]);
+    world.write(1);
+    let [id, _] = world.duplicate((0, 0), (1, 0), false);
+    world.write(0);
+    world.act(0);
+    assert!(outcome(&mut world, 0, id).1.contains("both have data"));
 }
 
 /// Demotes all masters of a group except one.

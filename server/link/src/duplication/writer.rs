@@ -46,18 +46,20 @@ impl Catalog {
         database: u32,
         writer: Option<&str>,
         is_forced: bool,
-        nonce: u64,
+        facts: &Facts,
     ) {
-        let before = self.appointments.get(&database);
-        let epoch = before.map_or(0, |one| one.ticket.epoch).saturating_add(1);
+        let mut ticket = self
+            .appointments
+            .get(&database)
+            .map_or_else(Ticket::default, |one| one.ticket);
+        (ticket.epoch, ticket.nonce) = (ticket.epoch.saturating_add(1), facts.nonce);
+        if is_forced {
+            ticket.forced_ms = facts.now_ms.max(ticket.forced_ms.saturating_add(1));
+        }
         // If all clusters write before or afterwards, there is no exclusion to preserve.
         let is_complete = is_forced || writer.is_none() || self.writer(database).is_none();
         let appointment = Appointment {
-            ticket: Ticket {
-                epoch,
-                is_forced,
-                nonce,
-            },
+            ticket,
             writer: writer.map(str::to_owned),
             opens_at: is_complete.then(Place::default),
         };
@@ -66,6 +68,21 @@ impl Catalog {
 
     /// Returns what would keep a switchover from completing, so that it is not begun.
     pub(super) fn switchover_obstacle(&self, database: u32, facts: &Facts) -> Option<String> {
+        let mut nodes = self
+            .co_writers(database)
+            .into_iter()
+            .chain([(self.name.as_str(), database)]);
+        self.interruption(database, facts).or_else(|| {
+            nodes.find_map(|node| {
+                let missing = self.summaries.get(node.0)?.obstacle.as_ref();
+                let obstacle = missing.or(self.node(node)?.interruption.as_ref())?;
+                Some(format!("in {}, {obstacle}", node.0))
+            })
+        })
+    }
+
+    /// Names an own duplication of a database that should stream in both directions and does not.
+    pub(super) fn interruption(&self, database: u32, facts: &Facts) -> Option<String> {
         let duplications = self.active_in(database);
         for one in duplications.filter(|one| one.terms.direction == Direction::Both) {
             let remote = &one.terms.remote;
@@ -78,11 +95,7 @@ impl Catalog {
                 ));
             }
         }
-        let others = self.co_writers(database).into_iter().map(|node| node.0);
-        others.chain([self.name.as_str()]).find_map(|cluster| {
-            let obstacle = self.summaries.get(cluster)?.obstacle.as_ref()?;
-            Some(format!("in {cluster}, {obstacle}"))
-        })
+        None
     }
 
     /// Adopts the appointments of other clusters, and completes one that names this cluster.

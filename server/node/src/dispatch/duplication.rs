@@ -4,10 +4,13 @@ use super::failure::refuse;
 use super::flow::Flow;
 use crate::config::is_host;
 use crate::links::Gateway;
+use crate::server::Server;
+use crate::session::Session;
 use serde_json::json;
 use std::str::FromStr;
 use std::sync::Arc;
 use tandem_link::duplication::{Command, CommandError, Key, Remote};
+use tandem_proto::command::CommandId;
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_proto::status::duplication::{Direction, DuplicationStatus, Phase, Terms};
 
@@ -51,6 +54,26 @@ pub(super) fn run(gateway: &Arc<Gateway>, args: &[&[u8]], reply: &mut Reply<'_>)
     Flow::Next
 }
 
+/// Refuses a write command in a database that another cluster writes, even if it would change nothing.
+/// Commands that may write to another database are left to the store, which has the last word.
+#[cold]
+pub(super) fn refuses_write(
+    server: &Server,
+    session: &Session,
+    id: CommandId,
+    reply: &mut Reply<'_>,
+) -> bool {
+    if session.transaction.is_some() || id == CommandId::Copy {
+        return false;
+    }
+    let database = server.instance.store.get(session.database);
+    database.is_some_and(|one| {
+        one.check_open()
+            .inspect_err(|error| refuse(error, reply))
+            .is_err()
+    })
+}
+
 fn change(gateway: Arc<Gateway>, command: Command) -> Flow {
     Flow::Elsewhere(Box::pin(async move {
         let mut bytes = Vec::new();
@@ -85,6 +108,8 @@ fn overview(one: &DuplicationStatus) -> String {
         "create_time": one.id,
         "confirmed_decree": confirmed(one),
         "decree_gap": one.pending,
+        "needs_copy": one.needs_copy,
+        "writer": one.writer,
         "reason": one.reason,
     })
     .to_string()
@@ -154,9 +179,9 @@ impl Words<'_> {
         let mut remote = Remote::default();
         while self.take("key") {
             let key = Key::parse(&self.value::<String>()?);
-            remote
-                .keys
-                .push(key.ok_or("a key has 64 random hex digits, as from `openssl rand -hex 32`")?);
+            remote.keys.push(key.ok_or(
+                "a key has 64 random hex digits in lower case, as from `openssl rand -hex 32`",
+            )?);
         }
         while self.take("dial") {
             let (host, port): (String, u16) = (self.value()?, self.value()?);

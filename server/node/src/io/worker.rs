@@ -154,7 +154,7 @@ impl Worker {
             if self.housekept.elapsed() >= HOUSEKEEPING {
                 self.housekept = Instant::now();
                 self.housekeeping();
-                if !self.server.instance.is_writable() {
+                if !self.server.instance.is_writable() || self.server.instance.catalog.is_in_use() {
                     self.refuse_waits();
                 }
             }
@@ -342,10 +342,22 @@ impl Worker {
 
     /// Replies to all blocked clients because this instance has lost the writer's role.
     fn refuse_waits(&mut self) {
+        let instance = &self.server.instance;
+        let is_hopeless = |session: &crate::session::Session| {
+            let database = instance.store.get(session.database);
+            let writes = || {
+                instance
+                    .blocked
+                    .get(session.ticket().client)
+                    .is_some_and(|one| one.spec.is_write())
+            };
+            !instance.is_writable()
+                || (database.is_some_and(|one| one.check_open().is_err()) && writes())
+        };
         let blocked = self
             .connections
             .iter()
-            .filter(|(_, one)| one.wait.is_some());
+            .filter(|(_, one)| one.wait.is_some() && is_hopeless(&one.session));
         let blocked: Vec<Ticket> = blocked.map(|(_, one)| one.session.ticket()).collect();
         for ticket in blocked {
             if self.server.instance.blocked.take(ticket.client).is_some() {

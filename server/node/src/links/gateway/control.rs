@@ -3,6 +3,7 @@
 
 use super::state::{Contact, Gateway};
 use super::tunnel::{self, Line};
+use crate::machine::uptime_ms;
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -99,6 +100,7 @@ async fn receive_reports(
         let latest = Arc::new(report.holdings);
         let contact = Contact {
             holdings: Arc::downgrade(&latest),
+            heard_ms: uptime_ms(),
             failure: String::new(),
         };
         gateway.contacts.lock().insert(remote.to_owned(), contact);

@@ -18,6 +18,8 @@ use tokio::sync::watch;
 
 /// Largest number of samples from which the lag of a duplication is computed.
 const SAMPLES_MAX: usize = 256;
+/// Age of its last report from which commands treat a cluster as disconnected.
+const REPORT_AGE_MAX_MS: u64 = 2_000;
 
 /// The duplications of an instance. It has connections only while it is the gateway of its cluster.
 #[derive(Debug)]
@@ -46,6 +48,8 @@ pub(super) struct Plan {
 pub(super) struct Contact {
     /// Its last report. The connection owns it, so it ends with the connection.
     pub(super) holdings: Weak<Holdings>,
+    /// Uptime at that report.
+    pub(super) heard_ms: u64,
     /// Why the last attempt has failed.
     pub(super) failure: String,
 }
@@ -88,7 +92,13 @@ impl Gateway {
         &self,
         command: Command,
     ) -> Result<Result<Option<u64>, CommandError>, StoreError> {
-        let facts = self.facts();
+        let mut facts = self.facts();
+        // A switchover must not begin on the word of a gateway that has just stopped answering.
+        for (name, contact) in &*self.contacts.lock() {
+            if uptime_ms() - contact.heard_ms > REPORT_AGE_MAX_MS {
+                facts.remotes.remove(name);
+            }
+        }
         let result = self.change(|catalog| catalog.execute(command, &facts))?;
         if let Some(system) = self.shared.instance.store.get(SYSTEM) {
             system.sync()?;

@@ -38,6 +38,7 @@ impl Gateway {
             match (one.phase, lost) {
                 (Phase::Paused, _) => one.reason.clear(),
                 (Phase::Init, _) | (_, None) => {}
+                (_, Some(lost)) if !self.is_on_duty() => one.reason.clone_from(&lost.reason),
                 (_, Some(lost)) => {
                     one.reason = format!("{} is not connected: {}", lost.name, lost.reason);
                 }

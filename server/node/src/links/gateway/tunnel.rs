@@ -6,8 +6,9 @@
 //! ```
 
 use super::state::Gateway;
-use crate::links::wire::{read_frame, write_bytes, write_message};
-use anyhow::{Context as _, Result, ensure};
+use crate::links::wire::{WireError, read_frame, write_bytes, write_message};
+use anyhow::{Context as _, Result, bail, ensure};
+use std::io::ErrorKind;
 use std::time::Duration;
 use tandem_link::Message;
 use tandem_link::duplication::{Flow, admit};
@@ -40,7 +41,12 @@ pub(super) async fn receive(
 ) -> Result<Vec<u8>> {
     let mut frame = Vec::new();
     let frame_max = lz4_flex::block::get_maximum_output_size(bytes_max);
-    read_frame(line, &mut frame, frame_max, timeout).await?;
+    match read_frame(line, &mut frame, frame_max, timeout).await {
+        Err(WireError::Io(error)) if error.kind() == ErrorKind::UnexpectedEof => {
+            bail!("the other side has closed the connection")
+        }
+        read => read?,
+    }
     let (size, block) = lz4_flex::block::uncompressed_size(&frame).map_err(anyhow::Error::msg)?;
     ensure!(size <= bytes_max, "a frame of {size} bytes is too large");
     lz4_flex::decompress(block, size).map_err(anyhow::Error::msg)
