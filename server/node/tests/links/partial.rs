@@ -259,7 +259,7 @@ async fn cutting_links_again_and_again_loses_and_repeats_nothing() {
         }
         let (one, other) = if random.bool() { (&a, &b) } else { (&b, &a) };
         one.links.set_peers(Vec::new()).expect("is cut off");
-        for n in 0..(random >> 32) % 50 {
+        for n in 0..random.u32(0..50) {
             one.set(0, &format!("cut{round}-{n}"), "3");
         }
         one.pair_with(other);
