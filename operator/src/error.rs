@@ -242,6 +242,8 @@ pub enum Error {
     /// A Secret has no password.
     #[error("secret `{secret}` has no key `{key}` with text in it; add it")]
     NoPassword { key: &'static str, secret: String },
+    #[error("spec.backup needs Kubernetes; remove it, and run `tandem backup` instead")]
+    BackupNeedsKubernetes,
     /// There is no Secret with the certificate of the instances.
     #[error(
         "secret `{secret}` of spec.tls does not exist; create it, for example with cert-manager"

@@ -2,6 +2,7 @@
 
 mod access;
 mod connection;
+mod endpoint;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,6 +18,7 @@ pub use access::{
     AUTHORITIES_KEY, Access, CERTIFICATE_KEY, Identity, IdentityError, PRIVATE_KEY_KEY,
 };
 pub use connection::{Connection, Failure};
+pub use endpoint::{BULK_TIMEOUT, Endpoint};
 
 /// Deadline of a connection attempt, with the password.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);

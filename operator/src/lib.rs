@@ -14,7 +14,9 @@
 #![deny(clippy::print_stderr, reason = "panics when it cannot be written")]
 
 pub mod act;
+pub mod backup;
 pub mod clock;
+pub mod compare;
 pub mod crds;
 mod duplicate;
 pub mod error;

@@ -179,6 +179,9 @@ fn new_uid() -> String {
 fn settle<K: Kind>(object: &K, timeout_factor: u64) -> Result<K::Valid, Error> {
     let mut valid = object.validate()?;
     let fleet = valid.as_mut();
+    if fleet.backup.is_some() {
+        return Err(Error::BackupNeedsKubernetes);
+    }
     let (_, refused) = server_config::separate(&fleet.config);
     if let Some(error) = refused.into_iter().next() {
         return Err(error);

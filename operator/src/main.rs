@@ -10,7 +10,7 @@ use tandem::local::Local;
 use tandem::runtime::kubernetes::{LINK_SECRET_VARIABLE, PASSWORD_VARIABLE};
 use tandem::runtime::process::enter_own_session;
 use tandem::status::Format;
-use tandem::{kinds, operator, plugin, telemetry, view};
+use tandem::{backup, compare, kinds, operator, plugin, telemetry, view};
 use tandem_hub::HubConfig;
 use tandem_node::import;
 
@@ -77,6 +77,12 @@ enum Command {
         #[arg(long, conflicts_with_all = ["host", "port", "user"])]
         print: bool,
     },
+    /// Back up a running server to a directory or an object store
+    Backup(backup::create::Options),
+    /// Restore a backup into a running server that has no data
+    Restore(backup::restore::Options),
+    /// Compare a database of two servers, also while clients write
+    Compare(compare::Options),
     /// Run the masters and replicas of a resource on this machine, with automatic failover
     Local {
         /// Manifest file
@@ -172,6 +178,13 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
             };
             let keys = import::file::send(&file, (&host, port), &credentials)?;
             view::put(&format!("imported {keys} keys\n"));
+        }
+        Command::Backup(options) => runtime()?.block_on(backup::create::run(options))?,
+        Command::Restore(options) => runtime()?.block_on(backup::restore::run(options))?,
+        Command::Compare(options) => {
+            if !runtime()?.block_on(compare::run(options))? {
+                return Ok(compare::EXIT_DIFFERENT.into());
+            }
         }
         Command::Operator(options) => {
             telemetry::to_stderr();

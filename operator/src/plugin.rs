@@ -3,16 +3,19 @@
 //! ```text
 //! args ─▶ cluster (API server) ─▶ picture ─▶ status, explain      reads
 //!                              ├▶ request ─▶ annotation, waits    failover, switchover, resync
-//!                              ├▶ tunnel ─▶ digest                  through a forwarded port
+//!                              ├▶ tunnel ─▶ digest, compare       through a forwarded port
 //!                              ├▶ volume                          deletes one that nobody uses
 //!                              ├▶ invite, dups                    other clusters
+//!                              ├▶ backup                          runs a Job
 //!                              └▶ logs
 //! ```
 //!
 //! Nothing here decides anything: what may be done is for the operator, which answers by events and status.
 
 mod args;
+mod backup;
 mod cluster;
+mod compare;
 mod digest;
 mod dups;
 mod error;
@@ -100,6 +103,9 @@ async fn carry_out(arguments: Arguments) -> Result<(), Error> {
         Verb::DeleteVolume { name, volume } => volume::run(&cluster, &name, &volume).await,
         Verb::Digest { name, timeout } => digest::run(&cluster, &name, timeout).await,
         Verb::Invite(options) => invite::run(&cluster, &options).await,
+        Verb::Backup(options) => backup::backup(&cluster, options).await,
+        Verb::Restore(options) => backup::restore(&cluster, options).await,
+        Verb::Compare(options) => compare::run(&cluster, &arguments.target, &options).await,
         Verb::Dups(options) => dups::run(&cluster, &options).await,
         Verb::Logs(wanted) => logs::run(&cluster, &wanted).await,
     }

@@ -95,6 +95,7 @@ fn wrong() -> Vec<Value> {
     let own = json!({"tandem.dev/mine": "1"});
     vec![
         json!({"serverIds": {"a": 3, "b": 3}}),
+        json!({"backup": {"keep": 1}}),
         json!({"config": {"port": "7000"}}),
         json!({"config": {"requirepass": "x"}}),
         json!({"config": {"requirepass-file": "/x"}}),

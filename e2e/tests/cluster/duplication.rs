@@ -45,6 +45,9 @@ fn two_namespaces_share_their_data_and_move_the_writer() {
     let at_tj = writers("tj", &tj).unwrap();
     let before = copies(&tj).unwrap();
 
+    let compared =
+        here.kubectl_tandem_says(&["compare", "dm", "--remote-namespace", there.namespace()]);
+    assert!(compared.unwrap().contains("database 0: 0 keys differ"));
     renew(&bj, &tj).unwrap();
     fail_over_with_a_backlog(&bj, &operators[0], &at_bj).unwrap();
     assert_eq!(at_tj.acknowledged(), 0);

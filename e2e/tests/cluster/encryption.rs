@@ -109,7 +109,7 @@ fn a_hub_relays_encrypted_writes() {
 }
 
 /// Starts a resource with a password and a certificate.
-fn start<'a, K: Deployable>(
+pub(super) fn start<'a, K: Deployable>(
     stage: &'a Stage,
     authority: &Authority,
     mut spec: Value,

@@ -9,6 +9,7 @@
 mod api;
 mod api_away;
 mod away;
+mod backup;
 mod ci;
 mod cuts;
 mod duplication;

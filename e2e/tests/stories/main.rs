@@ -11,9 +11,11 @@
 //! durability    kill -9, flipped bytes, full disks, fsync, memory: AT-66, AT-68, AT-70
 //! full_resync   interrupted and killed full resyncs: AT-65
 //! hub           more than two masters, with a hub between them
+//! backup        backups and restores: P2, P27, P33
 //! duplication   databases that are shared between clusters
 //! ```
 
+mod backup;
 mod commands;
 mod duplication;
 mod durability;

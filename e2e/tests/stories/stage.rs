@@ -1,10 +1,11 @@
 //! Setup that several stories share.
 
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
 use tandem_e2e::client::wait_for;
-use tandem_e2e::story::{Instance, Proxy, Server, ports};
+use tandem_e2e::story::{Instance, Proxy, Server, binary, ports};
 use tandem_proto::status::{LinkKind, LinkState};
 
 /// How long instances may take to become equal once the load has ended.
@@ -91,4 +92,16 @@ pub(crate) fn wait_for_value(instance: Instance, key: &str, value: &str) -> Resu
         let found: Option<String> = instance.ask(&["GET", key])?;
         Ok((found.as_deref() == Some(value)).then_some(()))
     })
+}
+
+/// Runs a subcommand of `tandem` against a server. Returns its exit code and all its output.
+pub(crate) fn tool(at: Instance, command: &str) -> Result<(i32, String)> {
+    let ended = Command::new(binary::path()?)
+        .args(command.split(' '))
+        .env("TANDEM_SERVER", at.address().to_string())
+        .output()?;
+    Ok((
+        ended.status.code().unwrap_or(-1),
+        String::from_utf8([ended.stdout, ended.stderr].concat())?,
+    ))
 }

@@ -15,8 +15,8 @@ use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
 use crate::instances::{
-    Auth, Failover, ImagePullPolicy, ReclaimPolicy, Resources, Scheduling, Services, Storage,
-    Switch, Sync, Tls, config,
+    Auth, Backup, Failover, ImagePullPolicy, ReclaimPolicy, Resources, Scheduling, Services,
+    Storage, Switch, Sync, Tls, config,
 };
 use crate::object::Object;
 
@@ -119,6 +119,10 @@ pub struct DoubleMasterSpec {
     /// Ignored by `tandem local`, which listens on the loopback interface only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<Tls>,
+
+    /// Backups to an object store or a volume. With `tandem local`, run `tandem backup` instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Backup>,
 
     /// Write safety: how many replicas must be in sync for a write to be accepted.
     #[serde(default)]

@@ -16,8 +16,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::instances::{
-    Auth, Failover, ImagePullPolicy, ReclaimPolicy, Resources, Scheduling, Service, Storage,
-    Switch, Sync, Tls, config,
+    Auth, Backup, Failover, ImagePullPolicy, ReclaimPolicy, Resources, Scheduling, Service,
+    Storage, Switch, Sync, Tls, config,
 };
 use crate::object::Object;
 
@@ -125,6 +125,10 @@ pub struct HubClusterSpec {
     /// Ignored by `tandem local`, which listens on the loopback interface only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<Tls>,
+
+    /// Backups to an object store or a volume. With `tandem local`, run `tandem backup` instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Backup>,
 
     /// Write safety: how many replicas must be in sync for a write to be accepted.
     #[serde(default)]

@@ -1,6 +1,7 @@
 //! Parts of the specification and status that all kinds of resources share.
 
 mod auth;
+mod backup;
 pub mod config;
 mod failover;
 mod image;
@@ -13,6 +14,7 @@ mod switch;
 mod tls;
 
 pub use auth::{Auth, is_secured, link_secret_name, secret_name};
+pub use backup::Backup;
 pub use config::{LIVE_KEYS, LiveKey, OPERATOR_KEYS, START_KEYS, live_key, user_keys};
 pub use failover::{Failover, Sync};
 pub use image::ImagePullPolicy;

@@ -7,6 +7,8 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use tandem_api::GroupName;
 use tandem_plan::duplication::{Invitation, check_cluster_name};
 
+use crate::backup::restore::Selection;
+
 /// Inspect and control Tandem resources
 #[derive(Debug, Parser)]
 #[command(name = "kubectl tandem", bin_name = "kubectl tandem", version)]
@@ -92,6 +94,62 @@ pub enum Verb {
     Invite(Box<Invite>),
     /// List the duplicated databases in the namespace
     Dups(Dups),
+    /// Compare the databases that a resource shares with another cluster, also while clients write
+    Compare(Compare),
+    /// Take a backup now, or list the backups
+    Backup(Backup),
+    /// Restore a backup into a resource that has no data
+    Restore(Restore),
+}
+
+/// Arguments of `compare`.
+#[derive(Debug, Clone, Args)]
+pub struct Compare {
+    /// Name of the resource
+    pub name: String,
+    /// Kubeconfig context of the other cluster [default: the same]
+    #[arg(long, value_name = "CONTEXT")]
+    pub remote_context: Option<String>,
+    /// Namespace of the other resource [default: the same]
+    #[arg(long, value_name = "NAMESPACE")]
+    pub remote_namespace: Option<String>,
+    /// Name of the other resource [default: the same]
+    #[arg(long, value_name = "NAME")]
+    pub remote_resource: Option<String>,
+    /// Time to wait for a cluster that is behind
+    #[arg(long, default_value = "15s", value_parser = seconds)]
+    pub timeout: Duration,
+}
+
+/// Arguments of `backup`.
+#[derive(Debug, Clone, Args)]
+pub struct Backup {
+    /// Name of the resource
+    pub name: String,
+    /// List the backups instead of taking one
+    #[arg(long)]
+    pub list: bool,
+    /// Location to list [default: that of spec.backup]
+    #[arg(long, value_name = "URL", requires = "list")]
+    pub from: Option<String>,
+    /// Time to wait for completion
+    #[arg(long, default_value = "60m", value_parser = seconds)]
+    pub timeout: Duration,
+}
+
+/// Arguments of `restore`.
+#[derive(Debug, Clone, Args)]
+pub struct Restore {
+    /// Name of the resource
+    pub name: String,
+    /// Location of the backups [default: that of spec.backup]
+    #[arg(long, value_name = "URL")]
+    pub from: Option<String>,
+    #[command(flatten)]
+    pub selection: Selection,
+    /// Time to wait for completion
+    #[arg(long, default_value = "60m", value_parser = seconds)]
+    pub timeout: Duration,
 }
 
 /// Arguments of `invite`.

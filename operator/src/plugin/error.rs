@@ -80,6 +80,14 @@ pub(super) enum Error {
         #[source]
         source: IdentityError,
     },
+    #[error("failed to compare the clusters")]
+    Compare(#[source] Box<dyn std::error::Error + Send + Sync>),
+    #[error("the clusters hold different data")]
+    KeysDiffer,
+    #[error("job/{0} has failed")]
+    JobFailed(String),
+    #[error("job/{0} has not finished yet, and continues")]
+    JobRuns(String),
     /// Data differ.
     #[error("the instances hold different data: {0}")]
     Different(String),
@@ -142,6 +150,13 @@ impl Error {
                 "keep the output and the logs of these instances; then `kubectl tandem resync` makes one \
                  of them take the state of its source"
             }
+            Self::Compare(_) => "`kubectl tandem dups` shows the state of the duplication",
+            Self::KeysDiffer => {
+                "keep the logs of both; write the correct value of each key again, which replaces it in both"
+            }
+            Self::JobFailed(_) | Self::JobRuns(_) => {
+                "`kubectl describe pods -l app.kubernetes.io/name=tandem-backup` shows its state"
+            }
             Self::Refused(_) => "`kubectl tandem explain` shows why",
             Self::Runtime(_) | Self::Manifest(_) | Self::Json(_) | Self::Yaml(_) => return None,
         };
@@ -150,8 +165,8 @@ impl Error {
 
     pub(super) fn exit_code(&self) -> u8 {
         match self {
-            Self::Different(_) => 3,
-            Self::Deadline { .. } => 4,
+            Self::Different(_) | Self::KeysDiffer => crate::compare::EXIT_DIFFERENT,
+            Self::Deadline { .. } | Self::JobRuns(_) => 4,
             _ => 1,
         }
     }

@@ -22,7 +22,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// A forwarded connection to an instance.
 pub(super) struct Tunnel {
     instance: String,
-    connection: Connection,
+    pub(super) connection: Connection,
     /// Forwards until it is dropped.
     _forwarder: Portforwarder,
 }

@@ -28,5 +28,5 @@ pub use advance::Flow;
 pub use border::admit;
 pub use catalog::{Catalog, GroupReport, Key, Promise, Remote};
 pub use command::{Command, CommandError};
-pub use facts::{Facts, Holding, Holdings};
+pub use facts::{Facts, Holding, Holdings, Pace};
 pub use summary::Summary;

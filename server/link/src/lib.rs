@@ -33,6 +33,7 @@
 //! a session needs from its instance besides the databases.
 
 pub mod backoff;
+pub mod backup;
 pub mod clock;
 pub mod duplication;
 pub mod endpoint;

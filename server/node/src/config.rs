@@ -23,6 +23,7 @@ mod rewrite;
 mod runtime;
 mod secret;
 mod source;
+mod throttling;
 mod value;
 
 pub use address::{Address, BindAddress};
@@ -33,6 +34,7 @@ pub use output::{OutputBufferLimit, OutputBufferLimits};
 pub use runtime::{Effect, KeyRefusal, TakeKey};
 pub use secret::{LinkSecrets, Secret, is_secret};
 pub use tandem_proto::status::SERVER_ID_MAX;
+pub use throttling::{Threshold, Throttling};
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
@@ -197,6 +199,12 @@ pub struct Config {
     pub duplication_port: u16,
     /// Whether this instance may be connected with other clusters.
     pub duplication_enabled: bool,
+    /// Limits for write commands per second.
+    pub write_throttling: Throttling,
+    /// Limits for their bytes per second.
+    pub write_throttling_by_size: Throttling,
+    /// Limits for read commands per second.
+    pub read_throttling: Throttling,
     /// Whether to continue without the contents of damaged files.
     pub accept_damaged_data: bool,
 
@@ -225,6 +233,7 @@ pub struct Config {
 }
 
 impl Default for Config {
+    #[expect(clippy::too_many_lines, reason = "one line for each setting")]
     fn default() -> Self {
         Self {
             port: 6379,
@@ -303,6 +312,9 @@ impl Default for Config {
             on_lost_place: OnLostPlace::Report,
             duplication_port: 0,
             duplication_enabled: true,
+            write_throttling: Throttling::default(),
+            write_throttling_by_size: Throttling::default(),
+            read_throttling: Throttling::default(),
             accept_damaged_data: false,
             hz: 10,
             busy_reply_threshold: Duration::from_secs(5),

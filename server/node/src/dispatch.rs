@@ -14,6 +14,7 @@ mod admin;
 mod ahead;
 mod atomic;
 mod blocking;
+mod bulk;
 mod caching;
 mod client;
 mod compile;
@@ -33,6 +34,7 @@ mod pubsub;
 mod replication;
 mod saving;
 mod scripting;
+mod throttled;
 mod transaction;
 mod waiters;
 mod waiting;
@@ -49,6 +51,7 @@ use failure::refuse;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tandem_proto::command::{
     CommandId, CommandSpec, Flags, Named, refuse_arity, refuse_subcommand, refuse_unknown,
 };
@@ -79,6 +82,10 @@ pub fn run(
         Admission::Postponed => {
             session.postpone_command();
             return Flow::Later;
+        }
+        Admission::Delayed(wait) => {
+            session.postpone_command();
+            return Flow::After(wait);
         }
         Admission::Refused => {
             if spec.is_some_and(|spec| spec.id == CommandId::Exec) {
@@ -143,6 +150,8 @@ enum Admission {
     Refused,
     /// To be repeated after the end of a pause.
     Postponed,
+    /// To be repeated after this time.
+    Delayed(Duration),
     /// Rejected because there are too many clients. The connection is closed.
     Full,
 }
@@ -173,6 +182,16 @@ fn admit(
     }
     if refuse_subcommand(spec, args, reply) {
         return Admission::Refused;
+    }
+    if (server.rate_limits.is_active() || session.penalty.is_some()) && session.login.is_valid() {
+        match throttled::check(server, session, spec, args, turn) {
+            Ok(None) => {}
+            Ok(Some(wait)) => return Admission::Delayed(wait),
+            Err(reason) => {
+                reply.error(reason);
+                return Admission::Refused;
+            }
+        }
     }
     if server.scripts.is_busy() && !scripting::runs_while_busy(spec.id, args) {
         let is_function = server.scripts.busy().is_some_and(|busy| busy.is_function);
@@ -334,8 +353,9 @@ fn elsewhere(
         Id::Save | Id::BgSave | Id::BgRewriteAof | Id::LastSave => {
             Ok(saving::run(server, spec.id, args, reply))
         }
+        Id::Tandem if bulk::has(args[1]) => Ok(bulk::run(server, session, args)),
         Id::SlaveOf | Id::ReplicaOf | Id::Tandem | Id::Role | Id::Failover | Id::Dup => {
-            Ok(replication::run(server, spec.id, args, reply, turn))
+            Ok(replication::run(server, spec.id, args, reply))
         }
         _ => admin::run(server, session, spec.id, args, reply, turn),
     }

@@ -140,6 +140,12 @@ fn one_or_several<'de, D: Deserializer<'de>>(file: D) -> Result<Vec<Peer>, D::Er
 }
 
 impl Meta {
+    /// Returns the server ids of all groups of this cluster.
+    pub fn groups(&self) -> std::collections::BTreeSet<u32> {
+        let others = self.members.iter().copied().chain(self.peer_ids());
+        others.chain([self.server_id]).collect()
+    }
+
     /// Adds the last life as a writer to the previous lives.
     pub(crate) fn end_life(&mut self) {
         let life = EndedLife {

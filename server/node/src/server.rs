@@ -13,6 +13,7 @@ use crate::memory;
 use crate::meta::{Peer, StoredRole};
 use crate::observers::Observers;
 use crate::pause::{Pause, Paused};
+use crate::rate_limits::RateLimits;
 use crate::scripts::Scripts;
 use crate::slowlog::Slowlog;
 use crate::stats::Stats;
@@ -58,6 +59,7 @@ pub struct Server {
     pub tracker: Arc<Tracker>,
     /// State of `CLIENT PAUSE`.
     pub pause: Pause,
+    pub(crate) rate_limits: RateLimits,
     /// State of `FAILOVER`.
     pub failover: Failover,
     /// Whether expired keys are removed (`DEBUG SET-ACTIVE-EXPIRE`).
@@ -143,6 +145,7 @@ impl Server {
             functions: Functions::default(),
             tracker: Arc::default(),
             pause: Pause::default(),
+            rate_limits: RateLimits::default(),
             failover: Failover::default(),
             sweeping: AtomicBool::new(true),
             links: std::sync::OnceLock::new(),
@@ -443,6 +446,7 @@ impl Server {
             .never
             .store(config.appendfsync == AppendFsync::No, Ordering::Relaxed);
         self.instance.users.configure(&config);
+        self.rate_limits.configure(&config);
         self.tracker.set_keys_max(config.tracking_table_max_keys);
         tuning
             .slow_us

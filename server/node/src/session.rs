@@ -3,10 +3,13 @@
 use crate::clients::{Address, Live, Place};
 use crate::io::{Inbox, Ticket};
 use crate::publication::{Subscriptions, Topic};
+use crate::rate_limits::Penalty;
 use crate::server::Server;
 use crate::tracking::{Mailbox, Tracking};
+use crate::transfer::Transfer;
 use crate::users::Account;
 use crate::writes::Writes;
+use parking_lot::Mutex;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -120,6 +123,9 @@ pub struct Session {
     pub unsent: usize,
     /// Whether the current command waits for the end of a pause.
     is_postponed: bool,
+    /// Set while the current command waits because of a rate limit.
+    pub(crate) penalty: Option<Penalty>,
+    pub(crate) transfer: Option<Arc<Mutex<Transfer>>>,
     pub last_command: Option<Named>,
     /// State for readers on other threads.
     live: Arc<Live>,
@@ -169,6 +175,8 @@ impl Session {
             buffered: 0,
             unsent: 0,
             is_postponed: false,
+            penalty: None,
+            transfer: None,
             last_command: None,
             last_at: client.live.since,
             live: client.live,
@@ -319,6 +327,7 @@ impl Session {
             watched: Vec::new(),
             subscriptions: None,
             writes: Writes::default(),
+            transfer: None,
             ..*self
         }
     }

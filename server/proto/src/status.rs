@@ -10,6 +10,12 @@ use serde::{Deserialize, Serialize};
 /// Largest server id: the number of a group fits a signed 32-bit integer everywhere.
 pub const SERVER_ID_MAX: u32 = i32::MAX as u32;
 
+/// Number of the database for functions, users and duplications. Clients cannot select it.
+pub const SYSTEM_DATABASE: u32 = 256;
+
+/// Number of parts of a database that `TANDEM SLICEDIGESTS` tells apart.
+pub const DIGEST_SLICES: usize = 4096;
+
 /// The whole answer of `TANDEM STATUS`.
 #[expect(
     clippy::struct_excessive_bools,

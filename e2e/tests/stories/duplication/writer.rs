@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use tandem_e2e::client::{Client, wait_for};
-use tandem_e2e::story::Story;
+use tandem_e2e::story::{Story, wait_until_equal};
 use tandem_proto::value::Value;
 
 use super::site::{Site, ask};
@@ -135,4 +135,44 @@ fn p22_p31_a_switchover_waits_for_every_instance_of_the_old_writer() -> Result<(
 
     east.run(&format!("DUP REMOVE 0 {}", east.status()?.id))?;
     east.run("INCR n")
+}
+
+#[test]
+fn p23_of_two_concurrent_appointments_one_holds() -> Result<()> {
+    let _story = Story::begin("P23");
+    let [east, west] = Site::two(&[])?;
+    east.duplicate(&west, "")?;
+    west.line.delay(Duration::from_millis(200));
+    insist(&east, "DUP WRITER 0 east")?;
+    insist(&west, "DUP WRITER 0 west")?;
+    wait_for("one writer", TIMEOUT, || {
+        ensure!(east.status()?.writer == west.status()?.writer);
+        Ok((east.run("INCR n").is_ok() != west.run("INCR n").is_ok()).then_some(()))
+    })
+}
+
+#[test]
+fn p32_a_switchover_waits_for_a_former_master_that_clients_still_reach() -> Result<()> {
+    let _story = Story::begin("P32");
+    let [mut east, west] = Site::two(&[])?;
+    let mut other = replica_of(east.master.port(), &[])?;
+    begin(&east, &west)?;
+    wait_until_equal(&[east.at(), other.instance()], TIMEOUT)?;
+    east.run("CONFIG SET duplication-enabled no")?;
+    west.wait_for_reason("not connected")?;
+    std::mem::swap(&mut east.master, &mut other);
+    east.run("REPLICAOF NO ONE")?;
+    let name = format!("127.0.0.1:{} is not connected", other.port());
+    east.wait_for_log()?;
+    east.refuses("DUP WRITER 0 west", &name)?;
+    ask::<()>(other.instance(), "INCR n")?;
+    west.refuses("INCR n", CLOSED)?;
+    ask::<()>(
+        other.instance(),
+        &format!("REPLICAOF 127.0.0.1 {}", east.master.port()),
+    )?;
+    insist(&east, "DUP WRITER 0 west")?;
+    insist(&west, "INCR n")?;
+    ensure!(ask::<u8>(west.at(), "GET n")? == 2);
+    Ok(())
 }

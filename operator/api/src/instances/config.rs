@@ -93,7 +93,7 @@ const fn also(name: &'static str, alias: &'static str, default: &'static str) ->
 }
 
 /// Keys that apply live, besides those of the operator.
-pub const LIVE_KEYS: [LiveKey; 27] = [
+pub const LIVE_KEYS: [LiveKey; 30] = [
     live("acl-pubsub-default", "resetchannels"),
     live("acllog-max-len", "128"),
     live("appendfsync", "everysec"),
@@ -113,6 +113,7 @@ pub const LIVE_KEYS: [LiveKey; 27] = [
     live("maxmemory", "0"),
     also("min-replicas-max-lag", "min-slaves-max-lag", "10"),
     live("notify-keyspace-events", ""),
+    live("read-throttling", ""),
     also("repl-ping-replica-period", "repl-ping-slave-period", "10"),
     live("repl-timeout", "60"),
     also("replica-priority", "slave-priority", "100"),
@@ -124,6 +125,8 @@ pub const LIVE_KEYS: [LiveKey; 27] = [
     live("throttle-bytes-per-second", "0"),
     live("timeout", "0"),
     live("tracking-table-max-keys", "1000000"),
+    live("write-throttling", ""),
+    live("write-throttling-by-size", ""),
 ];
 
 /// Returns all keys that users may set, in every spelling.

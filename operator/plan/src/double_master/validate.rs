@@ -20,6 +20,7 @@ pub(super) fn validate(object: &DoubleMaster) -> Result<Fleet, InvalidSpec> {
         derived_config: BTreeMap::new(),
         auth: spec.auth.as_ref(),
         tls: spec.tls.as_ref(),
+        backup: spec.backup.as_ref(),
         sync: spec.sync,
         failover: &spec.failover,
         services: spec.services.by_suffix(),

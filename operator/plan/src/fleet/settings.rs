@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use tandem_api::instances::{
-    Auth, Failover, ReclaimPolicy, Service, Switch, Sync, Tls, link_secret_name, secret_name,
+    Auth, Backup, Failover, ReclaimPolicy, Service, Switch, Sync, Tls, link_secret_name,
+    secret_name,
 };
 use tandem_api::{Object, ResourceName};
 
@@ -20,6 +21,7 @@ pub(crate) struct Settings<'a> {
     pub(crate) derived_config: BTreeMap<&'static str, String>,
     pub(crate) auth: Option<&'a Auth>,
     pub(crate) tls: Option<&'a Tls>,
+    pub(crate) backup: Option<&'a Backup>,
     pub(crate) sync: Sync,
     pub(crate) failover: &'a Failover,
     pub(crate) services: BTreeMap<String, Service>,
@@ -44,6 +46,7 @@ impl Settings<'_> {
             mut derived_config,
             auth,
             tls,
+            backup,
             sync,
             failover,
             services,
@@ -91,6 +94,7 @@ impl Settings<'_> {
             link_secret: link_secret_name(meta),
             users_secret: users.cloned(),
             tls: tls.cloned(),
+            backup: backup.cloned(),
             timing,
             services,
             has_budgets: pdb.enabled,

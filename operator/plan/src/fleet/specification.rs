@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use tandem_api::duplication::DuplicationSpec;
 use tandem_api::instances::{
-    ImagePullPolicy, LIVE_KEYS, ReclaimPolicy, Resources, Scheduling, Service, Storage, Tls,
-    live_key,
+    Backup, ImagePullPolicy, LIVE_KEYS, ReclaimPolicy, Resources, Scheduling, Service, Storage,
+    Tls, live_key,
 };
 use tandem_api::{GroupName, InstanceName, ResourceName};
 
@@ -130,6 +130,8 @@ pub struct Fleet {
     pub users_secret: Option<String>,
     /// Encryption of all connections, or `None` without.
     pub tls: Option<Tls>,
+    /// Store and schedule of backups.
+    pub backup: Option<Backup>,
     /// Server configuration from other fields of the specification. It applies live.
     pub derived_config: BTreeMap<&'static str, String>,
     /// Intervals and timeouts.

@@ -60,6 +60,7 @@ pub(super) fn validate(object: &HubCluster) -> Result<Fleet, InvalidSpec> {
         derived_config: config(&spec.hub)?,
         auth: spec.auth.as_ref(),
         tls: spec.tls.as_ref(),
+        backup: spec.backup.as_ref(),
         sync: spec.sync,
         failover: &spec.failover,
         services: services(spec),

@@ -63,6 +63,11 @@ const INSTANCE: &str = "app.kubernetes.io/instance";
 /// Label that the service of the readers selects by.
 pub const READER: &str = "tandem.dev/service-ro";
 
+/// Returns the name of the `CronJob` for the backups of a resource.
+pub fn backup(resource: &str) -> String {
+    format!("{resource}-backup")
+}
+
 /// Labels of everything that belongs to a resource.
 pub fn resource_labels(resource: &ResourceName) -> BTreeMap<String, String> {
     [

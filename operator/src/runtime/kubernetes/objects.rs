@@ -1,5 +1,6 @@
 //! The desired Kubernetes objects: pure builders, one file per concern.
 
+mod backup;
 pub mod children;
 mod meta;
 mod network;

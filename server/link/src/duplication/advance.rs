@@ -210,6 +210,11 @@ impl Catalog {
             version: own.version,
             identity: self.identity,
             groups: facts.groups.clone(),
+            lives: facts
+                .lives_of(&facts.groups)
+                .map(|life| life.incarnation)
+                .collect(),
+            pace: facts.pace,
             obstacle,
             databases,
         };

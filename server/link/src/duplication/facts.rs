@@ -3,6 +3,7 @@
 use crate::reservations::Place;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use tandem_merge::Origin;
 
 /// Contents of one database of a gateway.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +19,15 @@ pub struct Holding {
 /// Contents of the databases that are in use, by number.
 pub type Holdings = BTreeMap<u32, Holding>;
 
+/// Highest rates at which a cluster wants to receive each database, per second; 0 for no limit.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pace {
+    /// Number of records.
+    pub records: u64,
+    /// Uncompressed bytes.
+    pub bytes: u64,
+}
+
 /// The state of this instance at one moment.
 #[derive(Debug, Clone, Default)]
 pub struct Facts {
@@ -31,10 +41,21 @@ pub struct Facts {
     pub groups: BTreeSet<u32>,
     /// Number of databases that clients can select.
     pub database_count: u32,
+    /// Limits for writes from other clusters.
+    pub pace: Pace,
     /// Contents of the own databases.
     pub own: Holdings,
     /// Last report of each connected cluster, by its own database numbers.
     pub remotes: BTreeMap<String, Holdings>,
+}
+
+impl Facts {
+    /// Returns the lives of these groups that have written to any own database.
+    pub(super) fn lives_of(&self, groups: &BTreeSet<u32>) -> impl Iterator<Item = Origin> {
+        let rows = self.own.values().flat_map(|one| one.applied.rows());
+        rows.map(|(life, _)| life)
+            .filter(|life| groups.contains(&life.server_id))
+    }
 }
 
 /// Returns the applied records of a database; none if it is not in use.

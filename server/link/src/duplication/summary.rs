@@ -1,5 +1,6 @@
 //! What a cluster tells other clusters about itself. It contains no addresses and no keys.
 
+use super::facts::Pace;
 use crate::reservations::Place;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +17,12 @@ pub struct Summary {
     pub(super) identity: u64,
     /// Server ids of its groups.
     pub(super) groups: BTreeSet<u32>,
+    /// Incarnations of the lives of its groups, by which other clusters recognise its backups.
+    #[serde(default)]
+    pub(super) lives: BTreeSet<u64>,
+    /// Limits for what it is sent.
+    #[serde(default)]
+    pub pace: Pace,
     /// Names an instance that is missing.
     pub(super) obstacle: Option<String>,
     /// Databases that are or were duplicated.

@@ -162,6 +162,18 @@ impl Catalog {
         }
     }
 
+    /// Whether a backup of database `saved` fits an own database. As above, records keep their database.
+    pub fn may_restore(&self, saved: u32, database: u32) -> bool {
+        let mut targets = self
+            .active_in(database)
+            .map(|one| one.terms.target)
+            .peekable();
+        match targets.peek() {
+            Some(_) => targets.any(|target| target == saved),
+            None => saved == database,
+        }
+    }
+
     /// Says that the instances of a cluster have yet to do something, and what keeps them from it.
     pub(super) fn waiting_for(&self, cluster: &str, action: &str) -> String {
         let summary = self.summaries.get(cluster);
@@ -178,13 +190,14 @@ impl Catalog {
     }
 
     /// Refuses a cluster that has a server id of this one. A group closes the lives with its own id,
-    /// so each would close those of the other. Before the first exchange, former ids count as well.
+    /// so each would close those of the other. Before the first exchange, former ids count as well,
+    /// unless they came with a backup of that cluster.
     pub(super) fn check_server_ids(&self, theirs: &Summary, facts: &Facts) -> Result<(), String> {
         let mut taken = facts.groups.clone();
         let is_new = !self.summaries.contains_key(&theirs.name);
-        if is_new {
-            let rows = facts.own.values().flat_map(|one| one.applied.rows());
-            taken.extend(rows.map(|(origin, _)| origin.server_id));
+        let lives = || facts.lives_of(&theirs.groups);
+        if is_new && !lives().any(|life| theirs.lives.contains(&life.incarnation)) {
+            taken.extend(lives().map(|life| life.server_id));
         }
         let shared = taken.intersection(&theirs.groups).next();
         shared.map_or(Ok(()), |id| Err(id_taken(*id, &theirs.name, &self.name)))

@@ -22,7 +22,7 @@ use tandem_store::resync::{Chunk, FullResync, Mode};
 use tandem_store::{Database, StoreError};
 
 /// Largest slice that is assembled from parts, in bytes.
-const CHUNK_BYTES_MAX: usize = 1 << 30;
+pub(crate) const CHUNK_BYTES_MAX: usize = 1 << 30;
 /// Interval in bytes at which the status shows the progress.
 const SHOWN_BYTES: u64 = 4 << 20;
 

@@ -209,23 +209,7 @@ impl Feed {
             Scanned::NotYet => {}
             Scanned::Chunk(chunk, packed) => {
                 self.announce(receiver, out)?;
-                let mut rest = packed.as_slice();
-                while let Some((part, more)) = rest.split_at_checked(self.sizes.part_bytes) {
-                    Message::FullPart {
-                        database: number,
-                        packed: part,
-                    }
-                    .encode(out);
-                    rest = more;
-                }
-                Message::FullSlice {
-                    database: number,
-                    first: chunk.first,
-                    last: chunk.last,
-                    vv: chunk.vv,
-                    packed: rest,
-                }
-                .encode(out);
+                self.sizes.encode_chunk(number, chunk, &packed, out);
                 if let Stage::Scan { scan, .. } = &mut self.stage {
                     scan.recycle(packed);
                 }

@@ -1,5 +1,6 @@
 //! Settings of a source's session: batch sizes, and how to run a scan.
 
+use crate::message::Message;
 use tandem_store::StoreError;
 use tandem_store::resync::{Chunk, Source};
 
@@ -36,6 +37,35 @@ pub struct BatchSizes {
     pub chunk_bytes: usize,
     /// Size in bytes above which a chunk is split into parts of that size.
     pub part_bytes: usize,
+}
+
+impl BatchSizes {
+    /// Appends the frames of a chunk.
+    pub(crate) fn encode_chunk(
+        self,
+        database: u32,
+        chunk: Chunk,
+        mut packed: &[u8],
+        out: &mut Vec<u8>,
+    ) {
+        while let Some((part, rest)) = packed.split_at_checked(self.part_bytes) {
+            Message::FullPart {
+                database,
+                packed: part,
+            }
+            .encode(out);
+            packed = rest;
+        }
+        let Chunk { first, last, vv } = chunk;
+        Message::FullSlice {
+            database,
+            first,
+            last,
+            vv,
+            packed,
+        }
+        .encode(out);
+    }
 }
 
 impl Default for BatchSizes {

@@ -281,6 +281,7 @@ fn unusual() -> Config {
         double-master-ip ::2\ndouble-master-port 7002\ndouble-master-server-id 126\n\
         requirepass-previous p\nlink-secret s\nlink-secret-previous r\nprotected-mode no\n\
         duplication-port 9122\nduplication-enabled no\n\
+        write-throttling 1K*delay*5\nwrite-throttling-by-size 1K*delay*5\nread-throttling 1K*delay*5\n\
         aclfile u\nacllog-max-len 1\nacl-pubsub-default allchannels\ntracking-table-max-keys 0\n\
         metrics-port 9121\nmetrics-bind 10.0.0.2\n\
         replica-priority 0\nreplica-serve-stale-data no\nreplica-read-only no\n\

@@ -242,7 +242,7 @@ fn ask_server(
     let (id, args) = (step.spec.id, step.args);
     match id {
         CommandId::Role => {
-            super::replication::run(server, id, args, reply, turn);
+            super::replication::run(server, id, args, reply);
         }
         CommandId::LastSave | CommandId::BgSave | CommandId::BgRewriteAof => {
             super::saving::run(server, id, args, reply);

@@ -14,7 +14,7 @@ use tandem_proto::command::CommandId;
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_proto::status::duplication::{Direction, DuplicationStatus, Phase, Terms};
 
-const USAGE: [&str; 10] = [
+const USAGE: [&str; 11] = [
     "CLUSTER name",
     "REMOTE name KEY hex [KEY hex] [DIAL host port]...",
     "FORGET name",
@@ -23,6 +23,7 @@ const USAGE: [&str; 10] = [
     "PAUSE db id",
     "REMOVE db id",
     "WRITER db cluster|ANY [FORCE]",
+    "FAILMODE db id slow",
     "LIST",
     "DETAIL db id",
 ];
@@ -31,23 +32,29 @@ enum Request {
     Change(Command),
     List,
     Detail(u32, u64),
+    FailMode(u32, u64),
     Help,
 }
 
 pub(super) fn run(gateway: &Arc<Gateway>, args: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
     let all = || gateway.status().unwrap_or_default().duplications;
+    let find = |database, id| {
+        let found = all()
+            .into_iter()
+            .find(|one| (one.terms.database, one.id) == (database, id));
+        found.ok_or(CommandError::NotFound(database, id))
+    };
     match Words(args[2..].iter()).request(&String::from_utf8_lossy(args[1]).to_uppercase()) {
         Ok(Request::Change(command)) => return change(Arc::clone(gateway), command),
         Ok(Request::List) => lines(&all().iter().map(overview).collect::<Vec<_>>(), reply),
-        Ok(Request::Detail(database, id)) => {
-            match all()
-                .iter()
-                .find(|one| (one.terms.database, one.id) == (database, id))
-            {
-                Some(one) => reply.bulk(detail(one).as_bytes()),
-                None => reply.error_display(CommandError::NotFound(database, id)),
-            }
-        }
+        Ok(Request::Detail(database, id)) => match find(database, id) {
+            Ok(one) => reply.bulk(detail(&one).as_bytes()),
+            Err(error) => reply.error_display(error),
+        },
+        Ok(Request::FailMode(database, id)) => match find(database, id) {
+            Ok(_) => reply.ok(),
+            Err(error) => reply.error_display(error),
+        },
         Ok(Request::Help) => lines(&USAGE, reply),
         Err(text) => reply.error_display(format_args!("ERR {text}")),
     }
@@ -138,6 +145,8 @@ struct Words<'a>(std::slice::Iter<'a, &'a [u8]>);
 
 type Parsed<T> = Result<T, &'static str>;
 
+const NEVER_SKIPS: &str =
+    "records are never skipped: after a damaged log, the data is merged automatically";
 const SYNTAX: &str = "syntax error";
 
 impl Words<'_> {
@@ -155,6 +164,10 @@ impl Words<'_> {
             "HELP" => return Ok(Request::Help),
             "LIST" => return Ok(Request::List),
             "DETAIL" => return Ok(Request::Detail(self.value()?, self.value()?)),
+            "FAILMODE" => {
+                let request = Request::FailMode(self.value()?, self.value()?);
+                return self.take("slow").then_some(request).ok_or(NEVER_SKIPS);
+            }
             "CLUSTER" => Command::Cluster(self.name()?),
             "REMOTE" => Command::Remote(self.name()?, self.remote()?),
             "FORGET" => Command::Forget(self.name()?),

@@ -1,7 +1,7 @@
 //! Control flow of a connection.
 
 use std::pin::Pin;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// A command that waits for content in keys.
 #[derive(Debug)]
@@ -32,6 +32,8 @@ pub enum Flow {
     Abort,
     /// Repeats the command after the end of a pause. It had no effect so far.
     Later,
+    /// Repeats the command after this time. It had no effect so far.
+    After(Duration),
 }
 
 impl std::fmt::Debug for Flow {
@@ -44,6 +46,7 @@ impl std::fmt::Debug for Flow {
             Self::Blocked(_) => "Blocked",
             Self::Abort => "Abort",
             Self::Later => "Later",
+            Self::After(_) => "After",
         })
     }
 }

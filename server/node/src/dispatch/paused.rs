@@ -36,7 +36,12 @@ pub(super) fn has_to_wait(
 }
 
 /// Whether a command writes or publishes. A script does unless it says that it does not.
-fn writes(server: &Server, spec: &'static CommandSpec, args: &[&[u8]], turn: &mut Turn) -> bool {
+pub(super) fn writes(
+    server: &Server,
+    spec: &'static CommandSpec,
+    args: &[&[u8]],
+    turn: &mut Turn,
+) -> bool {
     use CommandId::{Eval, EvalSha, FCall, PfCount, Publish, SPublish};
     match spec.id {
         // `PFCOUNT` waits as in Redis, where it can write.

@@ -7,7 +7,7 @@ use crate::import::control::Control;
 use crate::import::error::ImportError;
 use crate::import::state::Phase;
 use crate::info;
-use crate::io::{Message, Turn};
+use crate::io::Message;
 use crate::links::Links;
 use crate::meta::{Peer, StoredRole, Target};
 use crate::removal;
@@ -25,7 +25,6 @@ pub(super) fn run(
     id: CommandId,
     args: &[&[u8]],
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
 ) -> Flow {
     let Some(links) = server.links() else {
         reply.error("LOADING links are not up yet; try again");
@@ -33,7 +32,7 @@ pub(super) fn run(
     };
     match id {
         CommandId::Role => role(server, links, reply),
-        CommandId::Tandem => return tandem(server, links, args, reply, turn),
+        CommandId::Tandem => return tandem(server, links, args, reply),
         CommandId::Dup => return duplication::run(links.gateway(), args, reply),
         CommandId::Failover => failover(server, args, reply),
         _ => {
@@ -207,13 +206,7 @@ fn slaveof(server: &Arc<Server>, links: &Links, args: &[&[u8]], reply: &mut Repl
     }
 }
 
-fn tandem(
-    server: &Arc<Server>,
-    links: &Arc<Links>,
-    args: &[&[u8]],
-    reply: &mut Reply<'_>,
-    turn: &Turn,
-) -> Flow {
+fn tandem(server: &Arc<Server>, links: &Arc<Links>, args: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
     let sub = args[1].to_ascii_lowercase();
     let number = |word: &[u8]| parse_i64(word).and_then(|n| u64::try_from(n).ok());
     match (sub.as_slice(), &args[2..]) {
@@ -283,19 +276,8 @@ fn tandem(
             server.send_all(&|| Message::Disconnect);
             reply.ok();
         }
-        (b"digest", words) => {
-            let chosen = words.first().and_then(|word| number(word)).unwrap_or(0) as u32;
-            let Some(database) = server.instance.store.get(chosen) else {
-                reply.bulk(format!("{:032x}", 0).as_bytes());
-                return Flow::Next;
-            };
-            match database.digest(turn.now) {
-                Ok((digest, _)) => reply.bulk(format!("{digest:032x}").as_bytes()),
-                Err(error) => reply.error_display(format_args!("ERR {error}")),
-            }
-        }
         _ => reply.error(
-            "ERR unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, RESYNC, INSTANCES, DISCONNECT, DIGEST, IMPORT",
+            "ERR unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, RESYNC, INSTANCES, DISCONNECT, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, RESTORE, IMPORT",
         ),
     }
     Flow::Next

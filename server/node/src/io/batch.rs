@@ -83,9 +83,18 @@ impl Batch {
                 connection.hold = Hold::Paused;
                 return false;
             }
+            if let Flow::After(wait) = flow {
+                connection.hold = Hold::Elsewhere;
+                let timer = async move {
+                    tokio::time::sleep(wait).await;
+                    Vec::new()
+                };
+                server.run_elsewhere(Box::pin(timer), ticket, Arc::clone(inbox));
+                return false;
+            }
             connection.consume(command.length);
             match flow {
-                Flow::Next | Flow::Later => {}
+                Flow::Next | Flow::Later | Flow::After(_) => {}
                 Flow::Abort => {
                     connection.blame_output();
                     connection.abort();

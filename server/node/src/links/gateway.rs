@@ -17,6 +17,7 @@ mod status;
 mod supervise;
 mod tasks;
 mod tls;
+mod traffic;
 mod tunnel;
 
 pub(crate) use state::Gateway;

@@ -17,11 +17,16 @@ const GAUGES: [Metric<DuplicationStatus, f64>; 5] = [
 ];
 
 #[rustfmt::skip]
-const COUNTERS: [Metric<Traffic, u64>; 6] = [
+const COUNTERS: [Metric<Traffic, u64>; 11] = [
     ("shipped_records", "Records sent.", |all| all.shipped_records),
     ("read_bytes", "Bytes of data sent, before compression.", |all| all.read_bytes),
     ("shipped_bytes", "Bytes of data sent, after compression.", |all| all.shipped_bytes),
     ("received_records", "Records received.", |all| all.received_records),
+    ("received_puts", "Records received that write one key or element.", |all| all.puts),
+    ("received_multi_puts", "Records received that write several.", |all| all.multi_puts),
+    ("received_removes", "Records received that remove one key or element.", |all| all.removes),
+    ("received_multi_removes", "Records received that remove several.", |all| all.multi_removes),
+    ("lagging_records", "Records sent more than 10 seconds after they were written.", |all| all.lagging_records),
     ("copies", "Full copies begun, in either direction.", |all| all.copies),
     ("failed_sessions", "Sessions that have ended with an error.", |all| all.failures),
 ];

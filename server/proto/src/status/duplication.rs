@@ -168,6 +168,7 @@ pub struct WriterStatus {
 
 /// Statistics of a duplication since the process started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Traffic {
     /// Records sent.
     pub shipped_records: u64,
@@ -177,6 +178,16 @@ pub struct Traffic {
     pub shipped_bytes: u64,
     /// Records received.
     pub received_records: u64,
+    /// Records received that write one element or key.
+    pub puts: u64,
+    /// Records received that write several.
+    pub multi_puts: u64,
+    /// Records received that remove one element or key.
+    pub removes: u64,
+    /// Records received that remove several.
+    pub multi_removes: u64,
+    /// Records sent more than 10 seconds after they were written.
+    pub lagging_records: u64,
     /// Full copies that have begun, in either direction.
     pub copies: u64,
     /// Connections that have failed.

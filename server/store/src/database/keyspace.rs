@@ -115,6 +115,25 @@ impl Database {
         })?;
         Ok((sum, keys))
     }
+
+    /// Calls `each` with the name and digest of the visible keys in one of the `SHARDS * SLICES` slices.
+    pub fn digest_slice(
+        &self,
+        slice: usize,
+        now: Stamp,
+        mut each: impl FnMut(&[u8], u128),
+    ) -> Result<(), StoreError> {
+        let origins = self.commit().history.origins.clone();
+        let visit = |_, object: &Object| {
+            if let Some(digest) = digest_object(object, now, &origins) {
+                each(object.key(), digest);
+            }
+            true
+        };
+        self.cells
+            .visit_slice((slice / SLICES, slice % SLICES), 0, |_| {}, visit)?;
+        Ok(())
+    }
 }
 
 fn digest_object(object: &Object, now: Stamp, origins: &Origins) -> Option<u128> {

@@ -45,7 +45,9 @@ impl Database {
             if pinned || next.base > self.replay_from() || !is_begun {
                 break;
             }
+            // A scan needs the log since its beginning, and a backup has no reservation.
             let spare = next.base <= horizon
+                && self.scans.load(Ordering::Acquire) == 0
                 && (segments.len() > keep.segments_min || self.is_old(&segments, keep)?);
             if !(spare || over) {
                 break;

@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 
 use k8s_openapi::Resource as _;
+use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
@@ -19,7 +20,7 @@ use super::super::difference::{Entries, Tie, content, metadata, take_away_unstat
 use super::super::names::{self, POD, ROLE_PRIMARY, ROLE_REPLICA, selector};
 use super::super::wanted::Wanted;
 use super::meta::meta;
-use super::{network, service};
+use super::{backup, network, service};
 
 /// A desired object.
 #[derive(Debug, Clone, PartialEq)]
@@ -73,12 +74,13 @@ impl Child {
 }
 
 /// The kinds of the objects below.
-pub const KINDS: [&str; 5] = [
+pub const KINDS: [&str; 6] = [
     ServiceAccount::KIND,
     ConfigMap::KIND,
     Service::KIND,
     PodDisruptionBudget::KIND,
     NetworkPolicy::KIND,
+    CronJob::KIND,
 ];
 
 /// Returns all desired objects in the order of creation.
@@ -96,6 +98,7 @@ pub fn children(wanted: &Wanted) -> Vec<Child> {
     for suffix in wanted.valid.service_suffixes() {
         all.push(child(&service::pointed(wanted, suffix)));
     }
+    all.extend(backup::schedule(wanted).iter().map(child));
     if wanted.valid.has_budgets {
         all.extend(budgets(wanted).iter().map(child));
     }

@@ -35,7 +35,7 @@ const USER: i64 = 65532;
 const DATA: &str = "/data";
 const CONFIG: &str = "/etc/tandem";
 /// Mount path of the Secret of `spec.tls`. The kubelet renews the files, and the server reads them again.
-const CERTIFICATE: &str = "/etc/tandem-tls";
+pub(super) const CERTIFICATE: &str = "/etc/tandem-tls";
 /// Mount point of the Secret of `spec.auth.usersSecretName`, which is renewed in the same way.
 const USERS: &str = "/etc/tandem-users";
 const USERS_KEY: &str = "users.acl";
@@ -153,18 +153,7 @@ pub fn pod(wanted: &Wanted, instance: &DesiredInstance) -> Pod {
             enable_service_links: Some(false),
             restart_policy: Some("Always".into()),
             termination_grace_period_seconds: Some(template.termination_grace_seconds.into()),
-            security_context: Some(PodSecurityContext {
-                run_as_non_root: Some(true),
-                run_as_user: Some(USER),
-                run_as_group: Some(USER),
-                fs_group: Some(USER),
-                fs_group_change_policy: Some("OnRootMismatch".into()),
-                seccomp_profile: Some(SeccompProfile {
-                    type_: "RuntimeDefault".into(),
-                    ..SeccompProfile::default()
-                }),
-                ..PodSecurityContext::default()
-            }),
+            security_context: Some(pod_security()),
             ..PodSpec::default()
         }),
         ..Pod::default()
@@ -242,16 +231,35 @@ fn container(wanted: &Wanted, template: &Template, instance: &DesiredInstance) -
             }),
             ..Lifecycle::default()
         }),
-        security_context: Some(SecurityContext {
-            allow_privilege_escalation: Some(false),
-            read_only_root_filesystem: Some(true),
-            capabilities: Some(Capabilities {
-                drop: Some(vec!["ALL".into()]),
-                ..Capabilities::default()
-            }),
-            ..SecurityContext::default()
-        }),
+        security_context: Some(container_security()),
         ..Container::default()
+    }
+}
+
+pub(super) fn pod_security() -> PodSecurityContext {
+    PodSecurityContext {
+        run_as_non_root: Some(true),
+        run_as_user: Some(USER),
+        run_as_group: Some(USER),
+        fs_group: Some(USER),
+        fs_group_change_policy: Some("OnRootMismatch".into()),
+        seccomp_profile: Some(SeccompProfile {
+            type_: "RuntimeDefault".into(),
+            ..SeccompProfile::default()
+        }),
+        ..PodSecurityContext::default()
+    }
+}
+
+pub(super) fn container_security() -> SecurityContext {
+    SecurityContext {
+        allow_privilege_escalation: Some(false),
+        read_only_root_filesystem: Some(true),
+        capabilities: Some(Capabilities {
+            drop: Some(vec!["ALL".into()]),
+            ..Capabilities::default()
+        }),
+        ..SecurityContext::default()
     }
 }
 
@@ -338,7 +346,7 @@ fn encryption(tls: &Tls) -> [(&'static str, String); 6] {
 }
 
 /// The secrets of an instance, as variables.
-fn secrets(wanted: &Wanted) -> Option<Vec<EnvVar>> {
+pub(super) fn secrets(wanted: &Wanted) -> Option<Vec<EnvVar>> {
     let (password, link) = (&wanted.valid.secret_name, &wanted.valid.link_secret);
     let variables: Vec<EnvVar> = [
         (PASSWORD_VARIABLE, password, PASSWORD_KEY),
@@ -364,8 +372,8 @@ fn secrets(wanted: &Wanted) -> Option<Vec<EnvVar>> {
     (!variables.is_empty()).then_some(variables)
 }
 
-fn volumes(wanted: &Wanted, instance: &DesiredInstance) -> Vec<Volume> {
-    let secret = |name: &str, secret: &str| Volume {
+pub(super) fn secret_volume(name: &str, secret: &str) -> Volume {
+    Volume {
         name: name.into(),
         secret: Some(SecretVolumeSource {
             secret_name: Some(secret.into()),
@@ -373,10 +381,19 @@ fn volumes(wanted: &Wanted, instance: &DesiredInstance) -> Vec<Volume> {
             ..SecretVolumeSource::default()
         }),
         ..Volume::default()
-    };
+    }
+}
+
+fn volumes(wanted: &Wanted, instance: &DesiredInstance) -> Vec<Volume> {
     let valid = &wanted.valid;
-    let tls = valid.tls.iter().map(|tls| secret("tls", &tls.secret_name));
-    let users = valid.users_secret.iter().map(|name| secret("users", name));
+    let tls = valid
+        .tls
+        .iter()
+        .map(|tls| secret_volume("tls", &tls.secret_name));
+    let users = valid
+        .users_secret
+        .iter()
+        .map(|name| secret_volume("users", name));
     let volumes = [
         Volume {
             name: "data".into(),

@@ -129,6 +129,7 @@ impl World {
             .partition(|one| one.cluster == own.cluster);
         let gateways = far.iter().filter(|one| one.is_gateway());
         Facts {
+            pace: crate::duplication::Pace::default(),
             // The clocks of the instances disagree.
             now_ms: self.now + 100 * (at as u64 % 3),
             nonce: self.now.wrapping_mul(0x9e37_79b9_7f4a_7c15),

@@ -504,6 +504,27 @@ pub(in super::super) static KEYS: &[Key] = &[
         |c| show::yes_no(c.duplication_enabled)
     ),
     key!(
+        "write-throttling",
+        AtRunTime,
+        One,
+        |c, v| c.write_throttling = v.parse()?,
+        |c| c.write_throttling.to_string()
+    ),
+    key!(
+        "write-throttling-by-size",
+        AtRunTime,
+        One,
+        |c, v| c.write_throttling_by_size = v.parse()?,
+        |c| c.write_throttling_by_size.to_string()
+    ),
+    key!(
+        "read-throttling",
+        AtRunTime,
+        One,
+        |c, v| c.read_throttling = v.parse()?,
+        |c| c.read_throttling.to_string()
+    ),
+    key!(
         "on-lost-place",
         AtRunTime,
         One,

@@ -14,7 +14,7 @@ use crate::machine::now;
 use crate::meta::Target;
 use anyhow::{Context as _, Result, bail};
 use std::sync::Arc;
-use tandem_link::duplication::Flow;
+use tandem_link::duplication::{Flow, Pace};
 use tandem_link::message::{FORMAT, FRAME_BYTES_MAX};
 use tandem_link::source::{Receiver, answer_database};
 use tandem_link::{Decision, Message, SourceSession, Verdict, Welcome};
@@ -23,21 +23,38 @@ use tokio::io::DuplexStream;
 use tokio::task::block_in_place;
 
 const PIPE_BYTES: usize = 256 << 10;
+/// A slow line has to drain the pipe before the session's write times out.
+const PACED_PIPE_BYTES: usize = 4 << 10;
+/// Batches per second on a line with a limit.
+const PACED_BATCHES: u64 = 10;
 
 /// Runs a session until it fails or the plan ends it.
 pub(super) async fn run(gateway: &Gateway, flow: &Flow, line: Line) -> Result<()> {
-    let (near, far) = tokio::io::duplex(PIPE_BYTES);
+    let wanted_pace = || {
+        let catalog = gateway.shared.instance.catalog.known();
+        let theirs = catalog
+            .summaries
+            .get(&flow.remote)
+            .filter(|_| flow.is_outgoing);
+        theirs.map(|one| one.pace).unwrap_or_default()
+    };
+    let pace = wanted_pace();
+    let (near, far) = tokio::io::duplex(if pace == Pace::default() {
+        PIPE_BYTES
+    } else {
+        PACED_PIPE_BYTES
+    });
     let session = async {
         if flow.is_outgoing {
-            send(gateway, flow, near).await
+            send(gateway, flow, pace, near).await
         } else {
             receive(gateway, flow, near).await
         }
     };
-    let both = async { tokio::join!(session, tunnel::run(gateway, flow, line, far)) };
+    let both = async { tokio::join!(session, tunnel::run(gateway, flow, pace, line, far)) };
     tokio::select! {
         (session, tunnel) = both => tunnel.and(session),
-        () = gateway.until(|plan| !plan.flows.contains(flow)) => Ok(()),
+        () = gateway.until(|plan| !plan.flows.contains(flow) || wanted_pace() != pace) => Ok(()),
     }
 }
 
@@ -58,8 +75,16 @@ pub(super) fn note_failure(gateway: &Gateway, flow: &Flow, error: &anyhow::Error
     });
 }
 
-async fn send(gateway: &Gateway, flow: &Flow, mut pipe: DuplexStream) -> Result<()> {
-    let (shared, settings) = (&gateway.shared, gateway.shared.settings());
+async fn send(gateway: &Gateway, flow: &Flow, pace: Pace, mut pipe: DuplexStream) -> Result<()> {
+    let (shared, mut settings) = (&gateway.shared, gateway.shared.settings());
+    let sizes = &mut settings.source.sizes;
+    if pace.records > 0 {
+        sizes.records = sizes.records.min(pace.records.div_ceil(PACED_BATCHES));
+    }
+    if pace.bytes > 0 {
+        sizes.bytes = sizes.bytes.min(pace.bytes.div_ceil(PACED_BATCHES) as usize);
+        sizes.part_bytes = sizes.bytes;
+    }
     let (store, meta) = (&shared.instance.store, shared.instance.meta());
     let mut buffer = Vec::new();
     read_frame(&mut pipe, &mut buffer, FRAME_BYTES_MAX, settings.timeout).await?;
@@ -115,7 +140,8 @@ async fn send(gateway: &Gateway, flow: &Flow, mut pipe: DuplexStream) -> Result<
 async fn receive(gateway: &Gateway, flow: &Flow, mut pipe: DuplexStream) -> Result<()> {
     let (shared, settings) = (&gateway.shared, gateway.shared.settings());
     block_in_place(|| shared.instance.store.database(flow.database))?;
-    let mut hello = hello(shared, &settings, FORMAT, LinkKind::Peer, false, None);
+    let requested = gateway.with_sessions(flow.id, |all| all.requested_resync.take());
+    let mut hello = hello(shared, &settings, FORMAT, LinkKind::Peer, false, requested);
     hello.merges_lost_place = true;
     hello.databases.retain(|held| held.number == flow.database);
     write_message(
@@ -146,5 +172,9 @@ async fn receive(gateway: &Gateway, flow: &Flow, mut pipe: DuplexStream) -> Resu
     };
     let dial = Dial::new(wanted, None);
     gateway.with_sessions(flow.id, |all| all.incoming = Arc::downgrade(&dial));
-    Ok(pull(shared, &dial, &settings, agreed, pipe).await?)
+    let ended = pull(shared, &dial, &settings, agreed, pipe).await;
+    gateway.with_sessions(flow.id, |all| {
+        all.requested_resync = *dial.requested_resync.lock();
+    });
+    Ok(ended?)
 }

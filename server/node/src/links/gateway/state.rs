@@ -7,11 +7,11 @@ use crate::machine::{now, uptime_ms};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
-use tandem_link::Place;
 use tandem_link::duplication::{
-    Catalog, Command, CommandError, Facts, Flow, Holding, Holdings, Remote,
+    Catalog, Command, CommandError, Facts, Flow, Holding, Holdings, Pace, Remote,
 };
 use tandem_link::source::Receiver;
+use tandem_link::{FullMode, Place};
 use tandem_proto::status::duplication::Traffic;
 use tandem_store::{Database, SYSTEM, StoreError};
 use tokio::sync::watch;
@@ -62,6 +62,8 @@ pub(super) struct Sessions {
     /// Why the last session has ended.
     pub(super) failure: String,
     pub(super) traffic: Traffic,
+    /// Full resync that the last incoming session has found necessary.
+    pub(super) requested_resync: Option<FullMode>,
     /// Earlier contents of the database that the other cluster has not reached, with their uptimes.
     pub(super) samples: VecDeque<(u64, Place)>,
 }
@@ -132,6 +134,13 @@ impl Gateway {
             (database.number, holding)
         };
         let own = instance.store.selectable().map(holding).collect();
+        let pace = {
+            let config = instance.config.read();
+            Pace {
+                records: config.write_throttling.lowest(),
+                bytes: config.write_throttling_by_size.lowest(),
+            }
+        };
         let contacts = self.contacts.lock();
         let reports = contacts.iter().filter_map(|(name, contact)| {
             Some((name.clone(), Holdings::clone(&*contact.holdings.upgrade()?)))
@@ -140,10 +149,8 @@ impl Gateway {
             now_ms: now.wall_ms,
             nonce: random_u64(),
             server_id: meta.server_id,
-            groups: [meta.peer_ids(), meta.members, vec![meta.server_id]]
-                .into_iter()
-                .flatten()
-                .collect(),
+            groups: meta.groups(),
+            pace,
             database_count: instance.store.count(),
             own,
             remotes: reports.collect(),

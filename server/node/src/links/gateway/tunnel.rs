@@ -6,14 +6,15 @@
 //! ```
 
 use super::state::Gateway;
+use super::traffic;
 use crate::links::wire::{WireError, read_frame, write_bytes, write_message};
+use crate::machine::{uptime_ms, wall_ms};
 use anyhow::{Context as _, Result, bail, ensure};
 use std::io::ErrorKind;
 use std::time::Duration;
-use tandem_link::Message;
-use tandem_link::duplication::{Flow, admit};
-use tandem_link::message::{FRAME_BYTES_MAX, PackedRecords, put_frame};
-use tandem_proto::status::duplication::Traffic;
+use tandem_link::duplication::{Flow, Pace, admit};
+use tandem_link::message::{FRAME_BYTES_MAX, put_frame};
+use tandem_link::{Message, Throttle};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, split};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
@@ -56,12 +57,14 @@ pub(super) async fn receive(
 pub(super) async fn run(
     gateway: &Gateway,
     flow: &Flow,
+    pace: Pace,
     line: Line,
     pipe: DuplexStream,
 ) -> Result<()> {
     let timeout = gateway.shared.settings().timeout;
     let ((mut from_line, mut to_line), (mut from_pipe, mut to_pipe)) = (split(line), split(pipe));
     let outbound = async {
+        let (mut by_records, mut by_bytes) = (Throttle::default(), Throttle::default());
         loop {
             let mut payload = Vec::new();
             if read_frame(&mut from_pipe, &mut payload, FRAME_BYTES_MAX, timeout)
@@ -71,16 +74,17 @@ pub(super) async fn run(
                 return Ok(());
             }
             let bytes = send(&mut to_line, &payload, timeout).await?;
-            count(
-                gateway,
-                flow,
-                &Message::decode(&payload)?,
-                |traffic, records| {
-                    traffic.shipped_records += records;
-                    traffic.read_bytes += payload.len() as u64;
-                    traffic.shipped_bytes += bytes as u64;
-                },
-            );
+            let (message, now_ms) = (Message::decode(&payload)?, wall_ms());
+            let records = gateway.with_sessions(flow.id, |all| {
+                traffic::sent(&mut all.traffic, &message, (payload.len(), bytes), now_ms)
+            });
+            let wait_ms = by_records
+                .take(records, pace.records, uptime_ms())
+                .max(by_bytes.take(payload.len() as u64, pace.bytes, uptime_ms()));
+            if wait_ms > 0 {
+                // The rest of a longer pause follows later frames, so that neither side times out.
+                tokio::time::sleep(Duration::from_millis(wait_ms).min(timeout / 4)).await;
+            }
         }
     };
     let inbound = async {
@@ -88,9 +92,7 @@ pub(super) async fn run(
             let payload = receive(&mut from_line, FRAME_BYTES_MAX, timeout).await?;
             let message = admit(Message::decode(&payload)?, flow.database)
                 .context("it sent a message that is not allowed between clusters")?;
-            count(gateway, flow, &message, |traffic, records| {
-                traffic.received_records += records;
-            });
+            gateway.with_sessions(flow.id, |all| traffic::received(&mut all.traffic, &message));
             if write_message(&mut to_pipe, &message, timeout)
                 .await
                 .is_err()
@@ -103,29 +105,4 @@ pub(super) async fn run(
         ended = outbound => ended,
         ended = inbound => ended,
     }
-}
-
-/// Calls `add` with the number of records in a message, if it carries data.
-fn count(
-    gateway: &Gateway,
-    flow: &Flow,
-    message: &Message<'_>,
-    add: impl FnOnce(&mut Traffic, u64),
-) {
-    let (records, copies) = match message {
-        Message::Records { packed, .. } => {
-            let mut records = PackedRecords::new(packed);
-            (
-                std::iter::from_fn(|| records.next_record().ok()?).count(),
-                0,
-            )
-        }
-        Message::FullBegin { .. } => (0, 1),
-        Message::FullPart { .. } | Message::FullSlice { .. } => (0, 0),
-        _ => return,
-    };
-    gateway.with_sessions(flow.id, |all| {
-        all.traffic.copies += copies;
-        add(&mut all.traffic, records as u64);
-    });
 }

@@ -1,0 +1,197 @@
+//! `tandem backup` and `tandem restore`, alone and as the first copy of a duplication.
+//!
+//! P2 uses the object store in `TANDEM_TEST_STORE` if that is set, and a directory otherwise.
+
+use anyhow::{Context as _, Result, ensure};
+use tandem_e2e::client::wait_for;
+use tandem_e2e::story::ledger::Pace;
+use tandem_e2e::story::load::Load;
+use tandem_e2e::story::{Instance, Server, Story, Writers, scaled, wait_until_equal};
+
+use crate::duplication::site::{Site, ask};
+use crate::stage::{EQUAL_TIMEOUT, Pair, TIMEOUT, replica_of, tool};
+
+fn succeeds(at: Instance, command: &str) -> Result<String> {
+    let (code, text) = tool(at, command)?;
+    ensure!(code == 0, "`{command}` gives {text}");
+    Ok(text)
+}
+
+fn fails(at: Instance, command: &str, expected: &str) -> Result<()> {
+    let (code, text) = tool(at, command)?;
+    ensure!(
+        code == 1 && text.contains(expected),
+        "`{command}` gives {text}"
+    );
+    Ok(())
+}
+
+fn store_of(server: &Server) -> String {
+    server.directory().join("backups").display().to_string()
+}
+
+#[test]
+fn all_types_and_the_functions_reach_every_instance_of_a_new_pair() -> Result<()> {
+    let _story = Story::begin("backup");
+    let old = Server::start(&[("server-id", "7")])?;
+    let (at, store) = (old.instance(), store_of(&old));
+    for command in [
+        "SET s v EX 9999",
+        "INCRBY n 5",
+        "HSET h f v",
+        "HEXPIRE h 9999 FIELDS 1 f",
+        "RPUSH l a b",
+        "SADD t m",
+        "ZADD z 1 m",
+        "XADD x * f v",
+        "XGROUP CREATE x g 0",
+        "SETRANGE long 20000000 x",
+        "COPY l l DB 3",
+    ] {
+        ask::<()>(at, command)?;
+    }
+    let library = "#!lua name=l\nredis.register_function('fill', function(k) \
+                   for i = 1, 50000 do redis.call('HSET', k[1], i, i) end end)";
+    at.ask::<()>(&["FUNCTION", "LOAD", library])?;
+    ask::<()>(at, "FCALL fill 1 large")?;
+    for _ in 0..3 {
+        succeeds(at, &format!("backup {store} --keep 2"))?;
+    }
+    ensure!(std::fs::read_dir(&store)?.count() == 2);
+
+    let mut pair = Pair::start(&[("on-lost-place", "merge")])?;
+    let [a, b] = pair.instances();
+    let replica = replica_of(a.port, &[])?;
+    fails(
+        replica.instance(),
+        &format!("restore {store}"),
+        "not a master",
+    )?;
+    succeeds(a, &format!("backup {store} --keep 1"))?;
+    succeeds(a, &format!("restore {store} --database 3"))?;
+    succeeds(a, &format!("restore {store}"))?;
+    pair.masters[0].kill();
+    pair.masters[0].start_again()?;
+    wait_until_equal(&[a, b, replica.instance()], EQUAL_TIMEOUT)?;
+    ensure!([b.digest(0)?, b.digest(3)?] == [at.digest(0)?, at.digest(3)?]);
+    ensure!(ask::<u8>(b, "INCR n")? == 6);
+    ask::<()>(b, "FCALL fill 1 other")?;
+    ask::<()>(a, "FLUSHALL")?;
+    fails(a, &format!("restore {store}"), "nothing was restored")
+}
+
+#[test]
+fn a_backup_is_the_database_as_of_one_moment() -> Result<()> {
+    let _story = Story::begin("backup under writes");
+    let old = Server::start(&[("binlog-file-size", "1mb"), ("expire-logs-nums", "1")])?;
+    let new = Server::start(&[])?;
+    let load = Load::new("k", 0..4_000).with_value_bytes(1000);
+    load.write(old.instance(), 1)?;
+    let (mut from, mut to) = (old.instance().connect()?, new.instance().connect()?);
+    let mut copy_piece = || -> Result<bool> {
+        let piece: Vec<u8> = redis::cmd("TANDEM").arg(("BACKUP", 0)).query(&mut from)?;
+        Ok(redis::cmd("TANDEM")
+            .arg(("RESTORE", 0, 0, piece))
+            .query::<String>(&mut to)?
+            == "done")
+    };
+    ensure!(!copy_piece()?);
+    load.tagged("later").write(old.instance(), 1)?;
+    ask::<()>(old.instance(), "SAVE")?;
+    wait_for("the end of the backup", TIMEOUT, || {
+        assert_eq!(new.instance().keys()?, 0);
+        Ok(copy_piece()?.then_some(()))
+    })?;
+    load.tagged("later").check(new.instance(), &[])
+}
+
+#[test]
+fn a_restore_that_cannot_give_the_saved_data_changes_nothing() -> Result<()> {
+    let _story = Story::begin("refused restores");
+    let [old, new] = [
+        Server::start(&[("server-id", "1")])?,
+        Server::start(&[("server-id", "1")])?,
+    ];
+    let (at, store) = (new.instance(), store_of(&old));
+    let restore = format!("restore {store}");
+    ask::<()>(old.instance(), "SET k v")?;
+    succeeds(old.instance(), &format!("backup {store}"))?;
+    fails(old.instance(), &restore, "restore into a new")?;
+    fails(at, &restore, "CONFIG SET server-id")?;
+    fails(
+        at,
+        &format!("{restore} --database 0 --into 1"),
+        "keep the number",
+    )?;
+    ask::<()>(at, "SET own 1")?;
+    fails(at, &restore, "has keys")?;
+    let folder = std::fs::read_dir(&store)?.next().context("no backup")??;
+    for file in std::fs::read_dir(folder.path())? {
+        let path = file?.path();
+        if !path.ends_with("manifest.json") {
+            std::fs::write(&path, &std::fs::read(&path)?[1..])?;
+        }
+    }
+    fails(at, &restore, "is damaged")?;
+    ensure!(at.keys()? == 1);
+    Ok(())
+}
+
+#[test]
+fn p2_the_first_copy_goes_through_a_store_while_clients_write() -> Result<()> {
+    let story = Story::begin("P2");
+    let [east, west] = Site::two(&[])?;
+    let store = match std::env::var("TANDEM_TEST_STORE") {
+        Ok(url) => format!("{url}/{}", east.master.id()),
+        Err(_) => store_of(&east.master),
+    };
+    let load = Load::new("old", 0..scaled(400_000)).with_value_bytes(1000);
+    load.write(east.at(), 2)?;
+    let writers = Writers::start("live", &[east.at()], 2, Pace::default());
+    let (begun, id) = (story.elapsed(), east.add(&west, "FREEZED")?);
+    east.wait_for("a position", |one| one.confirmed.is_some())?;
+    story.says(format_args!(
+        "confirmed is known after {:?}",
+        story.elapsed().saturating_sub(begun)
+    ));
+    west.wait_for_reason("has paused")?;
+    succeeds(east.at(), &format!("backup {store} --keep 1"))?;
+    succeeds(west.at(), &format!("restore {store}"))?;
+    east.run(&format!("DUP START 0 {id}"))?;
+    east.wait_for_log()?;
+    let ledger = writers.finish()?;
+    east.equals(&west)?;
+    ledger.check(west.at())?;
+    load.check(west.at(), &[])?;
+    let traffic = east.status()?.traffic;
+    ensure!(
+        traffic.copies == 0 && traffic.shipped_records < ledger.acknowledged(),
+        "{traffic:?}"
+    );
+    Ok(())
+}
+
+#[test]
+fn p27_p33_a_restored_cluster_brings_back_neither_deleted_keys_nor_its_role() -> Result<()> {
+    let _story = Story::begin("P27, P33");
+    let [east, west] = Site::two(&[])?;
+    let store = store_of(&east.master);
+    east.duplicate(&west, "")?;
+    east.run("MSET kept 1 gone 1")?;
+    west.run("INCR n")?;
+    west.run("DUP WRITER 0 west")?;
+    east.equals(&west)?;
+    succeeds(west.at(), &format!("backup {store}"))?;
+    drop(west);
+    east.run("DUP WRITER 0 east FORCE")?;
+    east.run("DEL gone n")?;
+
+    let west = Site::start("west", 3, &[])?;
+    succeeds(west.at(), &format!("restore {store}"))?;
+    ensure!(west.at().keys()? == 3);
+    east.dial(&west)?;
+    west.duplicate(&east, "MERGE")?;
+    east.equals(&west)?;
+    ensure!(ask::<Vec<String>>(west.at(), "KEYS *")? == ["kept"]);
+    west.refuses("SET k 1", "written in another cluster")
+}

@@ -1,0 +1,135 @@
+//! Rate limits, damage, and the comparison that finds it.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use tandem_e2e::client::Client;
+use tandem_e2e::story::ledger::Pace;
+use tandem_e2e::story::load::Load;
+use tandem_e2e::story::{Story, Writers, scaled};
+
+use super::site::{Site, ask};
+use crate::durability::flip;
+use crate::stage::{tool, wait_for_value};
+
+#[test]
+fn p9_a_limit_rejects_clients_and_only_slows_the_link() -> Result<()> {
+    let story = Story::begin("P9");
+    let [east, west] = Site::two(&[])?;
+    west.run("CONFIG SET write-throttling 1000*delay*10,2000*reject*50")?;
+    let records = scaled(50_000);
+    let load = Load::new("k", 0..records);
+    load.write(east.at(), 2)?;
+    let begun = Instant::now();
+    east.add(&west, "")?;
+    east.equals(&west)?;
+    let rate = records as f64 / begun.elapsed().as_secs_f64();
+    story.says(format_args!("the link carries {rate:.0} records a second"));
+    ensure!(rate < 1_100.0 && west.status()?.traffic.puts == records as u64);
+
+    west.run("CONFIG SET write-throttling 2*delay*10,4*reject*50")?;
+    let (mut client, begun) = (Client::connect(west.at().address())?, Instant::now());
+    for _ in 0..40 {
+        client.queue(["INCR", "n"]);
+    }
+    client.flush()?;
+    let mut accepted = 0;
+    for _ in 0..40 {
+        match client.read()?.as_error() {
+            Some(text) => ensure!(text.starts_with("TRYAGAIN"), "{text}"),
+            None => accepted += 1,
+        }
+    }
+    ensure!(
+        (4..=4 * (begun.elapsed().as_secs() + 2)).contains(&accepted),
+        "{accepted} accepted"
+    );
+    ensure!(begun.elapsed() >= Duration::from_millis(50 * (40 - accepted)));
+    ensure!(ask::<u64>(west.at(), "GET n")? == accepted);
+    load.check(west.at(), &[])
+}
+
+#[test]
+fn p10_the_lag_at_rest_is_that_of_the_line() -> Result<()> {
+    let story = Story::begin("P10");
+    let [east, west] = Site::two(&[])?;
+    east.duplicate(&west, "")?;
+    west.line.delay(Duration::from_millis(25));
+    let mut lags = Vec::new();
+    for _ in 0..100 {
+        let begun = Instant::now();
+        east.run("RPUSH q 1")?;
+        west.run("BLPOP q 0")?;
+        lags.push(begun.elapsed());
+    }
+    lags.sort();
+    story.says(format_args!(
+        "lag p50 {:?}, p99 {:?} with a delay of 25 ms",
+        lags[49], lags[98]
+    ));
+    ensure!(lags[49] < Duration::from_secs(1));
+    Ok(())
+}
+
+#[test]
+fn p13_a_damaged_log_is_replaced_by_a_merge() -> Result<()> {
+    let story = Story::begin("P13");
+    let [east, west] = Site::two(&[])?;
+    let id = east.add(&west, "FREEZED")?;
+    east.run(&format!("DUP FAILMODE 0 {id} slow"))?;
+    east.refuses(&format!("DUP FAILMODE 0 {id} skip"), "never skipped")?;
+    let load = Load::new("k", 0..20_000);
+    load.write(east.at(), 2)?;
+    east.run("SAVE")?;
+    flip(&east.master)?;
+    east.run(&format!("DUP START 0 {id}"))?;
+    story.says(format_args!("equal after {} ms", east.equals(&west)?));
+    ensure!(east.status()?.traffic.copies == 1);
+    load.check(west.at(), &[])
+}
+
+#[test]
+fn a_log_that_refers_to_a_renamed_collection_is_replaced_by_a_merge() -> Result<()> {
+    let _story = Story::begin("rule 19 between clusters");
+    let [east, west] = Site::two(&[])?;
+    east.at().ask::<()>(&[
+        "EVAL",
+        "for i = 1, 20000 do redis.call('HSET', KEYS[1], i, i) end",
+        "1",
+        "old",
+    ])?;
+    east.run("RENAME old new")?;
+    west.run("SET own 1")?;
+    east.duplicate(&west, "MERGE")?;
+    east.equals(&west).map(drop)
+}
+
+#[test]
+fn p29_a_comparison_under_load_names_exactly_the_keys_that_differ() -> Result<()> {
+    let story = Story::begin("P29");
+    let [east, west] = Site::two(&[])?;
+    Load::new("k", 0..scaled(1_000_000)).write(east.at(), 2)?;
+    east.run("MSET changed 1 removed 1")?;
+    // A read-only copy sends nothing, so what it has written before stays a difference.
+    west.run("MSET changed 2 added 2 removed 2")?;
+    east.run("DEL removed")?;
+    east.run("SET last 1")?;
+    west.run("DUP ADD 0 east DIRECTION in MERGE")?;
+    east.run("DUP ADD 0 west DIRECTION out")?;
+    wait_for_value(west.at(), "last", "1")?;
+    west.line.delay(Duration::from_millis(25));
+    let (writers, begun) = (
+        Writers::start("live", &[east.at()], 2, Pace::default()),
+        Instant::now(),
+    );
+    let (code, text) = tool(east.at(), &format!("compare {}", west.at().address()))?;
+    story.says(format_args!(
+        "{:?} with {} writes: {text}",
+        begun.elapsed(),
+        writers.finish()?.acknowledged()
+    ));
+    let expected =
+        "only there: added\ndifferent: changed\nonly there: removed\ndatabase 0: 3 keys differ";
+    ensure!(code == 3 && text.starts_with(expected), "{text}");
+    Ok(())
+}

@@ -1,0 +1,209 @@
+//! The layout of backups in a store. A backup exists once its manifest does, which is written last and
+//! deleted first.
+//!
+//! ```text
+//! 20261225T030000Z-1f2e3d4c/manifest.json
+//! 20261225T030000Z-1f2e3d4c/<SHA-256>.lz4      one for each part
+//! ```
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::TryStreamExt as _;
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+const FORMAT: u32 = 1;
+const MANIFEST: &str = "manifest.json";
+const ID_TIME: &str = "%Y%m%dT%H%M%SZ";
+/// Time without a new part after which an unfinished backup counts as abandoned.
+const ABANDONED_SECONDS: i64 = 24 * 3600;
+
+/// Description of a complete backup. Parts are named by their checksums.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct Manifest {
+    format: u32,
+    /// Name of its folder.
+    #[serde(skip)]
+    pub(super) id: String,
+    begun_ms: i64,
+    /// Cluster id of the server.
+    pub(super) data_set: String,
+    /// Number of keys at the beginning.
+    pub(super) keys: u64,
+    /// Size of all parts.
+    pub(super) bytes: u64,
+    pub(super) databases: BTreeMap<u32, Vec<String>>,
+    /// Part with the reply to `FUNCTION DUMP`, if there are functions.
+    pub(super) functions: Option<String>,
+}
+
+impl Manifest {
+    pub(super) fn new(data_set: &str, now: Timestamp) -> Result<Self> {
+        let random = getrandom::u32().map_err(anyhow::Error::msg)?;
+        Ok(Self {
+            format: FORMAT,
+            id: format!("{}-{random:08x}", now.strftime(ID_TIME)),
+            begun_ms: now.as_millisecond(),
+            data_set: data_set.to_owned(),
+            ..Self::default()
+        })
+    }
+
+    fn part(&self, checksum: &str) -> Path {
+        Path::from(format!("{}/{checksum}.lz4", self.id))
+    }
+}
+
+/// The backups in one store.
+pub(super) struct Archive(pub(super) Box<dyn ObjectStore>);
+
+impl Archive {
+    /// Stores a part and returns its checksum.
+    pub(super) async fn put(&self, backup: &mut Manifest, bytes: &[u8]) -> Result<String> {
+        let packed = lz4_flex::compress_prepend_size(bytes);
+        let checksum = format!("{:x}", Sha256::digest(&packed));
+        backup.bytes += packed.len() as u64;
+        self.0.put(&backup.part(&checksum), packed.into()).await?;
+        Ok(checksum)
+    }
+
+    pub(super) async fn get(&self, backup: &Manifest, checksum: &str) -> Result<Vec<u8>> {
+        let path = backup.part(checksum);
+        let packed = self.0.get(&path).await?.bytes().await?;
+        ensure!(
+            format!("{:x}", Sha256::digest(&packed)) == checksum,
+            "`{path}` is damaged; use another backup"
+        );
+        lz4_flex::decompress_size_prepended(&packed).map_err(anyhow::Error::msg)
+    }
+
+    pub(super) async fn complete(&self, backup: &Manifest) -> Result<()> {
+        self.0
+            .put(
+                &manifest_path(&backup.id),
+                serde_json::to_vec_pretty(backup)?.into(),
+            )
+            .await?;
+        Ok(())
+    }
+
+    /// Returns `None` for a backup that is unfinished or does not exist.
+    pub(super) async fn manifest(&self, id: &str) -> Result<Option<Manifest>> {
+        let path = manifest_path(id);
+        let bytes = match self.0.get(&path).await {
+            Err(object_store::Error::NotFound { .. }) => return Ok(None),
+            found => found?.bytes().await?,
+        };
+        let read: Manifest = serde_json::from_slice(&bytes)
+            .with_context(|| format!("`{path}` is damaged; delete it"))?;
+        ensure!(
+            read.format == FORMAT,
+            "backup {id} needs a later release of Tandem"
+        );
+        Ok(Some(Manifest {
+            id: id.to_owned(),
+            ..read
+        }))
+    }
+
+    /// Returns the complete backups, oldest first, and the ids of unfinished ones.
+    pub(super) async fn list(&self) -> Result<(Vec<Manifest>, Vec<String>)> {
+        let (mut complete, mut unfinished) = (Vec::new(), Vec::new());
+        let folders = self.0.list_with_delimiter(None).await?.common_prefixes;
+        for id in folders
+            .iter()
+            .filter_map(Path::filename)
+            .filter(|name| is_id(name))
+        {
+            match self.manifest(id).await? {
+                Some(manifest) => complete.push(manifest),
+                None => unfinished.push(id.to_owned()),
+            }
+        }
+        complete.sort_by_key(|one| one.begun_ms);
+        Ok((complete, unfinished))
+    }
+
+    /// Keeps `count` backups of the data set of `newest`, and deletes abandoned ones. Backups of other data
+    /// sets stay, so that an empty successor never displaces what it is about to be restored from.
+    pub(super) async fn retain(&self, newest: &Manifest, count: usize) -> Result<()> {
+        let (complete, unfinished) = self.list().await?;
+        let older = complete
+            .iter()
+            .rev()
+            .filter(|one| one.data_set == newest.data_set && one.begun_ms < newest.begun_ms);
+        for old in older.skip(count - 1) {
+            self.0.delete(&manifest_path(&old.id)).await?;
+            self.delete_parts(&old.id, i64::MAX).await?;
+        }
+        for id in unfinished {
+            self.delete_parts(&id, newest.begun_ms / 1000 - ABANDONED_SECONDS)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the parts of a backup if all were written before these Unix seconds.
+    async fn delete_parts(&self, id: &str, before: i64) -> Result<()> {
+        let all: Vec<ObjectMeta> = self.0.list(Some(&id.into())).try_collect().await?;
+        if all.iter().all(|one| one.last_modified.timestamp() < before) {
+            for part in all
+                .iter()
+                .filter(|one| one.location.extension() == Some("lz4"))
+            {
+                self.0.delete(&part.location).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn manifest_path(id: &str) -> Path {
+    Path::from_iter([id, MANIFEST])
+}
+
+fn is_id(name: &str) -> bool {
+    name.split_once('-').is_some_and(|(time, random)| {
+        random.len() == 8 && DateTime::strptime(ID_TIME, time).is_ok()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jiff::SignedDuration;
+    use object_store::memory::InMemory;
+
+    #[tokio::test]
+    async fn retention_spares_other_data_sets_and_running_backups() {
+        let archive = Archive(Box::new(InMemory::new()));
+        let begin = async |data_set, hours| {
+            let now = Timestamp::now() + SignedDuration::from_hours(hours);
+            let mut backup = Manifest::new(data_set, now).unwrap();
+            archive.put(&mut backup, b"data").await.unwrap();
+            backup
+        };
+        let running = begin("a", 0).await;
+        let mut ids = Vec::new();
+        for (data_set, hours) in [("b", 1), ("a", 2), ("a", 3), ("a", 4)] {
+            let backup = begin(data_set, hours).await;
+            archive.complete(&backup).await.unwrap();
+            archive.retain(&backup, 2).await.unwrap();
+            ids.push(backup.id);
+        }
+        ids.remove(1);
+        let (complete, unfinished) = archive.list().await.unwrap();
+        assert_eq!(
+            complete.into_iter().map(|one| one.id).collect::<Vec<_>>(),
+            ids
+        );
+        assert_eq!(unfinished, [running.id]);
+        archive.retain(&begin("c", 25).await, 1).await.unwrap();
+        assert!(archive.list().await.unwrap().1.is_empty());
+    }
+}

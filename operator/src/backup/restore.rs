@@ -1,0 +1,147 @@
+//! `tandem restore`. Each database is restored completely or not at all, so an interrupted run can be repeated.
+
+use anyhow::{Context as _, Result, bail, ensure};
+
+use super::archive::{Archive, Manifest};
+use super::location;
+use crate::instance_client::{Connection, Endpoint};
+use crate::runtime::kubernetes::PASSWORD_VARIABLE;
+use crate::view;
+
+/// Bytes per command, below the smallest `client-query-buffer-limit`.
+const PIECE_BYTES: usize = 512 << 10;
+
+#[derive(Debug, clap::Args)]
+pub struct Options {
+    #[arg(
+        env = "TANDEM_STORE",
+        help = "Directory, or s3://BUCKET/PATH with the usual AWS_ variables"
+    )]
+    store: String,
+    #[command(flatten)]
+    endpoint: Endpoint,
+    #[command(flatten)]
+    selection: Selection,
+}
+
+/// The data to restore.
+#[derive(Debug, Clone, clap::Args)]
+pub struct Selection {
+    /// Id of the backup [default: the newest one]
+    #[arg(long, value_name = "ID")]
+    backup: Option<String>,
+    /// Restore only this database, without the functions
+    #[arg(long, value_name = "NUMBER")]
+    database: Option<u32>,
+    /// Its number here, if a duplication renumbers it
+    #[arg(long, value_name = "NUMBER", requires = "database")]
+    into: Option<u32>,
+}
+
+impl Selection {
+    /// Returns the same selection as arguments of `tandem restore`.
+    pub fn arguments(&self) -> impl Iterator<Item = String> {
+        let all = [
+            self.backup.as_ref().map(|id| format!("--backup={id}")),
+            self.database.map(|number| format!("--database={number}")),
+            self.into.map(|number| format!("--into={number}")),
+        ];
+        all.into_iter().flatten()
+    }
+}
+
+pub async fn run(
+    Options {
+        store,
+        endpoint,
+        selection,
+    }: Options,
+) -> Result<()> {
+    let archive = Archive(location::open(&store)?);
+    let mut server = endpoint.connect(PASSWORD_VARIABLE).await?;
+    let mut backup = match &selection.backup {
+        Some(id) => archive
+            .manifest(id)
+            .await?
+            .with_context(|| format!("there is no complete backup {id}; see `backup --list`"))?,
+        None => newest(archive.list().await?.0, &server.status().await?.cluster_id)?,
+    };
+    if let Some(number) = selection.database {
+        backup.databases.retain(|saved, _| *saved == number);
+        backup.functions = None;
+        ensure!(
+            !backup.databases.is_empty(),
+            "backup {} has no database {number}",
+            backup.id
+        );
+    }
+    view::put(&format!("restoring backup {}\n", backup.id));
+    let mut is_new = backup.databases.is_empty();
+    for saved in backup.databases.keys().copied() {
+        let number = selection.into.unwrap_or(saved);
+        let sent = send(&mut server, &archive, &backup, (saved, number)).await;
+        let is_restored = sent.with_context(|| format!("database {saved} was not restored"))?;
+        view::put(&format!(
+            "database {number}: {}\n",
+            if is_restored {
+                "restored"
+            } else {
+                "skipped, it has seen these writes before"
+            }
+        ));
+        is_new |= is_restored;
+    }
+    ensure!(
+        is_new,
+        "nothing was restored: a restore does not undo later writes or deletions; restore into a new server or resource"
+    );
+    if let Some(part) = &backup.functions {
+        let dump = archive.get(&backup, part).await?;
+        let command: [&[u8]; 4] = [b"FUNCTION", b"RESTORE", &dump, b"REPLACE"];
+        server
+            .bytes(&command)
+            .await
+            .context("the data was restored, but not the functions; load them again")?;
+    }
+    Ok(())
+}
+
+/// Chooses among the backups that the server has not taken itself, unless they come from several data sets.
+fn newest(mut all: Vec<Manifest>, own: &str) -> Result<Manifest> {
+    ensure!(!all.is_empty(), "the store has no complete backup");
+    all.retain(|one| one.data_set != own);
+    let newest = all.pop().context(
+        "all backups are of this data set itself; restore into a new server or resource",
+    )?;
+    ensure!(
+        all.iter().all(|one| one.data_set == newest.data_set),
+        "the store has backups of several data sets; choose one from `backup --list` with --backup"
+    );
+    Ok(newest)
+}
+
+/// Returns false if the server has the writes in the backup already.
+async fn send(
+    server: &mut Connection,
+    archive: &Archive,
+    backup: &Manifest,
+    (saved, number): (u32, u32),
+) -> Result<bool> {
+    let numbers = [number.to_string(), saved.to_string()];
+    for part in &backup.databases[&saved] {
+        for piece in archive.get(backup, part).await?.chunks(PIECE_BYTES) {
+            let command: [&[u8]; 5] = [
+                b"TANDEM",
+                b"RESTORE",
+                numbers[0].as_bytes(),
+                numbers[1].as_bytes(),
+                piece,
+            ];
+            match server.bytes(&command).await?.as_slice() {
+                b"more" => {}
+                reply => return Ok(reply == b"done"),
+            }
+        }
+    }
+    bail!("the backup is incomplete; use another one")
+}

@@ -1,0 +1,133 @@
+//! `kubectl tandem backup` and `restore`: a Job from the template of the resource's `CronJob`, so that the data
+//! and the credentials of the store stay in the cluster.
+
+use std::time::Duration;
+
+use k8s_openapi::api::batch::v1::{CronJob, Job};
+use kube::api::{ListParams, LogParams, ObjectMeta, PostParams};
+use kube::{Resource as _, ResourceExt as _};
+use tokio::time::{Instant, sleep};
+
+use super::args::{Backup, Restore};
+use super::cluster::Cluster;
+use super::error::Error;
+use crate::runtime::kubernetes::names;
+use crate::view;
+
+const POLL_PERIOD: Duration = Duration::from_millis(500);
+/// Time for which a finished Job and its log remain.
+const KEPT_SECONDS: i32 = 3600;
+
+pub(super) async fn backup(cluster: &Cluster, options: Backup) -> Result<(), Error> {
+    let list = ["backup", "--list"]
+        .map(String::from)
+        .into_iter()
+        .chain(options.from);
+    run(
+        cluster,
+        &options.name,
+        options.list.then(|| list.collect()),
+        options.timeout,
+    )
+    .await
+}
+
+pub(super) async fn restore(cluster: &Cluster, options: Restore) -> Result<(), Error> {
+    let words = ["restore".to_owned()]
+        .into_iter()
+        .chain(options.from)
+        .chain(options.selection.arguments());
+    run(
+        cluster,
+        &options.name,
+        Some(words.collect()),
+        options.timeout,
+    )
+    .await
+}
+
+/// Runs a Job, with other arguments if there are any, and prints its output.
+async fn run(
+    cluster: &Cluster,
+    resource: &str,
+    arguments: Option<Vec<String>>,
+    timeout: Duration,
+) -> Result<(), Error> {
+    let name = create(cluster, resource, arguments).await?;
+    view::complain(&format!("waiting for job/{name}\n"));
+    let (jobs, pods, begun) = (cluster.api::<Job>(), cluster.pods(), Instant::now());
+    let has_succeeded = loop {
+        let job = jobs
+            .get(&name)
+            .await
+            .map_err(Error::api(format!("get jobs/{name}")))?;
+        let status = job.status.unwrap_or_default();
+        if status.succeeded.max(status.failed) > Some(0) {
+            break status.succeeded > Some(0);
+        }
+        if begun.elapsed() > timeout {
+            return Err(Error::JobRuns(name));
+        }
+        sleep(POLL_PERIOD).await;
+    };
+    let own = ListParams::default().labels(&format!("batch.kubernetes.io/job-name={name}"));
+    for pod in pods.list(&own).await.map_err(Error::api("list pods"))? {
+        view::put(
+            &pods
+                .logs(&pod.name_any(), &LogParams::default())
+                .await
+                .map_err(Error::api("get pods/log"))?,
+        );
+    }
+    has_succeeded.then_some(()).ok_or(Error::JobFailed(name))
+}
+
+async fn create(
+    cluster: &Cluster,
+    resource: &str,
+    arguments: Option<Vec<String>>,
+) -> Result<String, Error> {
+    let (uid, name) = (
+        cluster.resource(resource).await?.metadata.uid,
+        names::backup(resource),
+    );
+    let found = cluster
+        .api::<CronJob>()
+        .get_opt(&name)
+        .await
+        .map_err(Error::api(format!("get cronjobs/{name}")))?;
+    let is_own = |one: &CronJob| {
+        one.owner_references()
+            .iter()
+            .any(|owner| Some(&owner.uid) == uid.as_ref())
+    };
+    let schedule = found.filter(is_own).ok_or_else(|| Error::Unaskable {
+        problem: format!("`{resource}` has no store for backups"),
+        remedy: "set spec.backup; docs/backup.md has examples".into(),
+    })?;
+    let metadata = ObjectMeta {
+        generate_name: Some(format!("{name}-")),
+        owner_references: Some(schedule.owner_ref(&()).into_iter().collect()),
+        ..ObjectMeta::default()
+    };
+    let mut spec = schedule
+        .spec
+        .and_then(|spec| spec.job_template.spec)
+        .unwrap_or_default();
+    (spec.backoff_limit, spec.ttl_seconds_after_finished) = (Some(0), Some(KEPT_SECONDS));
+    if let Some(container) = spec
+        .template
+        .spec
+        .as_mut()
+        .and_then(|pod| pod.containers.first_mut())
+    {
+        container.args = arguments.or(container.args.take());
+    }
+    let job = Job {
+        metadata,
+        spec: Some(spec),
+        status: None,
+    };
+    let created = cluster.api().create(&PostParams::default(), &job).await;
+    Ok(created.map_err(Error::api("create jobs"))?.name_any())
+}

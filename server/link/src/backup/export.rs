@@ -1,0 +1,104 @@
+//! Reads a database as frames while clients keep writing.
+
+use super::error::BackupError;
+use crate::message::{FullMode, Message, RecordsFrame};
+use crate::origins::announce_origins;
+use crate::source::BatchSizes;
+use std::sync::Arc;
+use tandem_merge::RecordHeader;
+use tandem_merge::effect::has_copies;
+use tandem_store::Database;
+use tandem_store::database::Sending;
+use tandem_store::log::{Class, LogReader};
+use tandem_store::resync::Source;
+
+/// A backup of one database in progress. The log is kept for as long as it exists.
+pub struct Export {
+    database: Arc<Database>,
+    source: Source,
+    reader: LogReader,
+    announced: usize,
+    /// LSN at the end of the scan; `None` during the scan.
+    end: Option<u64>,
+    _sending: Sending,
+}
+
+impl Export {
+    /// Begins a backup and appends its first frames.
+    pub fn begin(database: &Arc<Database>, out: &mut Vec<u8>) -> Result<Self, BackupError> {
+        let sending = Sending::begin(database);
+        let source = Source::begin(database)?;
+        let mut history = Vec::new();
+        source.history().encode(&mut history);
+        Message::FullBegin {
+            database: database.number,
+            mode: FullMode::Merge,
+            bytes: source.bytes(),
+            history: &history,
+        }
+        .encode(out);
+        Ok(Self {
+            database: Arc::clone(database),
+            reader: LogReader::open(Arc::clone(&database.log), source.lsn())?,
+            announced: source.history().origins.len(),
+            source,
+            end: None,
+            _sending: sending,
+        })
+    }
+
+    /// Appends the next frames. Returns false once the backup is complete.
+    pub fn step(&mut self, out: &mut Vec<u8>) -> Result<bool, BackupError> {
+        match self.end {
+            None => self.scan(out).map(|()| true),
+            Some(end) => self.copy_log(end, out),
+        }
+    }
+
+    fn scan(&mut self, out: &mut Vec<u8>) -> Result<(), BackupError> {
+        let (sizes, database, mut packed) =
+            (BatchSizes::default(), self.database.number, Vec::new());
+        let chunk = self.source.next_chunk(sizes.chunk_bytes, &mut packed)?;
+        let commit = self.database.commit();
+        if !commit.history.can_serve(&self.source.history().vv)
+            || self.source.lsn() < self.database.serve_from()
+        {
+            return Err(BackupError::Disturbed(
+                "the log reached its limit or a full resync ended",
+            ));
+        }
+        announce_origins(database, &commit.history.origins, &mut self.announced, out);
+        if let Some(chunk) = chunk {
+            drop(commit);
+            sizes.encode_chunk(database, chunk, &packed, out);
+            return Ok(());
+        }
+        Message::FullEnd {
+            database,
+            vv: (&commit.history.vv).into(),
+        }
+        .encode(out);
+        self.end = Some(commit.head());
+        drop(commit);
+        Ok(self.database.flush_all()?)
+    }
+
+    fn copy_log(&mut self, end: u64, out: &mut Vec<u8>) -> Result<bool, BackupError> {
+        let mut frame = RecordsFrame::begin(out, self.database.number);
+        while frame.bytes(out) < BatchSizes::default().bytes
+            && let Some(entry) = self.reader.next(end)?
+        {
+            if entry.class != Class::Record {
+                continue;
+            }
+            // The scan may have missed the collection under both of its names (rule 19).
+            if has_copies(RecordHeader::decode(entry.payload)?.1) {
+                return Err(BackupError::Disturbed(
+                    "a large collection was renamed or copied",
+                ));
+            }
+            frame.push(out, entry.payload);
+        }
+        Ok(frame.finish(out, self.reader.lsn()) > 0)
+    }
+}

@@ -1,0 +1,161 @@
+//! Builds a database from the frames of a backup. It becomes visible at once, when it is complete.
+
+use super::error::BackupError;
+use crate::message::{
+    FRAME_BYTES_MAX, FRAME_HEAD, Message, PackedRecords, check_frame, frame_length,
+};
+use crate::receiver::CHUNK_BYTES_MAX;
+use crate::reservations::Place;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tandem_merge::codec::Reader;
+use tandem_merge::{History, ORIGINS_MAX, Origin, VersionVector};
+use tandem_store::Database;
+use tandem_store::database::OriginMap;
+use tandem_store::resync::{Chunk, FullResync, Mode};
+
+/// State of a restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Restored {
+    /// More frames are needed.
+    Partly,
+    /// The data is durable and visible.
+    Completely,
+    /// The database has seen the writes in the backup before, so nothing is restored.
+    Already,
+}
+
+/// A restore of one database in progress. Dropping it discards what was received.
+pub struct Restore {
+    database: Arc<Database>,
+    /// Server ids of this cluster.
+    groups: BTreeSet<u32>,
+    map: OriginMap,
+    /// Beginning of the next frame.
+    input: Vec<u8>,
+    /// Beginning of the next chunk.
+    part: Vec<u8>,
+    full: Option<FullResync>,
+    /// Version vector of the complete backup; `None` during its scan.
+    goal: Option<VersionVector>,
+}
+
+impl Restore {
+    /// Prepares a restore. `groups` are the server ids of this cluster.
+    pub fn new(database: &Arc<Database>, groups: BTreeSet<u32>) -> Self {
+        Self {
+            database: Arc::clone(database),
+            groups,
+            map: OriginMap::default(),
+            input: Vec::new(),
+            part: Vec::new(),
+            full: None,
+            goal: None,
+        }
+    }
+
+    /// Takes the next bytes of the backup. They need not end with a frame.
+    pub fn push(&mut self, bytes: &[u8]) -> Result<Restored, BackupError> {
+        let mut input = std::mem::take(&mut self.input);
+        input.extend_from_slice(bytes);
+        let mut rest = input.as_slice();
+        while let Some((head, body)) = rest.split_first_chunk::<FRAME_HEAD>()
+            && let Some((payload, next)) =
+                body.split_at_checked(frame_length(*head, FRAME_BYTES_MAX)?)
+        {
+            check_frame(*head, payload)?;
+            match self.message(Message::decode(payload)?)? {
+                Restored::Partly => rest = next,
+                finished => return Ok(finished),
+            }
+        }
+        input.drain(..input.len() - rest.len());
+        self.input = input;
+        Ok(Restored::Partly)
+    }
+
+    fn message(&mut self, message: Message<'_>) -> Result<Restored, BackupError> {
+        let Some(mut full) = self.full.take() else {
+            let Message::FullBegin { bytes, history, .. } = message else {
+                return Err(BackupError::Incomplete);
+            };
+            return self.begin(&History::decode(&mut Reader::new(history))?, bytes);
+        };
+        match message {
+            Message::Origins { first, origins, .. } if first as usize == self.map.len() => {
+                self.announce(&origins)?;
+                full.learn(&self.map);
+            }
+            Message::FullPart { packed, .. } if self.part.len() < CHUNK_BYTES_MAX => {
+                self.part.extend_from_slice(packed);
+            }
+            Message::FullSlice {
+                first,
+                last,
+                vv,
+                packed,
+                ..
+            } => {
+                self.part.extend_from_slice(packed);
+                full.chunk(Chunk { first, last, vv }, std::mem::take(&mut self.part))?;
+            }
+            Message::FullEnd { vv, .. } => {
+                self.goal = Some(self.map.vector(vv.rows())?);
+                full.end_scan()?;
+            }
+            Message::Records { packed, .. } => {
+                let mut records = PackedRecords::new(packed);
+                while let Some(record) = records.next_record()? {
+                    full.record(record)?;
+                }
+            }
+            _ => return Err(BackupError::Incomplete),
+        }
+        if let Some(goal) = &self.goal
+            && full.holds(goal)?
+        {
+            full.switch()?;
+            return Ok(Restored::Completely);
+        }
+        self.full = Some(full);
+        Ok(Restored::Partly)
+    }
+
+    fn begin(&mut self, history: &History, bytes: u64) -> Result<Restored, BackupError> {
+        let (here, saved) = (
+            Place::of(&self.database),
+            Place::new(&history.vv, &history.origins),
+        );
+        let (missing, all) = (here.lacks(&saved), Place::nothing().lacks(&saved));
+        if missing == 0 && all > 0 {
+            return Ok(Restored::Already);
+        }
+        if missing < all || self.database.cells.reported_counts().keys > 0 {
+            return Err(BackupError::InUse(self.database.number));
+        }
+        let mut ids = saved.rows().map(|(life, _)| life.server_id);
+        if let Some(id) = ids.find(|id| *id != 0 && self.groups.contains(id)) {
+            return Err(BackupError::ServerId(id));
+        }
+        let origins: Vec<Origin> = history.origins.iter().map(|(_, origin)| origin).collect();
+        self.announce(&origins)?;
+        self.full = Some(FullResync::begin(
+            &self.database,
+            Mode::Merge,
+            history,
+            &self.map,
+            bytes,
+        )?);
+        Ok(Restored::Partly)
+    }
+
+    fn announce(&mut self, origins: &[Origin]) -> Result<(), BackupError> {
+        if self.database.commit().history.origins.len() + origins.len() > ORIGINS_MAX {
+            return Err(BackupError::InUse(self.database.number));
+        }
+        for origin in origins {
+            self.database.announce(&mut self.map, *origin);
+        }
+        Ok(())
+    }
+}
