@@ -60,7 +60,7 @@ fn a_manifest_that_cannot_be_used_is_refused_before_anything_is_touched() {
     let _story = Story::begin("manifests");
     let spec = |text: &str| format!("{HEAD}spec: {text}\n");
     let cases: &[(String, &[&str])] = &[
-        ("kind: [".into(), &["failed to parse", "x.yaml", "line 2"]),
+        ("kind: [".into(), &["failed to parse", "x.yaml", "line 1"]),
         (String::new(), &["x.yaml", "is empty", "DoubleMaster"]),
         (
             "apiVersion: v1\nkind: Pod\n".into(),

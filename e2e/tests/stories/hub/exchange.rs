@@ -201,8 +201,8 @@ fn h19_conflicts_end_as_documented_with_a_hub_between_the_masters() -> Result<()
             let found = run(at, number, row[3])?;
             // Some seconds of a TTL have passed.
             let is_expected = found == row[4]
-                || row[3].starts_with("TTL")
-                    && found.parse::<i64>()?.abs_diff(row[4].parse()?) < 60;
+                || row[3].contains("TTL ")
+                    && (0..60).contains(&(row[4].parse::<i64>()? - found.parse::<i64>()?));
             ensure!(is_expected, "{row:?} gives `{found}` on {at}");
         }
     }

@@ -85,11 +85,12 @@ fn a_hash_above_the_bound_is_whole_on_a_replica_and_goes_by_one_del() {
     for _ in 0..70 {
         assert_eq!(client.reply(), Value::Integer(1));
     }
-    refused(&client.call(&["COPY", "h", "copy"]));
     refused(&client.call(&["COPY", "h", "copy", "DB", "1"]));
-    refused(&client.call(&["RENAME", "h", "renamed"]));
+    // Within a database, the record only refers to the hash.
+    assert_eq!(client.integer(&["COPY", "h", "copy"]), 1);
+    assert_eq!(client.call(&["RENAME", "copy", "h"]).as_str(), Some("OK"));
     assert_eq!(client.integer(&["HLEN", "h"]), 70);
-    assert_eq!(client.integer(&["EXISTS", "copy", "renamed"]), 0);
+    assert_eq!(client.integer(&["EXISTS", "copy"]), 0);
     converged(&primary, &replica);
     assert_eq!(client.integer(&["DEL", "h"]), 1);
     converged(&primary, &replica);

@@ -35,7 +35,7 @@ fn each_of_these_rules_is_needed() {
 #[test]
 fn lost_records_are_found_even_where_gaps_are_let_through() {
     let _without = without(Rule::Dense);
-    let found = first_failure(Sabotage::LostRecords);
-    println!("lost records without a look at gaps: {found:?}");
-    assert!(found.is_some_and(|(_, class)| class != "refused"));
+    // The check of contexts still refuses some of them. The others are left to the checker.
+    let mut failures = (1..=SEEDS).filter_map(|seed| attempt(seed, Sabotage::LostRecords).err());
+    assert!(failures.any(|failure| failure.class != "refused"));
 }
