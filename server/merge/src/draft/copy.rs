@@ -90,13 +90,14 @@ impl Draft<'_> {
         true
     }
 
+    fn is_reference(&self, key: &[u8]) -> bool {
+        let pending = self.keys.get(key);
+        pending.is_some_and(|pending| pending.reference.is_some())
+    }
+
     /// Removes all of a key, without spelling out a reference first.
     pub(super) fn clear(&mut self, key: &[u8]) {
-        if self
-            .keys
-            .get(key)
-            .is_some_and(|pending| pending.reference.is_some())
-        {
+        if self.is_reference(key) {
             self.keys.remove(key);
         }
         self.pending(key).clear();
@@ -116,8 +117,11 @@ impl Draft<'_> {
         true
     }
 
-    /// Replaces a reference by the elements, so that the transaction can go on to change them.
+    /// Replaces a reference by the elements, so that the transaction can go on to change them. The elements of a list
+    /// get new positions. Other keys stay as they are.
     pub(super) fn spell_out(&mut self, key: &[u8]) {
-        self.transfer(key, key, false);
+        if self.is_reference(key) {
+            self.transfer(key, key, false);
+        }
     }
 }

@@ -28,6 +28,8 @@ impl Draft<'_> {
         side: Side,
         value: &[u8],
     ) -> Result<bool, TooDeep> {
+        // Before the inserter takes its index, because spelling out inserts, too.
+        self.spell_out(key);
         let (now, origins) = (self.now, self.origins);
         let inserter = Inserter {
             // A life that writes is in the table of origins.
@@ -51,6 +53,7 @@ impl Draft<'_> {
 
     /// LSET. False when the key has no such element, or shows another type.
     pub fn set_at(&mut self, key: &[u8], index: usize, value: &[u8]) -> bool {
+        self.spell_out(key);
         let position = self
             .by_position(key)
             .at(index)

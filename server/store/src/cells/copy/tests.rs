@@ -293,3 +293,31 @@ fn a_renamed_collection_keeps_its_new_dots_when_it_becomes_small() {
     merge(&a, &b);
     assert_eq!(a.digest(), b.digest());
 }
+
+#[test]
+fn a_list_is_changed_in_the_transaction_that_renames_it() {
+    let changes: [fn(&mut Draft<'_>) -> bool; 2] = [
+        |draft| draft.push(b"key-2", Side::Right, b"x"),
+        |draft| draft.set_at(b"key-2", 5, b"x"),
+    ];
+    for change in changes {
+        let [referred, listed] = [true, false].map(|refers| {
+            let mut site = Site::new(1, 1).write_as_master();
+            site.command(|draft| {
+                for value in 0..500_u64 {
+                    draft.push(b"key-1", Side::Left, &value.to_be_bytes());
+                }
+            });
+            site.command(|draft| {
+                if refers {
+                    assert!(draft.refer(b"key-1", b"key-2", true));
+                } else {
+                    assert!(draft.rename(b"key-1", b"key-2"));
+                }
+                assert!(change(draft));
+            });
+            site.digest()
+        });
+        assert_eq!(referred, listed);
+    }
+}
