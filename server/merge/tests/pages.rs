@@ -307,3 +307,45 @@ fn a_failed_read_does_not_damage_the_order_of_a_few_long_members() {
     *world.leaves.lock().unwrap() = leaves;
     assert_eq!(count(), 40);
 }
+
+#[test]
+fn dead_contributions_that_have_to_stay_leave_their_pages_alone() {
+    let mut world = World::new(Kind::Hash);
+    world.origins.intern(Origin {
+        server_id: 2,
+        epoch: 1,
+        incarnation: 2,
+    });
+    let origins = &world.origins;
+    let mut object = Object::new(KEY);
+    let dot = Dot {
+        origin: OriginIndex(1),
+        sequence: 1,
+    };
+    let add = Effect::Add {
+        key: KEY,
+        kind: Kind::Hash,
+        element: b"7",
+        start: 0,
+        sum: Number::Int(1),
+    };
+    object
+        .apply(&add, dot, 1, Context::Everything, origins)
+        .unwrap();
+    world.paged.insert(KEY.to_vec(), object);
+    let mut draft = Draft::new(&world.paged, origins, Some(OriginIndex(0)), NOW);
+    for field in 0..500 {
+        draft.put(KEY, Kind::Hash, field.to_string().as_bytes(), b"some value");
+    }
+    let mut effects = EffectWriter::default();
+    draft.finish(&mut effects);
+    apply(&mut world.paged, effects.bytes(), 2, origins);
+    world.begin_checkpoint();
+    world.end_checkpoint();
+
+    let mut object = world.load().unwrap();
+    let before = (object.heap_bytes(), object.pages());
+    assert!(object.has_dead());
+    assert!(!object.drop_dead(&|_, _| false));
+    assert_eq!((object.heap_bytes(), object.pages()), before);
+}

@@ -494,9 +494,11 @@ impl Table {
         {
             let mut cell = row.cell();
             let before = Marks::of(&cell);
-            if before.dead > 0 {
-                cell.counts
-                    .retain(|(origin, entry)| entry.is_alive() || !goes(*origin, entry));
+            let count = cell.counts.len();
+            cell.counts
+                .retain(|(origin, entry)| entry.is_alive() || !goes(*origin, entry));
+            // Storing an unchanged cell would turn its page into a leaf that the store has not accounted for.
+            if cell.counts.len() < count {
                 let value = cell.is_visible(0).then_some(row.value);
                 changed.push((row.name.to_vec(), before, Stored::new(&cell, value)));
             }
