@@ -52,7 +52,8 @@ pub(super) fn distance(stream: &Stream<'_>, state: &State, id: StreamId) -> Opti
     }
     let (first, _) = ends.filter(|_| id < state.last)?;
     let has_gaps = state.removed != StreamId::LEAST && state.removed >= first;
-    let before = state.added.wrapping_sub(stream.length() as u64);
+    // A concurrent RENAME or COPY onto the stream can replace a writer's count, while its entries stay.
+    let before = state.added.checked_sub(stream.length() as u64)?;
     match id.cmp(&first) {
         _ if has_gaps => None,
         std::cmp::Ordering::Less => Some(before),

@@ -129,3 +129,20 @@ fn check_pending(world: &mut World, at: usize) {
 fn groups_deliver_every_entry() {
     (0..WORLDS).for_each(run);
 }
+
+#[test]
+fn a_group_reads_entries_that_survive_a_rename_onto_their_stream() {
+    let mut world = World::new(0);
+    for line in ["XADD t 1 f a", "XGROUP CREATE t g 0", "XADD s 1 f old"] {
+        world.run(0, line);
+    }
+    world.converge();
+    world.run(0, "XADD s 2 f b");
+    world.run(0, "XADD s 3 f c");
+    world.now_ms += 100;
+    world.run(1, "RENAME t s");
+    world.converge();
+    world.run(0, "XADD s 4 f d");
+    let reply = world.run(0, "XREADGROUP GROUP g ann STREAMS s >");
+    assert_eq!(delivered_by(&reply), ["a", "b", "c", "d"]);
+}
