@@ -64,6 +64,12 @@ impl State {
                 state.own = share;
             }
         }
+        // A concurrent RENAME onto the stream can replace the share of a writer whose entries stay.
+        if state.numbers.iter().any(|(writer, _)| *writer != 0)
+            && let Some((_, last)) = stream.ends()
+        {
+            state.last = state.last.max(last);
+        }
         state
     }
 

@@ -142,6 +142,7 @@ fn a_group_reads_entries_that_survive_a_rename_onto_their_stream() {
     world.now_ms += 100;
     world.run(1, "RENAME t s");
     world.converge();
+    assert!(world.run(0, "XADD s 3 f again").as_error().is_some());
     world.run(0, "XADD s 4 f d");
     let reply = world.run(0, "XREADGROUP GROUP g ann STREAMS s >");
     assert_eq!(delivered_by(&reply), ["a", "b", "c", "d"]);

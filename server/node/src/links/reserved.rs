@@ -87,7 +87,7 @@ fn warn_of_end(owner: &Owner, end: End) {
         }
         End::Size => "more log was written during its absence than `peer-log-limit` allows",
         End::Room => {
-            "the log has reached its limit: see `binlog-size-max` and `binlog-space-percent`"
+            "data has arrived by a full resync, or the log has reached `binlog-size-max` or `binlog-space-percent`"
         }
     };
     tracing::warn!(
