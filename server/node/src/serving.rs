@@ -128,7 +128,8 @@ fn serve_key(
         let Some(request) = instance.blocked.get(client) else {
             continue;
         };
-        let is_refused = request.spec.is_write() && instance.import.is_active();
+        let is_refused =
+            request.spec.is_write() && (!instance.is_writable() || instance.import.is_active());
         if is_refused || !(has_content(locked, key, request.spec) || fails_on_removal(request.spec))
         {
             continue;
@@ -224,7 +225,7 @@ fn attempt(
 /// Serves clients that are blocked on keys in records from other instances.
 pub fn serve_received(instance: &Instance, database: &Arc<Database>) -> Result<(), StoreError> {
     let ready = database.take_ready();
-    if ready.is_empty() || !instance.is_writable() {
+    if ready.is_empty() {
         return Ok(());
     }
     let now = instance.clock.present().now;

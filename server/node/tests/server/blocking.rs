@@ -298,3 +298,13 @@ fn a_group_reader_gets_an_error_when_its_group_is_gone() {
         assert!(reader.next_line().starts_with(code), "{line}");
     }
 }
+
+#[test]
+fn a_replica_serves_a_blocked_xread() {
+    let (primary, replica) = primary_with_replica(&[]);
+    let mut reader = replica.client();
+    ask(&mut reader, "XREAD BLOCK 0 STREAMS s $");
+    blocked(&replica, 1);
+    primary.client().expect(&[("XADD s 1-1 f v", "1-1")]);
+    assert_eq!(reader.next_line(), "[[s [[1-1 [f v]]]]]");
+}
