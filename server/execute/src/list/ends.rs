@@ -171,9 +171,15 @@ pub(crate) fn lmove(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>
         return Ok(());
     }
     is_list(draft, target)?;
+    // A list that rotates its only element is empty in between, but keeps its expiry.
+    let is_emptied = source == target && draft.by_position(source).len() == 1;
+    let deadline = is_emptied.then(|| draft.deadline(source)).flatten();
     for element in take(source, ends[0], 1, draft) {
         draft.push(target, side(ends[1]), &element);
         reply.bulk(&element);
+    }
+    if let Some(deadline) = deadline {
+        draft.expire(target, deadline);
     }
     Ok(())
 }
