@@ -270,18 +270,23 @@ impl Server {
         {
             return Ok(());
         }
-        self.judge_writes()
+        self.judge_writes(self.instance.import.is_active())
+    }
+
+    /// Does the same for changes of users, which an import does not replace.
+    pub fn accepts_user_changes(&self) -> Result<(), String> {
+        self.judge_writes(false)
     }
 
     #[cold]
-    fn judge_writes(&self) -> Result<(), String> {
+    fn judge_writes(&self, is_imported: bool) -> Result<(), String> {
         if self.instance.is_writable() {
             if self.tuning.is_hub.load(Ordering::Relaxed) {
                 let refusal =
                     "READONLY This is a hub, which only forwards writes; write to a member";
                 return Err(refusal.to_owned());
             }
-            if self.instance.import.is_active() {
+            if is_imported {
                 let refusal = "READONLY You can't write during an import from Redis; end it with TANDEM IMPORT STOP";
                 return Err(refusal.to_owned());
             }

@@ -89,7 +89,7 @@ fn change(
     turn: &mut Turn,
     edit: impl FnOnce(&mut Draft<'_>, &mut Reply<'_>) -> Result<(), String>,
 ) -> Result<(), StoreError> {
-    if let Err(refusal) = server.accepts_writes() {
+    if let Err(refusal) = server.accepts_user_changes() {
         reply.error(&refusal);
         return Ok(());
     }

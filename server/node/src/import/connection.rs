@@ -85,10 +85,15 @@ impl<'c> Connection<'c> {
         }
     }
 
+    /// Sends a command and returns the line of its reply, which may be an error.
+    pub(super) fn request(&mut self, words: &[&str]) -> io::Result<String> {
+        self.send(&encode_command(words))?;
+        self.line()
+    }
+
     /// Sends a command and returns its status reply.
     pub(super) fn call(&mut self, words: &[&str]) -> io::Result<String> {
-        self.send(&encode_command(words))?;
-        let line = self.line()?;
+        let line = self.request(words)?;
         let status = line.strip_prefix('+').map(str::to_owned);
         status.ok_or_else(|| io::Error::other(format!("it answered {} with `{line}`", words[0])))
     }

@@ -25,6 +25,8 @@ use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Largest command or transaction (`client-query-buffer-limit` in Redis).
 const TRANSACTION_BYTES_MAX: usize = 1 << 30;
+/// Version of Valkey that introduced the newest snapshot format that can be read.
+const VALKEY_VERSION: &str = "9.0.0";
 
 pub(super) struct Follower<'f> {
     pub(super) server: &'f Server,
@@ -130,6 +132,8 @@ impl Follower<'_> {
             &config.client_port().to_string(),
         ])?;
         connection.call(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
+        // Without this, Valkey writes an old format and fails on hash fields that expire. Redis refuses the option.
+        connection.request(&["REPLCONF", "version", VALKEY_VERSION])?;
         match &self.position {
             Some(at) => {
                 connection.call(&["PSYNC", &at.replication_id, &(at.offset + 1).to_string()])

@@ -9,9 +9,9 @@ use crate::interpreter::{Interpreter, Limit};
 use crate::publication::Topic;
 use std::time::{Duration, Instant};
 use tandem_execute::{CopyRequest, copy_across, execute, is_data_command, read_libraries};
-use tandem_merge::Kind;
+use tandem_merge::{Draft, Kind};
 use tandem_proto::command::{CommandId, CommandSpec, Group, lookup};
-use tandem_proto::number::parse_i64;
+use tandem_proto::number::{parse_f64, parse_i64};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_store::{SYSTEM, StoreError};
 
@@ -25,9 +25,14 @@ struct Command<'a> {
 
 impl<'a> Command<'a> {
     fn parse(words: &'a [Vec<u8>]) -> Result<Self, ImportError> {
-        let spec = lookup(&words[0]).filter(|spec| spec.accepts(words.len()));
-        let spec = spec.ok_or_else(|| unsupported(&words[0]))?;
         let mut args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+        // Redis replicates `HGETDEL key FIELDS count field...` as HDEL, but Valkey does not.
+        if args.len() > 4 && args[0].eq_ignore_ascii_case(b"hgetdel") {
+            args[0] = b"hdel";
+            args.drain(2..4);
+        }
+        let spec = lookup(args[0]).filter(|spec| spec.accepts(args.len()));
+        let spec = spec.ok_or_else(|| unsupported(args[0]))?;
         if matches!(spec.id, CommandId::XAdd | CommandId::XTrim) {
             remove_trim_limit(&mut args);
         }
@@ -73,6 +78,23 @@ fn remove_trim_limit(args: &mut Vec<&[u8]>) {
             _ => break,
         }
     }
+}
+
+/// Returns the member and its new score if a command increments a score. Redis adds binary floats, while counters
+/// here add decimals. A different last digit could change the order, and so the members that later commands remove.
+fn incremented<'a>(id: CommandId, args: &[&'a [u8]], draft: &Draft<'_>) -> Option<(&'a [u8], f64)> {
+    let [_, key, options @ .., increment, member] = args else {
+        return None;
+    };
+    let mut options = options.iter().take_while(|word| parse_f64(word).is_none());
+    match id {
+        CommandId::ZIncrBy => {}
+        CommandId::ZAdd if options.any(|word| word.eq_ignore_ascii_case(b"incr")) => {}
+        _ => return None,
+    }
+    let score = f64::from_le_bytes(*draft.element(key, Kind::Zset, member)?.first_chunk()?);
+    let sum = score + parse_f64(increment)?;
+    (!sum.is_nan()).then_some((member, sum))
 }
 
 /// Applies a single command or the commands of a transaction. `database` is the selected one.
@@ -133,6 +155,10 @@ fn write(
     let written = writer.write(locked, |draft, env| {
         let life = env.life;
         commands.iter().try_for_each(|Command { spec, args }| {
+            if let Some((member, score)) = incremented(spec.id, args, draft) {
+                draft.put(args[1], Kind::Zset, member, &score.to_le_bytes());
+                return Ok(());
+            }
             // Redis moves the position of a group by id alone, which is right for the entries of a single writer.
             env.life = if spec.group == Group::Stream { 0 } else { life };
             checked(spec.name, |reply| execute(spec, args, draft, env, reply))

@@ -24,8 +24,10 @@ fn accept(listener: &TcpListener) -> (Client, Value) {
     });
     let mut link = Client::over(socket.expect("a socket").0);
     // The answers are sent first, so that no heartbeat comes between the requests.
-    link.send(b"+OK\r\n+OK\r\n");
-    let [_, _, request] = [(); 3].map(|()| link.reply());
+    link.send(b"+OK\r\n+OK\r\n-ERR Unrecognized REPLCONF option: version\r\n");
+    let [_, _, version, request] = [(); 4].map(|()| link.reply());
+    let announced = ["REPLCONF", "version", "9.0.0"].map(bulk);
+    assert_eq!(version, Value::Array(announced.to_vec()));
     (link, request)
 }
 
@@ -162,4 +164,37 @@ fn half_a_snapshot_is_remembered_across_a_restart() {
             .error(&["REPLICAOF", "NO", "ONE"])
             .contains("incomplete")
     );
+}
+
+#[test]
+fn scores_are_rounded_as_in_the_source() {
+    let mut source = Scripted::start(SNAPSHOT);
+    source.apply(&[
+        "ZADD z 0.1 a 0.1 b 0.3 c",
+        "ZADD z 1 incr 0.3 c",
+        "ZINCRBY z 0.2 a",
+        "ZADD z GT INCR 0.2 b",
+        "ZPOPMIN z",
+    ]);
+    source
+        .site
+        .client()
+        .expect(&[("ZRANGE z 0 -1", "[a b incr]")]);
+}
+
+#[test]
+fn hgetdel_of_valkey_removes_fields() {
+    let mut source = Scripted::start(SNAPSHOT);
+    source.apply(&["HSET h a v b v 2 v", "HGETDEL h FIELDS 2 a b"]);
+    source.site.client().expect(&[("HKEYS h", "[2]")]);
+}
+
+#[test]
+fn users_can_be_changed_during_an_import() {
+    let source = Scripted::start(SNAPSHOT);
+    wait_for_state(&source.site, "streaming");
+    source
+        .site
+        .client()
+        .expect(&[("ACL SETUSER shop on", "OK"), ("ACL DELUSER shop", "1")]);
 }
