@@ -13,6 +13,9 @@ use tandem_proto::number::parse_i64;
 use tandem_proto::reply::Reply;
 use tandem_store::StoreError;
 
+const NO_SWAPDB: &str = "ERR SWAPDB is not supported, because each database has its own log; let \
+                         clients SELECT the other database, or RENAME keys in a transaction";
+
 /// Whether a command may run on an administrator's place: administrative commands, and those that
 /// client libraries send first.
 pub(super) fn serves_administrator(server: &Server, session: &Session, spec: &CommandSpec) -> bool {
@@ -40,13 +43,14 @@ pub(super) fn run(
     match id {
         CommandId::Command => answer_command(args, reply),
         CommandId::Acl => super::acl::run(server, session, args, reply, turn)?,
-CommandId::Cluster | CommandId::Module if args[1].eq_ignore_ascii_case(b"help") => write_help(id.spec(), reply),
+        CommandId::Cluster | CommandId::Module if args[1].eq_ignore_ascii_case(b"help") => {
+            write_help(id.spec(), reply);
+        }
         CommandId::Module => reply.array(0),
-CommandId::SwapDb => reply.error(
-            "ERR SWAPDB is not supported, because each database has its own log; let clients SELECT \
-             the other database, or RENAME keys in a transaction",
-),
-CommandId::Cluster | CommandId::Asking | CommandId::ReadOnly | CommandId::ReadWrite => reply.error("ERR This instance has cluster support disabled"),
+        CommandId::SwapDb => reply.error(NO_SWAPDB),
+        CommandId::Cluster | CommandId::Asking | CommandId::ReadOnly | CommandId::ReadWrite => {
+            reply.error("ERR This instance has cluster support disabled");
+        }
         CommandId::Info => {
             let sections: Vec<String> = args[1..]
                 .iter()
@@ -71,23 +75,40 @@ CommandId::Cluster | CommandId::Asking | CommandId::ReadOnly | CommandId::ReadWr
         }
         CommandId::Latency => super::latency::run(server, args, reply),
         CommandId::Debug => return debug(server, session, args, reply, turn),
-        CommandId::Shutdown => {
-            let known = args[1..].iter().all(|word| {
-                matches!(
-                    word.to_ascii_lowercase().as_slice(),
-                    b"nosave" | b"save" | b"now" | b"force"
-                )
-            });
-            if !known {
-                reply.error("ERR syntax error");
-                return Ok(Flow::Next);
-            }
-            server.shut_down();
-            return Ok(Flow::Close);
-        }
+        CommandId::Shutdown => return Ok(shut_down(server, &args[1..], reply)),
+        CommandId::Lolwut => lolwut(args, reply),
         _ => reply.error("ERR command is not available here"),
     }
     Ok(Flow::Next)
+}
+
+/// `SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]`
+fn shut_down(server: &Server, options: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
+    let is = |option: &[u8], word: &str| option.eq_ignore_ascii_case(word.as_bytes());
+    let has = |word| options.iter().any(|option| is(option, word));
+    let known = ["nosave", "save", "now", "force"];
+    let is_known = |option: &&[u8]| known.iter().any(|word| is(option, word));
+    if options.len() == 1 && has("abort") {
+        reply.error("ERR No shutdown in progress.");
+    } else if !options.iter().all(is_known) || (has("save") && has("nosave")) {
+        reply.error("ERR syntax error");
+    } else {
+        server.shut_down();
+        return Flow::Close;
+    }
+    Flow::Next
+}
+
+/// `LOLWUT [VERSION version]`. Answers as Redis does for a version without a picture.
+fn lolwut(args: &[&[u8]], reply: &mut Reply<'_>) {
+    if let [_, option, version, ..] = args
+        && option.eq_ignore_ascii_case(b"version")
+        && parse_i64(version).is_none()
+    {
+        return reply.error("ERR value is not an integer or out of range");
+    }
+    let text = format!("Redis ver. {}\n", info::REDIS_VERSION);
+    reply.verbatim(*b"txt", text.as_bytes());
 }
 
 fn slowlog(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>) {

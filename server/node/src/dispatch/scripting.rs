@@ -53,9 +53,11 @@ pub(super) fn kill(server: &Server, is_function: bool, reply: &mut Reply<'_>) {
     }
 }
 
-/// `SCRIPT EXISTS | FLUSH | KILL | LOAD`
+/// `SCRIPT DEBUG | EXISTS | FLUSH | KILL | LOAD`
 pub(super) fn run(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>, turn: &mut Turn) {
     match (args[1].to_ascii_lowercase().as_slice(), &args[2..]) {
+        (b"debug", [mode]) if mode.eq_ignore_ascii_case(b"no") => reply.ok(),
+        (b"debug", _) => reply.error("ERR there is no debugger for scripts; use redis.log"),
         (b"exists", digests) => {
             reply.array(digests.len());
             for named in digests {

@@ -504,3 +504,21 @@ fn a_host_that_could_forge_a_field_of_info_is_refused() {
         Some("master")
     );
 }
+
+#[test]
+fn rare_server_commands_answer_as_in_redis() {
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    for (line, error) in [
+        ("SHUTDOWN SAVE NOSAVE", "ERR syntax error"),
+        ("SHUTDOWN ABORT", "ERR No shutdown in progress."),
+        (
+            "CLUSTER RESET",
+            "ERR This instance has cluster support disabled",
+        ),
+    ] {
+        assert_eq!(client.error(&line.split(' ').collect::<Vec<_>>()), error);
+    }
+    client.ok(&["SCRIPT", "DEBUG", "NO"]);
+    assert_eq!(client.text(&["LOLWUT"]), "Redis ver. 7.2.0\n");
+}

@@ -79,7 +79,19 @@ fn is_read(named: Named) -> bool {
 fn is_admin(named: Named) -> bool {
     match named.spec.id {
         CommandId::Role | CommandId::LastSave => true,
-        CommandId::Cluster => named.is_one_of(&["replicas", "slaves"]),
+        CommandId::Cluster => !named.is_one_of(&[
+            "countkeysinslot",
+            "getkeysinslot",
+            "help",
+            "info",
+            "keyslot",
+            "links",
+            "myid",
+            "myshardid",
+            "nodes",
+            "shards",
+            "slots",
+        ]),
         CommandId::Acl if named.is_one_of(&["cat", "genpass", "whoami"]) => false,
         CommandId::Client => {
             named.is_one_of(&["kill", "list", "no-evict", "pause", "unblock", "unpause"])

@@ -133,15 +133,30 @@ subcommands! { CLIENT:
 }
 
 subcommands! { CLUSTER:
+    "addslots" -3 "3.0.0" "slot..." "Returns an error: there is no slot cluster.",
+    "addslotsrange" -4 "7.0.0" "(start-slot end-slot)..." "Returns an error: there is no slot cluster.",
+    "bumpepoch" 2 "3.0.0" "" "Returns an error: there is no slot cluster.",
+    "count-failure-reports" 3 "3.0.0" "node-id" "Returns an error: there is no slot cluster.",
     "countkeysinslot" 3 "3.0.0" "slot" "Returns an error: there is no slot cluster.",
+    "delslots" -3 "3.0.0" "slot..." "Returns an error: there is no slot cluster.",
+    "delslotsrange" -4 "7.0.0" "(start-slot end-slot)..." "Returns an error: there is no slot cluster.",
+    "failover" -2 "3.0.0" "[FORCE | TAKEOVER]" "Returns an error: there is no slot cluster.",
+    "flushslots" 2 "3.0.0" "" "Returns an error: there is no slot cluster.",
+    "forget" 3 "3.0.0" "node-id" "Returns an error: there is no slot cluster.",
     "getkeysinslot" 4 "3.0.0" "slot count" "Returns an error: there is no slot cluster.",
     "info" 2 "3.0.0" "" "Returns an error: there is no slot cluster.",
     "keyslot" 3 "3.0.0" "key" "Returns an error: there is no slot cluster.",
     "links" 2 "7.0.0" "" "Returns an error: there is no slot cluster.",
+    "meet" -4 "3.0.0" "ip port [cluster-bus-port]" "Returns an error: there is no slot cluster.",
     "myid" 2 "3.0.0" "" "Returns an error: there is no slot cluster.",
     "myshardid" 2 "7.2.0" "" "Returns an error: there is no slot cluster.",
     "nodes" 2 "3.0.0" "" "Returns an error: there is no slot cluster.",
     "replicas" 3 "5.0.0" "node-id" "Returns an error: there is no slot cluster.",
+    "replicate" 3 "3.0.0" "node-id" "Returns an error: there is no slot cluster.",
+    "reset" -2 "3.0.0" "[HARD | SOFT]" "Returns an error: there is no slot cluster.",
+    "saveconfig" 2 "3.0.0" "" "Returns an error: there is no slot cluster.",
+    "set-config-epoch" 3 "3.0.0" "config-epoch" "Returns an error: there is no slot cluster.",
+    "setslot" -4 "3.0.0" "slot state [node-id]" "Returns an error: there is no slot cluster.",
     "shards" 2 "7.0.0" "" "Returns an error: there is no slot cluster.",
     "slaves" 3 "3.0.0" "node-id" "Returns an error: there is no slot cluster.",
     "slots" 2 "3.0.0" "" "Returns an error: there is no slot cluster.",
@@ -218,6 +233,7 @@ subcommands! { PUBSUB:
 }
 
 subcommands! { SCRIPT:
+    "debug" 3 "3.2.0" "(YES | SYNC | NO)" "Accepts only NO: there is no debugger.",
     "exists" -3 "2.6.0" "sha1..." "Returns for each digest whether that script is known.",
     "flush" -2 "2.6.0" "[ASYNC | SYNC]" "Forgets all scripts.",
     "kill" 2 "2.6.0" "" "Ends a script that other clients wait for; what it has written is dropped.",

@@ -30,6 +30,7 @@ pub(crate) fn manner(id: CommandId) -> Option<Manner> {
         Id::FlushDb | Id::FlushAll => Manner::Flush,
         Id::Scan | Id::Keys | Id::RandomKey | Id::DbSize => Manner::AllKeys,
         Id::Time
+        | Id::Lolwut
         | Id::Info
         | Id::Command
         | Id::Acl

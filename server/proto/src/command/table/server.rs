@@ -46,13 +46,17 @@ macro_rules! server_commands {
             "2.6.0" "O(1)"
             ""
             "Gives the server's clock.",
+        Lolwut "lolwut" -1 [READONLY FAST] []
+            "5.0.0" "O(1)"
+            "[VERSION version]"
+            "Returns the version of Redis that this server answers as, without a picture.",
         Role "role" 1 [NOSCRIPT LOADING STALE FAST] []
             "2.8.12" "O(1)"
             ""
             "Tells the replication role of this server.",
         Shutdown "shutdown" -1 [ADMIN NOSCRIPT LOADING STALE NO_MULTI] []
             "1.0.0" "O(1)"
-            "[NOSAVE | SAVE] [NOW] [FORCE]"
+            "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]"
             "Saves what is unsaved and ends the server.",
         Save "save" 1 [ADMIN NOSCRIPT NO_MULTI] []
             "1.0.0" "O(N) for N changed keys"
