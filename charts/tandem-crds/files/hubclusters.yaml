@@ -79,6 +79,46 @@ spec:
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
                 type: object
+              backup:
+                description: Backups to an object store or a volume. With `tandem local`, run `tandem backup` instead.
+                nullable: true
+                properties:
+                  claimName:
+                    description: Existing volume claim for the backups, as an alternative to `url`.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  keep:
+                    default: 7
+                    description: Number of backups to keep.
+                    maximum: 10000.0
+                    minimum: 1.0
+                    type: integer
+                  schedule:
+                    description: Schedule in cron format and UTC, for example `0 3 * * *`. Without one, backups are taken on request only.
+                    maxLength: 256
+                    nullable: true
+                    pattern: ^(@(hourly|daily|weekly|monthly)|\S+( \S+){4})$
+                    type: string
+                  secretName:
+                    description: |-
+                      Secret with environment variables for the object store, such as `AWS_ACCESS_KEY_ID`,
+                      `AWS_SECRET_ACCESS_KEY`, `AWS_REGION` and `AWS_ENDPOINT`.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  url:
+                    description: "Location in an object store: `s3://BUCKET/PATH`."
+                    maxLength: 1024
+                    nullable: true
+                    pattern: ^s3://[^/\s]+(/\S*)?$
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: set either url, for an object store, or claimName, for a volume
+                  rule: has(self.url) != has(self.claimName)
               config:
                 additionalProperties:
                   maxLength: 1024
@@ -93,7 +133,7 @@ spec:
                 - message: this key is set by the operator; remove it from spec.config
                   rule: self.all(k, !(k in ['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication']))
                 - message: unknown configuration key; docs/configuration.md lists the valid keys
-                  rule: self.all(k, k in ['acl-pubsub-default','acllog-max-len','appendfsync','binlog-size-max','binlog-space-percent','busy-reply-threshold','lua-time-limit','client-output-buffer-limit','expire-logs-days','expire-logs-nums','hz','latency-monitor-threshold','max-clock-skew','maxclients','maxmemory','min-replicas-max-lag','min-slaves-max-lag','notify-keyspace-events','repl-ping-replica-period','repl-ping-slave-period','repl-timeout','replica-priority','slave-priority','replica-read-only','slave-read-only','replica-serve-stale-data','slave-serve-stale-data','slowlog-log-slower-than','slowlog-max-len','sync-window-bytes','throttle-bytes-per-second','timeout','tracking-table-max-keys','tcp-backlog','tcp-keepalive','io-threads','proto-max-bulk-len','client-query-buffer-limit','databases','binlog-file-size','max-rsync-parallel-num','member-absence-bound','loglevel','port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication'])
+                  rule: self.all(k, k in ['acl-pubsub-default','acllog-max-len','appendfsync','binlog-size-max','binlog-space-percent','busy-reply-threshold','lua-time-limit','client-output-buffer-limit','expire-logs-days','expire-logs-nums','hz','latency-monitor-threshold','max-clock-skew','maxclients','maxmemory','min-replicas-max-lag','min-slaves-max-lag','notify-keyspace-events','read-throttling','repl-ping-replica-period','repl-ping-slave-period','repl-timeout','replica-priority','slave-priority','replica-read-only','slave-read-only','replica-serve-stale-data','slave-serve-stale-data','slowlog-log-slower-than','slowlog-max-len','sync-window-bytes','throttle-bytes-per-second','timeout','tracking-table-max-keys','write-throttling','write-throttling-by-size','tcp-backlog','tcp-keepalive','io-threads','proto-max-bulk-len','client-query-buffer-limit','databases','binlog-file-size','max-rsync-parallel-num','member-absence-bound','loglevel','port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication'])
               failover:
                 default:
                   collectMs: 1000
