@@ -27,7 +27,9 @@ const LARGE: &[(&str, &str)] = &[
     ("stream of 1 M x 2 fields", XADD),
 ];
 
-/// Elements of all collections of a case together.
+/// Elements of all small collections of a case. With fewer, the buffers of checkpoints distort the size of a key.
+const SMALL_ELEMENTS: u64 = 4_000_000;
+/// Elements of a large collection.
 const ELEMENTS: u64 = 1_000_000;
 
 /// Measures each case in fresh servers.
@@ -40,14 +42,19 @@ pub fn run(settings: &Settings, table: &mut Table) {
         }
     };
     for &(name, command, element, size) in SMALL {
-        let keys = ELEMENTS / size;
+        let keys = SMALL_ELEMENTS / size;
         let parse =
             |elements: &str| Requests::parse(&format!("{command} key:############ {elements}"));
         let all = (0..size).map(|number| element.replace("%%", &format!("{number:02}")));
         let at_once = parse(&all.collect::<Vec<_>>().join(" "));
         row(format!("{name}, written at once, B"), at_once, keys, keys);
         let singly = parse(element).in_groups(size);
-        row(format!("{name}, one by one, B"), singly, ELEMENTS, keys);
+        row(
+            format!("{name}, one by one, B"),
+            singly,
+            SMALL_ELEMENTS,
+            keys,
+        );
     }
     for (name, line) in LARGE {
         let name = format!("{name}, B per element");

@@ -5,6 +5,7 @@
 //! The record's own dot is not known yet: inside the draft it counts as newer than everything.
 //! [`direct`] holds the same for single commands, without the overlay: the hot path.
 
+mod addition;
 mod copy;
 pub mod direct;
 mod fields;
@@ -336,9 +337,9 @@ impl<'o> Draft<'o> {
 
     /// HSET, SADD, ZADD. False when the key shows another type; nothing was changed then.
     pub fn put(&mut self, key: &[u8], kind: Kind, element: &[u8], value: &[u8]) -> bool {
-        let (now, origins) = (self.now, self.origins);
+        let origins = self.origins;
         let mut pending = self.pending(key);
-        if !pending.own(kind, now, origins) {
+        if !pending.own(kind, origins) {
             return false;
         }
         pending.put(kind, element, value, origins);
@@ -353,7 +354,7 @@ impl<'o> Draft<'o> {
         element: &[u8],
         delta: Number,
     ) -> Result<Number, AddError> {
-        let (now, origins, own) = (self.now, self.origins, self.own);
+        let (origins, own) = (self.origins, self.own);
         let mut pending = self.pending(key);
         let shown = pending.kind(origins);
         if shown.is_some_and(|shown| shown != kind) || kind == Kind::Set {
@@ -364,7 +365,7 @@ impl<'o> Draft<'o> {
             None => Amount::Absent,
         };
         let target = direct::sum(kind, old, delta)?;
-        pending.own(kind, now, origins);
+        pending.own(kind, origins);
         let deadline = pending.deadline_for_addition(kind, element, origins);
         let addition = pending
             .addition(kind, element, delta, own, origins)
@@ -390,9 +391,9 @@ impl<'o> Draft<'o> {
         if self.element(key, kind, element).is_none() {
             return false;
         }
-        let (now, origins) = (self.now, self.origins);
+        let origins = self.origins;
         let mut pending = self.pending(key);
-        pending.own(kind, now, origins);
+        pending.own(kind, origins);
         pending.remove(kind, element, origins);
         if pending.kind(origins).is_none() {
             pending.clear();
@@ -422,7 +423,7 @@ impl<'o> Draft<'o> {
         if deadline < now {
             pending.clear();
         } else {
-            pending.remove_expired(now);
+            pending.remove_expired();
             pending.ttl = Some(deadline);
         }
         true
@@ -455,13 +456,12 @@ impl<'o> Draft<'o> {
     /// The writer's own removal of what has expired (rule 11), and of type and TTL cells that have
     /// lost their content.
     pub fn sweep(&mut self, key: &[u8]) {
-        let now = self.now;
         if self.base(key).is_none() && !self.keys.contains_key(key) {
             return;
         }
         let mut pending = self.pending(key);
         if pending.hide > 0 && !pending.gone {
-            pending.remove_expired(now);
+            pending.remove_expired();
         } else {
             pending.clear();
         }

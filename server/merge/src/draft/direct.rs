@@ -2,7 +2,7 @@
 //! straight from the object as it is; no allocation when no watermark is needed.
 
 use super::AddError;
-use super::pending::{Addition, parts_with_addition};
+use super::addition::{Addition, addition, parts_with_addition};
 use crate::effect::{CellId, Effect, EffectWriter, Kind, Number, Watermarks};
 use crate::object::{Amount, Object, Observed};
 use crate::origin::{OriginIndex, Origins};
@@ -454,40 +454,5 @@ pub(crate) fn sum(kind: Kind, old: Amount, delta: Number) -> Result<Target, AddE
     Ok(Target {
         value: Number::Float(value),
         adds: finite,
-    })
-}
-
-/// The own contribution after an addition; `None` when its sum does not fit.
-pub(crate) fn addition(
-    base: Option<&Object>,
-    kind: Kind,
-    element: &[u8],
-    delta: Number,
-    own: Option<OriginIndex>,
-    hide: Stamp,
-    origins: &Origins,
-) -> Option<Addition> {
-    if base.is_some_and(|base| base.patched(kind).is_some()) {
-        // Patches apply after contributions, so the sum has to replace them.
-        return None;
-    }
-    let old = base.zip(own).and_then(|(base, own)| {
-        base.cell(kind, element, origins)
-            .live_entries(hide)
-            .find(|(whose, _)| *whose == own)
-    });
-    Some(match old {
-        Some((_, entry)) => Addition {
-            start: entry.start,
-            sum: entry.sum.checked_add(delta)?,
-            removed: entry.removed_sum,
-            own,
-        },
-        None => Addition {
-            start: 0,
-            sum: delta,
-            removed: Number::Int(0),
-            own,
-        },
     })
 }

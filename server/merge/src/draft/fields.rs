@@ -50,9 +50,9 @@ impl Draft<'_> {
         else {
             return;
         };
-        let (now, origins) = (self.now, self.origins);
+        let origins = self.origins;
         let mut pending = self.pending(key);
-        pending.own(Kind::Hash, now, origins);
+        pending.own(Kind::Hash, origins);
         // The value is written again, so that it survives a removal for the old deadline. Writing the sum of a
         // counter would lose concurrent increments.
         if pending.parts(Kind::Hash, field, origins).shares.is_empty() {

@@ -30,7 +30,7 @@ impl Draft<'_> {
     ) -> Result<bool, TooDeep> {
         // Before the inserter takes its index, because spelling out inserts, too.
         self.spell_out(key);
-        let (now, origins) = (self.now, self.origins);
+        let origins = self.origins;
         let inserter = Inserter {
             // A life that writes is in the table of origins.
             own: self.own.unwrap_or(crate::OriginIndex(u32::MAX)),
@@ -38,7 +38,7 @@ impl Draft<'_> {
             origins,
         };
         let mut pending = self.pending(key);
-        if !pending.own(Kind::List, now, origins) {
+        if !pending.own(Kind::List, origins) {
             return Ok(false);
         }
         let list = pending.view(Kind::List, origins).shown();
@@ -69,9 +69,9 @@ impl Draft<'_> {
         if range.is_empty() {
             return false;
         }
-        let (now, origins) = (self.now, self.origins);
+        let origins = self.origins;
         let mut pending = self.pending(key);
-        pending.own(Kind::List, now, origins);
+        pending.own(Kind::List, origins);
         if range.len() == length {
             pending.clear();
         } else {

@@ -1,8 +1,9 @@
 //! The pending writes of a draft to one key, as an overlay on its object.
 
+use super::addition::{Addition, addition, parts_with_addition};
 use crate::effect::{Kind, Number};
-use crate::object::{Cell, Object, Parts, Share, Table};
-use crate::origin::{Origin, OriginIndex, Origins};
+use crate::object::{Cell, Object, Parts, Table};
+use crate::origin::{OriginIndex, Origins};
 use crate::patch::{self, Patch};
 use crate::position;
 use crate::stamp::{NEVER, Stamp};
@@ -10,26 +11,6 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
-
-/// Sorts after every real origin: a life that has not written yet.
-const UNBORN: Origin = Origin {
-    server_id: u32::MAX,
-    epoch: u64::MAX,
-    incarnation: u64::MAX,
-};
-
-/// The own contribution as this record leaves it.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Addition {
-    /// Where it began; 0: at this record.
-    pub(crate) start: u64,
-    /// Its whole sum.
-    pub(crate) sum: Number,
-    /// The amount that was removed earlier.
-    pub(crate) removed: Number,
-    /// The own origin, if this incarnation has written before.
-    pub(crate) own: Option<OriginIndex>,
-}
 
 /// Pending writes to one element.
 #[derive(Debug, Clone, Default)]
@@ -316,7 +297,7 @@ impl<'o> Pending<'o> {
     }
 
     /// Removes what has expired, so that no new deadline can show it again.
-    pub(crate) fn remove_expired(&mut self, _now: Stamp) {
+    pub(crate) fn remove_expired(&mut self) {
         if self.hide > 0 && !self.gone {
             self.buried = true;
         }
@@ -329,13 +310,13 @@ impl<'o> Pending<'o> {
 
     /// Before a write of this type: false when the key shows another; else type cell and other types
     /// are in order.
-    pub(crate) fn own(&mut self, kind: Kind, now: Stamp, origins: &Origins) -> bool {
+    pub(crate) fn own(&mut self, kind: Kind, origins: &Origins) -> bool {
         let shown = self.kind(origins);
         if shown.is_some_and(|shown| shown != kind) {
             return false;
         }
         if shown.is_some() {
-            self.remove_expired(now);
+            self.remove_expired();
         } else {
             // Creating a key removes all that was observed of it.
             self.clear();
@@ -439,7 +420,7 @@ impl<'o> Pending<'o> {
         let base = self
             .base_of(kind)
             .filter(|_| !cell.is_some_and(|cell| cell.replaced));
-        super::direct::addition(base, kind, element, delta, own, self.hide, origins)
+        addition(base, kind, element, delta, own, self.hide, origins)
     }
 
     pub(crate) fn add(
@@ -461,29 +442,4 @@ impl<'o> Pending<'o> {
             self.view = view.into();
         }
     }
-}
-
-/// Returns the visible parts of a cell after an addition to the own contribution.
-pub(crate) fn parts_with_addition<'a>(
-    view: &Cell<'a>,
-    addition: Option<Addition>,
-    hide: Stamp,
-    origins: &Origins,
-) -> Parts<'a> {
-    let own = addition.and_then(|addition| addition.own);
-    let others = view
-        .live_entries(hide)
-        .filter(|(whose, _)| own != Some(*whose));
-    let mut parts = Parts {
-        value: view.winner(hide, origins),
-        shares: others
-            .map(|(whose, entry)| Share::of(whose, &entry, origins))
-            .collect(),
-    };
-    parts.shares.extend(addition.map(|addition| Share {
-        origin: own.and_then(|own| origins.origin(own)).unwrap_or(UNBORN),
-        sum: addition.sum,
-        removed: addition.removed,
-    }));
-    parts
 }

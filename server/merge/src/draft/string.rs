@@ -56,10 +56,10 @@ impl Draft<'_> {
         // A later change writes the whole value.
         self.admit(key, length)?;
         if before.is_some() {
-            let (now, origins) = (self.now, self.origins);
+            let origins = self.origins;
             let life = self.own.and_then(|own| origins.origin(own));
             let mut pending = self.pending(key);
-            pending.own(Kind::String, now, origins);
+            pending.own(Kind::String, origins);
             if pending.patch_written(patch)
                 || life.is_some_and(|life| {
                     pending.patch_base(patch, length, life.incarnation, origins)

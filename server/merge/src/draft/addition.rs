@@ -1,0 +1,86 @@
+//! The own contribution to a counter, before its record is written (MODEL.md, rule 9).
+
+use crate::effect::{Kind, Number};
+use crate::object::{Cell, Object, Parts, Share};
+use crate::origin::{Origin, OriginIndex, Origins};
+use crate::stamp::Stamp;
+
+/// Sorts after every real origin: a life that has not written yet.
+const UNBORN: Origin = Origin {
+    server_id: u32::MAX,
+    epoch: u64::MAX,
+    incarnation: u64::MAX,
+};
+
+/// The own contribution as this record leaves it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Addition {
+    /// Where it began; 0: at this record.
+    pub(crate) start: u64,
+    /// Its whole sum.
+    pub(crate) sum: Number,
+    /// The amount that was removed earlier.
+    pub(crate) removed: Number,
+    /// The own origin, if this incarnation has written before.
+    pub(crate) own: Option<OriginIndex>,
+}
+
+/// The own contribution after an addition; `None` when its sum does not fit.
+pub(crate) fn addition(
+    base: Option<&Object>,
+    kind: Kind,
+    element: &[u8],
+    delta: Number,
+    own: Option<OriginIndex>,
+    hide: Stamp,
+    origins: &Origins,
+) -> Option<Addition> {
+    if base.is_some_and(|base| base.patched(kind).is_some()) {
+        // Patches apply after contributions, so the sum has to replace them.
+        return None;
+    }
+    let old = base.zip(own).and_then(|(base, own)| {
+        base.cell(kind, element, origins)
+            .live_entries(hide)
+            .find(|(whose, _)| *whose == own)
+    });
+    Some(match old {
+        Some((_, entry)) => Addition {
+            start: entry.start,
+            sum: entry.sum.checked_add(delta)?,
+            removed: entry.removed_sum,
+            own,
+        },
+        None => Addition {
+            start: 0,
+            sum: delta,
+            removed: Number::Int(0),
+            own,
+        },
+    })
+}
+
+/// Returns the visible parts of a cell after an addition to the own contribution.
+pub(crate) fn parts_with_addition<'a>(
+    view: &Cell<'a>,
+    addition: Option<Addition>,
+    hide: Stamp,
+    origins: &Origins,
+) -> Parts<'a> {
+    let own = addition.and_then(|addition| addition.own);
+    let others = view
+        .live_entries(hide)
+        .filter(|(whose, _)| own != Some(*whose));
+    let mut parts = Parts {
+        value: view.winner(hide, origins),
+        shares: others
+            .map(|(whose, entry)| Share::of(whose, &entry, origins))
+            .collect(),
+    };
+    parts.shares.extend(addition.map(|addition| Share {
+        origin: own.and_then(|own| origins.origin(own)).unwrap_or(UNBORN),
+        sum: addition.sum,
+        removed: addition.removed,
+    }));
+    parts
+}
