@@ -211,10 +211,7 @@ impl Side<'_> {
     async fn holds(&mut self, rows: &[VvRow]) -> Result<bool> {
         let status = self.0.status().await?;
         let held = self.vector(status);
-        Ok(rows.iter().all(|row| {
-            held.iter()
-                .any(|own| own.incarnation == row.incarnation && own.high >= row.high)
-        }))
+        Ok(rows.iter().all(|row| row.is_reached_by(&held)))
     }
 
     fn vector(&self, status: InstanceStatus) -> Vec<VvRow> {

@@ -138,6 +138,53 @@ fn a_restore_that_cannot_give_the_saved_data_changes_nothing() -> Result<()> {
 }
 
 #[test]
+fn an_instance_that_lacks_data_displaces_no_backup() -> Result<()> {
+    let _story = Story::begin("backup after a lost disk");
+    let id = "a".repeat(40);
+    let data_set = ("cluster-id", id.as_str());
+    let old = Server::start(&[data_set])?;
+    let store = store_of(&old);
+    let backup = format!("backup {store} --keep 1");
+    ask::<()>(old.instance(), "SET k v")?;
+    succeeds(old.instance(), &backup)?;
+
+    let waiting = Server::start(&[data_set, ("boot-role", "waiting")])?;
+    fails(waiting.instance(), &backup, "back up its primary")?;
+    let emptied = Server::start(&[data_set])?;
+    ask::<()>(emptied.instance(), "SET other v")?;
+    ensure!(succeeds(emptied.instance(), &backup)?.contains("is kept"));
+    ensure!(std::fs::read_dir(&store)?.count() == 2);
+    let new = Server::start(&[])?;
+    fails(new.instance(), &format!("restore {store}"), "lacks writes")
+}
+
+#[test]
+fn a_repeated_restore_adds_the_missing_functions() -> Result<()> {
+    let _story = Story::begin("restore of functions");
+    let [old, new] = [Server::start(&[])?, Server::start(&[])?];
+    let store = store_of(&old);
+    let library = "#!lua name=l\nredis.register_function('f', function() return 1 end)";
+    old.instance().ask::<()>(&["FUNCTION", "LOAD", library])?;
+    ask::<()>(old.instance(), "SET k v")?;
+    succeeds(old.instance(), &format!("backup {store}"))?;
+    succeeds(new.instance(), &format!("restore {store} --database 0"))?;
+    succeeds(new.instance(), &format!("restore {store}"))?;
+    ask(new.instance(), "FCALL f 0")
+}
+
+#[test]
+fn a_database_that_does_not_exist_is_not_reported_as_equal() -> Result<()> {
+    let _story = Story::begin("comparison of a wrong database");
+    let server = Server::start(&[])?;
+    let at = server.instance();
+    fails(
+        at,
+        &format!("compare {} --database 99", at.address()),
+        "does not exist",
+    )
+}
+
+#[test]
 fn p2_the_first_copy_goes_through_a_store_while_clients_write() -> Result<()> {
     let story = Story::begin("P2");
     let [east, west] = Site::two(&[])?;

@@ -16,6 +16,9 @@ use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
+use tandem_proto::status::VvRow;
+
+use crate::view;
 
 const FORMAT: u32 = 1;
 const MANIFEST: &str = "manifest.json";
@@ -38,6 +41,8 @@ pub(super) struct Manifest {
     /// Size of all parts.
     pub(super) bytes: u64,
     pub(super) databases: BTreeMap<u32, Vec<String>>,
+    /// Version vector of each database at the beginning.
+    pub(super) vectors: BTreeMap<u32, Vec<VvRow>>,
     /// Part with the reply to `FUNCTION DUMP`, if there are functions.
     pub(super) functions: Option<String>,
 }
@@ -51,6 +56,15 @@ impl Manifest {
             begun_ms: now.as_millisecond(),
             data_set: data_set.to_owned(),
             ..Self::default()
+        })
+    }
+
+    /// Whether this backup has seen all writes that `other` had at its beginning. A later backup has not if
+    /// its server was behind, or had lost data.
+    pub(super) fn supersedes(&self, other: &Self) -> bool {
+        other.vectors.iter().all(|(number, rows)| {
+            let held = self.vectors.get(number);
+            held.is_some_and(|held| rows.iter().all(|row| row.is_reached_by(held)))
         })
     }
 
@@ -138,6 +152,13 @@ impl Archive {
             .rev()
             .filter(|one| one.data_set == newest.data_set && one.begun_ms < newest.begun_ms);
         for old in older.skip(count - 1) {
+            if !newest.supersedes(old) {
+                view::put(&format!(
+                    "backup {} is kept, because it has writes that this server lacks\n",
+                    old.id
+                ));
+                continue;
+            }
             self.0.delete(&manifest_path(&old.id)).await?;
             self.delete_parts(&old.id, i64::MAX).await?;
         }

@@ -2,9 +2,9 @@
 
 use std::num::NonZeroUsize;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use jiff::Timestamp;
-use tandem_proto::status::SYSTEM_DATABASE;
+use tandem_proto::status::{Role, SYSTEM_DATABASE};
 
 use super::archive::{Archive, Manifest};
 use super::location;
@@ -49,12 +49,18 @@ pub async fn run(options: Options) -> Result<()> {
     {
         let number = database.database;
         backup.keys += database.keys;
+        backup
+            .vectors
+            .insert(number, database.version_vector.clone());
         save(&mut server, &archive, &mut backup, number)
             .await
             .with_context(|| format!("failed to back up database {number}"))?;
     }
-    let libraries = server.call(&["FUNCTION", "LIST"], BULK_TIMEOUT).await?;
-    if libraries.as_elements().is_some_and(|all| !all.is_empty()) {
+    ensure!(
+        !backup.databases.is_empty() || matches!(status.role, Role::Primary | Role::DoubleMaster),
+        "this instance has not received any data yet; back up its primary"
+    );
+    if has_functions(&mut server).await? {
         let dump = server.bytes(&["FUNCTION", "DUMP"]).await?;
         backup.functions = Some(archive.put(&mut backup, &dump).await?);
     }
@@ -67,6 +73,11 @@ pub async fn run(options: Options) -> Result<()> {
             .context("the backup is complete, but older ones were not deleted"),
         None => Ok(()),
     }
+}
+
+pub(super) async fn has_functions(server: &mut Connection) -> Result<bool> {
+    let libraries = server.call(&["FUNCTION", "LIST"], BULK_TIMEOUT).await?;
+    Ok(libraries.as_elements().is_some_and(|all| !all.is_empty()))
 }
 
 async fn save(

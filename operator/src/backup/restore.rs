@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result, bail, ensure};
 
 use super::archive::{Archive, Manifest};
+use super::create::has_functions;
 use super::location;
 use crate::instance_client::{Connection, Endpoint};
 use crate::runtime::kubernetes::PASSWORD_VARIABLE;
@@ -91,6 +92,8 @@ pub async fn run(
         ));
         is_new |= is_restored;
     }
+    // An earlier run may have ended between the last database and the functions.
+    is_new |= backup.functions.is_some() && !has_functions(&mut server).await?;
     ensure!(
         is_new,
         "nothing was restored: a restore does not undo later writes or deletions; restore into a new server or resource"
@@ -101,7 +104,8 @@ pub async fn run(
         server
             .bytes(&command)
             .await
-            .context("the data was restored, but not the functions; load them again")?;
+            .context("the data was restored, but not the functions; repeat the command")?;
+        view::put("functions: restored\n");
     }
     Ok(())
 }
@@ -116,6 +120,10 @@ fn newest(mut all: Vec<Manifest>, own: &str) -> Result<Manifest> {
     ensure!(
         all.iter().all(|one| one.data_set == newest.data_set),
         "the store has backups of several data sets; choose one from `backup --list` with --backup"
+    );
+    ensure!(
+        all.iter().all(|one| newest.supersedes(one)),
+        "the newest backup lacks writes of an earlier one; choose one from `backup --list` with --backup"
     );
     Ok(newest)
 }

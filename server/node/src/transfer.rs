@@ -33,6 +33,13 @@ impl Transfer {
             !instance.meta().unfinished_resync,
             "this instance has not received all data yet; back up its primary"
         );
+        ensure!(
+            !instance
+                .import
+                .marker()
+                .is_some_and(|marker| marker.is_incomplete),
+            "the import from Redis is incomplete; repeat the backup when it has all data"
+        );
         let mut frames = Vec::new();
         let (mut export, mut unread) = match std::mem::take(self) {
             Self::Backup(begun, export, unread) if begun == number => (export, unread),
@@ -73,6 +80,10 @@ impl Transfer {
         ensure!(
             instance.is_writable(),
             "this instance is not a master; restore into its primary"
+        );
+        ensure!(
+            !instance.import.is_active(),
+            "this instance imports from Redis; end that with TANDEM IMPORT STOP"
         );
         let restored = restore.push(piece)?;
         match restored {

@@ -155,6 +155,15 @@ pub struct VvRow {
     pub holes: Vec<(u64, u64)>,
 }
 
+impl VvRow {
+    /// Whether a version vector has come at least as far for this origin. Ignores holes.
+    pub fn is_reached_by(&self, vector: &[Self]) -> bool {
+        vector
+            .iter()
+            .any(|row| row.incarnation == self.incarnation && row.high >= self.high)
+    }
+}
+
 /// Why a link exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

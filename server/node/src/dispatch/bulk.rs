@@ -119,7 +119,9 @@ fn digest_slice(
         slice < DIGEST_SLICES,
         "a database has {DIGEST_SLICES} slices"
     );
-    if let Some(found) = instance.store.get(number(db)?) {
+    let db = number(db)?;
+    ensure!(db < instance.store.count(), "database {db} does not exist");
+    if let Some(found) = instance.store.get(db) {
         found.digest_slice(slice, instance.clock.now(), each)?;
     }
     Ok(())

@@ -140,6 +140,16 @@ fn a_command_that_cannot_be_applied_stops_the_import() {
                 .error(&["REPLICAOF", "NO", "ONE"])
                 .contains("incomplete")
         );
+        assert!(
+            client
+                .error(&["TANDEM", "BACKUP", "0"])
+                .contains("incomplete")
+        );
+        assert!(
+            client
+                .error(&["TANDEM", "RESTORE", "0", "0", ""])
+                .contains("IMPORT STOP")
+        );
         client.ok(&["TANDEM", "IMPORT", "STOP", "FORCE"]);
         assert_eq!(client.integer(&["INCR", "n"]), 2);
     }
