@@ -179,7 +179,13 @@ impl Planner {
                 let mut database = status::database(one, &previous);
                 plan.add(
                     remote,
-                    writer::plan(spec, one, &self.outcomes, &mut database),
+                    writer::plan(
+                        spec,
+                        one,
+                        &found.duplications,
+                        &self.outcomes,
+                        &mut database,
+                    ),
                 );
                 status.lag_seconds = status.lag_seconds.max(database.lag_seconds);
                 status.databases.push(database);

@@ -14,11 +14,17 @@ pub(super) fn name(writer: &WriterStatus) -> &str {
     writer.cluster.as_deref().unwrap_or(ANY)
 }
 
+/// Whether the writer was ever set, even if to `Any`.
+fn was_chosen(writer: &WriterStatus) -> bool {
+    writer.cluster.is_some() || writer.epoch > 0
+}
+
 /// Returns the command that is due for a database, or records in `status` that there is none.
-/// `outcomes` are those that have arrived since the previous plan.
+/// `all` are the databases of the object. `outcomes` have arrived since the previous plan.
 pub(super) fn plan(
     spec: &DuplicationSpec,
     found: &DuplicationStatus,
+    all: &[&DuplicationStatus],
     outcomes: &[Outcome],
     status: &mut DatabaseStatus,
 ) -> Option<Command> {
@@ -42,7 +48,13 @@ pub(super) fn plan(
     } else {
         // The object may come from a backup. It neither replaces a writer nor uses force.
         status.observed_force = spec.force;
-        (found.writer.cluster.is_none(), false)
+        let is_first = !was_chosen(&found.writer);
+        // An outdated object would give a new database another writer than the others have.
+        let mut writers = all.iter().map(|one| &one.writer);
+        if is_first && writers.any(|writer| was_chosen(writer) && name(writer) != spec.writer) {
+            return None;
+        }
+        (is_first, false)
     };
     let is_reached = name(&found.writer) == spec.writer && found.writer.waits_for.is_empty();
     if is_changed && !is_reached {

@@ -225,6 +225,31 @@ fn a_change_of_the_writer_is_requested_until_it_is_accepted_and_never_again() {
 }
 
 #[test]
+fn a_new_object_does_not_undo_a_change_to_any() {
+    let mut world = World::streaming();
+    world.database().writer.epoch = 2;
+    world.object().spec.writer = "bj".into();
+    world.object().status = None;
+    assert_eq!([world.after(1), world.after(1)], [NOTHING; 2]);
+    assert_eq!(world.reason("WriterMoved"), "ChangedElsewhere");
+}
+
+#[test]
+fn an_outdated_object_does_not_choose_the_writer_of_a_new_database() {
+    let mut world = World::streaming();
+    let mut added = world.database().clone();
+    (added.id, added.terms.database, added.terms.target) = (8, 1, 1);
+    world.object().spec.writer = "bj".into();
+    world.database().writer.cluster = Some("bj".into());
+    assert_eq!(world.after(1), NOTHING);
+    world.database().writer.cluster = Some("tj".into());
+    world.cluster().duplications.push(added);
+    assert_eq!([world.after(1), world.after(1)], [NOTHING; 2]);
+    world.object().spec.writer = "tj".into();
+    assert_eq!(world.after(1), ["WRITER 1 tj"]);
+}
+
+#[test]
 fn the_gateway_moves_only_if_its_group_stays_without_master_and_confirmed_never_falls() {
     let mut world = World::streaming();
     world.database().confirmed = Some(50);
