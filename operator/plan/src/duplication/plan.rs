@@ -9,7 +9,7 @@ use tandem_api::instances::{GatewayStatus, RemoteSummary};
 use super::declared::Declared;
 use super::gateway::{Choice, Found, Gateway};
 use super::invitation::check_cluster_name;
-use super::removal::{Removal, was_member};
+use super::removal::{Removal, was_member, writes_for_others};
 use super::status::{self, Report};
 use super::step::{Command, Outcome, Step};
 use super::wanted::{Wanted, collect};
@@ -215,12 +215,22 @@ impl Planner {
             if declared.any(|one| one == name || check_cluster_name(one).is_err()) {
                 continue;
             }
+            let found = gateway.find(name);
+            let is_member = was_member(fleet, &found);
+            if is_member && writes_for_others(&found, wanted) {
+                let why = "It is the only writer; change spec.writer in a remaining Duplication";
+                plan.describe(summary::remote(
+                    name,
+                    is_member,
+                    &found,
+                    Some(("Leaving", why.into())),
+                ));
+                continue;
+            }
             let key = (gateway.instance.clone(), name.clone());
             let mut removal = previous
                 .remove(&key)
                 .unwrap_or_else(|| Removal::new(now_ms));
-            let found = gateway.find(name);
-            let is_member = was_member(fleet, &found);
             plan.add(name, removal.commands(&found, is_member, now_ms));
             self.removals.insert(key, removal);
             let mut reasons = found.duplications.iter().map(|one| one.reason.as_str());

@@ -6,6 +6,7 @@ use tandem_proto::status::duplication::{Direction, DuplicationStatus, Phase};
 
 use super::gateway::Found;
 use super::step::Command;
+use super::wanted::Wanted;
 use crate::fleet::Fleet;
 
 /// Time in which an object can be created again, as by `kubectl replace --force`, and in which a
@@ -33,6 +34,18 @@ pub(super) fn was_member(fleet: &Fleet, found: &Found<'_>) -> bool {
             .remote
             .is_some_and(|remote| remote.addresses.is_empty())
         && found.duplications.iter().all(is_both)
+}
+
+/// Whether a remote is the writer of a database that is exchanged with a remaining one. The servers
+/// would keep that database closed after the removal.
+pub(super) fn writes_for_others(found: &Found<'_>, remaining: &[Wanted<'_>]) -> bool {
+    found.duplications.iter().any(|one| {
+        let mut others = remaining.iter().flat_map(|other| &other.terms).flatten();
+        one.writer.cluster.as_ref() == Some(&one.terms.remote)
+            && others.any(|other| {
+                other.database == one.terms.database && other.direction == Direction::Both
+            })
+    })
 }
 
 impl Removal {

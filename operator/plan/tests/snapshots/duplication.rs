@@ -282,6 +282,20 @@ fn a_member_hands_over_what_it_had_even_if_it_goes_on_writing() {
 }
 
 #[test]
+fn a_member_stays_while_it_is_the_writer_for_other_clusters() {
+    let mut world = World::leaving();
+    world.declared.objects = World::streaming().declared.objects;
+    world.declared.invitations.clear();
+    world.object().spec.remote.name = "sh".into();
+    world.database().incoming = 0;
+    world.database().writer.cluster = Some("tj".into());
+    assert_eq!([world.after(1), world.after(60)], [NOTHING; 2]);
+    world.database().writer.cluster = Some("bj".into());
+    assert_eq!(world.after(1), NOTHING);
+    assert_eq!(world.after(2), REMOVAL);
+}
+
+#[test]
 fn an_unreachable_member_has_time_to_reconnect_to_each_gateway() {
     let mut world = World::leaving();
     world.cluster().remotes[0].is_connected = false;
