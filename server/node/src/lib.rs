@@ -16,6 +16,7 @@ pub mod config;
 mod damage;
 mod descriptors;
 pub mod dispatch;
+mod executor;
 pub mod failover;
 pub mod failures;
 pub mod functions;

@@ -5,6 +5,7 @@ use crate::config::{BindAddress, Config};
 use crate::damage;
 use crate::descriptors::Descriptors;
 use crate::import::control::{Control, watch_primary};
+use crate::executor::Executor;
 use crate::instance::Instance;
 use crate::io::{Acceptor, Inbox, ListenAddress, Message, Worker, poll_with_inbox};
 use crate::keeper;
@@ -46,7 +47,7 @@ pub fn run(config: Config) -> anyhow::Result<()> {
 /// A running server with its threads.
 pub struct Running {
     server: Arc<Server>,
-    runtime: tokio::runtime::Runtime,
+    runtime: Executor,
     inboxes: Vec<Arc<Inbox>>,
     stop_accepting: Box<dyn Fn() + Send>,
     serving: Vec<JoinHandle<()>>,
@@ -92,11 +93,7 @@ impl Running {
             )
         })?;
         let lock = lock_directory(&directory, LOCK_TIMEOUT)?;
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(2)
-            .thread_name("tandem-links")
-            .enable_all()
-            .build()?;
+        let runtime = Executor::start()?;
         // Started before the recovery of the log, which may take long.
         let monitor = Monitor::start(&config)?;
         let found = damage::look(&config, &*machine.disk, &directory)?;
@@ -134,7 +131,7 @@ impl Running {
         drop(self.keeping.join());
         self.server.instance.pressure.stop();
         drop(self.evicting.join());
-        self.runtime.shutdown_timeout(LINKS_END);
+        self.runtime.stop(LINKS_END);
         self.server.syncer.stop();
         drop(self.syncing.join());
         for database in self.server.instance.store.opened() {
@@ -208,7 +205,7 @@ fn listen_addresses(config: &Config) -> Vec<ListenAddress> {
 }
 
 fn serve(
-    runtime: tokio::runtime::Runtime,
+    runtime: Executor,
     instance: &Arc<Instance>,
     lock: std::fs::File,
     monitor: Option<Monitor>,

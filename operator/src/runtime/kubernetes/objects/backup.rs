@@ -19,6 +19,9 @@ const VOLUME: &str = "/backups";
 /// Mount path of `spec.backup.secretName`, for variables that name a file.
 const CREDENTIALS: &str = "/etc/tandem-store";
 
+/// A pod that never starts would otherwise block all later backups.
+const DEADLINE_SECONDS: u32 = 23 * 3600;
+
 pub(super) fn schedule(wanted: &Wanted) -> Option<CronJob> {
     let (valid, backup) = (&wanted.valid, wanted.valid.backup.as_ref()?);
     let template = &valid
@@ -34,7 +37,7 @@ pub(super) fn schedule(wanted: &Wanted) -> Option<CronJob> {
         "suspend": backup.schedule.is_none(),
         "timeZone": "Etc/UTC",
         "concurrencyPolicy": "Forbid",
-        "jobTemplate": {"spec": {"backoffLimit": 3, "template": pod}},
+        "jobTemplate": {"spec": {"backoffLimit": 3, "activeDeadlineSeconds": DEADLINE_SECONDS, "template": pod}},
     });
     Some(CronJob {
         metadata: meta(wanted, &names::backup(valid.name.as_str())),

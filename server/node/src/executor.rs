@@ -1,0 +1,75 @@
+//! The Tokio runtime of links and jobs, with a shutdown that is safe for `block_in_place`.
+//!
+//! Tokio stops its timers when the last worker ends. A task in `block_in_place` is not on a worker, and would
+//! panic at its next timer. One worker therefore stays until all other threads have ended.
+
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+use tokio::runtime::{Builder, Runtime};
+
+const POLL_PERIOD: Duration = Duration::from_millis(1);
+
+pub(crate) struct Executor {
+    runtime: Runtime,
+    threads: Arc<AtomicUsize>,
+}
+
+impl std::ops::Deref for Executor {
+    type Target = Runtime;
+
+    fn deref(&self) -> &Runtime { &self.runtime }
+}
+
+impl Executor {
+    pub(crate) fn start() -> io::Result<Self> {
+        let threads = Arc::new(AtomicUsize::new(0));
+        let (started, stopped) = (Arc::clone(&threads), Arc::clone(&threads));
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(2)
+            .thread_name("tandem-links")
+            .on_thread_start(move || _ = started.fetch_add(1, Ordering::SeqCst))
+            .on_thread_stop(move || _ = stopped.fetch_sub(1, Ordering::SeqCst))
+            .enable_all()
+            .build()?;
+        Ok(Self { runtime, threads })
+    }
+
+    /// Cancels all tasks, and waits for blocking ones until the timeout.
+    pub(crate) fn stop(self, timeout: Duration) {
+        let (Self { runtime, threads }, (begun, has_begun)) = (self, mpsc::channel::<()>());
+        runtime.spawn(async move {
+            drop(begun);
+            while threads.load(Ordering::SeqCst) > 1 {
+                std::thread::sleep(POLL_PERIOD);
+            }
+        });
+        _ = has_begun.recv_timeout(timeout);
+        runtime.shutdown_timeout(timeout);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_task_that_blocks_during_the_shutdown_can_still_use_a_timer() {
+        let (executor, (step, steps)) = (Executor::start().unwrap(), mpsc::channel());
+        executor.spawn(async move {
+            tokio::task::block_in_place(|| {
+                step.send("blocks").unwrap();
+                std::thread::sleep(Duration::from_millis(100));
+            });
+            tokio::select! {
+                biased;
+                () = tokio::time::sleep(Duration::from_hours(1)) => {}
+                () = async {} => step.send("continues").unwrap(),
+            }
+        });
+        assert_eq!(steps.recv(), Ok("blocks"));
+        executor.stop(Duration::from_secs(30));
+        assert_eq!(steps.try_recv(), Ok("continues"));
+    }
+}
