@@ -42,8 +42,11 @@ pub(super) fn open(location: &str) -> Result<Box<dyn ObjectStore>> {
         options = options.with_root_certificate(Certificate::from_der(root)?);
     }
     let allows_http = std::env::var("AWS_ALLOW_HTTP").is_ok_and(|value| value == "true");
-let is_plain = std::env::var("AWS_ENDPOINT").is_ok_and(|url| url.starts_with("http://"));
-ensure!(allows_http || !is_plain, "AWS_ENDPOINT has no TLS; use https, or set AWS_ALLOW_HTTP=true");
+    let is_plain = std::env::var("AWS_ENDPOINT").is_ok_and(|url| url.starts_with("http://"));
+    ensure!(
+        allows_http || !is_plain,
+        "AWS_ENDPOINT has no TLS; use https, or set AWS_ALLOW_HTTP=true"
+    );
     let builder =
         AmazonS3Builder::from_env().with_client_options(options.with_allow_http(allows_http));
     Ok(Box::new(PrefixStore::new(

@@ -13,18 +13,20 @@ use tandem_node::meta::Target;
 /// Port of the server, if `port` is not set.
 const SERVER_PORT: u16 = 7868;
 
-/// Keys of `pika_hub` and of the server that have no use here, with what to do instead.
-const REFUSED: [(&str, &str); 17] = [
+/// Keys of `pika_hub` that only cause a warning, so that its file can be used as it is.
+const WITHOUT_EFFECT: [(&str, &str); 5] = [
     (
         "conf-path",
-        "the file is the argument of `tandem hub`, and is never written; remove the key",
+        "the file is the argument of `tandem hub`, and is never written",
     ),
     ("max-log-file-size", ROTATE),
     ("log-file-time-to-roll", ROTATE),
-    (
-        "pidfile",
-        "the process stays in the foreground, and systemd or the container knows it; remove the key",
-    ),
+    ("pidfile", FOREGROUND),
+    ("daemonize", FOREGROUND),
+];
+
+/// Keys of the server that have no use here, with what to do instead.
+const REFUSED: [(&str, &str); 13] = [
     ("dir", "all files are in `floyd-path`; remove the key"),
     ("db-path", "all files are in `floyd-path`; remove the key"),
     ("hub", OWN),
@@ -39,7 +41,9 @@ const REFUSED: [(&str, &str); 17] = [
     ("double-master-server-id", OWN),
     ("replica-priority", OWN),
 ];
-const ROTATE: &str = "set `logfile`, and rotate it with logrotate (copytruncate); remove the key";
+const ROTATE: &str = "rotate the log with logrotate (copytruncate)";
+const FOREGROUND: &str =
+    "the process stays in the foreground; start it with systemd or in a container";
 const OWN: &str = "the nodes of a hub agree on it; remove the key";
 
 /// Configuration of a node.
@@ -93,11 +97,17 @@ impl HubConfig {
             boot_role: BootRole::Waiting,
             ..Config::default()
         };
+        let mut warnings = Vec::new();
         let mut server = defaults.load_over(args, &mut |key, value| {
+            if let Some((_, reason)) = WITHOUT_EFFECT.iter().find(|(name, _)| *name == key) {
+                warnings.push(format!("`{key}` has no effect: {reason}"));
+                return Some(Ok(()));
+            }
             let refused = REFUSED.iter().find(|(name, _)| *name == key);
             let refused = refused.map(|(_, reason)| Err(KeyRefusal::Key(reason)));
             refused.or_else(|| hub.take(key, value, &mut of_server).transpose())
         })?;
+        server.warnings.extend(warnings);
         if server.on_lost_place == OnLostPlace::Report {
             server.on_lost_place = of_server.on_lost_place;
         }
@@ -142,11 +152,6 @@ impl HubConfig {
                 of_server.level = Some(choose(value, &choice)?);
             }
             "log-path" => of_server.log_path = Some(PathBuf::from(value).join("tandem-hub.log")),
-            "daemonize" if value == "no" => {}
-            "daemonize" => {
-                let reason = "start it with systemd or in a container; remove the key";
-                return Err(KeyRefusal::Key(reason));
-            }
             _ => return Ok(None),
         }
         Ok(Some(()))
@@ -258,7 +263,7 @@ mod tests {
              log-path : /var/log\n\
              info-log-level : 2\n\
              pika-servers : 10.0.1.1:9221:1:se:cret, 10.0.1.2:9221:2:\n\
-             daemonize : no\n\
+             daemonize : yes\n\
              requirepass : word\n\
              binlog-offset-absolute-consistency : no\n",
         )
@@ -279,6 +284,12 @@ mod tests {
         assert_eq!(server.loglevel, LogLevel::Warning);
         assert_eq!(server.masterauth, Secret::new("word"));
         assert!(server.hub);
+        assert!(
+            server
+                .warnings
+                .iter()
+                .any(|text| text.starts_with("`daemonize` has no effect"))
+        );
         let bind: Vec<String> = server.bind.iter().map(ToString::to_string).collect();
         assert_eq!(bind, ["10.0.0.1", "127.0.0.1"]);
     }
@@ -286,11 +297,6 @@ mod tests {
     #[test]
     fn what_has_no_effect_is_refused_with_the_remedy_and_without_a_password() {
         let cases = [
-            (
-                "pidfile : x",
-                "FILE` line 1: `pidfile` is not supported: the process",
-            ),
-            ("daemonize : yes", "start it with systemd"),
             ("masterauth x", "the nodes of a hub agree on it"),
             (
                 "sdk-port : many",

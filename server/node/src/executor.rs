@@ -19,7 +19,9 @@ pub(crate) struct Executor {
 impl std::ops::Deref for Executor {
     type Target = Runtime;
 
-    fn deref(&self) -> &Runtime { &self.runtime }
+    fn deref(&self) -> &Runtime {
+        &self.runtime
+    }
 }
 
 impl Executor {
