@@ -41,8 +41,10 @@ pub enum Error {
     #[error("failed to encode YAML")]
     EncodeYaml(#[source] serde_saphyr::ser::Error),
     /// A manifest is not YAML, or not of the expected shape.
-    #[error("failed to parse `{}`", path.display())]
+    #[error("failed to parse `{}`{excerpt}", path.display())]
     ParseManifest {
+        /// The line in question, since the parser does not name the field. Empty if it could hold a secret.
+        excerpt: String,
         path: PathBuf,
         #[source]
         source: Box<serde_saphyr::Error>,

@@ -154,7 +154,20 @@ fn only_document<T: DeserializeOwned>(path: &Path, text: &str, expected: &str) -
             0 => Error::EmptyManifest { path, expected },
             count => Error::SeveralDocuments { path, count },
         }),
-        Err(source) => Err(Error::ParseManifest { path, source }),
+        Err(source) => {
+            let place = source
+                .location()
+                .filter(|_| !text.contains(&format!("kind: {SECRET}")) && expected != SECRET);
+            let line = place.and_then(|at| text.lines().nth((at.line() as usize).checked_sub(1)?));
+            let excerpt = line
+                .map(|line| format!(" at `{}`", line.trim()))
+                .unwrap_or_default();
+            Err(Error::ParseManifest {
+                excerpt,
+                path,
+                source,
+            })
+        }
     }
 }
 
