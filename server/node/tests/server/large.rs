@@ -86,9 +86,10 @@ fn a_hash_above_the_bound_is_whole_on_a_replica_and_goes_by_one_del() {
         assert_eq!(client.reply(), Value::Integer(1));
     }
     refused(&client.call(&["COPY", "h", "copy", "DB", "1"]));
-    // Within a database, the record only refers to the hash.
-    assert_eq!(client.integer(&["COPY", "h", "copy"]), 1);
-    assert_eq!(client.call(&["RENAME", "copy", "h"]).as_str(), Some("OK"));
+    refused(&client.call(&["COPY", "h", "copy"]));
+    // The record of a RENAME only refers to the hash.
+    client.ok(&["RENAME", "h", "copy"]);
+    client.ok(&["RENAME", "copy", "h"]);
     assert_eq!(client.integer(&["HLEN", "h"]), 70);
     assert_eq!(client.integer(&["EXISTS", "copy"]), 0);
     converged(&primary, &replica);

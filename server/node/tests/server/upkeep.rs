@@ -75,8 +75,9 @@ fn a_replica_hides_and_leaves_sweeping_to_its_primary() {
 #[test]
 fn an_idle_master_writes_heartbeats_while_the_other_waits_to_sweep_and_then_is_silent() {
     let (one, two) = pair(&["--hz", "50"]);
-    one.client().ok(&["SET", "k", "v", "PX", "100"]);
+    one.client().ok(&["SET", "k", "v"]);
     until("the write arrives", || keyspace(&two).is_some());
+    assert_eq!(one.client().integer(&["PEXPIRE", "k", "100"]), 1);
     until("both have swept", || {
         is_forgotten(&one, "k") && is_forgotten(&two, "k")
     });
