@@ -134,6 +134,25 @@ fn rehash(object: &Object) -> u64 {
     table_hash(hash_key(object.key()))
 }
 
+/// Adds an object whose key is not in the slice.
+#[inline]
+fn insert_new(slice: &mut HashTable<Object>, hash: u64, object: Object) -> Place {
+    if slice.len() == slice.capacity() {
+        // Growing hashes every key again. This lets the cache misses overlap.
+        for object in &*slice {
+            prefetch(object.memory().0, KEY_PREFETCH_BYTES);
+        }
+    }
+    Place(
+        slice
+            .insert_unique(table_hash(hash), object, rehash)
+            .bucket_index(),
+    )
+}
+
+/// Bytes at the beginning of an object that usually include its key.
+const KEY_PREFETCH_BYTES: usize = 128;
+
 /// Objects that are brought near at a time, while the shard is locked.
 pub(crate) const WARMED: usize = 128;
 
@@ -288,8 +307,7 @@ impl Shard {
         self.bytes += bytes;
         self.unsaved.change(0, 0, bytes);
         let next = next_look_after(&object, effect, 0, stamp);
-        let slot = slice.insert_unique(table_hash(hash), object, rehash);
-        let place = Place(slot.bucket_index());
+        let place = insert_new(slice, hash, object);
         self.enter(next, hash);
         Ok(Some(place))
     }
@@ -444,7 +462,7 @@ impl Shard {
         self.bytes += bytes;
         self.unsaved.change(0, 0, bytes);
         self.enter(next_look(&object), hash);
-        self.slices[slice_of(hash)].insert_unique(table_hash(hash), object, rehash);
+        insert_new(&mut self.slices[slice_of(hash)], hash, object);
     }
 
     /// Puts in what the tree holds of a key that is not in memory. Counts nothing: it was counted.
@@ -456,8 +474,7 @@ impl Shard {
         }
         self.bytes += object.heap_bytes();
         self.enter(next_look(&object), hash);
-        let slot = self.slices[slice_of(hash)].insert_unique(table_hash(hash), object, rehash);
-        Place(slot.bucket_index())
+        insert_new(&mut self.slices[slice_of(hash)], hash, object)
     }
 
     /// Whether memory has every key of a slice that the tree holds.
