@@ -35,13 +35,21 @@ pub enum Rule {
     Types,
     /// A state is merged on a side tree and switched to as one.
     SideTree,
+    /// Rule 17: the ids that a writer chooses contain its number.
+    StreamIds,
+    /// Rule 17: an entry that arrives behind the position of a group is delivered.
+    LateEntries,
+    /// Rule 17: a stream that is created again does not reuse the numbers of its entries.
+    EntryNumbers,
+    /// Rule 17: a position counts only for the generation of the group that it was read from.
+    Generations,
     /// Not a rule of the data: plain strings and counters are packed into one allocation. Left out,
     /// every key is held in full, to compare both forms.
     Packing,
 }
 
 impl Rule {
-    /// All rules of the data.
+    /// All rules of the data, except those of streams, which commands implement.
     pub const ALL: [Self; 15] = [
         Self::Dense,
         Self::ContextCheck,
@@ -70,7 +78,8 @@ mod switch {
         static LEFT_OUT: Cell<u32> = const { Cell::new(0) };
     }
 
-    pub(crate) fn off(rule: Rule) -> bool {
+    /// Whether a rule is left out.
+    pub fn off(rule: Rule) -> bool {
         LEFT_OUT.with(|bits| bits.get() & (1 << rule as u8) != 0)
     }
 
@@ -96,11 +105,11 @@ mod switch {
 pub use switch::{Without, without};
 
 #[cfg(any(test, feature = "testing"))]
-pub(crate) use switch::off;
+pub use switch::off;
 
 /// Whether a rule is left out; never outside tests.
 #[cfg(not(any(test, feature = "testing")))]
 #[inline]
-pub(crate) const fn off(_rule: Rule) -> bool {
+pub const fn off(_rule: Rule) -> bool {
     false
 }

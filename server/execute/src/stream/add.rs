@@ -10,6 +10,7 @@ use crate::argument::is;
 use crate::env::Env;
 use crate::one::One;
 use crate::refusal::{Done, Refusal};
+use tandem_merge::rules::{Rule, off};
 use tandem_merge::{Draft, EffectWriter, Kind};
 use tandem_proto::Reply;
 
@@ -68,7 +69,7 @@ impl Wanted {
 /// The number behind another one. Where there are several writers, its lower half is the writer's own: they
 /// never choose the same id.
 fn next_number(last: u64, writer: Writer) -> Option<u64> {
-    if writer == 0 {
+    if writer == 0 || off(Rule::StreamIds) {
         return last.checked_add(1);
     }
     let higher = u32::try_from((last >> 32) + 1).ok()?;

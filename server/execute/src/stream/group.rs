@@ -8,6 +8,7 @@ use super::layout::{Fields, Name, Value, Writer, writer_in};
 use super::state::State;
 use super::view::Stream;
 use crate::env::Env;
+use tandem_merge::rules::{Rule, off};
 use tandem_merge::{Draft, Kind};
 
 /// How far a group has read: entries up to an id, as far as they were known.
@@ -70,7 +71,7 @@ impl Group {
         let cursors = stream.starting_with(Name::cursors(name));
         let cursors = cursors.filter_map(|(name, value)| {
             let mut fields = Fields::of(value);
-            let holds = fields.number() == generation;
+            let holds = fields.number() == generation || off(Rule::Generations);
             holds.then(|| (Some(writer_in(name)), Cursor::read_from(&mut fields)))
         });
         Self {

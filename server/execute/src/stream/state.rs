@@ -3,6 +3,7 @@
 use super::id::StreamId;
 use super::layout::{Fields, Name, Value, Writer, id_in, writer_in};
 use super::view::Stream;
+use tandem_merge::rules::{Rule, off};
 use tandem_merge::{Draft, Kind, Stamp};
 
 /// The additions of one writer.
@@ -75,7 +76,7 @@ impl State {
 
     /// Notes a new entry, and returns its number.
     pub(super) fn add(&mut self, id: StreamId, now: Stamp) -> u64 {
-        if self.writer != 0 && self.own.number == 0 {
+        if self.writer != 0 && self.own.number == 0 && !off(Rule::EntryNumbers) {
             // A cursor can outlive a deletion of the stream, and would skip numbers that are used again.
             self.own.number = now;
         }

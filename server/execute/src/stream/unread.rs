@@ -14,6 +14,7 @@ use super::id::StreamId;
 use super::layout::{Name, Writer, id_in, number_in};
 use super::state::State;
 use super::view::Stream;
+use tandem_merge::rules::{Rule, off};
 
 /// Entries that a group has not read, and where it stands once it has read them.
 #[derive(Debug)]
@@ -73,6 +74,7 @@ pub(super) fn unread(stream: &Stream<'_>, state: &State, group: &Group, count: u
     let furthest = group.furthest();
     let writers = state.numbers.iter().filter(|(writer, _)| *writer != 0);
     let late: Vec<_> = writers
+        .filter(|_| !off(Rule::LateEntries))
         .map(|(writer, _)| (*writer, late_entries(stream, group, *writer)))
         .collect();
     let all_late = late.iter().flat_map(|(_, late)| late);

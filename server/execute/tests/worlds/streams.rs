@@ -2,6 +2,7 @@
 
 use crate::world::{SITES, World, list};
 use std::collections::BTreeSet;
+use tandem_merge::rules::{Rule, without};
 use tandem_proto::value::Value;
 
 const WORLDS: u64 = 20_000;
@@ -71,6 +72,11 @@ fn run(seed: u64) {
             .replace('%', &step.to_string());
         let reply = world.run(at, &line);
         if line.starts_with("XADD") {
+            assert!(
+                has_resets || !ids.contains(&text(&reply)),
+                "an id is used twice{}",
+                world.story
+            );
             ids.push(text(&reply));
         } else if line.ends_with('>') {
             for value in delivered_by(&reply) {
@@ -94,6 +100,14 @@ fn run(seed: u64) {
         assert!(delivered.contains(&value), "skipped {value}{}", world.story);
     }
     check_pending(&mut world, at);
+    world.run(at, "XGROUP SETID s g 0");
+    let again = delivered_by(&world.run(at, "XREADGROUP GROUP g ann STREAMS s >"));
+    assert_eq!(
+        again,
+        values(&world.run(at, "XRANGE s - +")),
+        "{}",
+        world.story
+    );
 }
 
 /// Each consumer finds and counts exactly its share of the group's pending entries.
@@ -128,6 +142,22 @@ fn check_pending(world: &mut World, at: usize) {
 #[test]
 fn groups_deliver_every_entry() {
     (0..WORLDS).for_each(run);
+}
+
+#[test]
+fn each_rule_is_needed() {
+    for rule in [
+        Rule::StreamIds,
+        Rule::LateEntries,
+        Rule::EntryNumbers,
+        Rule::Generations,
+    ] {
+        let _without = without(rule);
+        assert!(
+            std::panic::catch_unwind(|| (0..WORLDS).for_each(run)).is_err(),
+            "no world needs {rule:?}"
+        );
+    }
 }
 
 #[test]
