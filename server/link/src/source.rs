@@ -12,6 +12,7 @@ mod feed;
 mod receiver;
 mod session;
 mod settings;
+mod survivors;
 
 pub use answer::{answer_database, answer_databases, check_lives, check_server_ids};
 pub use feed::FeedError;

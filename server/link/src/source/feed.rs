@@ -7,16 +7,17 @@
 
 use super::receiver::Receiver;
 use super::settings::{BatchSizes, BeginScan, Scan, Scanned};
+use super::survivors::Survivors;
 use crate::endpoint::{Endpoint, Slot, count};
 use crate::message::{FRAME_BYTES_MAX, FullMode, Message, RecordsFrame, Verdict};
 use crate::origins::announce_origins;
 use crate::view::{SharedView, View};
 use std::sync::Arc;
 use tandem_merge::record::peek;
-use tandem_merge::{OriginIndex, VersionVector};
+use tandem_merge::{Dot, OriginIndex, VersionVector};
 use tandem_proto::status::LinkState;
 use tandem_store::database::Sending;
-use tandem_store::log::{Class, Entry, LogReader, ReadError};
+use tandem_store::log::{Class, LogReader, ReadError};
 use tandem_store::resync::Source;
 use tandem_store::{Database, StoreError};
 
@@ -81,6 +82,8 @@ pub(super) struct Feed {
     stage: Stage,
     /// Version vector at the start of the scan.
     scanned_from: VersionVector,
+    /// Set once damage was skipped. The link then starts again after the repair, in case it hid further records.
+    survivors: Option<Survivors>,
     sizes: BatchSizes,
     /// Registered while the database is sent to another group.
     _sending: Option<Sending>,
@@ -113,6 +116,7 @@ impl Feed {
             stage,
             scanned_from: VersionVector::new(),
             sizes,
+            survivors: None,
             _sending: sending,
         })
     }
@@ -239,7 +243,15 @@ impl Feed {
         let mut frame = RecordsFrame::begin(out, number);
         let stop = self.reader.lsn() + self.sizes.read_bytes;
         let mut echoes = 0;
-        while let Some(entry) = next_entry(&self.database, &mut self.reader, limit)? {
+        loop {
+            let entry = match self.reader.next(limit) {
+                Ok(Some(entry)) => entry,
+                Ok(None) => break,
+                Err(error) => {
+                    self.pass_damage(error)?;
+                    continue;
+                }
+            };
             if entry.class == Class::Record {
                 if entry.payload.len() > LOG_RECORD_MAX {
                     let (start, bytes) = (entry.start, entry.payload.len());
@@ -247,6 +259,10 @@ impl Feed {
                     return Err(give_up(&self.database, start));
                 }
                 let (origin, sequence) = peek(entry.payload)?;
+                let is_lost = |all: &Survivors| !all.include(entry.start, Dot { origin, sequence });
+                if self.survivors.as_ref().is_some_and(is_lost) {
+                    continue;
+                }
                 if !filters {
                     frame.push(out, entry.payload);
                 } else if !view.holds(origin, sequence) {
@@ -272,9 +288,34 @@ impl Feed {
         Ok(())
     }
 
+    /// Handles an entry that cannot be read. Usually the receiver then needs a full resync. A source with holes
+    /// cannot serve one, and is repaired only after it has sent the records behind the damage (rule 7). The
+    /// handshake has shown that the receiver has those in the holes.
+    fn pass_damage(&mut self, error: ReadError) -> Result<(), FeedError> {
+        let ReadError::Damaged { position, damage } = error else {
+            return Err(error.into());
+        };
+        let survivors = Survivors::behind(&self.database, self.reader.lsn());
+        if survivors.is_some() && self.reader.skip_damage()? {
+            self.survivors = survivors;
+            return Ok(());
+        }
+        tracing::error!(
+            database = self.database.number,
+            segment = position.segment,
+            offset = position.offset,
+            %damage,
+            "log damaged: receivers that need this part require a full resync"
+        );
+        Err(give_up(&self.database, self.reader.lsn()))
+    }
+
     /// Announces new origins and returns the current view. Fails if log that the receiver needs was
     /// purged.
     fn announce(&mut self, receiver: &Receiver, out: &mut Vec<u8>) -> Result<View, FeedError> {
+        if self.survivors.is_some() && !self.database.has_holes() {
+            return Err(FeedError::LostPlace);
+        }
         let commit = self.database.commit();
         let mut view = self.view.lock();
         view.learn(&commit.history.origins);
@@ -344,29 +385,6 @@ fn has_switched(database: u32, receiver: &Receiver) -> bool {
     receiver
         .progress(database, |progress| progress.has_switched)
         .unwrap_or(false)
-}
-
-/// Reads the next entry. If the log is damaged, logs an error and makes the receiver take a full
-/// resync.
-fn next_entry<'r>(
-    database: &Database,
-    reader: &'r mut LogReader,
-    limit: u64,
-) -> Result<Option<Entry<'r>>, FeedError> {
-    let start = reader.lsn();
-    reader.next(limit).map_err(|error| match error {
-        ReadError::Damaged { position, damage } => {
-            tracing::error!(
-                database = database.number,
-                segment = position.segment,
-                offset = position.offset,
-                %damage,
-                "log damaged: receivers that need this part require a full resync"
-            );
-            give_up(database, start)
-        }
-        error => error.into(),
-    })
 }
 
 /// Marks the log as unusable from this LSN.

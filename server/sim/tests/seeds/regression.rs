@@ -4,7 +4,7 @@ use super::attempt;
 use tandem_sim::Sabotage;
 
 /// Each with what it found.
-const FOUND: [(u64, &str); 8] = [
+const FOUND: [(u64, &str); 10] = [
     (
         18,
         "after a failed fsync a restart took for durable what was on no disk",
@@ -24,13 +24,21 @@ const FOUND: [(u64, &str); 8] = [
     ),
     (
         2_320,
-        "a replica's requested_resync to be replaced outlived its promotion",
+        "a replica's request to be replaced outlived its promotion",
     ),
     (
         7_140,
         "a hole was not filled from the only instance that could, a mate",
     ),
     (10_600, "the same with another group waiting for it"),
+    (
+        2_856,
+        "an empty instance kept a request to discard its data for later",
+    ),
+    (
+        100_877,
+        "a writer with a hole could not send its only copy of a later record",
+    ),
 ];
 
 #[test]

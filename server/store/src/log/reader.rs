@@ -3,7 +3,9 @@
 //! The page cache is the ring: what was just written is read from memory by the kernel, and a
 //! receiver that is far behind reads the same way from the disk.
 
+use super::cursor::Cursor;
 use super::format::{BLOCK_BYTES, Class, Damage, Entry, Part, block_padding, read_fragment};
+use super::heads::read_upto;
 use super::segment::Position;
 use super::writer::Log;
 use crate::disk::DiskFile;
@@ -136,6 +138,23 @@ impl LogReader {
             end: self.base + self.offset,
             payload,
         }))
+    }
+
+    /// Continues behind a damaged entry, at the same place as recovery. Returns false if there is none.
+    pub fn skip_damage(&mut self) -> Result<bool, ReadError> {
+        let segment = self.segment;
+        let bytes = read_upto(&*self.file, usize::MAX)
+            .map_err(|source| ReadError::Io { segment, source })?;
+        let mut cursor = Cursor::new(&bytes);
+        cursor.offset = self.offset;
+        if cursor.resync() {
+            self.offset = cursor.offset;
+        } else if let Some((_, base)) = self.next {
+            self.offset = base - self.base;
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
     }
 
     /// Goes past the entry at `offset`; `None`: its payload was put together in `whole`.

@@ -1,0 +1,37 @@
+//! The records behind a damaged place of a segment that recovery has accepted. The others must not be sent:
+//! the damage may have taken the announcement of their origin, whose number now belongs to another one.
+
+use tandem_merge::{Dot, VersionVector};
+use tandem_store::Database;
+
+pub(super) struct Survivors {
+    /// LSN at the end of the segment.
+    end: u64,
+    /// Version vector at that LSN, which excludes later users of a number.
+    at_end: VersionVector,
+    /// Present version vector, which has the holes.
+    held: VersionVector,
+}
+
+impl Survivors {
+    /// Returns `None` if the database has no holes.
+    pub(super) fn behind(database: &Database, lsn: u64) -> Option<Self> {
+        let (head, held) = {
+            let commit = database.commit();
+            (commit.head(), commit.history.vv.clone())
+        };
+        database.flush(head).ok()?;
+        let next = database
+            .log
+            .segments()
+            .into_iter()
+            .find(|info| info.base > lsn);
+        let (end, at_end) = next.map_or_else(|| (head, held.clone()), |info| (info.base, info.vv));
+        held.has_holes().then_some(Self { end, at_end, held })
+    }
+
+    /// Whether the record at this LSN is one of them, or lies in a later segment.
+    pub(super) fn include(&self, lsn: u64, dot: Dot) -> bool {
+        lsn >= self.end || (self.at_end.covers(dot) && self.held.covers(dot))
+    }
+}
