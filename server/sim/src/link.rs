@@ -527,7 +527,12 @@ fn answer(
         return Ok(Err(refusal));
     }
     check_lives(store, source.own(), held).map_err(|refusal| Over::broken("cloned", &refusal))?;
-    let databases = answer_databases(store, hello, decision.same_cluster);
+    let databases = answer_databases(
+        store,
+        &source.endpoint.reservations,
+        hello,
+        decision.same_cluster,
+    );
     let mut databases = databases.map_err(|error| Over::at_store(&error))?;
     tampering::answers(&mut databases, around.sabotage);
     Ok(Ok(Welcome {

@@ -4,6 +4,7 @@ use crate::handshake::{Held, Overlap, judge, shorten};
 use crate::message::{
     FullMode, Hello, HelloDatabase, Refusal, RefuseCode, Verdict, WelcomeDatabase,
 };
+use crate::reservation_table::ReservationTable;
 use crate::state::state_of;
 use std::collections::BTreeMap;
 use tandem_merge::{Origin, Origins, VersionVector};
@@ -14,6 +15,7 @@ use tandem_store::{Store, StoreError};
 /// decisions. `is_same_cluster` says whether both sides named the same data set in the handshake.
 pub fn answer_databases(
     store: &Store,
+    reservations: &ReservationTable,
     hello: &Hello,
     is_same_cluster: bool,
 ) -> Result<Vec<WelcomeDatabase>, StoreError> {
@@ -36,7 +38,19 @@ pub fn answer_databases(
             .iter()
             .map(|database| (database.number, database)),
     );
-    let answer = |(number, theirs)| answer_database(store, hello, number, theirs, is_same_cluster);
+    // A removed group that starts again must never hold just the beginning of the log. That would look like its
+    // old data, and be refused at the next handshake.
+    let removed = reservations
+        .removed()
+        .remove(&hello.server_id)
+        .unwrap_or_default();
+    let answer = |(number, theirs): (u32, &HelloDatabase)| {
+        let mut theirs = theirs.clone();
+        if removed.contains_key(&number) && theirs.vv.rows().all(|(_, row)| row.high == 0) {
+            theirs.requested_resync.get_or_insert(FullMode::Merge);
+        }
+        answer_database(store, hello, number, &theirs, is_same_cluster)
+    };
     wanted.into_iter().map(answer).collect()
 }
 

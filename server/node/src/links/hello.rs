@@ -70,7 +70,12 @@ pub(super) fn welcome(
     // The run is read before the databases: data of a later run may be announced with an earlier
     // run id, but not the reverse.
     let run = shared.endpoint.run();
-    let databases = answer_databases(&shared.instance.store, hello, decision.same_cluster)?;
+    let databases = answer_databases(
+        &shared.instance.store,
+        &shared.endpoint.reservations,
+        hello,
+        decision.same_cluster,
+    )?;
     let meta = shared.instance.meta();
     Ok(Welcome {
         cluster_id: decision.cluster_id.clone(),

@@ -4,7 +4,7 @@ use super::attempt;
 use tandem_sim::Sabotage;
 
 /// Each with what it found.
-const FOUND: [(u64, &str); 10] = [
+const FOUND: [(u64, &str); 11] = [
     (
         18,
         "after a failed fsync a restart took for durable what was on no disk",
@@ -38,6 +38,10 @@ const FOUND: [(u64, &str); 10] = [
     (
         100_877,
         "a writer with a hole could not send its only copy of a later record",
+    ),
+    (
+        106_693,
+        "a removed group that started again was refused after a failover",
     ),
 ];
 
