@@ -2,6 +2,7 @@
 //! refuses, and then with empty ones.
 
 use crate::disk::Crash;
+use crate::instance::Instance;
 use crate::leaver::{Leaver, Stage};
 use crate::link::Link;
 use crate::operator::holds_more;
@@ -110,10 +111,15 @@ impl World {
         true
     }
 
-    /// Whether a group that returns has got data from the hub: clients may come back.
+    /// Whether a group that returns has got data from the hub: clients may come back. Its replicas count,
+    /// too, because one that is promoted without data and then written to is refused like an old volume.
     fn is_let_in(&self, group: usize, hub: usize) -> bool {
-        let (hub, writer) = (&self.instances[hub], &self.instances[self.writers[group]]);
-        let histories = writer.databases().map(|one| {
+        let mut all = self.instances.iter().filter(|one| one.group == group);
+        all.all(|one| Self::has_joined(one, &self.instances[hub]))
+    }
+
+    fn has_joined(instance: &Instance, hub: &Instance) -> bool {
+        let histories = instance.databases().map(|one| {
             let commit = one.commit();
             let history = &commit.history;
             (one.number, history.origins.clone(), history.vv.clone())
@@ -124,9 +130,11 @@ impl World {
             .map(|(number, origins, vv)| (*number, origins, vv));
         let reservations = &hub.endpoint.reservations;
         hub.store.is_some()
-            && writer.obstacle().is_none()
-            && !holds_more(&hub.held(), &writer.held())
-            && reservations.check_removed(group as u32 + 1, held).is_ok()
+            && instance.obstacle().is_none()
+            && !holds_more(&hub.held(), &instance.held())
+            && reservations
+                .check_removed(instance.group as u32 + 1, held)
+                .is_ok()
     }
 
     /// The hub refuses a group that was removed.

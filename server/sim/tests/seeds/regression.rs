@@ -4,7 +4,7 @@ use super::attempt;
 use tandem_sim::Sabotage;
 
 /// Each with what it found.
-const FOUND: [(u64, &str); 11] = [
+const FOUND: [(u64, &str); 12] = [
     (
         18,
         "after a failed fsync a restart took for durable what was on no disk",
@@ -42,6 +42,10 @@ const FOUND: [(u64, &str); 11] = [
     (
         106_693,
         "a removed group that started again was refused after a failover",
+    ),
+    (
+        5_918,
+        "clients of such a group came back before its replicas had data",
     ),
 ];
 
