@@ -21,6 +21,7 @@ use super::names::{
     slot_labels,
 };
 use super::sizes;
+use super::slim;
 use super::specification::Specification;
 use super::wanted::{Wanted, request_annotation};
 
@@ -77,7 +78,7 @@ pub(super) fn services(
     let repair = |(service, targets): (&ServiceName, &Vec<InstanceName>)| {
         let live = live(service.as_str())?;
         let selected = json!({"selector": pod_selector(&wanted.valid.name, targets.first())});
-        let change = content(&selected, live.data.get("spec"), false)?;
+        let change = content(&selected, slim::field(&live, "spec").as_ref(), false)?;
         let change = json!({ "spec": change });
         Some(Repair::new(
             "Service",

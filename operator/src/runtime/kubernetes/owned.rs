@@ -12,6 +12,7 @@ use super::arrange::Services;
 use super::names::{self, READER};
 use super::nodes::NodeView;
 use super::ownership;
+use super::slim;
 use super::volumes::Volumes;
 use super::wanted::Wanted;
 use super::world::World;
@@ -63,7 +64,8 @@ impl Owned<'_> {
     /// Returns the instance that a Service selects.
     pub(super) fn selected(self, service: &ServiceName) -> Option<InstanceName> {
         let object = self.service(service.as_str())?;
-        let selector = object.data.pointer("/spec/selector")?;
+        let spec = slim::field(&object, "spec")?;
+        let selector = spec.get("selector")?;
         InstanceName::parse(selector.get(names::POD)?.as_str()?).ok()
     }
 

@@ -12,6 +12,7 @@ use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::DynamicObject;
 use kube::core::PartialObjectMeta;
+use serde_json::Value;
 
 use super::names::{CONTAINER, REPORTS_SUFFIX, SLICE_SERVICE, instance_of_volume};
 
@@ -111,11 +112,23 @@ impl Cached for DynamicObject {
             return;
         };
         fields.remove("status");
+        // As text, it takes a tenth of the memory. `field` reads it.
+        if let Some(spec) = fields.get_mut("spec").filter(|spec| spec.is_object()) {
+            *spec = spec.to_string().into();
+        }
         // Reports are read only at startup, and twenty of them are larger than all other objects.
         let name = self.metadata.name.as_deref();
         if name.is_some_and(|name| name.ends_with(REPORTS_SUFFIX)) {
             fields.remove("data");
         }
+    }
+}
+
+/// Returns a top-level field of a cached object.
+pub(super) fn field(object: &DynamicObject, name: &str) -> Option<Value> {
+    match object.data.get(name)? {
+        Value::String(text) if name == "spec" => serde_json::from_str(text).ok(),
+        value => Some(value.clone()),
     }
 }
 

@@ -18,6 +18,7 @@ use tandem_plan::suffix::SUFFIX_DUPLICATION;
 
 use super::super::difference::{Entries, Tie, content, metadata, take_away_unstated};
 use super::super::names::{self, POD, ROLE_PRIMARY, ROLE_REPLICA, selector};
+use super::super::slim;
 use super::super::wanted::Wanted;
 use super::meta::meta;
 use super::{backup, network, service};
@@ -65,7 +66,7 @@ impl Child {
             spec.remove("selector");
         }
         for (field, value) in fields {
-            if let Some(missing) = content(value, live.data.get(field), is_exact) {
+            if let Some(missing) = content(value, slim::field(live, field).as_ref(), is_exact) {
                 change.insert(field.clone(), missing);
             }
         }
