@@ -137,12 +137,6 @@ const UPWARD: &[Upward] = &[
         "`AddError` is defined in the parent",
     ),
     upward(
-        "server/merge",
-        "draft/pending",
-        "draft/direct",
-        "both share `grown`",
-    ),
-    upward(
         "server/proto",
         "command/table",
         "command",

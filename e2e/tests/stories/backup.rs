@@ -226,7 +226,7 @@ fn p27_p33_a_restored_cluster_brings_back_neither_deleted_keys_nor_its_role() ->
     east.duplicate(&west, "")?;
     east.run("MSET kept 1 gone 1")?;
     west.run("INCR n")?;
-    west.run("DUP WRITER 0 west")?;
+    west.run("DUP WRITER 0 west FORCE")?;
     east.equals(&west)?;
     succeeds(west.at(), &format!("backup {store}"))?;
     drop(west);

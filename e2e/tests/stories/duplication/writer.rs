@@ -164,7 +164,9 @@ fn p32_a_switchover_waits_for_a_former_master_that_clients_still_reach() -> Resu
     east.run("REPLICAOF NO ONE")?;
     let name = format!("127.0.0.1:{} is not connected", other.port());
     east.wait_for_log()?;
-    east.refuses("DUP WRITER 0 west", &name)?;
+    wait_for("the name of the former master", TIMEOUT, || {
+        east.refuses("DUP WRITER 0 west", &name).map(Some)
+    })?;
     ask::<()>(other.instance(), "INCR n")?;
     west.refuses("INCR n", CLOSED)?;
     ask::<()>(
