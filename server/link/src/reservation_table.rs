@@ -288,9 +288,13 @@ impl ReservationTable {
             return Ok(());
         };
         let is_old = |(number, origins, vv): (u32, &Origins, &VersionVector)| {
-            let holds_anything = vv.rows().any(|(_, row)| row.high > 0);
-            let place = behind.get(&number).filter(|_| holds_anything);
-            place.is_some_and(|place| !place.is_reached_by(origins, vv))
+            // A new volume that has only its own writes has nothing in common with the place.
+            behind.get(&number).is_some_and(|place| {
+                Place::new(vv, origins)
+                    .rows()
+                    .any(|(life, _)| place.knows(&life))
+                    && !place.is_reached_by(origins, vv)
+            })
         };
         if held.into_iter().any(is_old) {
             let text = format!(

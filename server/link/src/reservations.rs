@@ -151,7 +151,7 @@ pub struct Reservations {
     removed: Removed,
 }
 
-/// Groups that were removed from the data set, by server id, with the last record of each database
+/// Groups that were removed from the data set, by server id, with the contents of each database
 /// at that moment. An instance that holds these records has joined again since.
 pub type Removed = BTreeMap<u32, BTreeMap<u32, Place>>;
 

@@ -2,7 +2,6 @@
 //! refuses, and then with empty ones.
 
 use crate::disk::Crash;
-use crate::instance::Instance;
 use crate::leaver::{Leaver, Stage};
 use crate::link::Link;
 use crate::operator::holds_more;
@@ -98,28 +97,23 @@ impl World {
         let hub = &self.instances[hub];
         let mut behind = BTreeMap::new();
         for database in hub.databases() {
-            let Ok(receipt) = database.append_heartbeat(hub.now(self.now_ms), false, &[]) else {
+            if database
+                .append_heartbeat(hub.now(self.now_ms), false, &[])
+                .is_err()
+            {
                 return false;
-            };
-            let own = hub
-                .own()
-                .map(|own| Place::behind(own, receipt.dot.sequence));
-            behind.extend(own.map(|place| (database.number, place)));
+            }
+            behind.insert(database.number, Place::of(database));
         }
         let reservations = &hub.endpoint.reservations;
         reservations.remove_member(group as u32 + 1, behind);
         true
     }
 
-    /// Whether a group that returns has got data from the hub: clients may come back. Its replicas count,
-    /// too, because one that is promoted without data and then written to is refused like an old volume.
+    /// Whether a group that returns has got data from the hub: clients may come back.
     fn is_let_in(&self, group: usize, hub: usize) -> bool {
-        let mut all = self.instances.iter().filter(|one| one.group == group);
-        all.all(|one| Self::has_joined(one, &self.instances[hub]))
-    }
-
-    fn has_joined(instance: &Instance, hub: &Instance) -> bool {
-        let histories = instance.databases().map(|one| {
+        let (hub, writer) = (&self.instances[hub], &self.instances[self.writers[group]]);
+        let histories = writer.databases().map(|one| {
             let commit = one.commit();
             let history = &commit.history;
             (one.number, history.origins.clone(), history.vv.clone())
@@ -130,11 +124,9 @@ impl World {
             .map(|(number, origins, vv)| (*number, origins, vv));
         let reservations = &hub.endpoint.reservations;
         hub.store.is_some()
-            && instance.obstacle().is_none()
-            && !holds_more(&hub.held(), &instance.held())
-            && reservations
-                .check_removed(instance.group as u32 + 1, held)
-                .is_ok()
+            && writer.obstacle().is_none()
+            && !holds_more(&hub.held(), &writer.held())
+            && reservations.check_removed(group as u32 + 1, held).is_ok()
     }
 
     /// The hub refuses a group that was removed.

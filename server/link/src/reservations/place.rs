@@ -87,6 +87,11 @@ impl Place {
         Self(BTreeMap::from([(origin, sequence)]))
     }
 
+    /// Whether it includes any record of a life.
+    pub fn knows(&self, life: &Origin) -> bool {
+        self.0.contains_key(life)
+    }
+
     /// Whether a version vector includes the place.
     pub fn is_reached_by(&self, origins: &Origins, vv: &VersionVector) -> bool {
         let high = |origin| origins.get(origin).map_or(0, |index| vv.high(index));

@@ -46,7 +46,10 @@ pub fn answer_databases(
         .unwrap_or_default();
     let answer = |(number, theirs): (u32, &HelloDatabase)| {
         let mut theirs = theirs.clone();
-        if removed.contains_key(&number) && theirs.vv.rows().all(|(_, row)| row.high == 0) {
+        if removed
+            .get(&number)
+            .is_some_and(|place| !place.is_reached_by(&theirs.origins, &theirs.vv))
+        {
             theirs.requested_resync.get_or_insert(FullMode::Merge);
         }
         answer_database(store, hello, number, &theirs, is_same_cluster)

@@ -96,7 +96,11 @@ impl Links {
         let shared = &self.shared;
         let opened = shared.instance.store.opened();
         let never = shared.own().map(|own| Place::behind(own, u64::MAX));
-        let never = opened.filter_map(|one| Some((one.number, never.clone()?)));
+        let never = opened.filter_map(|one| {
+            let mut place = never.clone()?;
+            place.join(&Place::of(one));
+            Some((one.number, place))
+        });
         let reservations = &shared.endpoint.reservations;
         reservations.remove_member(server_id, never.collect());
         let is_linked = || {
@@ -121,10 +125,7 @@ impl Links {
         for database in instance.store.opened() {
             let receipt = database.append_heartbeat(instance.clock.now(), false, &[])?;
             database.flush(receipt.lsn)?;
-            let own = database.commit().history.origins.origin(receipt.dot.origin);
-            if let Some(own) = own {
-                behind.insert(database.number, Place::behind(own, receipt.dot.sequence));
-            }
+            behind.insert(database.number, Place::of(database));
         }
         instance.logs.written.announce();
         Ok(behind)

@@ -99,7 +99,9 @@ fn closable(commit: &Commit, meta: &Meta, removed: &Removed, database: u32) -> V
     };
     let was_removed = |index: OriginIndex, life: &Origin| {
         let places = removed.get(&life.server_id);
-        let place = places.and_then(|places| places.get(&database));
+        let place = places
+            .and_then(|places| places.get(&database))
+            .filter(|place| place.knows(life));
         let context = history.last_context(index);
         let seen = place.zip(context);
         seen.is_some_and(|(place, seen)| !place.is_reached_by(&history.origins, seen))

@@ -4,7 +4,7 @@ use super::attempt;
 use tandem_sim::Sabotage;
 
 /// Each with what it found.
-const FOUND: [(u64, &str); 12] = [
+const FOUND: [(u64, &str); 13] = [
     (
         18,
         "after a failed fsync a restart took for durable what was on no disk",
@@ -45,8 +45,9 @@ const FOUND: [(u64, &str); 12] = [
     ),
     (
         5_918,
-        "clients of such a group came back before its replicas had data",
+        "an empty replica of such a group was promoted, took a write and was refused",
     ),
+    (107_524, "the same after the loss of a volume"),
 ];
 
 #[test]
