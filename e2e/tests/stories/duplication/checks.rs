@@ -109,9 +109,12 @@ fn p29_a_comparison_under_load_names_exactly_the_keys_that_differ() -> Result<()
     let story = Story::begin("P29");
     let [east, west] = Site::two(&[])?;
     Load::new("k", 0..scaled(1_000_000)).write(east.at(), 2)?;
-    east.run("MSET changed 1 removed 1")?;
+    east.run("SET removed 1")?;
+    // A set keeps both writes. With a string, the winner would depend on the clocks.
+    east.run("SADD changed 1")?;
     // A read-only copy sends nothing, so what it has written before stays a difference.
-    west.run("MSET changed 2 added 2 removed 2")?;
+    west.run("MSET added 2 removed 2")?;
+    west.run("SADD changed 2")?;
     east.run("DEL removed")?;
     east.run("SET last 1")?;
     west.run("DUP ADD 0 east DIRECTION in MERGE")?;
