@@ -2,6 +2,7 @@
 
 mod copy;
 mod external;
+mod soak;
 mod switchover;
 
 use std::path::PathBuf;

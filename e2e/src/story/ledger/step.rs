@@ -9,7 +9,8 @@ use super::record::{Expected, Ledger, Unsure};
 
 /// How long a short-lived key lives.
 const SHORT_LIFE: Duration = Duration::from_millis(300);
-const LONG_LIFE_MS: u64 = 3_600_000;
+/// A week, which is longer than any soak.
+const LONG_LIFE_MS: u64 = 7 * 24 * 3_600_000;
 const STEPS: u64 = 12;
 
 /// Where a write went.
