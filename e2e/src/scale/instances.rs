@@ -249,6 +249,8 @@ impl Instances {
             poisoned: false,
             volume_full: false,
             clock_skew_ms: 0,
+            memory_bytes: 0,
+            disk_bytes: 0,
             clients_gone_ms: Some(now_ms),
             siblings: Vec::new(),
             hub: false,

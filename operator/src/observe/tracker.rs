@@ -284,7 +284,11 @@ impl Tracker {
 fn without_positions(status: &InstanceStatus) -> InstanceStatus {
     let mut status = status.clone();
     (status.now_ms, status.uptime_ms, status.clock_skew_ms) = (0, 0, 0);
-    status.last_sync_age_ms = 0;
+    (
+        status.last_sync_age_ms,
+        status.memory_bytes,
+        status.disk_bytes,
+    ) = (0, 0, 0);
     status.clients_gone_ms = status.clients_gone_ms.map(|gone_ms| gone_ms.min(1));
     status.databases.clear();
     for link in &mut status.links {

@@ -38,7 +38,7 @@ pub use command::CommandError;
 pub(crate) use gateway::Gateway;
 
 use crate::instance::Instance;
-use crate::machine::now;
+use crate::machine::{now, uptime_ms};
 use crate::meta::{StoredRole, Target};
 use crate::publication::Topic;
 use crate::write::Write;
@@ -113,6 +113,16 @@ impl Links {
     /// Returns the duplications to other clusters.
     pub(crate) fn gateway(&self) -> &Arc<Gateway> {
         &self.gateway
+    }
+
+    /// Simulates a partition from the other instances of the cluster for this many milliseconds.
+    pub(crate) fn cut(&self, ms: u32) {
+        self.shared
+            .cut_until_ms
+            .store(uptime_ms() + u64::from(ms), Ordering::Relaxed);
+        for receiver in self.shared.receivers.lock().iter() {
+            receiver.close(&wire::WireError::Cut.to_string());
+        }
     }
 
     /// Forwards a message that a client has published to all receivers.

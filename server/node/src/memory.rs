@@ -5,19 +5,24 @@ mod pressure;
 
 pub(crate) use pressure::Pressure;
 
+use parking_lot::RwLock;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use tandem_merge::record::RECORD_BYTES_MAX;
 
-/// Memory that this process may use, determined at start.
-#[derive(Debug)]
+const MACHINE_FILE: &str = "/proc/meminfo";
+
+/// Memory that this process may use.
+#[derive(Debug, Clone)]
 pub(crate) struct Available {
     pub(crate) bytes: u64,
     /// File with this value: the memory of the machine, or the limit of a control group.
     pub(crate) file: PathBuf,
 }
 
-static AVAILABLE: LazyLock<Available> = LazyLock::new(|| {
+static AVAILABLE: LazyLock<RwLock<Available>> = LazyLock::new(|| RwLock::new(read_available()));
+
+fn read_available() -> Available {
     let read = |path: &Path| std::fs::read_to_string(path).ok();
     let bytes = machine_bytes();
     match cgroup::limit(&read).filter(|limit| limit.bytes < bytes) {
@@ -27,19 +32,29 @@ static AVAILABLE: LazyLock<Available> = LazyLock::new(|| {
         },
         None => Available {
             bytes,
-            file: "/proc/meminfo".into(),
+            file: MACHINE_FILE.into(),
         },
     }
-});
+}
+
+/// Reads the limit again. It changes when a container is resized in place.
+pub(crate) fn refresh_available() {
+    let found = read_available();
+    let mut known = AVAILABLE.write();
+    // Without free file descriptors nothing can be read, which must not look like a removed limit.
+    if found.file != Path::new(MACHINE_FILE) {
+        *known = found;
+    }
+}
 
 /// Returns the memory that this process may use.
-pub(crate) fn available() -> &'static Available {
-    &AVAILABLE
+pub(crate) fn available() -> Available {
+    AVAILABLE.read().clone()
 }
 
 /// Returns the memory of the machine in bytes.
 pub(crate) fn machine_bytes() -> u64 {
-    let text = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let text = std::fs::read_to_string(MACHINE_FILE).unwrap_or_default();
     let kib = text
         .lines()
         .find_map(|line| line.strip_prefix("MemTotal:"))
@@ -60,7 +75,7 @@ pub(crate) fn resident_bytes() -> u64 {
 /// Returns the total memory budget: `maxmemory`, or by default half of the available memory.
 pub(crate) fn total_bytes(maxmemory: u64) -> u64 {
     if maxmemory == 0 {
-        available().bytes / 2
+        AVAILABLE.read().bytes / 2
     } else {
         maxmemory
     }

@@ -68,6 +68,8 @@ pub fn status(server: &Server, links: &Links) -> InstanceStatus {
             .map(|sibling| sibling.instance_id)
             .collect(),
         hub: is_hub,
+        memory_bytes: server.stats.memory_bytes.load(Ordering::Relaxed),
+        disk_bytes: server.stats.disk_bytes.load(Ordering::Relaxed),
         cluster: links.gateway().status().map(Box::new),
     }
 }

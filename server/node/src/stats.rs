@@ -3,7 +3,7 @@
 
 mod commands;
 
-pub use commands::{CommandCounts, CommandStats, CommandSummary};
+pub use commands::{CommandCounts, CommandStats, CommandSummary, Latencies};
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tandem_proto::command::{CommandSpec, Flags};
@@ -51,6 +51,10 @@ impl Family {
 #[derive(Debug, Default)]
 pub struct Stats {
     pub connections: AtomicU64,
+    /// Resident memory at the last measurement.
+    pub memory_bytes: AtomicU64,
+    /// Size of the data and the logs at the last measurement.
+    pub disk_bytes: AtomicU64,
     /// Connections that were rejected because there were too many.
     pub rejected: AtomicU64,
     /// Statistics of each command.
@@ -80,6 +84,12 @@ impl Stats {
             families[Family::of(named.spec) as usize] += calls;
         }
         families
+    }
+
+    /// Returns the latencies of the commands in a category.
+    pub fn latencies(&self, family: Family) -> Latencies {
+        self.commands
+            .latencies(|named| Family::of(named.spec) == family)
     }
 
     /// Returns the number of commands.

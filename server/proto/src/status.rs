@@ -86,6 +86,12 @@ pub struct InstanceStatus {
     /// `writable` says that it holds the role.
     #[serde(default)]
     pub hub: bool,
+    /// Resident memory of the process, measured once a second.
+    #[serde(default)]
+    pub memory_bytes: u64,
+    /// Size of the data and the logs on disk, measured once a second.
+    #[serde(default)]
+    pub disk_bytes: u64,
     /// Duplications to other clusters; absent until `DUP CLUSTER` has named this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<Box<duplication::ClusterStatus>>,

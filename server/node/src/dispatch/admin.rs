@@ -211,9 +211,10 @@ fn set(server: &Server, pairs: &[(&str, &str)]) -> Result<Effect, String> {
     Ok(effect)
 }
 
-const DEBUG_HELP: [&str; 8] = [
+const DEBUG_HELP: [&str; 9] = [
     "DEBUG <subcommand> [<arg> ...]. Subcommands are:",
     "CHECKPOINT: writes a checkpoint of all databases.",
+    "CUT-LINKS milliseconds: interrupts replication, as a network partition would.",
     "DIGEST: returns a hash of all data.",
     "ERROR text: returns this error.",
     "LOG text: writes a line to the server's log.",
@@ -271,6 +272,13 @@ fn debug(
                 b"+OK\r\n".to_vec()
             })));
         }
+        (b"cut-links", [ms]) => match (String::from_utf8_lossy(ms).parse(), server.links()) {
+            (Ok(ms @ 0..=600_000), Some(links)) => {
+                links.cut(ms);
+                reply.ok();
+            }
+            _ => reply.error("ERR value is not an integer between 0 and 600000"),
+        },
         (b"set-active-expire", [mode]) => {
             server
                 .sweeping

@@ -70,6 +70,7 @@ async fn serve(
     address: SocketAddr,
     mut seat: Seat,
 ) -> Result<(), WireError> {
+    shared.check_not_cut()?;
     let settings = shared.settings();
     let is_encrypted = shared.instance.config.read().tls_replication;
     let begun = seat.hold(timeout(

@@ -281,6 +281,7 @@ async fn shake_hands(
     (source, requested): (Source, Option<FullMode>),
     socket: &mut Socket,
 ) -> Result<Agreed, Failure> {
+    shared.check_not_cut()?;
     let by_hand = dial.by_hand.load(Ordering::Relaxed);
     let kind = dial.wanted.kind;
     let hello = hello(shared, settings, source.format, kind, by_hand, requested);
@@ -342,6 +343,7 @@ async fn read(
     loop {
         let mut payload = Vec::new();
         read_frame(socket, &mut payload, FRAME_BYTES_MAX, settings.timeout).await?;
+        shared.check_not_cut()?;
         dial.heard();
         match Lane::of(&payload) {
             Lane::Control => {

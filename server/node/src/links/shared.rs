@@ -6,14 +6,16 @@ use super::dial::Dial;
 use super::heard::Heard;
 use super::reserved;
 use super::scanning;
+use super::wire::WireError;
 use crate::config::{AppendFsync, LinkSecrets, OnLostPlace};
 use crate::instance::{Instance, random_u64};
 use crate::log_limiter::LogLimiter;
+use crate::machine::uptime_ms;
 use crate::meta::Target;
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tandem_link::Endpoint;
 use tandem_link::endpoint::Slots;
@@ -36,6 +38,8 @@ pub(crate) struct Shared {
     pub(super) heard: Mutex<Heard>,
     /// Number of received records that were present already.
     pub(super) duplicates: AtomicU64,
+    /// Uptime in milliseconds at which a simulated partition ends; 0 if there was none.
+    pub(super) cut_until_ms: AtomicU64,
     /// Limits log lines about refused receivers.
     pub(super) refusals: LogLimiter,
 }
@@ -81,8 +85,18 @@ impl Shared {
             pulling: Mutex::default(),
             heard: Mutex::new(Heard::new(random_u64())),
             duplicates: AtomicU64::new(0),
+            cut_until_ms: AtomicU64::new(0),
             refusals: LogLimiter::new(),
         }
+    }
+
+    /// Fails during a simulated partition.
+    pub(super) fn check_not_cut(&self) -> Result<(), WireError> {
+        let until_ms = self.cut_until_ms.load(Ordering::Relaxed);
+        if until_ms > 0 && uptime_ms() < until_ms {
+            return Err(WireError::Cut);
+        }
+        Ok(())
     }
 
     pub(super) fn settings(&self) -> Settings {

@@ -23,6 +23,9 @@ pub(super) enum WireError {
     /// The other side does not send or receive.
     #[error("no answer for {} ms; check the other instance and the network", .0.as_millis())]
     Silent(Duration),
+    /// A network partition is simulated.
+    #[error("cut by DEBUG CUT-LINKS")]
+    Cut,
     /// The message is not allowed in this state.
     #[error("unexpected message: {0}")]
     Unexpected(&'static str),

@@ -48,6 +48,7 @@ impl Collector for Subject {
         let Some(server) = server else { return Ok(()) };
         identity(&server, &mut page)?;
         clients(&server, &mut page)?;
+        commands(&server, &mut page)?;
         resources(&server, &mut page)?;
         databases(&server, &mut page)?;
         syncs(&server, &mut page)?;
@@ -132,12 +133,6 @@ fn clients(server: &Server, page: &mut Page<'_>) -> Result {
         "Maximum number of clients (maxclients).",
         server.clients_max(),
     )?;
-    let families = Family::ALL.iter().zip(stats.families());
-    page.counters(
-        "tandem_commands",
-        "Commands processed, by family.",
-        families.map(|(family, count)| ([("family", family.name())], count)),
-    )?;
     let counters = [
         (
             "tandem_connections",
@@ -192,6 +187,22 @@ fn clients(server: &Server, page: &mut Page<'_>) -> Result {
         "tandem_slowlog_entries",
         "Entries in the slow log.",
         server.slowlog.len(),
+    )
+}
+
+fn commands(server: &Server, page: &mut Page<'_>) -> Result {
+    let labels = Family::ALL.map(|family| [("family", family.name())]);
+    page.counters(
+        "tandem_commands",
+        "Commands processed, by family.",
+        labels.into_iter().zip(server.stats.families()),
+    )?;
+    page.histograms(
+        "tandem_command_duration_seconds",
+        "Execution time of commands, by family.",
+        labels
+            .into_iter()
+            .zip(Family::ALL.map(|family| server.stats.latencies(family))),
     )
 }
 

@@ -1,5 +1,6 @@
 //! Metrics whose values are read when Prometheus requests them.
 
+use crate::stats::Latencies;
 use prometheus_client::encoding::{
     DescriptorEncoder, EncodeCounterValue, EncodeGaugeValue, EncodeLabelSet, MetricEncoder,
     NoLabelSet,
@@ -68,6 +69,24 @@ impl Page<'_> {
                 .encode_family(&labels)?
                 .encode_counter::<NoLabelSet, _, u64>(&value, None)
         })
+    }
+
+    /// Writes one histogram per set of labels.
+    pub(super) fn histograms<L: EncodeLabelSet>(
+        &mut self,
+        name: &str,
+        help: &str,
+        samples: impl IntoIterator<Item = (L, Latencies)>,
+    ) -> Result {
+        let mut metric = self.begin(name, help, MetricType::Histogram)?;
+        samples
+            .into_iter()
+            .try_for_each(|(labels, Latencies { buckets, sum })| {
+                let count = buckets.iter().map(|(_, count)| count).sum();
+                metric
+                    .encode_family(&labels)?
+                    .encode_histogram::<NoLabelSet>(sum, count, &buckets, None)
+            })
     }
 
     /// Writes a histogram from the number of observations in each bucket and the sum of all.

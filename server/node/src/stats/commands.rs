@@ -138,6 +138,18 @@ impl CommandSummary {
     }
 }
 
+/// A histogram for Prometheus.
+#[derive(Debug)]
+pub struct Latencies {
+    /// Upper bounds in seconds, which double from about 1 µs, with the number of calls in each bucket.
+    pub buckets: Vec<(f64, u64)>,
+    /// Total duration of all calls, in seconds.
+    pub sum: f64,
+}
+
+/// Number of finite bounds of [`Latencies`]. The last is about a second.
+const LEVELS: usize = 21;
+
 /// Statistics of all threads, and the numbers of errors.
 #[derive(Debug, Default)]
 pub struct CommandStats {
@@ -192,6 +204,26 @@ impl CommandStats {
         })
     }
 
+    /// Adds up the latencies of the selected commands.
+    pub fn latencies(&self, is_selected: impl Fn(&Named) -> bool) -> Latencies {
+        let ends = (0..LEVELS).map(|level| bucket_end(FIRST_LEVEL - 1 + 4 * level) as f64 / 1e9);
+        let mut buckets: Vec<_> = ends.chain([f64::INFINITY]).map(|end| (end, 0)).collect();
+        let (threads, mut sum) = (self.threads.lock().clone(), 0.0);
+        let rows = threads
+            .iter()
+            .flat_map(|counts| Named::all().zip(&counts.rows));
+        for (_, row) in
+            rows.filter(|(named, row)| row.calls.load(Relaxed) > 0 && is_selected(named))
+        {
+            sum += row.nanos.load(Relaxed) as f64 / 1e9;
+            for (bucket, count) in row.latency.iter().enumerate() {
+                let level = bucket.saturating_sub(FIRST_LEVEL - 1).div_ceil(4);
+                buckets[level.min(LEVELS)].1 += count.load(Relaxed);
+            }
+        }
+        Latencies { buckets, sum }
+    }
+
     /// Returns the commands that were called or rejected.
     pub fn commands(&self) -> Vec<CommandSummary> {
         let threads = self.threads.lock().clone();
@@ -222,6 +254,27 @@ impl CommandStats {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_call_is_counted_below_the_next_bound_of_the_histogram() {
+        for (nanos, bound) in [
+            (5, 1024e-9),
+            (1023, 1024e-9),
+            (1025, 2048e-9),
+            (1 << 40, f64::INFINITY),
+        ] {
+            let stats = CommandStats::default();
+            stats.register().called(0, nanos);
+            assert!(
+                stats.latencies(|_| true).buckets.contains(&(bound, 1)),
+                "{nanos}"
+            );
+            assert!(
+                stats.latencies(|_| false).buckets.contains(&(bound, 0)),
+                "{nanos}"
+            );
+        }
+    }
 
     #[test]
     fn a_latency_lies_in_its_bucket() {

@@ -20,12 +20,19 @@ const DIRTY_PART: usize = 4;
 const PERIOD: Duration = Duration::from_millis(100);
 /// Longest interval while the budget is exceeded.
 const PERIOD_OVER: Duration = Duration::from_millis(10);
+/// Interval between measurements of the memory limit and of the usage.
+const PERIOD_MEASURE: Duration = Duration::from_secs(1);
 
 /// Runs until stopped.
 pub(crate) fn run(instance: &Instance, stats: &Stats) {
     let (mut hand, mut period) = (0, PERIOD);
+    let mut measure_at = Instant::now();
     while instance.pressure.rest(period) {
         let begun = Instant::now();
+        if begun >= measure_at {
+            measure(instance, stats);
+            measure_at = begun + PERIOD_MEASURE;
+        }
         let total = memory::total_bytes(instance.config.read().maxmemory);
         let budget = memory::object_bytes(total);
         let target = memory::eviction_target(total, memory::resident_bytes());
@@ -43,6 +50,19 @@ pub(crate) fn run(instance: &Instance, stats: &Stats) {
             PERIOD
         };
     }
+}
+
+/// Measures in the background, so that a probe of the operator never waits for the store.
+fn measure(instance: &Instance, stats: &Stats) {
+    memory::refresh_available();
+    let sizes = instance
+        .store
+        .opened()
+        .map(|one| one.cells.tree().disk_bytes() + one.log.bytes());
+    stats.disk_bytes.store(sizes.sum(), Ordering::Relaxed);
+    stats
+        .memory_bytes
+        .store(memory::resident_bytes(), Ordering::Relaxed);
 }
 
 /// Starts a checkpoint of the database with the most dirty objects if there are many in total.

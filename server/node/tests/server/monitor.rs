@@ -167,6 +167,10 @@ fn the_page_shows_what_the_documentation_lists() {
     let value = |name: &str| sample(&page, name);
     assert_eq!(value("tandem_keys{database=\"0\"}"), Some(10.0));
     assert_eq!(value("tandem_keys_with_expiry{database=\"0\"}"), Some(1.0));
+    assert_eq!(
+        value("tandem_command_duration_seconds_count{family=\"write\"}"),
+        Some(11.0)
+    );
     assert_eq!(value("tandem_commands_total{family=\"read\"}"), Some(2.0));
     assert_eq!(value("tandem_commands_total{family=\"write\"}"), Some(11.0));
     assert_eq!(value("tandem_keyspace_hits_total"), Some(1.0));
