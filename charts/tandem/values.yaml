@@ -27,6 +27,10 @@ nodes:
 duplication:
   enabled: true
 
+tracing:
+  # OTLP/HTTP address of an OpenTelemetry collector, with its port, such as http://collector.monitoring:4318.
+  endpoint: ""
+
 log:
   # error, warn, info, debug, trace, or a filter such as `info,tandem=debug`.
   level: info

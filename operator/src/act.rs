@@ -14,6 +14,7 @@ use crate::error::{Error, chain};
 use crate::journal::Journal;
 use crate::observe::Tracker;
 use crate::runtime::{Arrangement, Claimed, Runtime};
+use crate::traces::Span;
 
 /// Executes plans.
 #[derive(Debug)]
@@ -44,13 +45,13 @@ impl<R: Runtime> Actor<R> {
     ///
     /// # Errors
     /// The first of all failures, after everything was tried.
-    pub async fn act<S>(&self, plan: &Plan<S>, now_ms: u64) -> Result<(), Error> {
+    pub async fn act<S>(&self, plan: &Plan<S>, now_ms: u64, span: &Span) -> Result<(), Error> {
         let before = self.runtime.services();
         let switched = self.runtime.switch(&plan.services).await;
         let groups = plan.groups.iter().map(|group| async {
-            if self.claim(group, &before, now_ms).await? {
+            if self.claim(group, &before, now_ms, span).await? {
                 for step in &group.steps {
-                    self.begin(step, &plan.instances);
+                    self.begin(step, &plan.instances, span.child("step", step.purpose()));
                 }
             }
             Ok(())
@@ -74,11 +75,15 @@ impl<R: Runtime> Actor<R> {
         group: &GroupPlan,
         before: &crate::journal::Services,
         now_ms: u64,
+        span: &Span,
     ) -> Result<bool, Error> {
         let Some(step) = &group.claim else {
             return Ok(true);
         };
-        match self.runtime.claim(step).await? {
+        let span = span.child("claim", step.claim.instance.to_string());
+        let claimed = self.runtime.claim(step).await;
+        span.end(&claimed);
+        match claimed? {
             Claimed::Conflict => {
                 tracing::warn!(group = %group.group, "the claim was changed concurrently, planning again");
                 Ok(false)
@@ -94,7 +99,7 @@ impl<R: Runtime> Actor<R> {
         }
     }
 
-    fn begin(&self, step: &Step, instances: &[DesiredInstance]) {
+    fn begin(&self, step: &Step, instances: &[DesiredInstance], span: Span) {
         self.tracker.begin(step);
         let task = steps::StepTask {
             runtime: Arc::clone(&self.runtime),
@@ -109,7 +114,9 @@ impl<R: Runtime> Actor<R> {
         let journal = Arc::clone(&self.journal);
         let step = step.clone();
         tokio::spawn(async move {
-            match task.run().await {
+            let outcome = task.run().await;
+            span.end(&outcome);
+            match outcome {
                 Ok(done) => {
                     tracing::debug!(%step, "step done");
                     if let Some(promotion) = done.promotion {

@@ -234,7 +234,7 @@ pub enum Error {
     #[error("the resource is gone: nothing is made for it any more")]
     ResourceGone,
     /// The specification's configuration was refused before there was any other.
-    #[error("spec.config has a setting that no server takes; correct it")]
+    #[error("spec.config or spec.extras is invalid; the condition ConfigApplied says why")]
     NoConfig,
     /// The node of a pod does not report.
     #[error(
@@ -268,12 +268,17 @@ pub enum Error {
     #[error("this operator does not lead any more: {why}")]
     NotLeader { why: String },
     /// A port of the operator is taken.
-    #[error("failed to serve metrics and probes on {address}; give another --metrics-address")]
+    #[error("failed to listen on {address}; give another {option}")]
     Serve {
+        option: &'static str,
         address: std::net::SocketAddr,
         #[source]
         source: io::Error,
     },
+    #[error("{0} is not running")]
+    NotRunning(String),
+    #[error("failed to cut the links")]
+    Cut(#[source] crate::instance_client::Error),
     /// An instance is not known.
     #[error("instance `{0}` is not known to the runtime")]
     UnknownInstance(String),

@@ -186,6 +186,12 @@ impl InstanceClient {
         self.tandem("TANDEM DEMOTE", &arguments).await.map(drop)
     }
 
+    /// `DEBUG CUT-LINKS`: simulates a network partition.
+    pub async fn cut_links(&mut self, duration: Duration) -> Result<(), Error> {
+        let words = ["DEBUG", "CUT-LINKS", &duration.as_millis().to_string()];
+        self.call("DEBUG CUT-LINKS", &words).await.map(drop)
+    }
+
     /// `TANDEM DISCONNECT`: clients that have written are disconnected, each between two commands.
     pub async fn disconnect_clients(&mut self) -> Result<(), Error> {
         self.tandem("TANDEM DISCONNECT", &["DISCONNECT".to_string()])

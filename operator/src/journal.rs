@@ -22,6 +22,12 @@ use crate::view::Announcer;
 /// Targets of the services.
 pub type Services = BTreeMap<ServiceName, Vec<InstanceName>>;
 
+/// Number of reports that are kept in memory, for the live page.
+const RECENT: usize = 10;
+
+/// The latest reports with their names, oldest first.
+pub type Recent = Vec<(FailoverReport, String)>;
+
 /// Storage for failover reports.
 pub trait ReportStore: std::fmt::Debug + Send + Sync + 'static {
     /// Creates or replaces a report without blocking.
@@ -44,7 +50,17 @@ pub struct Journal {
 struct Inner {
     number: u32,
     open: Vec<Entry>,
-    last: Option<(FailoverReport, String)>,
+    /// In the order of their last change.
+    recent: Recent,
+}
+
+impl Inner {
+    fn remember(&mut self, report: FailoverReport, name: String) {
+        self.recent.retain(|(_, known)| *known != name);
+        self.recent.push((report, name));
+        self.recent
+            .drain(..self.recent.len().saturating_sub(RECENT));
+    }
 }
 
 #[derive(Debug)]
@@ -55,17 +71,17 @@ struct Entry {
 }
 
 impl Journal {
-    /// `last` is the latest report that is kept, with its name; new ones are numbered on.
+    /// New reports continue the numbers of the `recent` ones.
     pub fn new(
         resource: ResourceName,
         store: Box<dyn ReportStore>,
-        last: Option<(FailoverReport, String)>,
+        recent: Recent,
         announcer: Announcer,
     ) -> Arc<Self> {
         let inner = Inner {
-            number: last.as_ref().map_or(0, |(_, name)| number_of(name)),
+            number: recent.last().map_or(0, |(_, name)| number_of(name)),
             open: Vec::new(),
-            last,
+            recent,
         };
         Arc::new(Self {
             resource,
@@ -100,7 +116,7 @@ impl Journal {
             .open
             .retain(|entry| entry.report.start.group != report.start.group);
         self.store.save(&name, &report);
-        inner.last = Some((report.clone(), name.clone()));
+        inner.remember(report.clone(), name.clone());
         inner.open.push(Entry {
             report,
             name,
@@ -134,14 +150,18 @@ impl Journal {
     /// The latest report in short.
     pub fn last(&self) -> Option<FailoverSummary> {
         self.lock()
-            .last
-            .as_ref()
+            .recent
+            .last()
             .map(|(report, name)| report.summary(&self.store.place(name)))
+    }
+
+    pub fn recent(&self) -> Recent {
+        self.lock().recent.clone()
     }
 
     fn update(&self, change: impl Fn(&mut FailoverReport) -> bool) {
         let mut inner = self.lock();
-        let mut latest = None;
+        let mut changed = Vec::new();
         let mut events = Vec::new();
         for entry in &mut inner.open {
             if !change(&mut entry.report) {
@@ -157,11 +177,11 @@ impl Journal {
                 let line = format!("restored: {}", entry.report.headline());
                 events.push(Event::new(Reason::FailoverRestored, line));
             }
-            latest = Some((entry.report.clone(), entry.name.clone()));
+            changed.push((entry.report.clone(), entry.name.clone()));
         }
         inner.open.retain(|entry| !entry.report.closed);
-        if latest.is_some() {
-            inner.last = latest;
+        for (report, name) in changed {
+            inner.remember(report, name);
         }
         drop(inner);
         for event in &events {
@@ -211,32 +231,25 @@ pub fn number_of(name: &str) -> u32 {
         .unwrap_or(0)
 }
 
-fn number_of_file(path: &Path) -> u32 {
-    path.file_name()
-        .and_then(|name| name.to_str())
-        .map_or(0, number_of)
+/// Parses the latest of these reports. Those that cannot be read are left out.
+pub fn latest(mut names: Vec<String>, read: impl Fn(&str) -> Option<String>) -> Recent {
+    names.sort_by_key(|name| number_of(name));
+    let latest = names.drain(names.len().saturating_sub(RECENT)..);
+    latest
+        .filter_map(|name| Some((serde_json::from_str(&read(&name)?).ok()?, name)))
+        .collect()
 }
 
-/// The latest report in a directory, with its path.
-pub fn last_report(directory: &Path) -> Result<Option<(FailoverReport, PathBuf)>, Error> {
+/// Reads the latest reports in a directory.
+pub fn recent_reports(directory: &Path) -> Result<Recent, Error> {
     let entries = match std::fs::read_dir(directory) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+        Ok(entries) => entries.flatten(),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
         Err(error) => return Err(Error::read(directory)(error)),
     };
-    let newest = entries
-        .flatten()
-        .map(|entry| entry.path())
-        .filter(|path| {
-            path.extension()
-                .is_some_and(|extension| extension == "json")
-        })
-        .max_by_key(|path| number_of_file(path));
-    let Some(path) = newest else { return Ok(None) };
-    let bytes = std::fs::read(&path).map_err(Error::read(&path))?;
-    let report = serde_json::from_slice(&bytes).map_err(|source| Error::Decode {
-        path: path.clone(),
-        source,
-    })?;
-    Ok(Some((report, path)))
+    let files = entries.filter(|entry| entry.path().extension() == Some("json".as_ref()));
+    let names = files.filter_map(|entry| entry.file_name().into_string().ok());
+    Ok(latest(names.collect(), |name| {
+        std::fs::read_to_string(directory.join(name)).ok()
+    }))
 }

@@ -1,5 +1,6 @@
 //! Runs a resource as processes on this machine.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,13 +10,15 @@ use tandem_api::{FleetStatus, Status};
 use tandem_node::instance::random_u64;
 use tandem_plan::fleet::Fleet;
 use tandem_plan::{Kind, Timing};
+use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::clock::unix_ms;
 use crate::error::{Error, chain};
-use crate::journal::{Journal, ReportFiles, last_report};
+use crate::journal::{Journal, ReportFiles, recent_reports};
 use crate::manifest::Manifest;
+use crate::page::{self, Board};
 use crate::reconcile::{Controller, Parts, Publish};
 use crate::runtime::Runtime as _;
 use crate::runtime::process::{Layout, Options, ProcessRuntime, PublishedStatus, State};
@@ -78,16 +81,10 @@ pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error>
     greet(&announcer, &valid, &runtime, &opened.adopted);
 
     let reports = ReportFiles::new(runtime.layout().failovers())?;
-    let last = last_report(&runtime.layout().failovers())?.map(|(report, path)| {
-        let name = path
-            .file_name()
-            .map(|name| name.to_string_lossy().into_owned());
-        (report, name.unwrap_or_default())
-    });
     let journal = Journal::new(
         valid.name.clone(),
         Box::new(reports),
-        last,
+        recent_reports(&runtime.layout().failovers())?,
         announcer.clone(),
     );
     let publisher = Publisher {
@@ -99,10 +96,12 @@ pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error>
         Arc::clone(&runtime),
         runtime.layout().clone(),
     ));
-    let (_wanted, specification) = watch::channel(Arc::new(specification));
+    let board = Board::default();
+    let (wanted, specification) = watch::channel(Arc::new(specification));
     let mut controller = Controller::<K, _, _>::new(Parts {
         specification,
         runtime: Arc::clone(&runtime),
+        panel: board.add(K::KIND, name.as_str(), &journal),
         journal,
         announcer: announcer.clone(),
         publisher,
@@ -110,7 +109,8 @@ pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error>
     });
     tokio::select! {
         () = controller.run() => {}
-        () = reload(&local.file, manifest, &runtime, &announcer) => {}
+        () = reload::<K>(&local.file, manifest, &wanted, &runtime, &announcer) => {}
+        Err(error) = serve_page(board, &runtime, &announcer) => announcer.say(format!("no port for the live page: {error}")),
         name = end_signal() => announcer.say(format!("{name}: stopping the instances")),
     }
     drop(controller);
@@ -138,10 +138,51 @@ fn known_uid(root: &Path, reset: bool) -> Result<Option<String>, Error> {
     }))
 }
 
-/// Applies changes to the Duplications and Secrets in the manifest. An invalid file changes nothing.
-async fn reload(
+/// Serves the live page on its usual port, or on any other if that is taken.
+async fn serve_page(
+    board: Board,
+    runtime: &Arc<ProcessRuntime>,
+    announcer: &Announcer,
+) -> std::io::Result<()> {
+    let addresses =
+        [runtime.ports().page(), 0].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+    let listener = TcpListener::bind(addresses.as_slice()).await?;
+    announcer.say(format!("live page: http://{}/", listener.local_addr()?));
+    // The page has no login, so it must not offer what takes a password elsewhere.
+    let faults = runtime
+        .access()
+        .passwords
+        .is_empty()
+        .then(|| Arc::clone(runtime));
+    page::serve(listener, board, faults).await;
+    Ok(())
+}
+
+/// Applies the parts of a manifest that need no restart.
+fn apply<K: Kind>(
+    manifest: &Manifest,
+    wanted: &watch::Sender<Arc<K::Valid>>,
+    runtime: &ProcessRuntime,
+) -> Result<(), Error> {
+    let (valid, declared) = (
+        manifest.object::<K>()?.validate()?,
+        manifest.duplications()?,
+    );
+    let new = valid.as_ref();
+    runtime.note_live_fields(new)?;
+    wanted.send_modify(|current| {
+        let fleet = Arc::make_mut(current).as_mut();
+        (fleet.maintenance, fleet.pause) = (new.maintenance.clone(), new.pause);
+    });
+    runtime.declare(declared);
+    Ok(())
+}
+
+/// Watches the manifest for changes. An invalid file changes nothing.
+async fn reload<K: Kind>(
     path: &Path,
     mut applied: Manifest,
+    wanted: &watch::Sender<Arc<K::Valid>>,
     runtime: &ProcessRuntime,
     announcer: &Announcer,
 ) {
@@ -156,8 +197,8 @@ async fn reload(
         }
         let outcome = read.and_then(|manifest| {
             if manifest != applied {
-                runtime.declare(manifest.duplications().map_err(|error| chain(&error))?);
-                announcer.say("the manifest has changed: Duplications and Secrets apply now, the rest at the next start");
+                apply::<K>(&manifest, wanted, runtime).map_err(|error| chain(&error))?;
+                announcer.say("the manifest has changed: maintenance, pause, Duplications and Secrets apply now, the rest at the next start");
                 applied = manifest;
             }
             Ok(())
@@ -223,7 +264,7 @@ fn greet(
         groups.collect::<Vec<_>>().join(", "),
         runtime.layout().root().display()
     ));
-    for (name, address) in runtime.service_addresses() {
+    for (name, address) in runtime.ports().services() {
         announcer.say(format!("{name} on {address}"));
     }
     for name in adopted {
@@ -238,21 +279,19 @@ struct Publisher {
 }
 
 impl<S: Status> Publish<S> for Publisher {
-    fn publish(&self, status: S) {
-        let mut status = status.as_ref().clone();
-        add_addresses(&mut status, &self.runtime);
+    fn publish(&self, status: &mut S) {
+        let status = status.as_mut();
+        add_addresses(status, &self.runtime);
         self.status.send_if_modified(|current| {
-            let is_new = *current != status;
-            if is_new {
-                *current = status;
-            }
+            let is_new = current != status;
+            current.clone_from(status);
             is_new
         });
     }
 }
 
 fn add_addresses(status: &mut FleetStatus, runtime: &ProcessRuntime) {
-    for (name, address) in runtime.service_addresses() {
+    for (name, address) in runtime.ports().services() {
         if let Some(service) = status
             .services
             .iter_mut()

@@ -10,6 +10,7 @@ use tandem::local::Local;
 use tandem::runtime::kubernetes::{LINK_SECRET_VARIABLE, PASSWORD_VARIABLE};
 use tandem::runtime::process::enter_own_session;
 use tandem::status::Format;
+use tandem::traces::Exporter;
 use tandem::{backup, compare, kinds, operator, plugin, telemetry, view};
 use tandem_hub::HubConfig;
 use tandem_node::import;
@@ -126,6 +127,8 @@ fn main() -> ExitCode {
     // its memory budget.
     mi_option_set(PURGE_DELAY.0, PURGE_DELAY.1);
     enter_own_session();
+    // Fails only if a provider is installed already.
+    drop(rustls::crypto::ring::default_provider().install_default());
     if plugin::is_named_so(std::env::args_os().next().as_deref()) {
         return plugin::main();
     }
@@ -192,6 +195,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
             if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
                 tracing::debug!(%error, "huge pages not disabled, which takes more memory");
             }
+            let _traces = Exporter::from_environment()?;
             runtime()?.block_on(kinds::run_operator(options))?;
         }
         Command::Local {
@@ -208,6 +212,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
                 reset,
                 timeout_factor,
             };
+            let _traces = Exporter::from_environment()?;
             runtime()?.block_on(kinds::run_local(local))?;
         }
         Command::Status { dir, output } => {

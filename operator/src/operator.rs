@@ -20,8 +20,11 @@ use std::sync::Arc;
 use futures::future::{LocalBoxFuture, join_all};
 use kube::client::ClientBuilder;
 use kube::{Client, Config};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
 
-use crate::error::Error;
+use crate::error::{Error, chain};
+use crate::page::{self, Board};
 use crate::runtime::kubernetes::{Scope, World};
 use crate::signals::end_signal;
 
@@ -49,6 +52,10 @@ pub struct Options {
     /// Address for metrics and health probes
     #[arg(long, env = "TANDEM_METRICS_ADDRESS", default_value = "0.0.0.0:8080")]
     pub metrics_address: SocketAddr,
+    /// Address of the live page. It has no login, so by default only a port-forward reaches it
+    #[arg(long, env = "TANDEM_PAGE_ADDRESS", default_value_t = ([127, 0, 0, 1], page::OPERATOR_PORT).into())]
+    pub page_address: SocketAddr,
+
     /// Use leader election, so that only one operator is active
     #[arg(long, env = "TANDEM_LEADER_ELECT", default_value_t = true, action = clap::ArgAction::Set)]
     pub leader_elect: bool,
@@ -79,22 +86,11 @@ pub async fn run(mut options: Options, kinds: &[Dispatch]) -> Result<(), Error> 
         let port = options.metrics_address.port();
         options.metrics_address = (Ipv6Addr::UNSPECIFIED, port).into();
     }
-    // Fails only when a provider is there already, which is as good.
-    if rustls::crypto::ring::default_provider()
-        .install_default()
-        .is_err()
-    {
-        tracing::debug!("a TLS provider is installed already");
-    }
     let metrics = Arc::new(Metrics::new());
     let (client, namespace) = connect(&metrics).await?;
     let health = http::Health::default();
-    let serving = http::serve(
-        options.metrics_address,
-        Arc::clone(&metrics),
-        health.clone(),
-    )
-    .await?;
+    let board = Board::default();
+    let _serving = serve(&options, &metrics, &health, &board).await?;
     let scope = Scope {
         namespaces: options.namespaces.clone(),
     };
@@ -141,6 +137,7 @@ pub async fn run(mut options: Options, kinds: &[Dispatch]) -> Result<(), Error> 
         Arc::clone(&metrics),
         options.leader_elect.then_some(lease),
     )
+    .with_board(board)
     .with_duplication(options.duplication_enabled);
     let controllers = kinds
         .iter()
@@ -157,8 +154,33 @@ pub async fn run(mut options: Options, kinds: &[Dispatch]) -> Result<(), Error> 
         candidate.release().await;
     }
     watching.stop();
-    serving.abort();
     outcome
+}
+
+/// Serves probes, metrics and the live page until the result is dropped.
+async fn serve(
+    options: &Options,
+    metrics: &Arc<Metrics>,
+    health: &http::Health,
+    board: &Board,
+) -> Result<JoinSet<()>, Error> {
+    let listen = async |address, option| {
+        let bound = TcpListener::bind(address).await;
+        bound.map_err(|source| Error::Serve {
+            option,
+            address,
+            source,
+        })
+    };
+    let mut tasks = JoinSet::new();
+    let listener = listen(options.metrics_address, "--metrics-address").await?;
+    tasks.spawn(http::serve(listener, Arc::clone(metrics), health.clone()));
+    // Failovers do not depend on the page.
+    match listen(options.page_address, "--page-address").await {
+        Ok(listener) => drop(tasks.spawn(page::serve(listener, board.clone(), None))),
+        Err(error) => tracing::error!(error = %chain(&error), "no live page"),
+    }
+    Ok(tasks)
 }
 
 async fn connect(metrics: &Arc<Metrics>) -> Result<(Client, String), Error> {

@@ -4,6 +4,9 @@
 //! args ─▶ cluster (API server) ─▶ picture ─▶ status, explain      reads
 //!                              ├▶ request ─▶ annotation, waits    failover, switchover, resync
 //!                              ├▶ tunnel ─▶ digest, compare       through a forwarded port
+//!                              ├▶ maintenance ─▶ spec, waits      fence, hibernate, restart, resize, pause
+//!                              ├▶ rebuild                         fence, delete the volume, unfence
+//!                              ├▶ report, page
 //!                              ├▶ volume                          deletes one that nobody uses
 //!                              ├▶ invite, dups                    other clusters
 //!                              ├▶ backup                          runs a Job
@@ -22,7 +25,11 @@ mod error;
 mod explain;
 mod invite;
 mod logs;
+mod maintenance;
+mod page;
 mod picture;
+mod rebuild;
+mod report;
 mod request;
 mod status;
 mod tunnel;
@@ -100,6 +107,10 @@ async fn carry_out(arguments: Arguments) -> Result<(), Error> {
             instance,
             timeout,
         } => request::run(&cluster, &name, &Ask::Resync(instance), timeout).await,
+        Verb::Maintenance(operation) => maintenance::run(&cluster, operation).await,
+        Verb::Rebuild { target, force } => rebuild::run(&cluster, &target, force).await,
+        Verb::Report { name, file } => report::run(&cluster, name.as_deref(), &file).await,
+        Verb::Page { name, port } => page::run(&cluster, &name, port).await,
         Verb::DeleteVolume { name, volume } => volume::run(&cluster, &name, &volume).await,
         Verb::Digest { name, timeout } => digest::run(&cluster, &name, timeout).await,
         Verb::Invite(options) => invite::run(&cluster, &options).await,

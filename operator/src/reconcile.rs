@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tandem_api::Condition;
 use tandem_plan::duplication::add_summary;
-use tandem_plan::{Kind, Plan};
+use tandem_plan::{Kind, Observed, Plan};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
@@ -15,13 +15,15 @@ use crate::duplicate::Duplicator;
 use crate::error::{Error, chain};
 use crate::journal::Journal;
 use crate::observe::{Prober, Tracker, observe};
+use crate::page::Panel;
 use crate::runtime::Runtime;
+use crate::traces::Span;
 use crate::view::Announcer;
 
 /// Receiver of the result of each reconcile.
 pub trait Publish<S>: Send + Sync + 'static {
-    /// Takes the status, with the latest failover already in it.
-    fn publish(&self, status: S);
+    /// Completes the status with what only the runtime knows, and publishes it.
+    fn publish(&self, status: &mut S);
 
     /// Notes how long a round took, and whether it failed.
     fn round(&self, took: Duration, failed: bool) {
@@ -37,6 +39,7 @@ pub struct Controller<K: Kind, R, P> {
     journal: Arc<Journal>,
     announcer: Announcer,
     publisher: P,
+    panel: Arc<Panel>,
     changed: Arc<Notify>,
     conditions: Vec<Condition>,
     prober: Prober,
@@ -56,6 +59,8 @@ pub struct Parts<K: Kind, R, P> {
     pub journal: Arc<Journal>,
     pub announcer: Announcer,
     pub publisher: P,
+    /// Its place on the live page.
+    pub panel: Arc<Panel>,
     /// Conditions as they were published last.
     pub conditions: Vec<Condition>,
 }
@@ -69,6 +74,7 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
             journal,
             announcer,
             publisher,
+            panel,
             conditions,
         } = parts;
         let changed = runtime.changed();
@@ -80,6 +86,7 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
             journal,
             announcer,
             publisher,
+            panel,
             changed,
             conditions,
             prober: Prober::default(),
@@ -146,26 +153,29 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
             Arc::clone(&self.journal),
             fleet.timing.collect_ms,
         );
-        let acted = actor.act(&plan, now_ms).await;
+        let span = Span::reconcile(&self.panel.id, now_ms, &plan);
+        let acted = actor.act(&plan, now_ms, &span).await;
+        span.end(&acted);
         let (runtime, tracker, announcer) = (&self.runtime, &self.tracker, &self.announcer);
         let summary = self
             .duplicator
             .reconcile(runtime, tracker, announcer, fleet, &plan.groups, &observed)
             .await;
         add_summary(plan.status.as_mut(), summary, &self.conditions);
-        self.status(&plan);
+        self.status(&plan, &observed);
         self.tracker
             .set_calm(acted.is_ok() && plan.waits_for.is_empty());
         acted.map(|()| plan)
     }
 
-    fn status(&mut self, plan: &Plan<K::Status>) {
+    fn status(&mut self, plan: &Plan<K::Status>, observed: &Observed) {
         self.journal
             .advance(&plan.groups, &self.runtime.services_in_force());
         let mut status = plan.status.clone();
         let told = status.as_mut();
         told.last_failover = self.journal.last();
         self.conditions.clone_from(&told.conditions);
-        self.publisher.publish(status);
+        self.publisher.publish(&mut status);
+        self.panel.update(std::mem::take(status.as_mut()), observed);
     }
 }

@@ -106,6 +106,11 @@ pub trait Runtime: Send + Sync + 'static {
     fn replace(&self, instance: &DesiredInstance)
     -> impl Future<Output = Result<(), Error>> + Send;
 
+    /// Changes the requests and limits of an instance. By default, that takes a replacement.
+    fn resize(&self, instance: &DesiredInstance) -> impl Future<Output = Result<(), Error>> + Send {
+        self.replace(instance)
+    }
+
     /// Stops an instance; its data stays.
     fn stop(&self, instance: &InstanceName) -> impl Future<Output = Result<(), Error>> + Send;
 

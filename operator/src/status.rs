@@ -12,12 +12,12 @@ use tandem_api::{FleetStatus, InstanceName};
 use tandem_plan::duplication::add_summary;
 use tandem_plan::fleet::Fleet;
 use tandem_plan::report::FailoverReport;
-use tandem_plan::{Address, Answer, InstanceObservation, Kind, Observed, Placement, Process};
+use tandem_plan::{Address, Answer, InstanceObservation, Kind, Observed, Process};
 use tokio::task::JoinSet;
 
 use crate::clock::unix_ms;
 use crate::error::Error;
-use crate::journal::last_report;
+use crate::journal::recent_reports;
 use crate::local::DIRECTORY;
 use crate::observe::ask_once;
 use crate::runtime::process::{
@@ -160,10 +160,10 @@ async fn gather<K: Kind>(root: &Path) -> Result<Report<K::Status>, Error> {
     let now_ms = unix_ms();
     let mut status = K::plan(&specification, &observed, previous, now_ms).status;
     restore(status.as_mut(), &published, is_running, is_paused);
-    let last = last_report(&layout.failovers())?;
+    let last = recent_reports(&layout.failovers())?.pop();
     status.as_mut().last_failover = last
         .as_ref()
-        .map(|(report, path)| report.summary(&path.display().to_string()));
+        .map(|(report, name)| report.summary(&layout.failovers().join(name).display().to_string()));
     Ok(Report {
         name: state.resource,
         directory: layout.root().into(),
@@ -306,13 +306,7 @@ async fn ask(
         process,
         address,
         answer: answer.map(|status| Answer { status, age_ms: 0 }),
-        silent_ms: 0,
-        missed_probes: 0,
-        unsynced_ms: 0,
-        ran_before: false,
-        busy: None,
-        placement: Placement::default(),
-        settings: None,
+        ..InstanceObservation::default()
     };
     (name, observation)
 }

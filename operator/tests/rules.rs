@@ -139,9 +139,6 @@ fn what_is_part_of_the_data_does_not_change() {
     let ids = |a: u32| json!({"serverIds": {"a": a, "b": 9}});
     let tls = |secret: &str| json!({"tls": {"secretName": secret}});
     let cases = [
-        (class("fast"), class("slow"), "storage class cannot change"),
-        (class("fast"), json!({}), "storage class cannot change"),
-        (json!({}), class("fast"), "storage class cannot change"),
         (ids(1), ids(2), "server ids are part of the data"),
         (ids(1), json!({}), "restore the previous value"),
         (
@@ -162,7 +159,7 @@ fn what_is_part_of_the_data_does_not_change() {
         (size("900Mi"), size("1Gi")),
         // An expansion that was refused is taken back; the operator compares with the volumes.
         (size("1Ti"), size("1000Gi")),
-        (class("fast"), class("fast")),
+        (class("fast"), class("slow")),
         (json!({}), json!({"auth": {}})),
         (
             json!({"auth": {}}),

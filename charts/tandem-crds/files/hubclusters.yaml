@@ -134,6 +134,50 @@ spec:
                   rule: self.all(k, !(k in ['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication']))
                 - message: unknown configuration key; docs/configuration.md lists the valid keys
                   rule: self.all(k, k in ['acl-pubsub-default','acllog-max-len','appendfsync','binlog-size-max','binlog-space-percent','busy-reply-threshold','lua-time-limit','client-output-buffer-limit','expire-logs-days','expire-logs-nums','hz','latency-monitor-threshold','max-clock-skew','maxclients','maxmemory','min-replicas-max-lag','min-slaves-max-lag','notify-keyspace-events','read-throttling','repl-ping-replica-period','repl-ping-slave-period','repl-timeout','replica-priority','slave-priority','replica-read-only','slave-read-only','replica-serve-stale-data','slave-serve-stale-data','slowlog-log-slower-than','slowlog-max-len','sync-window-bytes','throttle-bytes-per-second','timeout','tracking-table-max-keys','write-throttling','write-throttling-by-size','tcp-backlog','tcp-keepalive','io-threads','proto-max-bulk-len','client-query-buffer-limit','databases','binlog-file-size','max-rsync-parallel-num','member-absence-bound','loglevel','port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication'])
+              extras:
+                default: {}
+                description: Environment variables, sidecars and volumes to add to the pods. Ignored by `tandem local`.
+                properties:
+                  env:
+                    description: Environment variables of the server container, as in a pod.
+                    items:
+                      properties:
+                        name:
+                          description: Unique name.
+                          type: string
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                  sidecars:
+                    description: Additional containers, as in a pod. They get the restricted security context of the server.
+                    items:
+                      properties:
+                        name:
+                          description: Unique name.
+                          type: string
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                  volumes:
+                    description: Additional volumes for the sidecars, as in a pod.
+                    items:
+                      properties:
+                        name:
+                          description: Unique name.
+                          type: string
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                type: object
               failover:
                 default:
                   collectMs: 1000
@@ -794,7 +838,7 @@ spec:
                     nullable: true
                     properties:
                       className:
-                        description: Storage class. Defaults to the default class of the cluster.
+                        description: Storage class of new volumes. Defaults to the default class of the cluster.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -813,9 +857,6 @@ spec:
                         pattern: ^[0-9]+(\.[0-9]+)?([kKMGTPE]i?)?$
                         type: string
                     type: object
-                    x-kubernetes-validations:
-                    - message: the storage class cannot change; create a new resource and copy the data
-                      rule: has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)
                 type: object
               image:
                 description: Server image. Defaults to the operator's image, for new pods only. Ignored by `tandem local`.
@@ -831,6 +872,35 @@ spec:
                 - Never
                 nullable: true
                 type: string
+              maintenance:
+                default: {}
+                description: "Everyday operations: fencing, hibernation, restarts."
+                properties:
+                  fenced:
+                    description: Instances that are stopped and keep their volumes unchanged. A master hands over its role first.
+                    items:
+                      maxLength: 63
+                      type: string
+                    maxItems: 128
+                    type: array
+                  hibernate:
+                    description: Stops all instances. Volumes, Services and Secrets are kept.
+                    type: boolean
+                  pauseFailover:
+                    description: A failed master is restarted, but no replica is promoted. `-rw` still moves to another master.
+                    type: boolean
+                  restartedAt:
+                    description: Any change of this text restarts the instances one at a time. Ignored by `tandem local`.
+                    maxLength: 64
+                    nullable: true
+                    type: string
+                  rolloutPauseSeconds:
+                    description: Seconds that a replaced instance must run before a rolling update continues.
+                    maximum: 604800.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                type: object
               members:
                 description: |-
                   Groups of instances that clients write to, by name. `-rw` prefers them in this order. A new member
@@ -2094,7 +2164,7 @@ spec:
                 description: Persistent volume of each instance.
                 properties:
                   className:
-                    description: Storage class. Defaults to the default class of the cluster.
+                    description: Storage class of new volumes. Defaults to the default class of the cluster.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -2113,9 +2183,6 @@ spec:
                     pattern: ^[0-9]+(\.[0-9]+)?([kKMGTPE]i?)?$
                     type: string
                 type: object
-                x-kubernetes-validations:
-                - message: the storage class cannot change; create a new resource and copy the data
-                  rule: has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)
               sync:
                 default:
                   durableAcks: 0
@@ -2506,8 +2573,8 @@ spec:
                       type: string
                     role:
                       description: |-
-                        `primary`, `double_master`, `replica` or `waiting`; `starting`, `hung`, `exited`, `absent` or
-                        `unknown` if the instance does not answer.
+                        `primary`, `double_master`, `replica` or `waiting`; `starting`, `hung`, `exited`, `absent`,
+                        `stopped` or `unknown` if the instance does not answer.
                       type: string
                     serverId:
                       description: Server id of the group.

@@ -71,6 +71,10 @@ spec:
               value: {{ .Values.serverImage | default (include "tandem.image" .) | quote }}
             - name: RUST_LOG
               value: {{ .Values.log.level | quote }}
+            {{- with .Values.tracing.endpoint }}
+            - name: OTEL_EXPORTER_OTLP_ENDPOINT
+              value: {{ . | quote }}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}

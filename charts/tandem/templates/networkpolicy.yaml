@@ -36,6 +36,11 @@ spec:
       to:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- with .Values.tracing.endpoint }}
+    # Collector of traces.
+    - ports:
+        - {port: {{ regexFind "[0-9]+$" (urlParse .).host }}, protocol: TCP}
+    {{- end }}
     # DNS.
     - ports:
         - {port: 53, protocol: UDP}

@@ -15,8 +15,8 @@ use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
 use crate::instances::{
-    Auth, Backup, Failover, ImagePullPolicy, ReclaimPolicy, Resources, Scheduling, Services,
-    Storage, Switch, Sync, Tls, config,
+    Auth, Backup, Extras, Failover, ImagePullPolicy, Maintenance, ReclaimPolicy, Resources,
+    Scheduling, Services, Storage, Switch, Sync, Tls, config,
 };
 use crate::object::Object;
 
@@ -162,6 +162,14 @@ pub struct DoubleMasterSpec {
     #[serde(default)]
     pub reclaim_policy: ReclaimPolicy,
 
+    /// Environment variables, sidecars and volumes to add to the pods. Ignored by `tandem local`.
+    #[serde(default)]
+    pub extras: Extras,
+
+    /// Everyday operations: fencing, hibernation, restarts.
+    #[serde(default)]
+    pub maintenance: Maintenance,
+
     /// Suspends reconciliation: the operator updates the status, but changes nothing, not even on a failure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pause: bool,
@@ -172,6 +180,10 @@ impl Object for DoubleMaster {
 
     fn config_mut(&mut self) -> &mut BTreeMap<String, String> {
         &mut self.spec.config
+    }
+
+    fn extras_mut(&mut self) -> &mut Extras {
+        &mut self.spec.extras
     }
 }
 

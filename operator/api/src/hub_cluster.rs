@@ -16,8 +16,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::instances::{
-    Auth, Backup, Failover, ImagePullPolicy, ReclaimPolicy, Resources, Scheduling, Service,
-    Storage, Switch, Sync, Tls, config,
+    Auth, Backup, Extras, Failover, ImagePullPolicy, Maintenance, ReclaimPolicy, Resources,
+    Scheduling, Service, Storage, Switch, Sync, Tls, config,
 };
 use crate::object::Object;
 
@@ -168,6 +168,14 @@ pub struct HubClusterSpec {
     #[serde(default)]
     pub reclaim_policy: ReclaimPolicy,
 
+    /// Environment variables, sidecars and volumes to add to the pods. Ignored by `tandem local`.
+    #[serde(default)]
+    pub extras: Extras,
+
+    /// Everyday operations: fencing, hibernation, restarts.
+    #[serde(default)]
+    pub maintenance: Maintenance,
+
     /// Suspends reconciliation: the operator updates the status, but changes nothing, not even on a failure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pause: bool,
@@ -178,6 +186,10 @@ impl Object for HubCluster {
 
     fn config_mut(&mut self) -> &mut BTreeMap<String, String> {
         &mut self.spec.config
+    }
+
+    fn extras_mut(&mut self) -> &mut Extras {
+        &mut self.spec.extras
     }
 }
 

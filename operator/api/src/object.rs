@@ -9,7 +9,7 @@ use kube::{CustomResourceExt, Resource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::instances::FleetStatus;
+use crate::instances::{Extras, FleetStatus};
 
 /// A custom resource that runs Tandem servers.
 pub trait Object:
@@ -29,6 +29,9 @@ pub trait Object:
 
     /// Returns the server configuration of the specification.
     fn config_mut(&mut self) -> &mut BTreeMap<String, String>;
+
+    /// Returns the additions to the pods.
+    fn extras_mut(&mut self) -> &mut Extras;
 }
 
 /// Status of a kind: [`FleetStatus`] or a type that contains one.

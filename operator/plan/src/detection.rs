@@ -255,6 +255,18 @@ pub fn is_booting(name: &InstanceName, observed: &Observed, timing: &Timing) -> 
 
 /// One that is about to be started boots; one that could not be started again and again is lost.
 fn not_started(name: &InstanceName, observed: &Observed) -> Judgement {
+    if observed
+        .instances
+        .get(name)
+        .is_some_and(|seen| seen.placement.fenced)
+    {
+        return by_fact(
+            Cause::Exited {
+                how: "stopped for maintenance".into(),
+            },
+            0,
+        );
+    }
     let key = Step::Start {
         instance: name.clone(),
     }

@@ -19,6 +19,7 @@ pub fn silence(seen: Option<&InstanceObservation>, timing: &Timing) -> Option<St
         return Some("is being deleted".into());
     }
     Some(match &seen.process {
+        Process::Absent if seen.placement.fenced => "is stopped for maintenance".into(),
         Process::Absent => "is not started yet".into(),
         Process::Exited { how, .. } => format!("has ended: {how}"),
         Process::Unknown => "is on a node that does not report".into(),

@@ -214,6 +214,9 @@ fn consider(
     if seen.placement.terminating {
         return refuse(own_records, total_records, "is being deleted".into());
     }
+    if seen.placement.fenced {
+        return refuse(own_records, total_records, "is fenced".into());
+    }
     if status.priority == 0 {
         return refuse(
             own_records,

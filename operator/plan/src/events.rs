@@ -48,12 +48,14 @@ pub enum Reason {
     InstanceStarted,
     /// A hung process is killed and started again.
     InstanceRestarted,
-    /// An instance beyond the wanted count is stopped.
+    /// An instance is stopped, for a scale-down or for maintenance.
     InstanceStopped,
     /// A primary that lives hands over to another instance.
     SwitchoverStarted,
     /// An instance is replaced by one that the present specification wants.
     InstanceReplaced,
+    /// Requests and limits are changed while an instance runs.
+    InstanceResized,
     /// Configuration is changed while an instance runs.
     SettingsApplied,
     /// A user's request cannot be carried out.
@@ -107,6 +109,7 @@ impl Reason {
             | Self::InstanceStopped
             | Self::SwitchoverStarted
             | Self::InstanceReplaced
+            | Self::InstanceResized
             | Self::SettingsApplied
             | Self::RequestDone
             | Self::FailoverServed

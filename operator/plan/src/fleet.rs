@@ -7,6 +7,7 @@ mod health;
 mod invalid;
 mod joining;
 mod links;
+mod maintenance;
 mod members;
 mod moves;
 mod obstacles;

@@ -34,5 +34,5 @@ mod withdraw;
 pub use decide::decide;
 pub use decision::{Blocked, Clock, Decision, Group};
 pub(crate) use explain::explain;
-pub(crate) use merged::stopped;
+pub(crate) use merged::{has_merged, stopped};
 pub use switchover::{Switchover, switch_over};

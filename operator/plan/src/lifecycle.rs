@@ -62,6 +62,9 @@ fn plan_one(
             .push(Waiting::new(format!("{name} to be deleted"), why));
         return;
     }
+    if seen.placement.fenced {
+        return;
+    }
     match &seen.process {
         Process::Absent => plan.starts.push(Step::Start {
             instance: instance(),
@@ -136,9 +139,21 @@ pub fn event(step: &Step, observed: &Observed) -> Option<Event> {
             Reason::InstanceRestarted,
             format!("{instance} is restarted: {reason}"),
         )),
-        Step::Stop { instance } => Some(Event::new(
-            Reason::InstanceStopped,
-            format!("{instance} is removed; its volume is kept"),
+        Step::Stop { instance } => {
+            let is_fenced = observed.instances.get(instance)?.placement.fenced;
+            let how = if is_fenced {
+                "stopped for maintenance"
+            } else {
+                "removed"
+            };
+            Some(Event::new(
+                Reason::InstanceStopped,
+                format!("{instance} is {how}; its volume is kept"),
+            ))
+        }
+        Step::Resize { instance } => Some(Event::new(
+            Reason::InstanceResized,
+            format!("{instance} gets its new requests and limits, if possible without a restart"),
         )),
         Step::Replace { instance, reason } => Some(Event::new(
             Reason::InstanceReplaced,

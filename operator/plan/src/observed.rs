@@ -47,7 +47,7 @@ pub struct Retained {
 }
 
 /// One instance as seen from outside.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct InstanceObservation {
     /// Its process (or container).
     pub process: Process,
@@ -74,10 +74,11 @@ pub struct InstanceObservation {
 }
 
 /// State of a process.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Process {
     /// Never started, or stopped on purpose.
+    #[default]
     Absent,
     /// Runs.
     Running {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 /// Where and how an instance is placed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Placement {
     /// The node it is on.
     pub node: Option<String>,
@@ -16,6 +17,10 @@ pub struct Placement {
     pub terminating: bool,
     /// The parts that differ from the specification, such as `image`. The instance has to be replaced.
     pub outdated: Option<String>,
+    /// Whether only its requests and limits are outdated, and can be changed while it runs.
+    pub resizable: bool,
+    /// Whether `spec.maintenance` stops it. The planner sets this.
+    pub fenced: bool,
     /// A persistent problem that keeps it from running.
     pub trouble: Option<Trouble>,
     /// Whether the machine takes it for ready; `None` when it does not say.
@@ -148,6 +153,8 @@ impl Placement {
         if self.terminating {
             return Some(self.leaving.as_deref().unwrap_or("it is being ended"));
         }
-        self.leaving.as_deref()
+        self.leaving
+            .as_deref()
+            .or(self.fenced.then_some("stopped for maintenance"))
     }
 }

@@ -106,6 +106,11 @@ pub enum Step {
         /// The reason for the replacement.
         reason: String,
     },
+    /// Changes the requests and limits of a running instance.
+    Resize {
+        /// The instance.
+        instance: InstanceName,
+    },
     /// Has the clients of a writer connect again, each between two commands: they are sent to another
     /// one by now, and it takes the writes of those that come back.
     Disconnect {
@@ -164,6 +169,7 @@ impl Step {
             | Self::Restart { instance, .. }
             | Self::Stop { instance }
             | Self::Replace { instance, .. }
+            | Self::Resize { instance }
             | Self::Disconnect { instance }
             | Self::Configure { instance, .. } => instance,
         }
@@ -201,6 +207,7 @@ impl Step {
             Self::Restart { instance, .. } => format!("restart {instance}"),
             Self::Stop { instance } => format!("remove {instance}"),
             Self::Replace { instance, .. } => format!("replace {instance}"),
+            Self::Resize { instance } => format!("resize {instance}"),
             Self::Disconnect { instance } => format!("disconnect the clients of {instance}"),
             Self::Configure { instance, .. } => format!("change the settings of {instance}"),
         }
@@ -216,6 +223,7 @@ impl Step {
             | Self::FullResync { .. }
             | Self::Restart { .. }
             | Self::Stop { .. }
+            | Self::Resize { .. }
             | Self::Replace { .. } => true,
             Self::Follow { .. }
             | Self::Peer { .. }
@@ -355,6 +363,7 @@ impl fmt::Display for Step {
             Self::Replace { instance, reason } => {
                 write!(f, "replace {instance}{}", because(reason))
             }
+            Self::Resize { instance } => write!(f, "resize {instance}"),
             Self::Disconnect { instance } => write!(f, "disconnect {instance}"),
             Self::Configure { instance, settings } => {
                 let words: Vec<String> = settings

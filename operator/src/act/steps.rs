@@ -122,6 +122,7 @@ impl<R: Runtime> StepTask<R> {
             Step::Start { .. } => self.runtime.start(self.desired()?).await?,
             Step::Restart { .. } => self.runtime.restart(self.desired()?).await?,
             Step::Replace { .. } => self.runtime.replace(self.desired()?).await?,
+            Step::Resize { .. } => self.runtime.resize(self.desired()?).await?,
             Step::Stop { instance } => self.runtime.stop(instance).await?,
             Step::Disconnect { instance } => {
                 self.client(instance, COMMAND_TIMEOUT)

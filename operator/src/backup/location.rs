@@ -34,8 +34,6 @@ pub(super) fn open(location: &str) -> Result<Box<dyn ObjectStore>> {
         "`{scheme}` is not supported; give a directory or s3://BUCKET/PATH"
     );
     let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
-    // Fails only if a provider is installed already.
-    drop(rustls::crypto::ring::default_provider().install_default());
     let mut options = ClientOptions::new().with_timeout(BULK_TIMEOUT);
     // The image has no certificates of its own.
     for root in webpki_root_certs::TLS_SERVER_ROOT_CERTS {

@@ -22,10 +22,11 @@ use super::metrics::Metrics;
 use super::publish::{Publisher, patch, patch_all, refuse};
 use crate::error::{Error, chain, sentence};
 use crate::journal::Journal;
+use crate::page::Board;
 use crate::reconcile::{Controller, Parts};
 use crate::runtime::kubernetes::{
     Keeper, Key, KubernetesRuntime, LISTED_AT_ONCE, Listener, Passwords, ReportMap, Scope, Wanted,
-    World,
+    World, names,
 };
 use crate::view::Announcer;
 
@@ -41,6 +42,7 @@ const CONCURRENT_STARTS: usize = 8;
 pub struct Shared {
     pub(super) world: Arc<World>,
     is_duplication_enabled: bool,
+    board: Board,
     image: String,
     metrics: Arc<Metrics>,
     lease: Option<String>,
@@ -73,8 +75,16 @@ impl Shared {
             lease,
             recorder,
             is_duplication_enabled: true,
+            board: Board::default(),
             beginning: Arc::new(Semaphore::new(CONCURRENT_STARTS)),
         }
+    }
+
+    /// Shows the resources on this board of the live page.
+    #[must_use]
+    pub fn with_board(mut self, board: Board) -> Self {
+        self.board = board;
+        self
     }
 
     /// Sets the emergency switch for the duplications of all resources.
@@ -210,6 +220,7 @@ impl<K: Kind> Dispatcher<K> {
             .iter()
             .chain(tls)
             .cloned()
+            .chain([names::connection(&wanted.valid.name)])
             .collect();
         if let Some(running) = self.running.get_mut(&key) {
             let is_same = running.generation == wanted.valid.generation
@@ -221,8 +232,10 @@ impl<K: Kind> Dispatcher<K> {
             running.generation = wanted.valid.generation;
             running.requests.clone_from(&wanted.requests);
             self.shared.world.name_secrets(&key, K::KIND, secrets);
-            running.specification.send_replace(Arc::new(valid));
+            // In this order, so that no status of the new generation calls outdated pods up to date.
             running.runtime.want(wanted);
+            running.specification.send_replace(Arc::new(valid));
+            self.shared.world.reconcile_now(&key);
             running.password.notify_one();
             return;
         }
@@ -357,7 +370,7 @@ impl<K: Kind> Start<K> {
             self.object.clone(),
             said,
         ));
-        let (store, last) = loop {
+        let (store, recent) = loop {
             let metrics = Arc::clone(&self.shared.metrics);
             let key = self.key.clone();
             let told = move |report: &tandem_plan::report::FailoverReport, ended: bool| {
@@ -372,9 +385,9 @@ impl<K: Kind> Start<K> {
             let opened = Box::pin(opening).await;
             drop(turn);
             match opened {
-                Ok((store, last, writing)) => {
+                Ok((store, recent, writing)) => {
                     tasks.spawn(writing);
-                    break (store, last);
+                    break (store, recent);
                 }
                 Err(error) => {
                     tracing::warn!(resource = %self.key, error = %chain(&error), "failed to manage the resource, retrying");
@@ -383,7 +396,7 @@ impl<K: Kind> Start<K> {
             }
         };
         let name = self.runtime.wanted().valid.name.clone();
-        let journal = Journal::new(name, Box::new(store), last, announcer.clone());
+        let journal = Journal::new(name, Box::new(store), recent, announcer.clone());
         let keeper = Keeper::new(
             Arc::clone(&self.runtime),
             announcer.clone(),
@@ -414,6 +427,10 @@ impl<K: Kind> Start<K> {
         }
         let password = Arc::clone(&self.password);
         tasks.spawn(passwords.run(Arc::clone(&self.runtime), announcer.clone(), password));
+        let panel = self
+            .shared
+            .board
+            .add(K::KIND, &self.key.to_string(), &journal);
         let publisher = Publisher {
             key: self.key,
             runtime: Arc::clone(&self.runtime),
@@ -427,6 +444,7 @@ impl<K: Kind> Start<K> {
             journal,
             announcer,
             publisher,
+            panel,
             conditions,
         })
         .with_pause(ROUND_PAUSE);

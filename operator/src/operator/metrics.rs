@@ -10,7 +10,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
-use tandem_api::{ConditionStatus, FleetStatus};
+use tandem_api::FleetStatus;
 use tandem_node::stats::LOG_LINES_DROPPED;
 use tandem_plan::report::FailoverReport;
 
@@ -199,11 +199,6 @@ impl Metrics {
 
     /// Updates the gauges of a resource.
     pub(super) fn status(&self, key: &Key, status: &FleetStatus) {
-        let holds = |kind: &str| {
-            status.conditions.iter().any(|condition| {
-                condition.kind == kind && condition.status == ConditionStatus::True
-            })
-        };
         let answering = status
             .members
             .iter()
@@ -213,10 +208,10 @@ impl Metrics {
             .set(status.lag_records as i64);
         self.ready
             .get_or_create(&key.into())
-            .set(i64::from(holds("Ready")));
+            .set(i64::from(status.holds("Ready")));
         self.writable
             .get_or_create(&key.into())
-            .set(i64::from(holds("Writable")));
+            .set(i64::from(status.holds("Writable")));
         self.instances
             .get_or_create(&key.into())
             .set(answering.count() as i64);

@@ -41,7 +41,7 @@ pub(super) struct Publisher<S> {
 }
 
 impl<S: Status> Publish<S> for Publisher<S> {
-    fn publish(&self, mut status: S) {
+    fn publish(&self, status: &mut S) {
         let told = status.as_mut();
         for service in &mut told.services {
             if let Ok(name) = tandem_api::ServiceName::parse(&service.name) {
@@ -51,10 +51,15 @@ impl<S: Status> Publish<S> for Publisher<S> {
         let members = told.members.iter().map(|member| member.name.as_str());
         told.unused_volumes = self.runtime.unused_volumes(members);
         told.operator_lease.clone_from(&self.lease);
-        self.metrics.status(&self.key, told);
+        // A resource that was stopped on purpose must not raise alerts.
+        if self.runtime.wanted().valid.maintenance.hibernate {
+            self.metrics.forget(&self.key);
+        } else {
+            self.metrics.status(&self.key, told);
+        }
         self.status.send_if_modified(|current| {
-            let is_new = *current != status;
-            *current = status;
+            let is_new = current != status;
+            current.clone_from(status);
             is_new
         });
     }

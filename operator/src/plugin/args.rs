@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use tandem_api::GroupName;
+use tandem_api::{GroupName, InstanceName};
 use tandem_plan::duplication::{Invitation, check_cluster_name};
 
 use crate::backup::restore::Selection;
@@ -73,6 +73,32 @@ pub enum Verb {
         #[arg(long, default_value = "300s", value_parser = seconds)]
         timeout: Duration,
     },
+    #[command(flatten)]
+    Maintenance(Operation),
+    /// Give an instance a new volume and copy the data to it
+    Rebuild {
+        #[command(flatten)]
+        target: OfInstance,
+        /// Delete the volume even if it may hold writes that no other instance has
+        #[arg(long)]
+        force: bool,
+    },
+    /// Show the health of the resources, and collect what a bug report needs, without secrets
+    Report {
+        /// Name of a resource [default: all in the namespace]
+        name: Option<String>,
+        /// File to write
+        #[arg(long, default_value = "tandem-report.txt")]
+        file: PathBuf,
+    },
+    /// Forward the live page of the operator to this machine
+    Page {
+        /// Name of the resource to show first
+        name: String,
+        /// Local port [default: a free one]
+        #[arg(long, default_value_t = 0, hide_default_value = true)]
+        port: u16,
+    },
     /// Delete a volume that is unused since a scale-down
     DeleteVolume {
         /// Name of the resource
@@ -100,6 +126,75 @@ pub enum Verb {
     Backup(Backup),
     /// Restore a backup into a resource that has no data
     Restore(Restore),
+}
+
+/// Subcommands that edit the specification and wait for the result.
+#[derive(Debug, Subcommand)]
+pub enum Operation {
+    /// Stop an instance and keep its volume unchanged
+    Fence(OfInstance),
+    /// Start a fenced instance again
+    Unfence(OfInstance),
+    /// Stop all instances and keep their volumes
+    Hibernate(OfResource),
+    /// Start a hibernating resource again
+    Resume(OfResource),
+    /// Keep the operator from changing anything, or only from promoting replicas
+    Pause {
+        #[command(flatten)]
+        resource: OfResource,
+        /// Pause only automatic failover
+        #[arg(long)]
+        failover: bool,
+    },
+    /// End both kinds of pause
+    Unpause(OfResource),
+    /// Restart all instances one at a time, replicas first
+    Restart {
+        #[command(flatten)]
+        resource: OfResource,
+        /// Seconds between two instances, also for later updates
+        #[arg(long, value_name = "SECONDS")]
+        pace: Option<u32>,
+    },
+    /// Change CPU and memory, without a restart where Kubernetes allows it
+    Resize {
+        #[command(flatten)]
+        resource: OfResource,
+        /// New requests, for example cpu=500m,memory=1Gi
+        #[arg(long, value_delimiter = ',', value_parser = quantity, required_unless_present = "limits")]
+        requests: Vec<(String, String)>,
+        /// New limits, in the same form
+        #[arg(long, value_delimiter = ',', value_parser = quantity)]
+        limits: Vec<(String, String)>,
+    },
+}
+
+/// The resource of an operation.
+#[derive(Debug, Clone, Args)]
+pub struct OfResource {
+    /// Name of the resource
+    pub name: String,
+    /// Time to wait for completion
+    #[arg(long, default_value = "15m", value_parser = seconds)]
+    pub timeout: Duration,
+}
+
+/// The instance of an operation.
+#[derive(Debug, Clone, Args)]
+pub struct OfInstance {
+    #[command(flatten)]
+    pub resource: OfResource,
+    /// Name of the instance
+    #[arg(value_parser = InstanceName::parse)]
+    pub instance: InstanceName,
+}
+
+fn quantity(text: &str) -> Result<(String, String), &'static str> {
+    match text.split_once('=') {
+        Some((name @ ("cpu" | "memory"), amount)) => Ok((name.into(), amount.into())),
+        _ => Err("use cpu=AMOUNT or memory=AMOUNT"),
+    }
 }
 
 /// Arguments of `compare`.

@@ -12,10 +12,12 @@ use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::core::Object;
 use kube::{Api, Client, Config};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use tandem_api::Duplication;
 use tandem_api::hub_cluster::Member;
-use tandem_api::instances::{Auth, FailoverSummary, FleetStatus, Tls, secret_name};
+use tandem_api::instances::{
+    Auth, FailoverSummary, FleetStatus, Maintenance, Sync, Tls, secret_name,
+};
 use tandem_plan::report::FailoverReport;
 
 use super::args::Target;
@@ -39,6 +41,8 @@ pub(super) struct Specification {
     pub(super) pause: bool,
     /// Replicas per master, if the kind has such a setting.
     pub(super) replicas_per_master: Option<u8>,
+    pub(super) maintenance: Maintenance,
+    pub(super) sync: Sync,
     /// Client authentication.
     pub(super) auth: Option<Auth>,
     /// Encryption.
@@ -49,20 +53,13 @@ pub(super) struct Specification {
 
 /// A connection and the namespace that is looked at.
 pub(super) struct Cluster {
-    client: Client,
+    pub(super) client: Client,
     pub(super) namespace: String,
 }
 
 impl Cluster {
     /// Connects as the options say.
     pub(super) async fn connect(target: &Target) -> Result<Self, Error> {
-        // Fails only when a provider is there already, which is as good.
-        if rustls::crypto::ring::default_provider()
-            .install_default()
-            .is_err()
-        {
-            tracing::debug!("a TLS provider is installed already");
-        }
         let file = match &target.kubeconfig {
             Some(path) => Kubeconfig::read_from(path),
             None => Kubeconfig::read(),
@@ -181,6 +178,30 @@ impl Cluster {
         (!is_held || now == before).then_some(now)
     }
 
+    /// Returns the pods in the namespace of the operator, and the name of the one that leads.
+    pub(super) async fn leader(&self, status: &FleetStatus) -> Result<(Api<Pod>, String), Error> {
+        let unknown = || {
+            Error::unaskable(
+                "no operator holds the leader election Lease",
+                "check that the operator is running",
+            )
+        };
+        let lease = status
+            .operator_lease
+            .as_deref()
+            .and_then(|lease| lease.split_once('/'));
+        let (namespace, name) = lease.ok_or_else(unknown)?;
+        let lease = Api::<Lease>::namespaced(self.client.clone(), namespace)
+            .get(name)
+            .await;
+        let lease = lease.map_err(Error::api(format!("get leases/{name} in {namespace}")))?;
+        let holder = lease.spec.and_then(|spec| spec.holder_identity);
+        let holder = holder
+            .filter(|holder| !holder.is_empty())
+            .ok_or_else(unknown)?;
+        Ok((Api::namespaced(self.client.clone(), namespace), holder))
+    }
+
     /// A volume claim.
     pub(super) async fn volume(&self, name: &str) -> Result<PersistentVolumeClaim, Error> {
         let found = self.volumes().get(name).await;
@@ -282,12 +303,18 @@ impl Cluster {
         value: &str,
     ) -> Result<(), Error> {
         let change = json!({ "metadata": { "annotations": { annotation: value } } });
+        self.patch(name, change).await.map(drop)
+    }
+
+    /// Merges a change into the resource.
+    pub(super) async fn patch(&self, name: &str, change: Value) -> Result<Resource, Error> {
         let change = Patch::Merge(change);
         let patch = async |resources: Api<Resource>| {
-            let parameters = PatchParams::default();
+            // Definitions of an earlier release would drop new fields silently.
+            let parameters = PatchParams::default().validation_strict();
             resources.patch(name, &parameters, &change).await
         };
-        self.of_any_kind("patch", name, patch).await.map(drop)
+        self.of_any_kind("patch", name, patch).await
     }
 }
 

@@ -132,7 +132,9 @@ async fn round(tunnels: &mut BTreeMap<String, Tunnel>) -> Result<Samples, Error>
 
 async fn sample(tunnel: &mut Tunnel, database: u32) -> Result<Sample, Error> {
     let before = tunnel.status().await?;
-    let digest = tunnel.digest(database).await?;
+    let digest = tunnel
+        .text(&["TANDEM", "DIGEST", &database.to_string()])
+        .await?;
     let after = tunnel.status().await?;
     Ok(Sample::of(&before, digest, &after, database))
 }

@@ -97,12 +97,19 @@ pub(super) enum Error {
     /// The answer could not be written down.
     #[error("failed to encode the answer")]
     Yaml(#[source] serde_saphyr::ser::Error),
-    /// A manifest of `tandem local` cannot be used.
+    /// A file or a port of this machine cannot be used.
     #[error(transparent)]
-    Manifest(#[from] crate::error::Error),
+    Local(#[from] crate::error::Error),
 }
 
 impl Error {
+    pub(super) fn unaskable(problem: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self::Unaskable {
+            problem: problem.into(),
+            remedy: remedy.into(),
+        }
+    }
+
     /// Says on stderr what went wrong.
     pub(super) fn complain(&self) {
         crate::view::complain(&format!("kubectl tandem: {}\n", crate::error::chain(self)));
@@ -158,7 +165,7 @@ impl Error {
                 "`kubectl describe pods -l app.kubernetes.io/name=tandem-backup` shows its state"
             }
             Self::Refused(_) => "`kubectl tandem explain` shows why",
-            Self::Runtime(_) | Self::Manifest(_) | Self::Json(_) | Self::Yaml(_) => return None,
+            Self::Runtime(_) | Self::Local(_) | Self::Json(_) | Self::Yaml(_) => return None,
         };
         Some(text.into())
     }

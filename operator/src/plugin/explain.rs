@@ -20,7 +20,7 @@ pub(super) async fn run(cluster: &Cluster, name: &str) -> Result<(), Error> {
     Ok(())
 }
 
-fn render(picture: &Picture) -> String {
+pub(super) fn render(picture: &Picture) -> String {
     let mut text = picture.warning().unwrap_or_default();
     let _ = writeln!(
         text,

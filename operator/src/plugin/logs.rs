@@ -11,10 +11,9 @@ use super::args::Logs;
 use super::cluster::Cluster;
 use super::error::Error;
 use super::picture::Picture;
+use crate::runtime::kubernetes::names::CONTAINER;
 use crate::view;
 
-/// Container of the server in each pod.
-const CONTAINER: &str = "tandem";
 /// Lines on their way to the terminal.
 const LINES_MAX: usize = 256;
 

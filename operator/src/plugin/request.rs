@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Event;
 use tandem_api::instances::{FleetStatus, LinkSummary};
-use tandem_api::{ConditionStatus, GroupName, labels};
+use tandem_api::{GroupName, labels};
 use tandem_plan::events::Reason;
 use tandem_plan::request::{Request, RequestKind};
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -21,7 +21,7 @@ use super::picture::Picture;
 use crate::view;
 
 /// Distance between two looks.
-const PACE: Duration = Duration::from_millis(500);
+pub(super) const PACE: Duration = Duration::from_millis(500);
 /// Time to wait for a refusal event after the annotation is removed.
 const REFUSAL_GRACE: Duration = Duration::from_secs(3);
 
@@ -199,12 +199,7 @@ fn asked_of<'a>(object: &'a Resource, annotation: &str) -> Option<&'a str> {
 
 /// Rejects invalid requests without involving the operator.
 fn check(ask: &Ask, object: &Resource) -> Result<(), Error> {
-    let unaskable = |problem: String, remedy: &str| {
-        Err(Error::Unaskable {
-            problem,
-            remedy: remedy.into(),
-        })
-    };
+    let unaskable = |problem: String, remedy: &str| Err(Error::unaskable(problem, remedy));
     let name = object.metadata.name.clone().unwrap_or_default();
     if object.spec.pause {
         return unaskable(
@@ -254,7 +249,7 @@ fn check(ask: &Ask, object: &Resource) -> Result<(), Error> {
 }
 
 /// The instance exists, and in that slot.
-fn known(
+pub(super) fn known(
     wanted: &str,
     slot: Option<&str>,
     spec: &Specification,
@@ -354,11 +349,7 @@ fn judge(ask: &Ask, before: &Before, pending: bool, picture: &Picture) -> Stage 
         .as_ref()
         .filter(|report| report.start.group.as_str() == slot)
         .filter(|report| report.start.epoch == claim.epoch);
-    let is_ready = status
-        .conditions
-        .iter()
-        .any(|condition| condition.kind == "Ready" && condition.status == ConditionStatus::True);
-    if !pending && (is_ready || report.is_some_and(|report| report.closed)) {
+    if !pending && (status.holds("Ready") || report.is_some_and(|report| report.closed)) {
         Stage::Restored
     } else {
         Stage::Served

@@ -7,15 +7,12 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::Portforwarder;
 use tandem_proto::status::InstanceStatus;
-use tandem_proto::value::Value;
+use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::error::Error;
 use crate::instance_client::{Access, Connection};
+use crate::runtime::kubernetes::names::PORT_REDIS;
 
-/// Client port of every instance on Kubernetes.
-const PORT: u16 = 6379;
-/// A digest reads all data.
-const ANSWER_TIMEOUT: Duration = Duration::from_mins(1);
 /// Timeout for opening the connection.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -41,16 +38,10 @@ impl Tunnel {
     }
 
     async fn connect(pods: &Api<Pod>, instance: &str, access: &Access) -> Result<Self, Error> {
-        let mut forwarder = pods
-            .portforward(instance, &[PORT])
-            .await
-            .map_err(Error::api(format!("create pods/{instance}/portforward")))?;
-        let stream = forwarder
-            .take_stream(PORT)
-            .ok_or_else(|| failed(instance)("the API server forwards no port"))?;
+        let (forwarder, stream) = forward(pods, instance, PORT_REDIS).await?;
         let mut connection = access.connect(stream).await.map_err(failed(instance))?;
         if let Some(password) = access.passwords.first() {
-            let taken = connection.authenticate(password, ANSWER_TIMEOUT).await;
+            let taken = connection.authenticate(password, OPEN_TIMEOUT).await;
             taken.map_err(failed(instance))?;
         }
         Ok(Self {
@@ -62,24 +53,34 @@ impl Tunnel {
 
     /// `TANDEM STATUS`.
     pub(super) async fn status(&mut self) -> Result<InstanceStatus, Error> {
-        let answer = self.ask(&["TANDEM", "STATUS"]).await?;
-        let text = answer.as_bytes().unwrap_or_default();
-        serde_json::from_slice(text).map_err(failed(&self.instance))
+        self.connection
+            .status()
+            .await
+            .map_err(failed(&self.instance))
     }
 
-    /// `TANDEM DIGEST`: a hash of everything visible in a database.
-    pub(super) async fn digest(&mut self, database: u32) -> Result<String, Error> {
-        let answer = self
-            .ask(&["TANDEM", "DIGEST", &database.to_string()])
-            .await?;
-        let digest = answer.as_str().map(str::to_string);
-        digest.ok_or_else(|| failed(&self.instance)("the digest is no text"))
+    /// Sends a command whose reply is text.
+    pub(super) async fn text(&mut self, words: &[&str]) -> Result<String, Error> {
+        let bytes = self
+            .connection
+            .bytes(words)
+            .await
+            .map_err(failed(&self.instance))?;
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
+}
 
-    async fn ask(&mut self, words: &[&str]) -> Result<Value, Error> {
-        let answer = self.connection.call(words, ANSWER_TIMEOUT).await;
-        answer.map_err(failed(&self.instance))
-    }
+/// Connects to a port of a pod. The stream works until the forwarder is dropped.
+pub(super) async fn forward(
+    pods: &Api<Pod>,
+    pod: &str,
+    port: u16,
+) -> Result<(Portforwarder, impl AsyncRead + AsyncWrite + Unpin + use<>), Error> {
+    let forwarder = pods.portforward(pod, &[port]).await;
+    let mut forwarder = forwarder.map_err(Error::api(format!("create pods/{pod}/portforward")))?;
+    let stream = forwarder.take_stream(port);
+    let stream = stream.ok_or_else(|| failed(pod)("the API server forwards no port"))?;
+    Ok((forwarder, stream))
 }
 
 fn failed<E: Into<Box<dyn StdError + Send + Sync>>>(instance: &str) -> impl FnOnce(E) -> Error {

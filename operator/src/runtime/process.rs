@@ -7,6 +7,7 @@ mod atomic;
 mod child;
 mod claims;
 mod directory;
+mod fault;
 mod front;
 mod layout;
 mod listen;
@@ -19,6 +20,7 @@ mod state;
 
 pub use atomic::{Durable, write_atomically};
 pub use claims::ClaimFiles;
+pub use fault::Fault;
 pub use layout::Layout;
 pub use machine::{Opened, Options, ProcessRuntime};
 pub use ports::{BASE_DEFAULT, Ports};

@@ -440,3 +440,26 @@ async fn nothing_is_made_for_a_configuration_that_no_server_takes_and_what_runs_
     kept.start("dm-a-0").await.unwrap();
     assert_eq!(server.get("configmaps", "dm-config"), config);
 }
+
+#[tokio::test]
+async fn a_typo_in_a_sidecar_is_reported_and_the_resource_stays_managed() {
+    let server = Server::new();
+    let kept = settled(&server).await;
+    kept.runtime.want(wanted(
+        &json!({"extras": {"sidecars": [{"name": "agent", "imag": "x"}]}}),
+    ));
+    kept.round().await;
+    let told = kept.told(ObstacleKind::ConfigRefused).join(" ");
+    assert!(
+        told.contains("spec.extras.sidecars[agent]: unknown field `imag`"),
+        "{told}"
+    );
+    assert_eq!(
+        kept.runtime
+            .instance(&name("dm-a-0"))
+            .unwrap()
+            .placement
+            .outdated,
+        None
+    );
+}

@@ -9,7 +9,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::condition::Condition;
+use crate::condition::{Condition, ConditionStatus};
 
 /// Status of a resource.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -86,6 +86,22 @@ impl AsMut<Self> for FleetStatus {
 }
 
 impl FleetStatus {
+    /// Returns the condition of this type.
+    pub fn condition(&self, kind: &str) -> Option<&Condition> {
+        self.conditions.iter().find(|found| found.kind == kind)
+    }
+
+    /// Whether the condition of this type is true.
+    pub fn holds(&self, kind: &str) -> bool {
+        self.condition(kind)
+            .is_some_and(|found| found.status == ConditionStatus::True)
+    }
+
+    /// Returns the instance with this name.
+    pub fn member(&self, name: &str) -> Option<&MemberStatus> {
+        self.members.iter().find(|member| member.name == name)
+    }
+
     /// Returns the names of the groups, in the order of their instances.
     pub fn group_names(&self) -> Vec<&str> {
         let mut names: Vec<&str> = Vec::new();
@@ -134,8 +150,8 @@ pub struct MemberStatus {
     pub name: String,
     /// Group of the instance.
     pub slot: String,
-    /// `primary`, `double_master`, `replica` or `waiting`; `starting`, `hung`, `exited`, `absent` or
-    /// `unknown` if the instance does not answer.
+    /// `primary`, `double_master`, `replica` or `waiting`; `starting`, `hung`, `exited`, `absent`,
+    /// `stopped` or `unknown` if the instance does not answer.
     pub role: String,
     /// Server id of the group.
     pub server_id: u32,

@@ -1,21 +1,11 @@
 //! Persistent volumes of the instances.
 
-#![expect(
-    unreachable_pub,
-    reason = "the schema derive repeats each type, `pub`, inside a function"
-)]
-
-use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Persistent volume of each instance.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new(
-    "has(self.className) == has(oldSelf.className) && \
-     (!has(self.className) || self.className == oldSelf.className)")
-    .message("the storage class cannot change; create a new resource and copy the data"))]
 pub struct Storage {
     /// Volume size, for example `20Gi`. Volumes can be expanded if the storage class allows it, and never
     /// shrink. After a refused expansion, set the previous size again.
@@ -25,7 +15,7 @@ pub struct Storage {
         regex(pattern = r"^[0-9]+(\.[0-9]+)?([kKMGTPE]i?)?$")
     )]
     pub size: String,
-    /// Storage class. Defaults to the default class of the cluster.
+    /// Storage class of new volumes. Defaults to the default class of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub class_name: Option<String>,

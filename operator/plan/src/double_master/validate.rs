@@ -27,6 +27,8 @@ pub(super) fn validate(object: &DoubleMaster) -> Result<Fleet, InvalidSpec> {
         pdb: spec.pdb,
         network_policy: spec.network_policy,
         reclaim_policy: spec.reclaim_policy,
+        extras: &spec.extras,
+        maintenance: &spec.maintenance,
         pause: spec.pause,
     };
     settings.fleet(object, groups, edges, |_| "spec.replicasPerMaster".into())

@@ -12,6 +12,7 @@ use super::steps::foreign_volume;
 use super::view::View;
 use super::words::{other, pair_or_more};
 use crate::diagnosis::silence;
+use crate::observed::Process;
 use crate::placement::Trouble;
 use crate::state::State;
 use crate::suffix::SUFFIX_RW;
@@ -48,6 +49,8 @@ pub(super) fn conditions(view: &View<'_>, previous: &[Condition]) -> Vec<Conditi
     let ready = if view.fleet.pause {
         let message = "spec.pause is set: nothing is started, promoted or repaired. Remove it.";
         condition(view, "Ready", ready.status, "Paused", message)
+    } else if view.fleet.maintenance.hibernate {
+        hibernation(view)
     } else {
         ready
     };
@@ -176,6 +179,19 @@ fn not_writing(view: &View<'_>, state: &GroupState<'_>) -> Option<String> {
     let status = view.observed.heard(primary, &view.fleet.timing)?;
     let why = status.not_writable_reason.as_deref().unwrap_or_default();
     (!status.writable).then(|| format!("{primary} refuses writes: {why}."))
+}
+
+fn hibernation(view: &View<'_>) -> Condition {
+    let mut instances = view.observed.instances.values();
+    let (reason, message) = if instances.all(|seen| seen.process == Process::Absent) {
+        (
+            "Hibernated",
+            "All instances are stopped. Remove spec.maintenance.hibernate to start them.",
+        )
+    } else {
+        ("Hibernating", "The instances are being stopped.")
+    };
+    condition(view, "Ready", ConditionStatus::False, reason, message)
 }
 
 /// Members that clients do not reach yet.
@@ -339,7 +355,7 @@ fn progressing(view: &View<'_>) -> Condition {
         .collect();
     let comes = |name: &&InstanceName| {
         let seen = view.observed.instances.get(*name);
-        seen.is_none_or(|seen| !seen.has_answered() && !seen.ran_before)
+        seen.is_none_or(|seen| !seen.has_answered() && !seen.ran_before && !seen.placement.fenced)
     };
     let coming: Vec<InstanceName> = view
         .groups
@@ -380,8 +396,11 @@ fn failover_blocked(view: &View<'_>) -> Condition {
         .map(|(group, blocked)| format!("Slot {}: {}.", group.spec.name, blocked.message))
         .collect();
     let status = ConditionStatus::of(!blocked.is_empty());
-    let reason = blocked
-        .first()
-        .map_or("NotNeeded", |(_, blocked)| blocked.reason);
+    let idle = if view.fleet.maintenance.pause_failover {
+        "FailoverPaused"
+    } else {
+        "NotNeeded"
+    };
+    let reason = blocked.first().map_or(idle, |(_, blocked)| blocked.reason);
     condition(view, "FailoverBlocked", status, reason, message.join(" "))
 }

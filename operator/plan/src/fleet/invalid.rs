@@ -125,6 +125,9 @@ pub enum InvalidSpec {
         /// Probe interval.
         probe_ms: u64,
     },
+    /// An addition to the pods cannot be used.
+    #[error("spec.extras.{0}")]
+    Extras(String),
     /// The promotion timeout is shorter than a promotion can take.
     #[error(
         "spec.failover.promotionTimeoutMs is {promotion_timeout_ms}; it must be at least collectMs \

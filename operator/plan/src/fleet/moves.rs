@@ -172,7 +172,8 @@ fn ask(
         )));
     }
     let age_ms = clock.now_ms.saturating_sub(claim.at_ms);
-    if to.is_none() && age_ms < ANSWERED_MS && claim.epoch > 1 {
+    let is_lost = matches!(state.decision.state, State::Lost { .. });
+    if to.is_none() && age_ms < ANSWERED_MS && claim.epoch > 1 && !is_lost {
         return Ok(Asked::done(format!(
             "{} became the master {age_ms} ms ago (epoch {})",
             claim.instance, claim.epoch
@@ -181,7 +182,8 @@ fn ask(
     let may_go = match state.decision.state {
         State::Serving { .. } => state.decision.claim.is_none(),
         State::Suspect { .. } => is_forced,
-        State::Assembling { .. } | State::Opening { .. } | State::Lost { .. } => false,
+        State::Lost { .. } => is_forced && fleet.maintenance.pause_failover,
+        State::Assembling { .. } | State::Opening { .. } => false,
     };
     if !may_go {
         return Err(format!("slot {group}: {}", state.decision.state.sentence()));
@@ -257,7 +259,9 @@ fn candidates(
         let placement = observed.instances.get(name).map(|seen| &seen.placement);
         let going = placement.and_then(|placement| placement.going());
         let outdated = placement.and_then(|placement| placement.outdated.as_deref());
-        let refused = if !is_forced && !own.decision.followers.contains(name) {
+        let refused = if placement.is_some_and(|placement| placement.fenced) {
+            Some("is fenced".to_string())
+        } else if !is_forced && !own.decision.followers.contains(name) {
             Some("has not caught up with the master".to_string())
         } else if let Some(going) = going {
             Some(format!("must leave its node too: {going}"))

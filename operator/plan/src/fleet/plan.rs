@@ -6,6 +6,7 @@ use tandem_api::condition::Condition;
 use tandem_api::{FleetStatus, InstanceName, ServiceName};
 
 use super::joining::hold_back_clients;
+use super::maintenance::{mark_fenced, unknown_fences};
 use super::moves::{Answers, answer_requests, move_primaries};
 use super::roll::plan_roll;
 use super::services::{Departure, departure, plan_services, service_events};
@@ -34,7 +35,8 @@ const IDLE_MS: u64 = 1000;
 /// Plans. `previous` are the conditions published last; `now_ms` is Unix time.
 pub fn plan(fleet: &Fleet, observed: &Observed, previous: &[Condition], now_ms: u64) -> FleetPlan {
     let fleet = fleet.in_force(&observed.retained);
-    plan_in_force(&fleet, observed, previous, now_ms)
+    let observed = mark_fenced(&fleet, observed);
+    plan_in_force(&fleet, &observed, previous, now_ms)
 }
 
 fn plan_in_force(
@@ -86,12 +88,9 @@ fn plan_in_force(
         events.extend(answers.events);
         events.extend(service_events(&services, observed));
         events.extend(steps.iter().flat_map(|group| group.events.iter().cloned()));
+        waits_for.extend(unknown_fences(fleet, &groups));
         waits_for.extend(roll.waits_for.iter().cloned());
-        waits_for.extend(
-            steps
-                .iter()
-                .flat_map(|group| group.waits_for.iter().cloned()),
-        );
+        waits_for.extend(steps.iter().flat_map(|group| group.waits_for.clone()));
     }
     let services = if fleet.pause {
         observed.services.clone()

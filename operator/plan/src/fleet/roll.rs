@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! outdated and in trouble ─▶ replaced first and at once (a newer specification heals a bad one)
+//! only its resources      ─▶ gate ─▶ resized in place, whatever its role
 //! outdated replica        ─▶ gate ─▶ replaced
 //! outdated primary        ─▶ gate ─▶ hands over, is a replica then
 //! the same, no replicas   ─▶ gate ─▶ -rw at another group ─▶ replaced
@@ -37,19 +38,7 @@ pub(super) struct Roll {
 
 pub(super) fn plan_roll(fleet: &Fleet, groups: &[GroupState<'_>], observed: &Observed) -> Roll {
     let mut roll = Roll::default();
-    let outdated: Vec<(usize, &InstanceName, &str)> = groups
-        .iter()
-        .enumerate()
-        .flat_map(|(index, state)| state.instances.iter().map(move |name| (index, name)))
-        .filter_map(|(index, name)| {
-            let placement = &observed.instances.get(name)?.placement;
-            let what = placement
-                .outdated
-                .as_deref()
-                .filter(|_| !placement.terminating)?;
-            Some((index, name, what))
-        })
-        .collect();
+    let outdated = to_replace(groups, observed);
     // One that is being deleted still runs what it was made for.
     let is_outdated = |name: &&InstanceName| {
         let seen = observed.instances.get(*name);
@@ -84,7 +73,8 @@ pub(super) fn plan_roll(fleet: &Fleet, groups: &[GroupState<'_>], observed: &Obs
     let Some((index, name, what)) = replicas.chain(primaries).next() else {
         return roll;
     };
-    let found = troubles(fleet, groups, observed, Some(name));
+    let mut found = troubles(fleet, groups, observed, Some(name));
+    found.extend(too_young(fleet, observed));
     if !found.is_empty() {
         let what = format!("the replacement of {name} (changed: {what})");
         roll.waits_for.push(Waiting::new(what, found.join("; ")));
@@ -93,7 +83,15 @@ pub(super) fn plan_roll(fleet: &Fleet, groups: &[GroupState<'_>], observed: &Obs
     let has_replicas = groups
         .get(*index)
         .is_some_and(|group| group.spec.replicas > 0);
-    if primary(*index) != Some(*name) {
+    if observed
+        .instances
+        .get(*name)
+        .is_some_and(|seen| seen.placement.resizable)
+    {
+        roll.replace = Some(Step::Resize {
+            instance: (*name).clone(),
+        });
+    } else if primary(*index) != Some(*name) {
         roll.replace = Some(replace(name, what));
     } else if has_replicas {
         roll.switch_over = Some((
@@ -117,4 +115,34 @@ pub(super) fn plan_roll(fleet: &Fleet, groups: &[GroupState<'_>], observed: &Obs
         }
     }
     roll
+}
+
+/// Returns the outdated instances that are not ending anyway, each with the index of its group and what has changed.
+fn to_replace<'a>(
+    groups: &'a [GroupState<'_>],
+    observed: &'a Observed,
+) -> Vec<(usize, &'a InstanceName, &'a str)> {
+    groups
+        .iter()
+        .enumerate()
+        .flat_map(|(index, state)| state.instances.iter().map(move |name| (index, name)))
+        .filter_map(|(index, name)| {
+            let placement = &observed.instances.get(name)?.placement;
+            let what = placement.outdated.as_deref()?;
+            (!placement.terminating && !placement.fenced).then_some((index, name, what))
+        })
+        .collect()
+}
+
+/// Names an updated instance that has not run for the pause of the rollout. A crash starts the pause again.
+fn too_young(fleet: &Fleet, observed: &Observed) -> Option<String> {
+    let seconds = u64::from(fleet.maintenance.rollout_pause_seconds?);
+    let (name, _) = observed.instances.iter().find(|(_, seen)| {
+        let status = seen.heard(&fleet.timing);
+        seen.placement.outdated.is_none()
+            && status.is_some_and(|status| status.uptime_ms < seconds * 1000)
+    })?;
+    Some(format!(
+        "{name} has not run for {seconds} s yet (rolloutPauseSeconds)"
+    ))
 }

@@ -24,7 +24,7 @@ pub(super) fn plan_services(
     groups: &[GroupState<'_>],
     observed: &Observed,
 ) -> BTreeMap<ServiceName, Vec<InstanceName>> {
-    if has_no_answers(groups, observed) {
+    if has_no_answers(groups, observed) && !fleet.maintenance.hibernate {
         return observed.services.clone();
     }
     let rw = fleet.name.service(SUFFIX_RW);
@@ -283,6 +283,7 @@ fn readers(fleet: &Fleet, groups: &[GroupState<'_>], observed: &Observed) -> Vec
     let followers: Vec<InstanceName> = serving()
         .flat_map(|state| state.decision.followers.iter().cloned())
         .filter(|name| observed.heard(name, &fleet.timing).is_some())
+        .filter(|name| !fleet.maintenance.stops(name))
         .collect();
     let current = observed.services.get(&fleet.name.service(SUFFIX_RO));
     let awaited = current

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use tandem_api::instances::{
-    Auth, Backup, Failover, ReclaimPolicy, Service, Switch, Sync, Tls, link_secret_name,
-    secret_name,
+    Auth, Backup, Extras, Failover, Maintenance, ReclaimPolicy, Service, Switch, Sync, Tls,
+    link_secret_name, secret_name,
 };
 use tandem_api::{Object, ResourceName};
 
@@ -28,6 +28,8 @@ pub(crate) struct Settings<'a> {
     pub(crate) pdb: Switch,
     pub(crate) network_policy: Switch,
     pub(crate) reclaim_policy: ReclaimPolicy,
+    pub(crate) extras: &'a Extras,
+    pub(crate) maintenance: &'a Maintenance,
     pub(crate) pause: bool,
 }
 
@@ -53,6 +55,8 @@ impl Settings<'_> {
             pdb,
             network_policy,
             reclaim_policy,
+            extras,
+            maintenance,
             pause,
         } = self;
         let meta = object.meta();
@@ -100,6 +104,8 @@ impl Settings<'_> {
             has_budgets: pdb.enabled,
             has_network_policy: network_policy.enabled,
             reclaim_policy,
+            extras: extras.parse().map_err(InvalidSpec::Extras)?,
+            maintenance: maintenance.clone(),
             pause,
         })
     }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use tandem_api::duplication::DuplicationSpec;
 use tandem_api::instances::{
-    Backup, ImagePullPolicy, LIVE_KEYS, ReclaimPolicy, Resources, Scheduling, Service, Storage,
-    Tls, live_key,
+    Backup, ImagePullPolicy, LIVE_KEYS, Maintenance, PodExtras, ReclaimPolicy, Resources,
+    Scheduling, Service, Storage, Tls, live_key,
 };
 use tandem_api::{GroupName, InstanceName, ResourceName};
 
@@ -144,6 +144,10 @@ pub struct Fleet {
     pub has_network_policy: bool,
     /// Whether volumes outlive the resource.
     pub reclaim_policy: ReclaimPolicy,
+    /// Additions to the pods.
+    pub extras: PodExtras,
+    /// Everyday operations.
+    pub maintenance: Maintenance,
     /// Observe only.
     pub pause: bool,
 }

@@ -21,6 +21,7 @@ const OUTSIDE_MAX: usize = 2;
 pub(super) struct GroupState<'a> {
     /// Its specification.
     pub(super) spec: &'a GroupSpec,
+    is_failover_paused: bool,
     /// Whether writes may flow to and from it.
     pub(super) may_exchange: bool,
     /// Whether clients may write to it now.
@@ -71,6 +72,7 @@ impl GroupState<'_> {
             server_id: self.spec.server_id,
             instances: &self.members,
             outside: &self.outside,
+            is_failover_paused: self.is_failover_paused,
         }
     }
 
@@ -142,6 +144,7 @@ fn decide_group<'a>(
         server_id: spec.server_id,
         instances: &members,
         outside: &outside,
+        is_failover_paused: fleet.maintenance.pause_failover,
     };
     // One that the hub has had stop writing, to take over its last writes: nothing is promoted in its place.
     let ended = claim.filter(|claim| {
@@ -155,11 +158,16 @@ fn decide_group<'a>(
             let why = "it was removed from the specification".into();
             Decision::in_state(State::Lost { why })
         }
+        _ if fleet.maintenance.hibernate => {
+            let why = "The resource is hibernating".into();
+            Decision::in_state(State::Lost { why })
+        }
         (Part::Leaving, Some(claim)) => stopped(group, claim, observed, clock),
         _ => decide(group, observed, clock),
     };
     GroupState {
         spec,
+        is_failover_paused: fleet.maintenance.pause_failover,
         may_exchange: may_exchange(fleet, spec, observed),
         takes_clients: spec.takes_clients(),
         instances,

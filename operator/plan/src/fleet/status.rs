@@ -192,6 +192,7 @@ fn summarise(link: &LinkStatus, observed: &Observed) -> LinkSummary {
 
 fn role_of_silent(seen: &InstanceObservation, timing: &Timing) -> &'static str {
     match &seen.process {
+        Process::Absent if seen.placement.fenced => "stopped",
         Process::Absent => "absent",
         Process::Exited { .. } => "exited",
         Process::Running { .. } if !seen.has_answered() => "starting",

@@ -5,6 +5,7 @@ use tandem_api::InstanceName;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
 
 use super::links::{plan_link, plan_peers};
+use super::maintenance::plan_stops;
 use super::members::plan_members;
 use super::reservations::given_up;
 use super::specification::{DUPLICATION_KEY, Fleet, Part};
@@ -75,6 +76,13 @@ pub(super) fn plan_group(
     steps.waits_for.extend(life.waits_for);
     gentle.extend(life.starts);
     disruptive.extend(life.disruptive);
+    disruptive.extend(plan_stops(
+        fleet,
+        groups,
+        index,
+        observed,
+        &mut steps.waits_for,
+    ));
     match extra.resync {
         Some(step) if extra.resync_elsewhere => steps.waits_for.push(another_resync(step)),
         resync => disruptive.extend(resync.cloned()),
@@ -363,8 +371,10 @@ fn event(step: &Step, observed: &Observed) -> Option<Event> {
                 format!("new settings on {instance}: {}", keys.join(", ")),
             ))
         }
-        Step::Start { .. } | Step::Restart { .. } | Step::Stop { .. } | Step::Replace { .. } => {
-            lifecycle::event(step, observed)
-        }
+        Step::Start { .. }
+        | Step::Restart { .. }
+        | Step::Stop { .. }
+        | Step::Replace { .. }
+        | Step::Resize { .. } => lifecycle::event(step, observed),
     }
 }

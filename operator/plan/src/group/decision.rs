@@ -22,6 +22,8 @@ pub struct Group<'a> {
     pub instances: &'a [InstanceName],
     /// Writers of other groups that pull from this one: witnesses.
     pub outside: &'a [InstanceName],
+    /// Whether only the holder of the claim may fill a vacancy.
+    pub is_failover_paused: bool,
 }
 
 /// The decision about the roles of a group.

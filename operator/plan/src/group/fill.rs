@@ -52,10 +52,12 @@ pub(super) fn fill(
     let passed = claim.map_or_else(Vec::new, |claim| {
         claim.passed_lately(clock.now_ms, clock.timing)
     });
+    let awaited = holder.filter(|_| group.is_failover_paused);
     let eligible: Vec<InstanceName> = group
         .instances
         .iter()
         .filter(|name| vacancy.cause.is_none() || holder != Some(*name))
+        .filter(|name| awaited.is_none_or(|awaited| awaited == *name))
         .cloned()
         .collect();
     let electorate = Electorate {
@@ -67,7 +69,10 @@ pub(super) fn fill(
     };
     let mut election = elect(electorate, observed, clock.timing);
     let Some(chosen) = election.chosen else {
-        return no_candidate(&vacancy, &election.candidates, observed);
+        return match awaited {
+            Some(holder) => paused(holder),
+            None => no_candidate(&vacancy, &election.candidates, observed),
+        };
     };
     if let (Some(cause), Some(holder)) = (&vacancy.cause, holder) {
         let (own_records, total_records) = held_by(holder, group.server_id, observed);
@@ -103,6 +108,20 @@ pub(super) fn fill(
         expected: claim.cloned(),
         claim: new,
     });
+    decision
+}
+
+fn paused(holder: &InstanceName) -> Decision {
+    let why = format!(
+        "{holder} is lost, and spec.maintenance.pauseFailover is set; remove it, or run `kubectl tandem failover`"
+    );
+    let lost = State::Lost { why: why.clone() };
+    let mut decision = Decision::waiting(
+        lost,
+        format!("the return of {holder}"),
+        "failover is paused",
+    );
+    decision.blocked = Some(Blocked::new("FailoverPaused", why));
     decision
 }
 

@@ -51,13 +51,20 @@ pub(super) fn merged(
         .followers
         .iter()
         .filter_map(heard)
-        .filter(|(_, status)| {
-            // Those writers have ended, so what two answers of different age say can be compared.
-            let mut rows = earlier(status, group.server_id, epoch);
-            rows.all(|(database, row)| holds(primary, database, row))
-        })
+        .filter(|(_, status)| has_merged(primary, status, group.server_id, epoch))
         .map(|(name, status)| (name, status.instance_id.clone()))
         .collect()
+}
+
+/// Whether the primary of this epoch holds all that `other` has from the earlier writers of their group.
+pub(crate) fn has_merged(
+    primary: &InstanceStatus,
+    other: &InstanceStatus,
+    server_id: u32,
+    epoch: u64,
+) -> bool {
+    // Those writers have ended, so what two answers of different age say can be compared.
+    earlier(other, server_id, epoch).all(|(database, row)| holds(primary, database, row))
 }
 
 fn earlier(

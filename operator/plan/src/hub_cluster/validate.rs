@@ -67,6 +67,8 @@ pub(super) fn validate(object: &HubCluster) -> Result<Fleet, InvalidSpec> {
         pdb: spec.pdb,
         network_policy: spec.network_policy,
         reclaim_policy: spec.reclaim_policy,
+        extras: &spec.extras,
+        maintenance: &spec.maintenance,
         pause: spec.pause,
     };
     let mut fleet = settings.fleet(object, groups, edges, |group| {

@@ -163,6 +163,7 @@ impl World {
             Step::Disconnect { .. }
             | Step::Start { .. }
             | Step::Restart { .. }
+            | Step::Resize { .. }
             | Step::Replace { .. }
             | Step::Configure { .. }
             | Step::Stop { .. } => Ok(Ok(())),

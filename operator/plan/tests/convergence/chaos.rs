@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tandem_api::instances::Maintenance;
 use tandem_api::{DoubleMaster, HubCluster, InstanceName};
 use tandem_plan::fleet::{Fleet, FleetPlan};
 use tandem_plan::observed::is_writer;
@@ -93,6 +94,7 @@ fn world_time(tick: u64) -> String {
 
 /// Nothing more goes wrong, and everything that was ever there is wanted again.
 fn make_peace(world: &mut World) {
+    world.valid.maintenance = Maintenance::default();
     world.revision += world.revision % 2;
     let most = world.instances.keys().map(InstanceName::ordinal).max();
     for group in &mut world.valid.groups {

@@ -116,6 +116,10 @@ fn people(world: &mut World, dice: &mut Dice, names: &[InstanceName], name: &Ins
         }
         9..=12 => ask(world, dice, name),
         13 => change_members(world),
+        14 | 15 => world.valid.maintenance.fenced.push(name.to_string()),
+        16 => world.valid.maintenance.fenced.clear(),
+        17 => world.valid.maintenance.hibernate = dice.one_in(4),
+        18 => world.valid.maintenance.pause_failover ^= true,
         _ => {}
     }
 }

@@ -373,8 +373,7 @@ impl World {
                 image: "bad".into(),
                 is_denied: false,
             }),
-            ready: None,
-            restarts_itself: false,
+            ..Placement::default()
         }
     }
 
@@ -440,6 +439,8 @@ impl World {
             poisoned: false,
             volume_full: false,
             clock_skew_ms: 0,
+            memory_bytes: 0,
+            disk_bytes: 0,
             clients_gone_ms: self.lingers.then(|| self.clients_gone_ms(name)),
             siblings: Vec::new(),
             hub: false,

@@ -390,6 +390,8 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         poisoned: fixture.poisoned,
         volume_full: fixture.volume_full,
         clock_skew_ms: 0,
+        memory_bytes: 0,
+        disk_bytes: 0,
         clients_gone_ms: fixture.clients_gone,
         siblings: fixture.siblings,
         hub: name.group() == "hub",

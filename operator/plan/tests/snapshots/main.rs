@@ -11,6 +11,7 @@ mod failover;
 mod fixture;
 mod formation;
 mod hub;
+mod maintenance;
 mod moves;
 mod obstacles;
 mod opening;

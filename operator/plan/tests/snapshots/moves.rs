@@ -7,7 +7,7 @@ use tandem_plan::fleet::FleetPlan;
 use crate::fixture::plan_of;
 
 /// Two healthy slots with a replica each; `a0` ... `b1` add to an instance, `rest` to the world.
-fn world(rest: &str, [a0, a1, b0, b1]: [&str; 4]) -> FleetPlan {
+pub(crate) fn world(rest: &str, [a0, a1, b0, b1]: [&str; 4]) -> FleetPlan {
     plan_of(&format!(
         "
 {rest}
@@ -37,11 +37,11 @@ instances:
     ))
 }
 
-fn steps(plan: &FleetPlan) -> Vec<String> {
+pub(crate) fn steps(plan: &FleetPlan) -> Vec<String> {
     plan.steps().map(Step::to_string).collect()
 }
 
-fn target(plan: &FleetPlan, service: &str) -> String {
+pub(crate) fn target(plan: &FleetPlan, service: &str) -> String {
     let found = plan
         .services
         .iter()

@@ -174,8 +174,9 @@ mod tests {
         drop(listener);
         rival.ask().await;
         assert_eq!((rival.has_answered, rival.misses), (false, 2));
-        let serving = serve(probe_address, Arc::new(Metrics::new()), Health::default());
-        let serving = serving.await.unwrap();
+        let listener = tokio::net::TcpListener::bind(probe_address).await.unwrap();
+        let serving = serve(listener, Arc::new(Metrics::new()), Health::default());
+        let serving = tokio::spawn(serving);
         rival.ask().await;
         assert_eq!((rival.has_answered, rival.misses), (true, 0));
         serving.abort();

@@ -3,6 +3,8 @@
 use tandem_api::condition::Condition;
 use tandem_api::instances::{MemberStatus, ServiceStatus};
 
+use tandem_api::ConditionStatus;
+
 use super::*;
 use crate::kinds;
 use crate::plugin::picture::ClaimSeen;

@@ -1,17 +1,20 @@
 //! The certificate for connections to the instances, read from the Secret that is mounted into their pods.
 
+use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 
 use super::cache::Key;
 use super::machine::KubernetesRuntime;
 use crate::error::Error;
-use crate::instance_client::Identity;
+use crate::instance_client::{AUTHORITIES_KEY, Identity};
 
 /// The certificate of one resource, as it was read last.
 #[derive(Debug, Default)]
 pub(super) struct Certificate {
     version: Option<String>,
+    /// The certificates that clients trust.
+    pub(super) authorities: Option<ByteString>,
 }
 
 impl Certificate {
@@ -33,12 +36,14 @@ impl Certificate {
         let secret = secret.ok_or_else(|| Error::NoCertificate {
             secret: name.clone(),
         })?;
-        let identity = Identity::read(&secret.data.unwrap_or_default());
+        let mut files = secret.data.unwrap_or_default();
+        let identity = Identity::read(&files);
         let identity = identity.map_err(|source| Error::Certificate {
             secret: name.clone(),
             source,
         })?;
         runtime.take_identity(identity);
+        self.authorities = files.remove(AUTHORITIES_KEY);
         self.version = secret.metadata.resource_version;
         Ok(())
     }

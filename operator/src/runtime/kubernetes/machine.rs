@@ -287,6 +287,26 @@ impl Runtime for KubernetesRuntime {
         Box::pin(self.pod_actions(&self.wanted()).replace(instance)).await
     }
 
+    async fn resize(&self, instance: &DesiredInstance) -> Result<(), Error> {
+        let specification = self.specification();
+        let pod = self.own(&specification.wanted).pod(&instance.name);
+        // The specification may have changed since the plan.
+        match pod.filter(|pod| {
+            self.seen(&instance.name, pod, &specification)
+                .placement
+                .resizable
+        }) {
+            Some(pod) => {
+                Box::pin(
+                    self.pod_actions(&specification.wanted)
+                        .resize(instance, &pod),
+                )
+                .await
+            }
+            None => Ok(()),
+        }
+    }
+
     async fn stop(&self, instance: &InstanceName) -> Result<(), Error> {
         self.pod_actions(&self.wanted()).stop(instance).await
     }

@@ -27,7 +27,7 @@ pub const PORT_DUPLICATION: u16 = PORT_REDIS + DUPLICATION_PORT_OFFSET;
 /// Port for metrics and probes.
 pub const PORT_METRICS: u16 = 9121;
 
-/// The one container of a pod.
+/// The container of the server.
 pub const CONTAINER: &str = "tandem";
 
 /// Label value of the instance that its group's slot service points at.
@@ -39,6 +39,8 @@ pub const ROLE_REPLICA: &str = "replica";
 pub const REVISION: &str = "tandem.dev/revision";
 /// Annotation of a pod: hash per part of that, to say what differs.
 pub const REVISION_PARTS: &str = "tandem.dev/revision-parts";
+/// Annotation of a pod: the revision to which Kubernetes refused to resize it in place.
+pub const RESIZE_REFUSED: &str = "tandem.dev/resize-refused";
 /// Annotation of a claim: when it was made, Unix milliseconds.
 pub const CLAIMED_AT: &str = "tandem.dev/claimed-at-ms";
 /// Annotation of a claim: whether it rests on silence alone.
@@ -129,6 +131,11 @@ pub fn claim_prefix(resource: &ResourceName) -> String {
 /// The object that holds the configuration that applies without a restart.
 pub fn config(resource: &ResourceName) -> String {
     format!("{resource}-config")
+}
+
+/// The Secret with all that a client needs to connect.
+pub fn connection(resource: &ResourceName) -> String {
+    format!("{resource}-connection")
 }
 
 /// Ends the name of the object that holds the failover reports.

@@ -2,6 +2,9 @@
 
 use k8s_openapi::api::core::v1::Node;
 
+/// Taints with which the Cluster Autoscaler and Karpenter begin a drain. They do not cordon the node.
+const DRAIN_TAINTS: [&str; 2] = ["ToBeDeletedByClusterAutoscaler", "karpenter.sh/disrupted"];
+
 /// The state of a node that affects planning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeView {
@@ -26,16 +29,15 @@ impl NodeView {
                 .iter()
                 .any(|condition| condition.type_ == "Ready" && condition.status != "Unknown")
         });
+        let has_taint = |key: &str| {
+            let taints = spec.and_then(|spec| spec.taints.as_ref());
+            taints.is_some_and(|taints| taints.iter().any(|taint| taint.key == key))
+        };
         Self {
             reports,
-            cordoned: spec.and_then(|spec| spec.unschedulable).unwrap_or(false),
-            out_of_service: spec
-                .and_then(|spec| spec.taints.as_ref())
-                .is_some_and(|taints| {
-                    taints
-                        .iter()
-                        .any(|taint| taint.key == super::names::OUT_OF_SERVICE)
-                }),
+            cordoned: spec.and_then(|spec| spec.unschedulable).unwrap_or(false)
+                || DRAIN_TAINTS.into_iter().any(has_taint),
+            out_of_service: has_taint(super::names::OUT_OF_SERVICE),
         }
     }
 }

@@ -2,12 +2,14 @@
 
 mod backup;
 pub mod children;
+mod connection;
 mod meta;
 mod network;
 pub mod pod;
 mod service;
 pub mod volume;
 
+pub(super) use connection::connection;
 pub use pod::{
     LINK_SECRET_KEY, LINK_SECRET_VARIABLE, PASSWORD_KEY, PASSWORD_VARIABLE, pod, revision,
     revision_parts,

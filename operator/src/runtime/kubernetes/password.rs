@@ -14,6 +14,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 use kube::api::{ObjectMeta, PostParams};
+use serde_json::json;
 use tandem_api::instances::ReclaimPolicy;
 use tandem_plan::Process;
 use tandem_plan::events::{Event, Reason};
@@ -22,9 +23,11 @@ use tokio::time::timeout;
 
 use super::cache::Key;
 use super::certificate::Certificate;
+use super::difference::is_merged;
+use super::failures::{Part, Target};
 use super::machine::KubernetesRuntime;
-use super::names::{FIELD_OWNER, resource_labels};
-use super::objects::{LINK_SECRET_KEY, PASSWORD_KEY};
+use super::names::{self, FIELD_OWNER, resource_labels};
+use super::objects::{self, LINK_SECRET_KEY, PASSWORD_KEY};
 use super::wanted::Wanted;
 use crate::error::{Error, chain};
 use crate::instance_client::InstanceClient;
@@ -68,6 +71,8 @@ pub struct Passwords {
     is_given: bool,
     /// The Secret of the links that is known to be there.
     link_secret: Option<String>,
+    /// Version and data of the connection Secret when it was last found correct.
+    published: Option<(String, String)>,
 }
 
 impl Passwords {
@@ -79,12 +84,16 @@ impl Passwords {
         changed: Arc<Notify>,
     ) {
         loop {
-            let pause = match Box::pin(self.keep(&runtime, &announcer)).await {
+            let round = async {
+                let is_settled = self.keep(&runtime, &announcer).await?;
+                self.publish(&runtime).await.map(|()| is_settled)
+            };
+            let pause = match Box::pin(round).await {
                 Ok(true) => IDLE,
                 Ok(false) => RETRY_DELAY,
                 Err(error) => {
                     let resource = &runtime.wanted().key;
-                    tracing::warn!(%resource, error = %chain(&error), "failed to read the secrets, retrying");
+                    tracing::warn!(%resource, error = %chain(&error), "failed to update the secrets, retrying");
                     RETRY_DELAY
                 }
             };
@@ -145,6 +154,46 @@ impl Passwords {
         }
         self.advance(runtime, announcer).await;
         Ok(self.change == Change::None && self.is_given)
+    }
+
+    /// Creates or corrects the connection Secret.
+    async fn publish(&mut self, runtime: &KubernetesRuntime) -> Result<(), Error> {
+        let (wanted, writes) = (&*runtime.wanted(), runtime.writes());
+        let _permit = runtime.world().quiet_writes.acquire().await.ok();
+        let password = self.known.first().map(String::as_str);
+        let secret = json!(objects::connection(
+            wanted,
+            password,
+            self.certificate.authorities.as_ref()
+        ));
+        let (name, data) = (names::connection(&wanted.valid.name), &secret["data"]);
+        let version = runtime
+            .world()
+            .secret_version(&Key::new(wanted.key.namespace.clone(), name.clone()));
+        let current = version.map(|version| (version, data.to_string()));
+        if wanted.valid.pause || (current.is_some() && current == self.published) {
+            return Ok(());
+        }
+        let target = Target {
+            kind: "Secret",
+            name,
+            part: Part::Whole,
+        };
+        match writes.noted(&target, writes.read(wanted, &target).await)? {
+            None => writes.create(wanted, &target, secret).await,
+            Some(live) if is_merged(data, live.data.get("data")) => {
+                self.published = live
+                    .metadata
+                    .resource_version
+                    .map(|version| (version, data.to_string()));
+                Ok(())
+            }
+            Some(live) => {
+                writes
+                    .merge(wanted, &target, &live.metadata, json!({"data": data}))
+                    .await
+            }
+        }
     }
 
     async fn advance(&mut self, runtime: &KubernetesRuntime, announcer: &Announcer) {

@@ -1,11 +1,14 @@
 //! Creates and deletes pods and the objects that they need.
 
 use k8s_openapi::api::core::v1::Pod;
+use kube::Api;
+use kube::api::{Patch, PatchParams};
+use serde_json::json;
 use tandem_api::InstanceName;
 use tandem_plan::outcome::DesiredInstance;
 
 use super::failures::{Part, Target};
-use super::names;
+use super::names::{self, CONTAINER, RESIZE_REFUSED, REVISION, REVISION_PARTS};
 use super::objects::{self, children};
 use super::owned::Owned;
 use super::ownership;
@@ -69,6 +72,48 @@ impl PodActions<'_> {
             Some(pod) => self.delete(&pod, None).await,
             None => self.start(instance).await,
         }
+    }
+
+    /// Resizes a pod in place. If Kubernetes refuses, that is noted on the pod, and the next plan replaces it.
+    pub(super) async fn resize(self, instance: &DesiredInstance, pod: &Pod) -> Result<(), Error> {
+        let Owned { world, wanted } = self.own;
+        let (template, name) = (wanted.template(&instance.group), instance.name.to_string());
+        let mut resources = json!(template.resources);
+        resources["$patch"] = json!("replace");
+        let change = Patch::Strategic(json!({
+            "metadata": {"uid": pod.metadata.uid},
+            "spec": {"containers": [{"name": CONTAINER, "resources": resources}]},
+        }));
+        let pods: Api<Pod> = world.api(Some(&wanted.key.namespace));
+        let revision = objects::revision(wanted, &template);
+        let annotations = match pods
+            .patch_subresource("resize", &name, &PatchParams::default(), &change)
+            .await
+        {
+            Ok(_) => {
+                let parts = json!(objects::revision_parts(wanted, &template)).to_string();
+                json!({REVISION: revision, REVISION_PARTS: parts})
+            }
+            // Forbidden, not offered by this cluster, or not possible for this change.
+            Err(kube::Error::Api(status)) if [403, 404, 422].contains(&status.code) => {
+                tracing::info!(
+                    instance = name,
+                    reason = status.message,
+                    "not resized in place"
+                );
+                json!({RESIZE_REFUSED: revision})
+            }
+            Err(error) => return Err(Error::api("resize", &name)(error)),
+        };
+        let target = Target {
+            kind: "Pod",
+            name,
+            part: Part::Metadata,
+        };
+        let change = json!({"metadata": {"annotations": annotations}});
+        self.writes
+            .merge(wanted, &target, &pod.metadata, change)
+            .await
     }
 
     /// Shuts down an instance.

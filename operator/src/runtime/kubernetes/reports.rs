@@ -13,7 +13,7 @@ use super::failures::{Part, Target};
 use super::machine::KubernetesRuntime;
 use super::names;
 use crate::error::{Error, chain};
-use crate::journal::{ReportStore, number_of};
+use crate::journal::{Recent, ReportStore, latest, number_of};
 
 /// Number of reports to keep.
 const KEPT: usize = 20;
@@ -47,14 +47,7 @@ impl ReportMap {
     pub async fn open(
         runtime: Arc<KubernetesRuntime>,
         told: OnReport,
-    ) -> Result<
-        (
-            Self,
-            Option<(FailoverReport, String)>,
-            impl Future<Output = ()> + Send + 'static,
-        ),
-        Error,
-    > {
+    ) -> Result<(Self, Recent, impl Future<Output = ()> + Send + 'static), Error> {
         let name = names::failovers(&runtime.wanted().valid.name);
         let target = Target {
             kind: "ConfigMap",
@@ -67,10 +60,9 @@ impl ReportMap {
             Err(Error::NameTaken { .. } | Error::FormerObject { .. }) => BTreeMap::new(),
             Err(error) => return Err(error),
         };
-        let last = data
-            .iter()
-            .max_by_key(|(key, _)| number_of(key))
-            .and_then(|(key, text)| Some((serde_json::from_str(text).ok()?, key.clone())));
+        let recent = latest(data.keys().cloned().collect(), |name| {
+            data.get(name).cloned()
+        });
         let store = Self {
             name,
             told,
@@ -85,7 +77,7 @@ impl ReportMap {
             pending: Arc::clone(&store.pending),
             filled: Arc::clone(&store.filled),
         };
-        Ok((store, last, writer.run()))
+        Ok((store, recent, writer.run()))
     }
 }
 

@@ -3,11 +3,12 @@
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
+use tandem_api::instances::bytes;
 use tandem_plan::{Address, Placement};
 
-use super::names::{CONTAINER, PORT_REDIS, REVISION, REVISION_PARTS};
+use super::names::{CONTAINER, PORT_REDIS, RESIZE_REFUSED, REVISION, REVISION_PARTS};
 use super::nodes::NodeView;
-use super::trouble::{condition, ended, has_ended, trouble};
+use super::trouble::{condition, ended, has_ended, memory_limit, trouble};
 
 /// State of the container of a pod.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -113,9 +114,23 @@ fn life(pod: &Pod, container: Option<&ContainerStatus>) -> u64 {
 pub struct Revision {
     pub whole: String,
     pub parts: serde_json::Map<String, serde_json::Value>,
+    /// The desired memory limit.
+    pub memory_limit: Option<String>,
 }
 
 impl Revision {
+    /// Whether the resources of a pod may be changed in place. A lower memory limit could kill the server.
+    fn may_resize(&self, pod: &Pod) -> bool {
+        let refused = pod
+            .metadata
+            .annotations
+            .as_ref()
+            .and_then(|all| all.get(RESIZE_REFUSED));
+        let limit = |quantity: Option<&str>| quantity.map_or(Some(f64::INFINITY), bytes);
+        let limits = limit(memory_limit(pod).as_deref()).zip(limit(self.memory_limit.as_deref()));
+        refused != Some(&self.whole) && limits.is_some_and(|(old, new)| old <= new)
+    }
+
     /// Returns the outdated parts of a pod, if any.
     fn differs(&self, pod: &Pod) -> Option<String> {
         let annotations = pod.metadata.annotations.as_ref();
@@ -152,10 +167,13 @@ fn placement(pod: &Pod, node: Option<Option<NodeView>>, wanted: &Revision) -> Pl
         Some(node) if node.cordoned => Some(format!("node {node_word} is cordoned")),
         _ => disruption(pod),
     };
+    let outdated = wanted.differs(pod);
+    let pending = condition(pod, "PodResizePending").filter(|(is_true, _)| *is_true);
     Placement {
         leaving,
         terminating: pod.metadata.deletion_timestamp.is_some(),
-        outdated: wanted.differs(pod),
+        resizable: outdated.as_deref() == Some("resources") && wanted.may_resize(pod),
+        outdated: outdated.or(pending.map(|_| "resources, for which its node has no room".into())),
         ready: condition(pod, "Ready").map(|(is_true, _)| is_true),
         node: name,
         ..Placement::default()
@@ -290,6 +308,7 @@ mod tests {
         );
         let parts = json!({"image": "1", "config": "3"});
         let wanted = Revision {
+            memory_limit: None,
             whole: "new".into(),
             parts: parts.as_object().unwrap().clone(),
         };

@@ -36,7 +36,12 @@ impl Cached for Pod {
     fn slim(&mut self) {
         self.spec = self.spec.take().map(|spec| PodSpec {
             node_name: spec.node_name,
-            containers: spec.containers.into_iter().filter_map(limits).collect(),
+            containers: spec
+                .containers
+                .into_iter()
+                .filter(|one| one.name == CONTAINER)
+                .filter_map(limits)
+                .collect(),
             ..PodSpec::default()
         });
         self.status = self.status.take().map(pod_status);
@@ -56,8 +61,12 @@ fn limits(container: Container) -> Option<Container> {
 
 fn pod_status(mut status: PodStatus) -> PodStatus {
     if let Some(conditions) = &mut status.conditions {
-        conditions
-            .retain(|one| matches!(&*one.type_, "Ready" | "PodScheduled" | "DisruptionTarget"));
+        conditions.retain(|one| {
+            matches!(
+                &*one.type_,
+                "Ready" | "PodScheduled" | "DisruptionTarget" | "PodResizePending"
+            )
+        });
     }
     let containers = status.container_statuses.into_iter().flatten();
     let server = containers.filter(|one| one.name == CONTAINER);

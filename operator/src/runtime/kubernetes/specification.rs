@@ -30,6 +30,11 @@ impl Specification {
                 } else {
                     String::new()
                 },
+                memory_limit: group
+                    .template
+                    .resources
+                    .as_ref()
+                    .and_then(|all| Some(all.limits.get("memory")?.0.clone())),
                 parts: parts.as_object().cloned().unwrap_or_default(),
             };
             (group.name.clone(), revision)

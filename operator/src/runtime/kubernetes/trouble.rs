@@ -104,7 +104,7 @@ fn unschedulable(message: &str, volume: Option<&PersistentVolumeClaim>) -> Strin
     reason.trim_end_matches('.').into()
 }
 
-fn memory_limit(pod: &Pod) -> Option<String> {
+pub(super) fn memory_limit(pod: &Pod) -> Option<String> {
     let containers = &pod.spec.as_ref()?.containers;
     let limits = containers.first()?.resources.as_ref()?.limits.as_ref()?;
     limits.get("memory").map(|limit| limit.0.clone())

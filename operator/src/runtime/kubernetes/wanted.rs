@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
-use tandem_api::instances::live_key;
+use tandem_api::instances::{Extras, live_key};
 use tandem_api::{GroupName, InstanceName};
-use tandem_plan::fleet::{Fleet, Template};
+use tandem_plan::fleet::{Fleet, InvalidSpec, Template};
 use tandem_plan::outcome::DesiredInstance;
 use tandem_plan::{Kind, Request, RequestKind};
 
@@ -28,8 +28,8 @@ pub struct Wanted {
     pub live: BTreeMap<String, String>,
     /// Configuration that a server takes at its start.
     pub at_start: BTreeMap<String, String>,
-    /// Errors in `spec.config`. While there are any, instances keep their configuration, so that a typo does not
-    /// disable failover.
+    /// Errors in `spec.config` and `spec.extras`. While there are any, instances keep their configuration, so that a
+    /// typo does not disable failover.
     pub refused_config: Option<String>,
     pub requests: Vec<Request>,
 }
@@ -41,8 +41,12 @@ impl Wanted {
         let config = usable.config_mut();
         config.retain(|key, value| !had_no_effect(key, value));
         let (taken, refused) = server_config::separate(config);
-        let refused: Vec<String> = refused.iter().map(sentence).collect();
+        let mut refused: Vec<String> = refused.iter().map(sentence).collect();
         *config = taken;
+        if let Err(problem) = usable.extras_mut().parse() {
+            refused.push(format!("{}.", InvalidSpec::Extras(problem)));
+            *usable.extras_mut() = Extras::default();
+        }
         let valid = usable.validate()?;
         let fleet = valid.as_ref().clone();
         let (live, at_start) = split_config(&fleet);

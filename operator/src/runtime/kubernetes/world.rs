@@ -304,6 +304,7 @@ impl World {
             ApiResource::erase::<PersistentVolumeClaim>(&()),
             ApiResource::erase::<Lease>(&()),
             ApiResource::erase::<ServiceAccount>(&()),
+            ApiResource::erase::<Secret>(&()),
             ApiResource::erase::<ConfigMap>(&()),
             ApiResource::erase::<Service>(&()),
             ApiResource::erase::<PodDisruptionBudget>(&()),

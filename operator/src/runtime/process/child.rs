@@ -109,6 +109,15 @@ impl Child {
         }
     }
 
+    pub(super) fn signal(&self, which: Signal) -> Result<(), Error> {
+        match &self.lock().phase {
+            Phase::Running { handle, id, .. } => {
+                signal(&(Arc::clone(handle), id.pid), which, "signal")
+            }
+            Phase::Absent | Phase::Exited { .. } => Err(Error::NotRunning(self.name.to_string())),
+        }
+    }
+
     /// Starts `tandem ARGUMENTS`, in a session of its own, its output appended to `log`.
     pub(super) fn start(self: &Arc<Self>, arguments: &[String], log: &Path) -> Result<(), Error> {
         if self.running().is_some() {

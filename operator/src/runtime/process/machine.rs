@@ -11,7 +11,7 @@ use tandem_plan::duplication::{Declared, Ingress, Report};
 use tandem_plan::fleet::Fleet;
 use tandem_plan::observed::Retained;
 use tandem_plan::outcome::{ClaimStep, DesiredInstance};
-use tandem_plan::{Address, Claim, Placement};
+use tandem_plan::{Claim, Placement};
 use tokio::sync::Notify;
 
 use super::adopt::{self, Expected};
@@ -202,13 +202,21 @@ impl ProcessRuntime {
         self.changed.notify_one();
     }
 
+    /// Stores the fields of the specification that apply without a restart, for `tandem status`.
+    pub fn note_live_fields(&self, fleet: &Fleet) -> Result<(), Error> {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.manifest["spec"]["maintenance"] = serde_json::json!(fleet.maintenance);
+        state.manifest["spec"]["pause"] = fleet.pause.into();
+        state.write(&self.layout)
+    }
+
     /// Layout of the directory.
     pub fn layout(&self) -> &Layout {
         &self.layout
     }
 
-    pub fn service_addresses(&self) -> BTreeMap<ServiceName, Address> {
-        self.ports.services()
+    pub fn ports(&self) -> &Ports {
+        &self.ports
     }
 
     /// Ends every process: asks all at once, and kills what does not end.
@@ -234,7 +242,7 @@ impl ProcessRuntime {
         }
     }
 
-    fn child(&self, name: &InstanceName) -> Result<&Arc<Child>, Error> {
+    pub(super) fn child(&self, name: &InstanceName) -> Result<&Arc<Child>, Error> {
         self.children
             .get(name)
             .ok_or_else(|| Error::UnknownInstance(name.to_string()))

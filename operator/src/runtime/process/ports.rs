@@ -4,6 +4,7 @@
 //! base + 0  -rw    base + 1  -ro    base + 2 + g   service of group g
 //! base + 11 + 10 g + n              instance n of group g, in a pair
 //! base + 101 + 10 g + n             the same with a hub
+//! base + 10, or + 100 with a hub    the live page
 //! + 2000                            link port of each instance
 //! + 3000                            port for other clusters: of the gateway, and of the service at base + 3000
 //! ```
@@ -87,6 +88,11 @@ impl Ports {
         } else {
             INSTANCES_OF_PAIR
         }
+    }
+
+    /// Port of the live page.
+    pub fn page(&self) -> u16 {
+        self.base + self.first_instance() - 1
     }
 
     pub fn base(&self) -> u16 {

@@ -34,7 +34,7 @@ pub(super) fn schedule(wanted: &Wanted) -> Option<CronJob> {
     let pod = json!({"metadata": {"labels": labels}, "spec": pod_spec(wanted, backup, template)});
     let spec = json!({
         "schedule": backup.schedule.as_deref().unwrap_or("@yearly"),
-        "suspend": backup.schedule.is_none(),
+        "suspend": backup.schedule.is_none() || valid.maintenance.hibernate,
         "timeZone": "Etc/UTC",
         "concurrencyPolicy": "Forbid",
         "jobTemplate": {"spec": {"backoffLimit": 3, "activeDeadlineSeconds": DEADLINE_SECONDS, "template": pod}},
@@ -57,7 +57,7 @@ fn pod_spec(wanted: &Wanted, backup: &Backup, template: &Template) -> Value {
         json!({"name": "TANDEM_SERVER", "value": format!("{}:{PORT_REDIS}", valid.name.service(SUFFIX_RW))}),
         json!({"name": "TANDEM_STORE", "value": backup.url.as_deref().unwrap_or(VOLUME)}),
     ];
-    let secrets = pod::secrets(wanted).into_iter().flatten();
+    let secrets = pod::secrets(wanted).into_iter();
     variables.extend(
         secrets
             .filter(|one| one.name == PASSWORD_VARIABLE)

@@ -29,6 +29,14 @@ pub(super) fn policy(wanted: &Wanted) -> NetworkPolicy {
         match_labels: Some(selector(&wanted.valid.name)),
         ..LabelSelector::default()
     };
+    let sidecars = wanted.valid.extras.sidecars.iter();
+    let declared = sidecars.flat_map(|sidecar| sidecar.ports.iter().flatten());
+    let mut open = ports(&["redis", "metrics"]);
+    open.extend(declared.map(|port| NetworkPolicyPort {
+        port: Some(IntOrString::Int(port.container_port)),
+        protocol: port.protocol.clone().or(Some("TCP".into())),
+        ..NetworkPolicyPort::default()
+    }));
     NetworkPolicy {
         metadata: meta(wanted, wanted.valid.name.as_str()),
         spec: Some(NetworkPolicySpec {
@@ -36,7 +44,7 @@ pub(super) fn policy(wanted: &Wanted) -> NetworkPolicy {
             policy_types: Some(vec!["Ingress".into()]),
             ingress: Some(vec![
                 NetworkPolicyIngressRule {
-                    ports: Some(ports(&["redis", "metrics"])),
+                    ports: Some(open),
                     ..NetworkPolicyIngressRule::default()
                 },
                 NetworkPolicyIngressRule {

@@ -64,7 +64,8 @@ pub const LINK_SECRET_KEY: &str = "link-secret";
 /// Returns the hash of each part of the pod specification. Unset parts are omitted, so that adding a field does not
 /// replace existing pods.
 pub fn revision_parts(wanted: &Wanted, template: &Template) -> BTreeMap<&'static str, String> {
-    let parts: [(&'static str, Value); 7] = [
+    let extras = &wanted.valid.extras;
+    let parts = [
         // Without an image of its own a resource takes the operator's for new pods, and keeps old ones.
         ("image", json!(template.image)),
         ("resources", value(&template.resources)),
@@ -73,6 +74,10 @@ pub fn revision_parts(wanted: &Wanted, template: &Template) -> BTreeMap<&'static
         ("users", value(&wanted.valid.users_secret)),
         ("tls", value(&wanted.valid.tls)),
         ("scheduling", value(&template.scheduling)),
+        ("env", value(&extras.env)),
+        ("sidecars", value(&extras.sidecars)),
+        ("volumes", value(&extras.volumes)),
+        ("restartedAt", value(&wanted.valid.maintenance.restarted_at)),
     ];
     parts
         .into_iter()
@@ -125,6 +130,15 @@ pub fn pod(wanted: &Wanted, instance: &DesiredInstance) -> Pod {
         annotations.insert(labels::SECURED.into(), "true".into());
     }
     annotations.insert(labels::OWNER.into(), wanted.owner.uid.clone());
+    let sidecars = wanted
+        .valid
+        .extras
+        .sidecars
+        .iter()
+        .map(|sidecar| Container {
+            security_context: Some(container_security()),
+            ..sidecar.clone()
+        });
     Pod {
         metadata: ObjectMeta {
             name: Some(instance.name.to_string()),
@@ -135,7 +149,9 @@ pub fn pod(wanted: &Wanted, instance: &DesiredInstance) -> Pod {
             ..ObjectMeta::default()
         },
         spec: Some(PodSpec {
-            containers: vec![container(wanted, template, instance)],
+            containers: std::iter::once(container(wanted, template, instance))
+                .chain(sidecars)
+                .collect(),
             volumes: Some(volumes(wanted, instance)),
             affinity: Some(affinity.unwrap_or_else(|| away(wanted, instance))),
             topology_spread_constraints: Some(spread(wanted, scheduling)),
@@ -179,6 +195,7 @@ fn container(wanted: &Wanted, template: &Template, instance: &DesiredInstance) -
     if wanted.valid.users_secret.is_some() {
         mounts.push(mount("users", USERS, true));
     }
+    let env = [secrets(wanted), wanted.valid.extras.env.clone()].concat();
     Container {
         name: CONTAINER.into(),
         image: Some(template.image.as_ref().unwrap_or(&wanted.image).clone()),
@@ -189,7 +206,7 @@ fn container(wanted: &Wanted, template: &Template, instance: &DesiredInstance) -
                 .into(),
         ),
         args: Some(arguments(wanted, instance)),
-        env: secrets(wanted),
+        env: (!env.is_empty()).then_some(env),
         ports: Some(vec![
             port("redis", PORT_REDIS),
             port("link", PORT_LINK),
@@ -346,9 +363,9 @@ fn encryption(tls: &Tls) -> [(&'static str, String); 6] {
 }
 
 /// The secrets of an instance, as variables.
-pub(super) fn secrets(wanted: &Wanted) -> Option<Vec<EnvVar>> {
+pub(super) fn secrets(wanted: &Wanted) -> Vec<EnvVar> {
     let (password, link) = (&wanted.valid.secret_name, &wanted.valid.link_secret);
-    let variables: Vec<EnvVar> = [
+    [
         (PASSWORD_VARIABLE, password, PASSWORD_KEY),
         (LINK_SECRET_VARIABLE, link, LINK_SECRET_KEY),
     ]
@@ -368,8 +385,7 @@ pub(super) fn secrets(wanted: &Wanted) -> Option<Vec<EnvVar>> {
             ..EnvVar::default()
         })
     })
-    .collect();
-    (!variables.is_empty()).then_some(variables)
+    .collect()
 }
 
 pub(super) fn secret_volume(name: &str, secret: &str) -> Volume {
@@ -412,7 +428,12 @@ fn volumes(wanted: &Wanted, instance: &DesiredInstance) -> Vec<Volume> {
             ..Volume::default()
         },
     ];
-    volumes.into_iter().chain(tls).chain(users).collect()
+    volumes
+        .into_iter()
+        .chain(tls)
+        .chain(users)
+        .chain(valid.extras.volumes.clone())
+        .collect()
 }
 
 /// Away from the others of its group first, from the other groups next; on a small cluster together

@@ -1,0 +1,125 @@
+//! Stops instances that are fenced or hibernate. They stay members of their groups, and their volumes stay in use.
+//!
+//! ```text
+//! fenced master  ─▶ switchover ─▶ its last writes are merged ─▶ stopped
+//! without others ─▶ its clients move to another master       ─▶ stopped
+//! hibernation    ─▶ the master is stopped ─▶ its replicas, which have its last writes, are stopped
+//! ```
+
+use std::borrow::Cow;
+
+use tandem_api::InstanceName;
+
+use super::services::departure;
+use super::specification::Fleet;
+use super::state::GroupState;
+use crate::group::has_merged;
+use crate::observed::{Observed, Process, is_writer};
+use crate::outcome::Waiting;
+use crate::state::State;
+use crate::step::Step;
+
+/// Marks the instances that must not run, including those that have no process or pod.
+pub(super) fn mark_fenced<'o>(fleet: &Fleet, observed: &'o Observed) -> Cow<'o, Observed> {
+    let groups = fleet.groups.iter();
+    let wanted = groups.flat_map(|group| fleet.instances(group, observed.claims.get(&group.name)));
+    let all = wanted.chain(observed.instances.keys().cloned());
+    let mut marked = Cow::Borrowed(observed);
+    for name in all.filter(|name| fleet.maintenance.stops(name)) {
+        marked
+            .to_mut()
+            .instances
+            .entry(name)
+            .or_default()
+            .placement
+            .fenced = true;
+    }
+    marked
+}
+
+/// Reports fenced names that match no instance. They are not invalid, because a scale-down can cause them.
+pub(super) fn unknown_fences(fleet: &Fleet, groups: &[GroupState<'_>]) -> Vec<Waiting> {
+    let members = || groups.iter().flat_map(|group| &group.members);
+    let fenced = fleet.maintenance.fenced.iter();
+    fenced
+        .filter(|name| !members().any(|member| member.as_str() == *name))
+        .map(|name| {
+            Waiting::new(
+                "a correction of spec.maintenance.fenced",
+                format!("there is no instance {name}"),
+            )
+        })
+        .collect()
+}
+
+/// Returns the steps that stop the fenced instances of the group at `index`.
+pub(super) fn plan_stops(
+    fleet: &Fleet,
+    groups: &[GroupState<'_>],
+    index: usize,
+    observed: &Observed,
+    waits_for: &mut Vec<Waiting>,
+) -> Vec<Step> {
+    let is_due = |name: &&InstanceName| {
+        observed.instances.get(*name).is_some_and(|seen| {
+            seen.placement.fenced && !seen.placement.terminating && seen.process != Process::Absent
+        })
+    };
+    let own = groups.get(index).into_iter();
+    let mut steps = Vec::new();
+    for name in own
+        .flat_map(|own| own.instances.iter().chain(&own.unwanted))
+        .filter(is_due)
+    {
+        match why_needed(fleet, groups, index, name, observed) {
+            Some(why) => waits_for.push(Waiting::new(format!("the stop of {name}"), why)),
+            None => steps.push(Step::Stop {
+                instance: name.clone(),
+            }),
+        }
+    }
+    steps
+}
+
+/// Returns why a fenced instance has to keep running for now.
+fn why_needed(
+    fleet: &Fleet,
+    groups: &[GroupState<'_>],
+    index: usize,
+    name: &InstanceName,
+    observed: &Observed,
+) -> Option<&'static str> {
+    let (own, seen) = (groups.get(index)?, observed.instances.get(name)?);
+    // A new operator asks before it takes an instance for unreachable.
+    if seen.ran_before && seen.answer.is_none() && seen.silent_ms < fleet.timing.startup_grace_ms {
+        return Some("it has not answered yet");
+    }
+    let (status, holder) = (seen.heard(&fleet.timing)?, &own.claim?.instance);
+    let of_holder = observed.heard(holder, &fleet.timing);
+    if fleet.maintenance.hibernate {
+        return (holder != name && of_holder.is_some()).then_some("its master stops first");
+    }
+    match &own.decision.state {
+        State::Serving { primary, .. } if primary == name => {
+            if own
+                .instances
+                .iter()
+                .all(|other| fleet.maintenance.stops(other))
+            {
+                departure(fleet, groups, index, observed).awaited()
+            } else {
+                Some("it hands over its role first")
+            }
+        }
+        State::Serving { epoch, .. } => {
+            let is_merged = of_holder
+                .is_some_and(|primary| has_merged(primary, status, own.spec.server_id, *epoch));
+            (is_writer(status.role) || !is_merged)
+                .then_some("its master has not merged its last writes yet")
+        }
+        State::Opening { .. } | State::Assembling { .. } | State::Suspect { .. } => {
+            Some("its slot may need its writes for a new master")
+        }
+        State::Lost { .. } => None,
+    }
+}

@@ -1,0 +1,118 @@
+//! Fences, hibernation, paused failover, and the pace of a rollout.
+
+use crate::fixture::plan_of;
+use crate::moves::{steps, target, world};
+
+const WELL: [&str; 4] = [""; 4];
+
+#[test]
+fn a_fenced_replica_is_stopped_and_neither_started_nor_promoted() {
+    let spec = "spec: {maintenance: {fenced: [dm-a-1]}}";
+    let plan = world(spec, WELL);
+    assert_eq!(steps(&plan), ["stop dm-a-1"]);
+    assert_eq!(target(&plan, "dm-ro"), "dm-b-1");
+
+    let plan = world(spec, ["", ", absent: true", "", ""]);
+    assert!(
+        plan.is_idle() && !plan.status.holds("Progressing"),
+        "{plan}"
+    );
+    assert_eq!(plan.status.member("dm-a-1").unwrap().role, "stopped");
+
+    let plan = world(spec, [", exited: 5", "", "", ""]);
+    assert!(plan.groups[0].claim.is_none(), "{plan}");
+}
+
+#[test]
+fn a_fenced_master_is_stopped_only_after_its_last_writes_are_merged() {
+    let spec = "spec: {maintenance: {fenced: [dm-a-0]}}";
+    assert_eq!(
+        steps(&world(spec, WELL)),
+        ["promote dm-a-1 epoch 2 collecting from dm-a-0"]
+    );
+    for (merged, is_stopped) in [(8, false), (9, true)] {
+        let plan = plan_of(&format!(
+            "
+{spec}
+claims: {{a: {{epoch: 2, instance: dm-a-1}}}}
+instances:
+  dm-a-0: {{role: replica, epoch: 2, follows: dm-a-1, holds: {{1: 9}}}}
+  dm-a-1: {{role: double_master, epoch: 2, holds: {{1: {merged}}}}}
+"
+        ));
+        assert_eq!(
+            steps(&plan).contains(&"stop dm-a-0".into()),
+            is_stopped,
+            "{plan}"
+        );
+    }
+}
+
+#[test]
+fn a_misspelled_fence_is_reported() {
+    let plan = world("spec: {maintenance: {fenced: [dm-a1]}}", WELL);
+    assert!(plan.is_idle() && plan.status.waits_for[0].contains("no instance dm-a1"));
+}
+
+#[test]
+fn hibernation_stops_the_masters_first_and_promotes_nobody() {
+    let (spec, gone) = ("spec: {maintenance: {hibernate: true}}", ", absent: true");
+    assert_eq!(steps(&world(spec, WELL)), ["stop dm-a-0", "stop dm-b-0"]);
+    assert_eq!(
+        steps(&world(spec, [gone, "", gone, ""])),
+        ["stop dm-a-1", "stop dm-b-1"]
+    );
+    let plan = world(spec, [gone; 4]);
+    assert!(
+        steps(&plan).is_empty() && plan.waits_for.is_empty(),
+        "{plan}"
+    );
+    assert_eq!(plan.status.condition("Ready").unwrap().reason, "Hibernated");
+}
+
+#[test]
+fn paused_failover_moves_rw_and_promotes_only_on_request() {
+    let (spec, killed) = (
+        "spec: {maintenance: {pauseFailover: true}}",
+        [", exited: 5", "", "", ""],
+    );
+    let plan = world(spec, killed);
+    assert_eq!(steps(&plan), ["start dm-a-0"]);
+    assert_eq!(target(&plan, "dm-rw"), "dm-b-0");
+    assert!(plan.status.holds("FailoverBlocked"));
+
+    let plan = world(
+        &format!("{spec}\nrequests: [{{kind: failover, text: a}}]"),
+        killed,
+    );
+    assert_eq!(steps(&plan)[0], "promote dm-a-1 epoch 2");
+}
+
+#[test]
+fn a_paced_rollout_waits_until_the_updated_instance_has_run_long_enough() {
+    let (spec, old) = (
+        "spec: {maintenance: {rolloutPauseSeconds: 30}}",
+        ", placement: {outdated: image}",
+    );
+    let plan = world(spec, [old, ", running: 29000", old, old]);
+    assert!(
+        plan.is_idle() && plan.status.waits_for[0].contains("dm-a-1 has not run for 30 s"),
+        "{plan}"
+    );
+    let plan = world(spec, [old, ", running: 31000", old, old]);
+    assert_eq!(steps(&plan), ["replace dm-b-1 (image)"]);
+}
+
+#[test]
+fn a_master_is_resized_without_a_switchover() {
+    let plan = world(
+        "",
+        [
+            ", placement: {outdated: resources, resizable: true}",
+            "",
+            "",
+            "",
+        ],
+    );
+    assert_eq!(steps(&plan), ["resize dm-a-0"]);
+}

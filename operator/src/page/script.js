@@ -1,0 +1,209 @@
+// Polls the API of page.rs and draws it. Texts become text nodes, never markup.
+
+const INTERVAL_MS = 500;
+const SVG_TAGS = ["svg", "path", "text", "polyline", "line", "rect"];
+const PHASES = {
+  detected: "Decided",
+  rw_switched: "-rw has a master",
+  claimed: "Epoch claimed",
+  promoted: "Promoted",
+  slot_switched: "Clients served",
+  repointed: "Replicas follow",
+  paired: "Masters linked",
+  tail_taken: "Last writes merged",
+  tail_lost: "Last writes lost",
+};
+
+const byId = (id) => document.getElementById(id);
+const sign = (isWell) => (isWell ? "✓" : "✕");
+const tone = (isWell) => ({ class: isWell ? "" : "bad" });
+const count = new Intl.NumberFormat("en", { notation: "compact" }).format;
+const answers = (member) => ["primary", "double_master", "replica", "waiting"].includes(member?.role);
+const flows = (state) => ["Active", "Lagging", "Syncing", "streaming", "full_resync"].includes(state);
+
+function bytes(number) {
+  const power = Math.min(4, Math.floor(Math.log2(number || 1) / 10));
+  return `${Number((number / 1024 ** power).toFixed(1))} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
+}
+
+function tag(name, attributes, ...children) {
+  const node = SVG_TAGS.includes(name)
+    ? document.createElementNS("http://www.w3.org/2000/svg", name)
+    : document.createElement(name);
+  for (const [key, value] of Object.entries(attributes)) node.setAttribute(key, value);
+  node.append(...children.flat(2).filter(Boolean));
+  return node;
+}
+
+// Changes only what differs, so that focus, selections and animations survive an update.
+function patch(parent, wanted) {
+  const nodes = [...wanted.childNodes];
+  while (parent.childNodes.length > nodes.length) parent.lastChild.remove();
+  nodes.forEach((node, index) => {
+    const old = parent.childNodes[index];
+    if (!old) return parent.append(node);
+    if (old.isEqualNode(node)) return;
+    if (!node.tagName || old.tagName !== node.tagName || old.id !== node.id) return old.replaceWith(node);
+    for (const key of old.getAttributeNames()) if (!node.hasAttribute(key)) old.removeAttribute(key);
+    for (const { name, value } of node.attributes) old.setAttribute(name, value);
+    patch(old, node);
+  });
+}
+
+const show = (id, ...children) => patch(byId(id), tag("div", {}, ...children));
+
+// The links that an instance receives over. It may not have noticed yet that a source is gone.
+function linksOf(member, status) {
+  const source = (link) => status.members.find((other) => other.name === link.source);
+  return (answers(member) ? member.links : []).map((link) => ({
+    ...link,
+    state: answers(source(link)) ? link.state : "no contact",
+  }));
+}
+
+function card(member, isMaster, status, faults) {
+  const role = isMaster ? "master" : member.role.replace(/primary|double_master/, "master, not in charge");
+  const link = ({ source, state, lagRecords }) =>
+    tag("small", tone(flows(state)), `← ${source}: `, state === "streaming" ? `lag ${count(lagRecords)}` : state.replace("_", " "));
+  const button = (fault) =>
+    tag("button", { value: `${member.name}/${fault.toLowerCase()}`, "aria-label": `${fault} ${member.name}` }, fault);
+  return tag("div", { id: member.name, class: `card ${answers(member) ? (isMaster ? "master" : "") : "down"}` },
+    tag("b", {}, member.name),
+    tag("p", tone(answers(member)), `${sign(answers(member))} ${role}`, member.node && ` on ${member.node}`),
+    tag("small", {}, member.reason),
+    tag("div", {}, linksOf(member, status).map(link)),
+    faults && tag("div", { class: "buttons" }, ["Kill", "Hang", "Cut"].map(button)));
+}
+
+function group({ name, state, epoch, primary }, status, faults) {
+  const members = status.members.filter((member) => member.slot === name);
+  const cards = (isMaster) =>
+    members.filter((member) => (member.name === primary) === isMaster).map((member) => card(member, isMaster, status, faults));
+  return tag("section", { class: "group" },
+    tag("h3", {}, `${name === "hub" ? "Hub" : `Site ${name}`} · ${state} · epoch ${epoch}`),
+    tag("div", {}, primary ? cards(true) : tag("div", { class: "card down bad" }, "✕ no master")),
+    tag("div", {}, cards(false)));
+}
+
+function remote({ name, state, reason, writer, lagRecords, lagSeconds }) {
+  return tag("section", { class: "group" },
+    tag("h3", {}, "Remote cluster"),
+    tag("div", { id: `remote/${name}`, class: flows(state) ? "card" : "card down" },
+      tag("b", {}, name),
+      tag("p", tone(flows(state)), `${sign(flows(state))} ${state}`),
+      tag("small", {}, `lag ${count(lagRecords)}, ${lagSeconds} s · writer: ${writer}`),
+      tag("small", {}, reason)));
+}
+
+// A line to the right for a replica, and an arc in the left margin between masters.
+function line({ source, receiver, state, lagRecords, both }) {
+  const [frame, from, to] = ["picture", source, receiver].map((id) => byId(id)?.getBoundingClientRect());
+  if (!from || !to) return [];
+  const [y1, y2] = [from, to].map((box) => box.top - frame.top + 36);
+  const x1 = (from.left < to.left ? from.right : from.left) - frame.left;
+  const x2 = (from.left > to.left ? to.right : to.left) - frame.left;
+  const reach = frame.width * (0.06 + (0.08 * Math.abs(y2 - y1)) / frame.height);
+  const bend = x1 === x2 ? x1 - reach : (x1 + x2) / 2;
+  const middle = { x: (x1 + x2 + 6 * bend) / 8, y: (y1 + y2) / 2 - 6 };
+  return [
+    tag("path", { d: `M${x1} ${y1}C${bend} ${y1} ${bend} ${y2} ${x2} ${y2}`, class: flows(state) ? (both ? "both" : "") : "bad" }),
+    tag("text", { ...middle, ...tone(flows(state)) }, flows(state) ? count(lagRecords) : "✕"),
+  ];
+}
+
+function topology(status, faults) {
+  const { gateway, remotes = [] } = status.duplication ?? {};
+  const groups = status.groups.filter((one) => one.serverId);
+  groups.sort((a, b) => (b.name === "hub") - (a.name === "hub"));
+  show("groups", groups.map((one) => group(one, status, faults)), remotes.map(remote));
+  // The two directions between masters share a line, which shows the worse of them.
+  const links = new Map();
+  for (const member of status.members) {
+    for (const link of linksOf(member, status)) {
+      const key = [link.source, member.name].sort().join();
+      const back = links.get(key);
+      const lagRecords = Math.max(link.lagRecords, back?.lagRecords ?? 0);
+      const state = back && !flows(back.state) ? back.state : link.state;
+      links.set(key, { source: link.source, receiver: member.name, state, lagRecords, both: Boolean(back) });
+    }
+  }
+  const abroad = remotes.map((one) => ({ ...one, source: gateway, receiver: `remote/${one.name}`, both: true }));
+  show("lines", [...links.values(), ...abroad].map(line));
+}
+
+function state({ conditions, waitsFor }) {
+  const ready = conditions.find((condition) => condition.type === "Ready");
+  const isReady = ready?.status === "True";
+  return [
+    tag("p", {}, tag("b", tone(isReady), isReady ? "✓ Ready. " : "✕ Not ready. "), ready?.message),
+    conditions.some((condition) => condition.reason === "FailoverPaused") && tag("p", tone(false), "✕ Failover is paused."),
+    tag("ul", {}, waitsFor.map((what) => tag("li", {}, `Waiting for ${what}`))),
+  ];
+}
+
+function curve([field, title, format], samples, failovers) {
+  const last = samples.at(-1);
+  const span = Math.max(60_000, last.at - samples[0].at);
+  const peak = Math.max(...samples.map((sample) => sample[field]));
+  const x = (at) => Math.min(100, 100 - (100 * (last.at - at)) / span);
+  const points = samples.map((sample) => `${x(sample.at)},${100 - (100 * sample[field]) / (peak || 1)}`);
+  const marks = failovers.map(({ at }) => x(at)).filter((at) => at >= 0);
+  return tag("figure", { id: field },
+    tag("figcaption", {}, tag("small", {}, title), tag("b", {}, format(last[field]))),
+    tag("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none", "aria-hidden": true },
+      tag("polyline", { points: points.join(" ") }),
+      marks.map((at) => tag("line", { x1: at, x2: at, y2: 100 }))),
+    tag("small", {}, `peak ${format(peak)} in ${Math.round(span / 60_000)} min`));
+}
+
+function failover({ at, text, phases }) {
+  const total = Math.max(1, ...phases.map(({ ms }) => ms));
+  const row = ({ phase, ms }) =>
+    tag("tr", {},
+      tag("th", {}, PHASES[phase] ?? phase),
+      tag("td", {}, tag("svg", { "aria-hidden": true }, tag("rect", { width: `${(100 * ms) / total}%`, height: "100%" }))),
+      tag("td", {}, `${ms} ms`));
+  return tag("article", {}, tag("small", {}, new Date(at).toLocaleString()), tag("p", {}, text), tag("table", {}, phases.map(row)));
+}
+
+async function call(path, options) {
+  const response = await fetch(`api/${path}`, { signal: AbortSignal.timeout(5000), ...options });
+  if (!response.ok) throw new Error(await response.text());
+  return response;
+}
+
+async function refresh() {
+  const { resources, faults } = await (await call("resources")).json();
+  const chosen = location.hash.slice(1) || resources[0]?.id;
+  show("resources", resources.sort((a, b) => a.ready - b.ready).map(({ id, ready }) =>
+    tag("a", { href: `#${id}`, "aria-current": id === chosen }, `${sign(ready)} ${id.replace("/", " ")}`)));
+  const isKnown = resources.some(({ id }) => id === chosen);
+  document.querySelector("main").hidden = !isKnown;
+  if (!isKnown) return `This operator does not manage ${chosen ?? "any resource"}. "kubectl tandem page" connects to the leading one.`;
+
+  const { status, failovers, samples } = await (await call(`resources/${chosen}`)).json();
+  const curves = [
+    ["writes", "Writes per second", count],
+    ["lag", "Largest lag, in records", count],
+    ["memory", "Memory, largest instance", bytes],
+    ["disk", "Disk, largest instance", bytes],
+  ];
+  topology(status, faults);
+  show("state", state(status));
+  show("services", status.services.map(({ name, address, targets }) =>
+    tag("li", {}, tag("b", {}, name), ` ${address} → ${targets.join(", ") || "✕ no target"}`)));
+  show("curves", samples.length && curves.map((one) => curve(one, samples, failovers)));
+  show("failovers", failovers.sort((a, b) => b.at - a.at).map(failover),
+    !failovers.length && `None so far.${faults ? " Press Kill on a master to see one." : ""}`);
+}
+
+byId("groups").addEventListener("click", async ({ target }) => {
+  if (target.tagName !== "BUTTON") return;
+  const answer = call(`faults/${target.value}`, { method: "POST", headers: { "x-tandem-page": "1" } });
+  show("notice", await answer.then((response) => response.text(), (error) => `✕ ${error.message}`));
+});
+
+for (;;) {
+  if (!document.hidden) show("problem", await refresh().catch((error) => `✕ This picture is out of date: ${error.message}`));
+  await new Promise((resolve) => setTimeout(resolve, INTERVAL_MS));
+}
