@@ -17,8 +17,13 @@ const LIMIT: Duration = Duration::from_mins(3);
 impl Stage {
     /// Keeps new pods off a node, or lets them on it again.
     pub fn cordon(&self, node: &str, is_cordoned: bool) -> Result<()> {
+        self.change_node(node, &json!({"unschedulable": is_cordoned}))
+    }
+
+    /// Merges a change into the specification of a node.
+    pub fn change_node(&self, node: &str, spec: &serde_json::Value) -> Result<()> {
         let nodes: Api<Node> = Api::all(self.cluster().client());
-        let change = json!({"spec": {"unschedulable": is_cordoned}});
+        let change = json!({"spec": spec});
         let (parameters, patch) = (PatchParams::default(), Patch::Merge(&change));
         self.cluster().run(nodes.patch(node, &parameters, &patch))?;
         Ok(())

@@ -16,7 +16,8 @@ use crate::story::binary;
 const LINE_WAIT: Duration = Duration::from_millis(500);
 
 impl Stage {
-    fn plugin(&self, words: &[&str]) -> Result<Command> {
+    /// Returns its command line.
+    pub fn plugin(&self, words: &[&str]) -> Result<Command> {
         let mut command = Command::new(binary::path()?);
         command
             .arg0("kubectl-tandem")

@@ -62,6 +62,9 @@ fn the_catalogue_says_how_loud_each_event_is() {
 
 /// Fields that Kubernetes documents: what is below them is not ours.
 const FOREIGN: &[&str] = &[
+    ".extras.env",
+    ".extras.sidecars",
+    ".extras.volumes",
     ".scheduling.affinity",
     ".scheduling.topologySpread",
     ".scheduling.tolerations",

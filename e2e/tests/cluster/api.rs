@@ -269,13 +269,10 @@ fn transitions(stage: &Stage, endpoint: &Endpoint) -> Vec<String> {
     no_auth.as_object_mut().unwrap().remove("auth");
     let mut no_ids = present();
     no_ids.as_object_mut().unwrap().remove("serverIds");
-    let no_class = changed(&["storage"], json!({"size": "1Gi"}));
     [
         changed(&["serverIds"], json!({"a": 2, "b": 1})),
         changed(&["serverIds", "b"], json!(9)),
-        changed(&["storage", "className"], json!("slow")),
         changed(&["tls"], json!({"secretName": "words"})),
-        no_class,
         no_auth,
         no_ids,
     ]

@@ -19,6 +19,7 @@ mod hub;
 mod image;
 mod late;
 mod lose;
+mod maintenance;
 mod measure;
 mod memory;
 mod nodes;

@@ -2,10 +2,13 @@
 
 #![expect(clippy::unwrap_used, reason = "an error fails the story")]
 
+mod disk;
 mod duplication;
 mod hang;
 mod hub;
 mod kill;
+mod lagging;
+mod maintenance;
 mod manifest;
 mod outage;
 mod repair;

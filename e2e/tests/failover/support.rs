@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use tandem_e2e::client::wait_for;
+use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::local::{Member, Report, send};
-use tandem_e2e::story::{Ledger, Local, Story, wait_until_equal};
+use tandem_e2e::story::{Ledger, Local, Story, Writers, wait_until_equal};
 
 /// How long a group may take to be whole again.
 pub(crate) const HEAL_TIMEOUT: Duration = Duration::from_mins(1);
@@ -130,6 +131,27 @@ pub(crate) fn nothing_is_lost(story: &Story, local: &Local, ledger: &Ledger) {
         instances.len(),
         took.as_millis()
     ));
+}
+
+/// A light load on these Services.
+pub(crate) fn light_load(local: &Local, suffixes: &[&str]) -> Writers {
+    let services: Vec<_> = suffixes
+        .iter()
+        .map(|suffix| local.service(suffix).unwrap())
+        .collect();
+    let pace = Pace {
+        pause: Duration::from_millis(2),
+        ..Pace::default()
+    };
+    let writers = Writers::start("light", &services, 1, pace);
+    writers.wait_for_more(200).unwrap();
+    writers
+}
+
+/// Cuts an instance off from the others, or ends that.
+pub(crate) fn set_cut(member: &Member, is_cut: bool) {
+    let words = ["DEBUG", "CUT-LINKS", if is_cut { "600000" } else { "0" }];
+    member.instance().unwrap().ask::<()>(&words).unwrap();
 }
 
 /// Kills an instance for good, as far as its data goes: the data are away before it starts again.

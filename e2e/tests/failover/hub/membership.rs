@@ -4,10 +4,11 @@ use tandem_e2e::client::wait_for;
 use tandem_e2e::process::ScratchDirectory;
 use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::load::Load;
+use tandem_e2e::story::local::Report;
 use tandem_e2e::story::{Ledger, Local, Story, Writers};
 
 use super::{MEMBERS, cluster, manifest, of_group};
-use crate::support::{HEAL_TIMEOUT, nothing_is_lost};
+use crate::support::{HEAL_TIMEOUT, nothing_is_lost, set_cut};
 
 /// Writers that do not notice the restart of the runtime: they connect to the masters themselves.
 fn writers(local: &Local, name: &str, members: &[&str]) -> Writers {
@@ -95,4 +96,48 @@ fn a_removed_member_hands_its_writes_over() {
         })
         .unwrap();
     nothing_is_lost(&story, &local, &Ledger::default());
+}
+
+#[test]
+fn the_hub_grows_and_shrinks_while_members_write() {
+    let story = Story::begin("a hub of 3, 5, 1 and 3 instances");
+    let (mut local, directory) = (cluster(), ScratchDirectory::new(None).unwrap());
+    let writers = writers(&local, "sizes", &MEMBERS);
+    for count in [5, 1, 3] {
+        let file = manifest(
+            &directory,
+            &MEMBERS,
+            &format!("  hub: {{instances: {count}}}\n"),
+        );
+        local.change_manifest(&file).unwrap();
+        let is_done =
+            |report: &Report| report.is("Ready") && of_group(report, "hub").len() == count;
+        local
+            .wait_until("the new size", HEAL_TIMEOUT, is_done)
+            .unwrap();
+        writers.wait_for_more(500).unwrap();
+    }
+    nothing_is_lost(&story, &local, &writers.finish().unwrap());
+}
+
+#[test]
+fn a_member_is_replaced_while_another_is_cut_off() {
+    let story = Story::begin("membership during a cut");
+    let (mut local, directory) = (cluster(), ScratchDirectory::new(None).unwrap());
+    let writers = writers(&local, "cut", &MEMBERS);
+    writers.wait_for_more(500).unwrap();
+    let away = local.report().unwrap().primary("tj").unwrap().clone();
+    set_cut(&away, true);
+    local
+        .change_manifest(&manifest(&directory, &["bj", "tj", "gz"], ""))
+        .unwrap();
+    let is_done = |report: &Report| {
+        of_group(report, "sh").is_empty()
+            && report.group("gz").is_ok_and(|new| new.state == "Active")
+    };
+    local
+        .wait_until("gz in place of sh", HEAL_TIMEOUT, is_done)
+        .unwrap();
+    set_cut(&away, false);
+    nothing_is_lost(&story, &local, &writers.finish().unwrap());
 }

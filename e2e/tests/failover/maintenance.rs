@@ -1,0 +1,98 @@
+//! Edits of `spec.maintenance` while clients write.
+
+use rustix::process::Signal;
+use tandem_e2e::process::ScratchDirectory;
+use tandem_e2e::story::local::Report;
+use tandem_e2e::story::{Local, Story, wait_until_equal};
+
+use super::support::{HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, nothing_is_lost, writer};
+
+/// Starts a resource, and returns a function that replaces its `spec.maintenance`.
+fn start(kind: &'static str, spec: &'static str) -> (Local, impl Fn(&str)) {
+    let directory = ScratchDirectory::new(None).unwrap();
+    let file = directory.path().join("dm.yaml");
+    let edit = move |maintenance: &str| {
+        let head = format!("apiVersion: tandem.dev/v1alpha1\nkind: {kind}\nmetadata: {{name: dm}}");
+        let text = format!("{head}\nspec: {{{spec}, maintenance: {{{maintenance}}}}}\n");
+        std::fs::write(directory.path().join("dm.yaml"), text).unwrap();
+    };
+    edit("");
+    (Local::start_file(&file, TIMEOUT_FACTOR).unwrap(), edit)
+}
+
+fn wait_for_reason(local: &Local, reason: &str) {
+    let has_it = |report: &Report| report.conditions.iter().any(|one| one.reason == reason);
+    local.wait_until(reason, HEAL_TIMEOUT, has_it).unwrap();
+}
+
+#[test]
+fn a_fenced_master_leaves_all_its_writes_behind_and_returns_as_a_replica() {
+    let story = Story::begin("fence, kill, unfence");
+    let (local, edit) = start("DoubleMaster", "replicasPerMaster: 1");
+    let (writers, old) = (light_load(&local, &["a", "b"]), writer(&local));
+    edit(&format!("fenced: [{}]", old.name));
+    let is_stopped = |report: &Report| report.member(&old.name).unwrap().role == "stopped";
+    let report = local
+        .wait_until("a stopped instance", HEAL_TIMEOUT, is_stopped)
+        .unwrap();
+
+    let new = report.master(&old.slot).unwrap();
+    local.signal(&new.name, Signal::KILL).unwrap();
+    let is_back = |report: &Report| {
+        report
+            .master(&old.slot)
+            .is_ok_and(|one| one.epoch > new.epoch)
+    };
+    assert!(is_stopped(
+        &local
+            .wait_until("a restarted master", HEAL_TIMEOUT, is_back)
+            .unwrap()
+    ));
+    let (ledger, mut others) = (writers.finish().unwrap(), local.instances().unwrap());
+    others.retain(|one| *one != old.instance().unwrap());
+    wait_until_equal(&others, HEAL_TIMEOUT).unwrap();
+    ledger.check_all(&others).unwrap();
+
+    edit("");
+    nothing_is_lost(&story, &local, &ledger);
+    assert_eq!(
+        local.report().unwrap().member(&old.name).unwrap().role,
+        "replica"
+    );
+}
+
+#[test]
+fn a_hub_cluster_hibernates_under_load_and_resumes_without_a_full_resync() {
+    let story = Story::begin("hibernation");
+    let (local, edit) = start("HubCluster", "members: [{name: a}, {name: b}]");
+    let writers = light_load(&local, &["a", "b"]);
+    edit("hibernate: true");
+    wait_for_reason(&local, "Hibernated");
+    assert!(local.server_processes().is_empty());
+    edit("");
+    writers.wait_for_more(200).unwrap();
+    nothing_is_lost(&story, &local, &writers.finish().unwrap());
+    for instance in local.instances().unwrap() {
+        assert_eq!(instance.resyncs().unwrap().0, 0);
+    }
+}
+
+#[test]
+fn with_failover_paused_a_killed_master_gets_its_role_back() {
+    let story = Story::begin("paused failover");
+    let (local, edit) = start("DoubleMaster", "replicasPerMaster: 1");
+    edit("pauseFailover: true");
+    wait_for_reason(&local, "FailoverPaused");
+    let (writers, old) = (light_load(&local, &["rw"]), writer(&local));
+    local.signal(&old.name, Signal::KILL).unwrap();
+    let is_served = |report: &Report| {
+        report
+            .master(&old.slot)
+            .is_ok_and(|one| one.epoch > old.epoch)
+    };
+    let report = local
+        .wait_until("a master", HEAL_TIMEOUT, is_served)
+        .unwrap();
+    assert_eq!(report.master(&old.slot).unwrap().name, old.name);
+    nothing_is_lost(&story, &local, &writers.finish().unwrap());
+}
