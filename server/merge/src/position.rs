@@ -60,6 +60,17 @@ impl Step {
         put_varint(out, self.index);
     }
 
+    fn write_to_record(&self, origins: &Origins, out: &mut Vec<u8>) {
+        put_varint(out, zigzag(self.number));
+        put_varint(out, self.index);
+        if self.dot.sequence == DRAFTED {
+            put_varint(out, 0);
+        } else {
+            put_varint(out, self.dot.sequence);
+            origins.named(self.dot.origin).encode(out);
+        }
+    }
+
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let number = take_number(reader)?;
         let origin = OriginIndex(reader.varint32("origin")?);
@@ -182,9 +193,9 @@ impl Inserter<'_> {
         let (left, right) = match (left, right, side) {
             (Some(left), Some(right), _) => (left, right),
             (None, end @ Some(_), _) | (None, end, Side::Left) => {
-                return Ok(self.beyond(end, Side::Left));
+                return Ok(write(&[self.beyond(end, Side::Left)]));
             }
-            (end, None, _) => return Ok(self.beyond(end, Side::Right)),
+            (end, None, _) => return Ok(write(&[self.beyond(end, Side::Right)])),
         };
         let (left, right): (Path, Path) = (steps(left).collect(), steps(right).collect());
         let is_before = |one: &Path, other: &Path| {
@@ -209,8 +220,16 @@ impl Inserter<'_> {
         Ok(write(&path))
     }
 
+    /// Returns the position of a pushed element as a record has it.
+    pub(crate) fn pushed(&self, end: Option<&[u8]>, side: Side) -> Vec<u8> {
+        let mut out = Vec::with_capacity(16);
+        self.beyond(end, side)
+            .write_to_record(self.origins, &mut out);
+        out
+    }
+
     /// Returns a position beyond the element at an end. A single step is always enough.
-    pub(crate) fn beyond(&self, end: Option<&[u8]>, side: Side) -> Vec<u8> {
+    fn beyond(&self, end: Option<&[u8]>, side: Side) -> Step {
         let way = if side == Side::Left { -1 } else { 1 };
         let first = end.and_then(|end| steps(end).next());
         let number = match first.filter(|step| step.number.signum() == way) {
@@ -218,7 +237,7 @@ impl Inserter<'_> {
             Some(step) => step.number.saturating_add(way),
             None => way,
         };
-        write(&[self.step(number)])
+        self.step(number)
     }
 
     fn step(&self, number: i64) -> Step {
@@ -266,14 +285,7 @@ impl Inserter<'_> {
 pub(crate) fn to_record(position: &[u8], origins: &Origins, out: &mut Vec<u8>) {
     out.reserve(32);
     for step in steps(position) {
-        put_varint(out, zigzag(step.number));
-        put_varint(out, step.index);
-        if step.dot.sequence == DRAFTED {
-            put_varint(out, 0);
-        } else {
-            put_varint(out, step.dot.sequence);
-            origins.named(step.dot.origin).encode(out);
-        }
+        step.write_to_record(origins, out);
     }
 }
 

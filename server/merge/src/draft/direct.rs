@@ -198,9 +198,7 @@ pub fn push(
         index: 0,
         origins,
     };
-    let position = inserter.beyond(end.map(|row| row.name), side);
-    let mut name = Vec::new();
-    position::to_record(&position, origins, &mut name);
+    let name = inserter.pushed(end.map(|row| row.name), side);
     site.put(None, CellId::Element(Kind::List, &name), value, out);
     Some(left.map_or(0, |object| object.count_after(Kind::List, hide)) + 1)
 }

@@ -170,11 +170,6 @@ impl Rows {
             .map_err(|index| before + index)
     }
 
-    /// The element at an index.
-    pub(crate) fn at(&self, index: usize) -> Option<Row<'_>> {
-        self.iter_range(index..index.saturating_add(1)).next()
-    }
-
     /// How many elements from the first one on satisfy what holds for none behind them.
     pub(crate) fn partition_point(&self, mut before: impl FnMut(Row<'_>) -> bool) -> usize {
         let (mut node, mut count, mut len) = (&self.root, 0, self.len);

@@ -49,6 +49,12 @@ impl Rows {
         }
     }
 
+    /// Returns the element at an index.
+    pub(crate) fn at(&self, index: usize) -> Option<Row<'_>> {
+        let run = (index < self.len).then(|| self.run(index))?;
+        run.row(index).map(|row| self.dotted(row))
+    }
+
     /// The leaf that holds an index.
     fn run(&self, index: usize) -> Run<'_> {
         let (mut node, mut first, mut end) = (&self.root, 0, self.len);
