@@ -234,6 +234,44 @@ fn a_collection_on_disk_is_what_it_would_be_in_memory() {
 }
 
 #[test]
+fn a_dense_leaf_reaches_the_disk_in_the_ordinary_form() {
+    let origins = World::new(Kind::List).origins;
+    let mut objects = Objects::new();
+    for count in 1..=70 {
+        let mut draft = Draft::new(&objects, &origins, Some(OriginIndex(0)), NOW);
+        draft.push(KEY, Side::Right, b"value");
+        let mut effects = EffectWriter::default();
+        draft.finish(&mut effects);
+        apply(&mut objects, effects.bytes(), count, &origins);
+        let mut object = objects[KEY].clone();
+        if count == 50 {
+            assert!(object.heap_bytes() < 50 * 11, "{}", object.heap_bytes());
+        }
+        // With a second type, even a single leaf is stored as it is.
+        let put = Effect::Put {
+            key: KEY,
+            cell: tandem_merge::CellId::Element(Kind::Set, b"member"),
+            value: &[],
+            watermarks: Watermarks::default(),
+        };
+        let dot = Dot {
+            origin: OriginIndex(0),
+            sequence: 100,
+        };
+        object
+            .apply(&put, dot, 100, Context::Everything, &origins)
+            .unwrap();
+        let (mut state, mut ids) = (Vec::new(), (1..).filter_map(PageId::new));
+        let new = object.encode_paged(&mut state, &mut || ids.next().unwrap());
+        assert!(new.iter().all(|page| tandem_merge::is_leaf(page.bytes())));
+        let pages =
+            Pages::new(move |id| Some(new.iter().find(|page| page.id == id)?.bytes().into()));
+        let loaded = Object::load(KEY, &state, &pages).unwrap();
+        assert_eq!(loaded.fingerprint(), object.fingerprint());
+    }
+}
+
+#[test]
 fn a_removal_that_looks_at_each_element_does_not_need_memory_for_all() {
     let mut world = World::new(Kind::Hash);
     let mut random = Random::new(7);

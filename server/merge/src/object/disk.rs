@@ -25,13 +25,15 @@ pub struct NewPage {
     /// The page's name.
     pub id: PageId,
     leaf: Arc<[u8]>,
+    /// The leaf in the format of the disk, if it has another one in memory.
+    converted: Option<Arc<[u8]>>,
     place: (Kind, Tree),
 }
 
 impl NewPage {
     /// Returns the content of the page.
     pub fn bytes(&self) -> &[u8] {
-        Leaf::new(&self.leaf).used()
+        Leaf::new(self.converted.as_ref().unwrap_or(&self.leaf)).used()
     }
 
     /// Whether a collection still has this leaf.
@@ -103,6 +105,7 @@ impl Object {
                 pages.push(NewPage {
                     id,
                     leaf: Arc::clone(leaf),
+                    converted: Leaf::new(leaf).without_slots(),
                     place: (table.kind, tree),
                 });
                 id

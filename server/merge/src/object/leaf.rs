@@ -6,8 +6,9 @@
 //!           | [dot and stamp, as differences from the base] | name | value | [cell]
 //! ```
 //! An element that was written by the same record as the base needs no dot. A leaf that is a whole collection has
-//! no keys: they are computed when needed.
+//! no keys: they are computed when needed. A small collection may use the denser form of [`slots`].
 
+mod slots;
 mod splice;
 
 pub(crate) use splice::Splice;
@@ -17,6 +18,7 @@ use super::order::{Order, Target};
 use super::written::{UNWRITTEN, WRITTEN_BYTES, Written, set_written, u32_at, u64_at, written_at};
 use crate::codec::{take_varint, unzigzag, zigzag};
 use crate::origin::OriginIndex;
+use slots::Slots;
 use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
@@ -34,6 +36,7 @@ const HEAD: usize = 2 + WRITTEN_BYTES;
 const FETCHED_LINES: usize = 12;
 const KEYED: u8 = 1;
 const WIDE: u8 = 2;
+const SLOTTED: u8 = 4;
 
 /// Written by the base's record.
 const SAME: u8 = 0;
@@ -172,6 +175,11 @@ impl Encoded<'_> {
     }
 
     #[inline]
+    fn size(&self) -> usize {
+        self.parts().iter().map(|part| part.len()).sum()
+    }
+
+    #[inline]
     fn parts(&self) -> [&[u8]; 4] {
         let [name, value, cell] = self.rest;
         [&self.head[..self.head_len], name, value, cell]
@@ -183,7 +191,7 @@ impl Encoded<'_> {
 pub(crate) struct Leaf<'a> {
     bytes: &'a [u8],
     len: usize,
-    /// Where the ends of the elements are listed, and how many bytes each takes.
+    /// Where the ends of the elements are listed, and how many bytes each takes: none with slots.
     ends: usize,
     width: usize,
 }
@@ -201,8 +209,17 @@ impl<'a> Leaf<'a> {
             bytes,
             len,
             ends: HEAD + keys,
-            width: if flags & WIDE == 0 { 2 } else { 4 },
+            width: match flags & (WIDE | SLOTTED) {
+                0 => 2,
+                WIDE => 4,
+                _ => 0,
+            },
         }
+    }
+
+    #[inline]
+    fn slots(self) -> Option<Slots<'a>> {
+        (self.width == 0).then_some(Slots(self.bytes))
     }
 
     /// Whether these bytes have the form of a leaf with elements. The elements themselves are not checked: the code
@@ -235,6 +252,9 @@ impl<'a> Leaf<'a> {
     /// Returns the write to which the dots of the elements are relative.
     #[inline]
     pub(crate) fn base(self) -> Written {
+        if let Some(slots) = self.slots() {
+            return slots.base();
+        }
         written_at(self.bytes, 2)
     }
 
@@ -261,6 +281,9 @@ impl<'a> Leaf<'a> {
     /// The place of these elements in the bytes.
     #[inline]
     fn place(self, rows: Range<usize>) -> Range<usize> {
+        if let Some(slots) = self.slots() {
+            return slots.place(rows);
+        }
         let first = self.ends + self.width * self.len;
         let start = |index: usize| match index {
             0 => first,
@@ -271,12 +294,18 @@ impl<'a> Leaf<'a> {
 
     #[inline]
     pub(crate) fn row(self, index: usize) -> Row<'a> {
+        if let Some(slots) = self.slots() {
+            return slots.row(index);
+        }
         Row::read(&self.bytes[self.place(index..index + 1)], self.base())
     }
 
     /// Returns the name of an element. Mostly it is found from the end, without decoding the dot.
     #[inline]
     pub(crate) fn name(self, index: usize) -> &'a [u8] {
+        if let Some(slots) = self.slots() {
+            return slots.parts(index)[1];
+        }
         let bytes = &self.bytes[self.place(index..index + 1)];
         let length = usize::from(bytes[0]) & SHORT_NAME;
         if length == SHORT_NAME || bytes[0] >> 6 == FULL {
@@ -352,6 +381,9 @@ impl<'a> Leaf<'a> {
     /// Splits a leaf in two of about the same size. A queue that has changed in its second half is split
     /// there, so that full leaves stay behind as it grows.
     pub(crate) fn split(self, changed: usize, order: Order<'_>) -> (Arc<[u8]>, Arc<[u8]>) {
+        if let Some(ordinary) = self.without_slots() {
+            return Leaf::new(&ordinary).split(changed, order);
+        }
         let bytes = self.place(0..self.len).len();
         let middle = (1..self.len).find(|index| self.end(*index) > bytes / 2);
         let middle = middle.unwrap_or(self.len - 1);

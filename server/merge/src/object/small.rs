@@ -1,11 +1,12 @@
 //! A small hash, set, sorted set or list in one allocation.
 //!
 //! ```text
-//! 255 | store flags u8 | kind and flags u8 | key length u8 | newest stamp u64 | key
-//!     | [type: dot, stamp] | [ttl: dot, stamp, deadline u64] | leaf
+//! 255 | store flags u8 | kind and flags u8 | key length u8 | key
+//!     | [type: dot, stamp] | [ttl: dot, stamp, deadline u64] | [newest stamp u64] | leaf
 //! ```
-//! The dot of the type is left out if it is the base of the leaf. There is at least one element, and
-//! no contribution. Changes other than those of [`apply`] go through a `General`.
+//! The dot of the type and the newest stamp are left out if they equal the base of the leaf. There is at least one
+//! element, and no contribution.
+//! Changes other than those of [`apply`] go through a `General`.
 
 use super::general::{General, Source, TtlDot, TypeDot};
 use super::leaf::{BYTES_MAX, Content, Leaf, ROWS_MAX, Row, Splice};
@@ -21,8 +22,9 @@ const MARK: u8 = u8::MAX;
 const KIND_MASK: u8 = 15;
 const TYPE_DOT: u8 = 16;
 const HAS_TTL: u8 = 32;
-const NEWEST_AT: usize = 4;
-const KEY_AT: usize = 12;
+const HAS_NEWEST: u8 = 64;
+const KEY_AT: usize = 4;
+const STAMP_BYTES: usize = 8;
 const TTL_BYTES: usize = WRITTEN_BYTES + 8;
 
 /// Whether a leaf of `len` elements and `size` bytes is kept in this form.
@@ -63,12 +65,16 @@ impl<'a> Small<'a> {
         if born.kind != table.kind || !fits(table.kind, leaf.len(), leaf.used().len()) {
             return None;
         }
+        let slots = leaf.to_slots();
+        let leaf = slots.as_deref().map_or(leaf, Leaf::new);
+        let has_newest = table.newest() != leaf.base().1;
         let has_dot = (born.dot, born.stamp) != leaf.base();
-        let flags = if has_dot { TYPE_DOT } else { 0 } | if ttl.is_empty() { 0 } else { HAS_TTL };
+        let flags = if has_dot { TYPE_DOT } else { 0 }
+            | if ttl.is_empty() { 0 } else { HAS_TTL }
+            | if has_newest { HAS_NEWEST } else { 0 };
         let head = [MARK, *store_flags, table.kind as u8 | flags, key_len];
         let mut out = Vec::with_capacity(Small(&head).leaf_at() + leaf.used().len());
         out.extend_from_slice(&head);
-        out.extend_from_slice(&table.newest().to_le_bytes());
         out.extend_from_slice(key);
         if has_dot {
             put_written(&mut out, born.dot, born.stamp);
@@ -76,6 +82,9 @@ impl<'a> Small<'a> {
         if let Some(ttl) = ttl.first() {
             put_written(&mut out, ttl.dot, ttl.stamp);
             out.extend_from_slice(&ttl.deadline.to_le_bytes());
+        }
+        if has_newest {
+            out.extend_from_slice(&table.newest().to_le_bytes());
         }
         out.extend_from_slice(leaf.used());
         Some(out.into_boxed_slice())
@@ -106,6 +115,11 @@ impl<'a> Small<'a> {
 
     #[inline]
     fn leaf_at(self) -> usize {
+        self.newest_at() + STAMP_BYTES * usize::from(self.0[2] & HAS_NEWEST != 0)
+    }
+
+    #[inline]
+    fn newest_at(self) -> usize {
         self.ttl_at()
             + if self.0[2] & HAS_TTL == 0 {
                 0
@@ -126,7 +140,11 @@ impl<'a> Small<'a> {
 
     /// No element is stamped later.
     pub(crate) fn newest(self) -> Stamp {
-        u64_at(self.0, NEWEST_AT)
+        if self.0[2] & HAS_NEWEST == 0 {
+            self.leaf().base().1
+        } else {
+            u64_at(self.0, self.newest_at())
+        }
     }
 
     pub(crate) fn born(self) -> TypeDot {
@@ -229,7 +247,9 @@ pub(crate) fn apply(
         value,
         content,
     });
-    let splice = Splice::new(leaf, range, row.as_ref().map(|row| (target.key, row)));
+    let splice = Splice::new(leaf, range, row.as_ref().map(|row| (target.key, row)))?;
+    // A growing collection is converted at few sizes only, because an attempt reads all elements.
+    let tries_slots = splice.len > leaf.len() && splice.len.is_power_of_two();
     if !fits(kind, splice.len, splice.size) {
         return None;
     }
@@ -240,9 +260,22 @@ pub(crate) fn apply(
     }
     splice.apply(&mut changed[leaf_at..]);
     changed.truncate(size);
-    if value.is_some() {
-        changed[NEWEST_AT..KEY_AT].copy_from_slice(&newest.max(from.stamp).to_le_bytes());
+    if tries_slots && let Some(slots) = Leaf::new(&changed[leaf_at..]).to_slots() {
+        changed = [&changed[..leaf_at], &slots].concat();
+    }
+    if value.is_some() && from.stamp > newest {
+        set_newest(&mut changed, from.stamp);
     }
     *bytes = changed.into_boxed_slice();
     Some(())
+}
+
+fn set_newest(bytes: &mut Vec<u8>, stamp: Stamp) {
+    let (at, stamp) = (Small(bytes).newest_at(), stamp.to_le_bytes());
+    if bytes[2] & HAS_NEWEST == 0 {
+        bytes[2] |= HAS_NEWEST;
+        *bytes = [&bytes[..at], &stamp, &bytes[at..]].concat();
+    } else {
+        bytes[at..at + STAMP_BYTES].copy_from_slice(&stamp);
+    }
 }

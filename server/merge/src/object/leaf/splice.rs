@@ -21,26 +21,54 @@ pub(crate) struct Splice<'r> {
 
 impl<'r> Splice<'r> {
     /// Plans to put an element with its key, or nothing, in place of at most one other.
+    /// Returns `None` if the leaf has slots and the element does not fit them.
     #[inline]
-    pub(crate) fn new(leaf: Leaf<'_>, range: Range<usize>, new: Option<(u64, &Row<'r>)>) -> Self {
-        let new = new.map(|(key, row)| (key, row.encode(leaf.base())));
-        let added = new.as_ref().map_or(0, |(_, row)| {
-            row.parts().iter().map(|part| part.len()).sum()
-        });
+    pub(crate) fn new(
+        leaf: Leaf<'_>,
+        range: Range<usize>,
+        new: Option<(u64, &Row<'r>)>,
+    ) -> Option<Self> {
+        let new = match (new, leaf.slots()) {
+            (Some((key, row)), Some(slots)) => Some((key, slots.encode(row)?)),
+            (new, _) => new.map(|(key, row)| (key, row.encode(leaf.base()))),
+        };
+        let added = new.as_ref().map_or(0, |(_, row)| row.size());
         let len = leaf.len - range.len() + usize::from(new.is_some());
-        let kept = leaf.place(0..leaf.len).len() - leaf.place(range.clone()).len();
-        let size = HEAD + (key_width(leaf.bytes) + leaf.width) * len + kept + added;
-        Self {
+        let listed = key_width(leaf.bytes) + leaf.width;
+        let kept = leaf.used().len() - listed * leaf.len - leaf.place(range.clone()).len();
+        let size = kept + listed * len + added;
+        Some(Self {
             range,
             new,
             added,
             len,
             size,
-        }
+        })
     }
 
     /// Changes the leaf, which must have room for [`size`](Self::size) bytes.
     pub(crate) fn apply(&self, bytes: &mut [u8]) {
+        let old = Leaf::new(bytes);
+        let mut at = if old.slots().is_some() {
+            let (removed, end) = (old.place(self.range.clone()), old.used().len());
+            bytes.copy_within(removed.end..end, removed.start + self.added);
+            removed.start
+        } else {
+            self.make_room(bytes)
+        };
+        bytes[1] = self.len as u8;
+        let Some((_, row)) = &self.new else { return };
+        for part in row.parts() {
+            if !part.is_empty() {
+                bytes[at..at + part.len()].copy_from_slice(part);
+                at += part.len();
+            }
+        }
+    }
+
+    /// Moves the elements of an ordinary leaf and updates its keys and ends. Returns the offset for the new element.
+    #[inline]
+    fn make_room(&self, bytes: &mut [u8]) -> usize {
         let (old, range, keys) = (Leaf::new(bytes), &self.range, key_width(bytes));
         let (width, removed) = (old.width, old.place(range.clone()));
         let left = old.place(0..range.start).len();
@@ -67,7 +95,6 @@ impl<'r> Splice<'r> {
                 bytes.copy_within(from, to);
             }
         }
-        bytes[1] = self.len as u8;
         let growth = self.added.wrapping_sub(removed.len());
         let later_ends = &mut bytes[ends + width * behind..first];
         if width == 2 {
@@ -81,21 +108,16 @@ impl<'r> Splice<'r> {
                 set_end(end, (u32_at(end, 0) as usize).wrapping_add(growth));
             }
         }
-        let Some((key, row)) = &self.new else { return };
-        if keys > 0 {
-            bytes[HEAD + keys * range.start..][..8].copy_from_slice(&key.to_le_bytes());
-        }
-        set_end(
-            &mut bytes[ends + width * range.start..][..width],
-            left + self.added,
-        );
-        let mut at = first + left;
-        for part in row.parts() {
-            if !part.is_empty() {
-                bytes[at..at + part.len()].copy_from_slice(part);
-                at += part.len();
+        if let Some((key, _)) = &self.new {
+            if keys > 0 {
+                bytes[HEAD + keys * range.start..][..8].copy_from_slice(&key.to_le_bytes());
             }
+            set_end(
+                &mut bytes[ends + width * range.start..][..width],
+                left + self.added,
+            );
         }
+        first + left
     }
 }
 
@@ -121,7 +143,10 @@ impl Leaf<'_> {
         new: Option<&Row<'_>>,
     ) {
         let old = Leaf::new(leaf);
-        let splice = Splice::new(old, range.clone(), new.map(|row| (target.key, row)));
+        let Some(splice) = Splice::new(old, range.clone(), new.map(|row| (target.key, row))) else {
+            *leaf = old.without_slots().expect("only slots reject an element");
+            return Self::splice(leaf, range, target, new);
+        };
         if let Some(row) = new
             && old.width == 2
             && splice.size > usize::from(u16::MAX)

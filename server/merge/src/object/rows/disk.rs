@@ -86,7 +86,8 @@ impl Rows {
         });
         put_varint(out, count);
         if count == 0 {
-            put_prefixed(out, Leaf::new(self.root.bytes(None)).used());
+            let leaf = Leaf::new(self.root.bytes(None));
+            put_prefixed(out, leaf.without_slots().as_deref().unwrap_or(leaf.used()));
         }
         out.append(&mut list);
     }
