@@ -29,10 +29,11 @@ pub fn run(settings: &Settings, table: &mut Table) {
 }
 
 fn measure(settings: &Settings, kind: Kind) -> Result<Vec<f64>> {
-    // Both keep about 64 MB of log.
+    // Both keep about 64 MB of log. Only a checkpoint lets Tandem purge its log, and without a size limit
+    // this run can end before the first one.
     let bound = match kind {
         Kind::Redis => "--auto-aof-rewrite-percentage 100",
-        Kind::Tandem => "--binlog-file-size 16mb --expire-logs-nums 4",
+        Kind::Tandem => "--binlog-file-size 16mb --expire-logs-nums 4 --binlog-size-max 64mb",
     };
     let more: Vec<String> = bound.split(' ').map(str::to_owned).collect();
     let server = Server::start_on(settings, kind, Fsync::Everysec, ports::free()?, &more)?;
