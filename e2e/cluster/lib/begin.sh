@@ -1,7 +1,7 @@
 # Loads all parts; what every program of this folder begins with.
 
 for part in settings versions say packages build processes wait choice kind identities network cgroups \
-    archive addons control_plane node given; do
+    archive program addons control_plane node given; do
     # shellcheck source=/dev/null
     source "$HERE/lib/$part.sh"
 done
