@@ -79,6 +79,12 @@ podMonitor:
   instances: true
   labels: {}
   interval: 30s
+# An alternative to podMonitor, with the same values.
+serviceMonitor:
+  enabled: false
+  instances: true
+  labels: {}
+  interval: 30s
 prometheusRule:
   enabled: false
   labels: {}

@@ -32,9 +32,13 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} does not receive the writes of the other master'
           description: 'Both masters accept writes, but do not replicate to each other. The writes are merged when the connection is back.'
           runbook_url: 'RUNBOOKS#tandempaircut'
+      # A failover counter first appears with the value 1, which increase() misses. New series therefore count in full.
       - alert: TandemFailover
         expr: >-
-          sum by (namespace, resource, slot) (increase(tandem_operator_failovers_total{cause!~"requested|leaving|outdated|surplus|together|restarted"}[10m])) > 0
+          sum by (namespace, resource, slot) (
+          (tandem_operator_failovers_total{cause!~"requested|leaving|outdated|surplus|together|restarted"}
+          unless last_over_time(tandem_operator_failovers_total[1d] offset 10m))
+          or increase(tandem_operator_failovers_total{cause!~"requested|leaving|outdated|surplus|together|restarted"}[10m])) > 0
         for: 0s
         labels:
           severity: info
@@ -44,7 +48,10 @@ groups:
           runbook_url: 'RUNBOOKS#tandemfailover'
       - alert: TandemFailoverStorm
         expr: >-
-          sum by (namespace, resource) (increase(tandem_operator_failovers_total{cause!~"requested|leaving|outdated|surplus|together|restarted"}[30m])) > 3
+          sum by (namespace, resource) (
+          (tandem_operator_failovers_total{cause!~"requested|leaving|outdated|surplus|together|restarted"}
+          unless last_over_time(tandem_operator_failovers_total[1d] offset 30m))
+          or increase(tandem_operator_failovers_total{cause!~"requested|leaving|outdated|surplus|together|restarted"}[30m])) > 3
         for: 0s
         labels:
           severity: warning
@@ -120,7 +127,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} is short of memory'
-          description: 'Writes are throttled, or the process uses more than 1.5 times its memory budget.'
+          description: 'Writes are throttled, or the process uses more than 1.3 times its memory budget plus 32 MB.'
           runbook_url: 'RUNBOOKS#tandemmemoryhigh'
       - alert: TandemVolumeFull
         expr: >-

@@ -16,6 +16,8 @@ spec:
   podMetricsEndpoints:
     - port: http
       path: /metrics
+      # The label `namespace` must name the namespace of the resource, not that of the operator.
+      honorLabels: true
       interval: {{ .Values.podMonitor.interval }}
 {{- if .Values.podMonitor.instances }}
 ---

@@ -14,6 +14,7 @@ mod files;
 mod helm;
 mod monitoring;
 mod pages;
+mod promtool;
 mod release;
 mod rendering;
 mod rules;

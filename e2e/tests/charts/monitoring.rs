@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::files::{documents, read};
+use super::files::{documents, object, read};
 use super::helm::helm;
 
-const ALERTS: &str = "charts/tandem/files/alerts.yaml";
-const DASHBOARD: &str = "charts/tandem/files/dashboard.json";
+pub(crate) const ALERTS: &str = "charts/tandem/files/alerts.yaml";
+pub(crate) const DASHBOARD: &str = "charts/tandem/files/dashboard.json";
 const RUNBOOKS: &str = "docs/operations/runbooks.md";
 
 /// Words that begin with `tandem_` and are metrics, without the suffixes that a histogram adds.
@@ -54,7 +54,7 @@ fn known() -> BTreeSet<String> {
     known
 }
 
-fn alerts() -> Vec<Value> {
+pub(crate) fn alerts() -> Vec<Value> {
     let groups = documents(&read(ALERTS)).remove(0);
     let groups = groups["groups"].as_array().unwrap().clone();
     groups
@@ -196,4 +196,24 @@ fn the_chart_renders_rules_and_dashboard_as_they_are() {
     let written: Value = serde_json::from_str(&read(DASHBOARD)).unwrap();
     assert_eq!(serde_json::from_str::<Value>(dashboard).unwrap(), written);
     assert_eq!(of_kind("PodMonitor").len(), 2);
+}
+
+#[test]
+fn service_monitors_are_an_alternative_to_pod_monitors() {
+    let Some(helm) = helm() else { return };
+    let enable = "--set=serviceMonitor.enabled=true";
+    let rendered = documents(&helm.template("charts/tandem", &[enable]));
+    let service = object(&rendered, "Service", "tandem-metrics");
+    let monitor = &object(&rendered, "ServiceMonitor", "tandem")["spec"];
+    for (label, value) in monitor["selector"]["matchLabels"].as_object().unwrap() {
+        assert_eq!(&service["metadata"]["labels"][label], value);
+    }
+    assert_eq!(
+        monitor["endpoints"][0]["port"],
+        service["spec"]["ports"][0]["name"]
+    );
+    assert_eq!(monitor["endpoints"][0]["honorLabels"], true);
+    object(&rendered, "ServiceMonitor", "tandem-instances");
+    let both = helm.refusal("charts/tandem", &[enable, "--set=podMonitor.enabled=true"]);
+    assert!(both.contains("enable only one"), "{both}");
 }

@@ -1,0 +1,173 @@
+# Cases for the alerts of the chart, which promtool.rs runs with `promtool test rules`.
+# `series` have one sample per minute, in the notation of promtool. At the time `silent`, the alert does not fire.
+# At the time `fires`, it fires for `labels` and for nothing else.
+- alert: TandemNotWritable
+  series:
+    'tandem_operator_topology_writable{namespace="shop", resource="bad"}': 0+0x30
+    'tandem_operator_topology_writable{namespace="shop", resource="good"}': 1x30
+  silent: 0s
+  fires: 1m
+  labels: '{namespace="shop", resource="bad"}'
+- alert: TandemDegraded
+  series:
+    'tandem_operator_topology_ready{namespace="shop", resource="bad"}': 0+0x30
+    'tandem_operator_topology_ready{namespace="shop", resource="good"}': 1x30
+  silent: 9m
+  fires: 10m
+  labels: '{namespace="shop", resource="bad"}'
+- alert: TandemPairCut
+  series:
+    'tandem_link_state{namespace="shop", pod="bad", kind="peer", state="connecting"}': 1x30
+    'tandem_link_state{namespace="shop", pod="good", kind="peer", state="connecting"}': 0+0x30
+    'tandem_link_state{namespace="shop", pod="good", kind="peer", state="streaming"}': 1x30
+    'tandem_link_state{namespace="shop", pod="good", kind="replica", state="connecting"}': 1x30
+  silent: 4m
+  fires: 5m
+  labels: '{namespace="shop", pod="bad"}'
+- alert: TandemFailover # the first one
+  series:
+    'tandem_operator_failovers_total{namespace="shop", resource="bad", slot="a", cause="exited"}': _x5 1x30
+    'tandem_operator_failovers_total{namespace="shop", resource="good", slot="a", cause="requested"}': _x5 1x30
+  silent: 16m
+  fires: 5m
+  labels: '{namespace="shop", resource="bad", slot="a"}'
+- alert: TandemFailover # a later one; a failed scrape is none
+  series:
+    'tandem_operator_failovers_total{namespace="shop", resource="bad", slot="a", cause="exited"}': 1x20 2x10
+    'tandem_operator_failovers_total{namespace="shop", resource="good", slot="a", cause="exited"}': 1x10 stale 1x20
+  silent: 19m
+  fires: 21m
+  labels: '{namespace="shop", resource="bad", slot="a"}'
+- alert: TandemFailoverStorm
+  series:
+    'tandem_operator_failovers_total{namespace="shop", resource="bad", slot="a", cause="exited"}': _x5 1 2 3 4x30
+    'tandem_operator_failovers_total{namespace="shop", resource="good", slot="a", cause="exited"}': _x5 1 2 3x30
+    'tandem_operator_failovers_total{namespace="shop", resource="good", slot="a", cause="outdated"}': 0+1x30
+  silent: 7m
+  fires: 8m
+  labels: '{namespace="shop", resource="bad"}'
+- alert: TandemLagHigh
+  series:
+    'tandem_operator_topology_lag_records{namespace="shop", resource="bad"}': 100001x30
+    'tandem_operator_topology_lag_records{namespace="shop", resource="good"}': 100000x30
+  silent: 9m
+  fires: 10m
+  labels: '{namespace="shop", resource="bad"}'
+- alert: TandemResyncs
+  series:
+    'tandem_full_resyncs_total{namespace="shop", pod="bad"}': 0x60 1 2 3x10
+    'tandem_full_resyncs_total{namespace="shop", pod="good"}': 0x60 1x10
+  silent: 60m
+  fires: 65m
+  labels: '{namespace="shop", pod="bad"}'
+- alert: TandemDataHoles
+  series:
+    'tandem_holes{namespace="shop", pod="bad"}': 1x30
+    'tandem_holes{namespace="shop", pod="good"}': 0+0x30
+  silent: 4m
+  fires: 5m
+  labels: '{namespace="shop", pod="bad"}'
+- alert: TandemDiskFailed
+  series:
+    'tandem_log_poisoned{namespace="shop", pod="bad"}': 0 1
+    'tandem_log_poisoned{namespace="shop", pod="good"}': 0 0
+  silent: 0s
+  fires: 1m
+  labels: '{namespace="shop", pod="bad"}'
+- alert: TandemDiskSlow
+  series:
+    'tandem_fsync_age_seconds{namespace="shop", pod="bad"}': 6x30
+    'tandem_fsync_age_seconds{namespace="shop", pod="good"}': 5x30
+    'tandem_log_unsynced_bytes{namespace="shop", pod="bad"}': 9x30
+    'tandem_log_unsynced_bytes{namespace="shop", pod="good"}': 9x30
+    'tandem_fsync_age_seconds{namespace="shop", pod="idle"}': 600x30
+    'tandem_log_unsynced_bytes{namespace="shop", pod="idle"}': 0+0x30
+  silent: 0s
+  fires: 1m
+  labels: '{namespace="shop", pod="bad"}'
+- alert: TandemClockSkew
+  series:
+    'tandem_clock_skew_seconds{namespace="shop", pod="bad"}': 11x30
+    'tandem_clock_skew_seconds{namespace="shop", pod="good"}': 10x30
+  silent: 0s
+  fires: 1m
+  labels: '{namespace="shop", pod="bad"}'
+- alert: TandemMemoryHigh # throttled
+  series:
+    'tandem_writes_throttled{namespace="shop", pod="bad"}': 1x30
+    'tandem_writes_throttled{namespace="shop", pod="good"}': 0+0x30
+  silent: 9m
+  fires: 10m
+  labels: '{namespace="shop", pod="bad"}'
+- alert: TandemMemoryHigh # above the budget
+  series:
+    'tandem_memory_resident_bytes{namespace="shop", pod="bad"}': 164000000x30
+    'tandem_memory_resident_bytes{namespace="shop", pod="good"}': 163000000x30
+    'tandem_memory_limit_bytes{namespace="shop", pod="bad"}': 100000000x30
+    'tandem_memory_limit_bytes{namespace="shop", pod="good"}': 100000000x30
+    'tandem_writes_throttled{namespace="shop", pod="bad"}': 0+0x30
+    'tandem_writes_throttled{namespace="shop", pod="good"}': 0+0x30
+  silent: 9m
+  fires: 10m
+  labels: '{namespace="shop", pod="bad"}'
+- alert: TandemVolumeFull
+  series:
+    'tandem_disk_free_bytes{namespace="shop", pod="bad"}': 9x30
+    'tandem_disk_free_bytes{namespace="shop", pod="good"}': 10x30
+    'tandem_disk_total_bytes{namespace="shop", pod="bad"}': 100x30
+    'tandem_disk_total_bytes{namespace="shop", pod="good"}': 100x30
+  silent: 4m
+  fires: 5m
+  labels: '{namespace="shop", pod="bad"}'
+- alert: TandemDuplicationDisconnected
+  series:
+    'tandem_duplication_connected{namespace="shop", pod="bad", remote="west"}': 0+0x30
+    'tandem_duplication_connected{namespace="shop", pod="good", remote="west"}': 1x30
+  silent: 4m
+  fires: 5m
+  labels: '{namespace="shop", pod="bad", remote="west"}'
+- alert: TandemDuplicationLagging
+  series:
+    'tandem_duplication_lag_seconds{namespace="shop", pod="bad", remote="west"}': 61x30
+    'tandem_duplication_lag_seconds{namespace="shop", pod="good", remote="west"}': 60x30
+  silent: 4m
+  fires: 5m
+  labels: '{namespace="shop", pod="bad", remote="west"}'
+- alert: TandemDuplicationLogLarge
+  series:
+    'tandem_duplication_log_bytes{namespace="shop", pod="bad", remote="west", database="0"}': 16x30
+    'tandem_duplication_log_bytes{namespace="shop", pod="good", remote="west", database="0"}': 14x30
+    'tandem_duplication_log_bytes{namespace="shop", pod="bad", remote="west", database="1"}': 15x30
+    'tandem_duplication_log_bytes{namespace="shop", pod="good", remote="west", database="1"}': 15x30
+    'tandem_disk_total_bytes{namespace="shop", pod="bad"}': 100x30
+    'tandem_disk_total_bytes{namespace="shop", pod="good"}': 100x30
+  silent: 4m
+  fires: 5m
+  labels: '{namespace="shop", pod="bad", remote="west"}'
+- alert: TandemDuplicationNeedsCopy
+  series:
+    'tandem_duplication_needs_copy{namespace="shop", pod="bad", remote="west"}': 1x30
+    'tandem_duplication_needs_copy{namespace="shop", pod="good", remote="west"}': 0+0x30
+  silent: 4m
+  fires: 5m
+  labels: '{namespace="shop", pod="bad", remote="west"}'
+- alert: TandemOperatorDown # no leader
+  series:
+    'tandem_operator_leader{pod="one"}': 1x5 0x10
+    'tandem_operator_leader{pod="two"}': 0+0x15
+  silent: 7m
+  fires: 8m
+  labels: '{}'
+- alert: TandemOperatorDown # no pod
+  series:
+    'tandem_operator_leader{pod="one"}': 1x5 stale
+  silent: 7m
+  fires: 8m
+  labels: '{}'
+- alert: TandemOperatorErrors
+  series:
+    'tandem_operator_reconcile_errors_total{namespace="shop", resource="bad"}': 0+6x30
+    'tandem_operator_reconcile_errors_total{namespace="shop", resource="good"}': 0 1x30
+  silent: 9m
+  fires: 15m
+  labels: '{namespace="shop", resource="bad"}'
