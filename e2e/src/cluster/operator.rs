@@ -90,7 +90,7 @@ impl<'a> Operator<'a> {
             ])
             .args(["--kube-version", &version.git_version])
             .args(["--set", &format!("image.repository={repository}")])
-            .args(["--set-string", &format!("image.tag={tag}")])
+            .args(["--set-json", &format!("image.tag={tag:?}")])
             .args(["--set", &format!("watchNamespaces={{{namespace}}}")]);
         for value in values {
             command.args(["--set", value]);

@@ -34,3 +34,4 @@ mod secrets;
 mod security;
 mod smoke;
 mod support;
+mod upgrade;

@@ -97,7 +97,7 @@ fn value_of(pair: &Pair, name: &str, key: &str) -> Result<String> {
     Ok(found.into_iter().nth(1).unwrap_or_default())
 }
 
-fn all_have(pair: &Pair, key: &str, value: &str) -> Result<()> {
+pub(crate) fn all_have(pair: &Pair, key: &str, value: &str) -> Result<()> {
     wait_until("every instance has the setting", HEAL_LIMIT, || {
         for member in pair.status()?.members {
             let has = value_of(pair, &member.name, key)?;

@@ -30,7 +30,7 @@ fn primary_with_purged_log() -> Result<(Server, Load)> {
     Ok((primary, load))
 }
 
-fn wait_for_purge(primary: &Server) -> Result<()> {
+pub(crate) fn wait_for_purge(primary: &Server) -> Result<()> {
     let first = primary.data().join("db0/log/log.0000000001");
     wait_for("a purge of the log", TIMEOUT, || {
         Ok((!first.exists()).then_some(()))

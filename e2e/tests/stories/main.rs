@@ -13,6 +13,7 @@
 //! hub           more than two masters, with a hub between them
 //! backup        backups and restores: P2, P27, P33
 //! duplication   databases that are shared between clusters
+//! releases      files and messages of earlier releases
 //! ```
 
 mod backup;
@@ -24,5 +25,6 @@ mod hub;
 mod merge;
 mod pair;
 mod rebuild;
+mod releases;
 mod replica;
 mod stage;

@@ -1,0 +1,165 @@
+//! Records the archive of a release. It is kept if `TANDEM_RECORD_RELEASE` is set to the version.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::path::Path;
+use std::process::Command;
+use std::thread::JoinHandle;
+
+use anyhow::{Context as _, Result, ensure};
+use redis::Value;
+use tandem_e2e::client::wait_for;
+use tandem_e2e::story::{Instance, Server, Story, ports, wait_until_equal};
+
+use crate::full_resync::wait_for_purge;
+use crate::stage::{TIMEOUT, streams_from_primary, tool};
+
+pub(super) const ARCHIVES: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/stories/releases/archives"
+);
+pub(super) const OPTIONS: &[(&str, &str)] = &[
+    ("server-id", "7"),
+    ("binlog-file-size", "1mb"),
+    ("expire-logs-nums", "1"),
+];
+const WORKLOAD: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/stories/releases/workload.txt"
+);
+
+/// Fills collections beyond 64 KiB, the size from which they are stored in pages.
+const LIBRARY: &str = "#!lua name=%
+redis.register_function('%_fill', function(keys)
+  for i = 1, 400 do
+    local element = i .. string.rep('.', 200)
+    redis.call('HSET', keys[1], i, element)
+    redis.call('RPUSH', keys[2], element)
+    redis.call('SADD', keys[3], element)
+    redis.call('ZADD', keys[4], i, element)
+    redis.call('XADD', keys[5], i, 'f', element)
+  end
+end)
+redis.register_function{function_name='%_name', callback=function() return '%' end, flags={'no-writes'}}";
+
+pub(super) fn tar(mode: &str, archive: &Path, directory: &Path) -> Result<()> {
+    let mut tar = Command::new("tar");
+    tar.arg(mode).arg(archive).arg(".").current_dir(directory);
+    ensure!(tar.status()?.success(), "{tar:?} failed");
+    Ok(())
+}
+
+/// Runs a command, and returns its reply as text.
+pub(super) fn reply(at: Instance, command: &str) -> Result<String> {
+    text(at.ask(&command.split(' ').collect::<Vec<_>>())?)
+}
+
+fn text(value: Value) -> Result<String> {
+    Ok(match value {
+        Value::Nil => "nil".to_owned(),
+        Value::Array(items) => {
+            let items: Result<Vec<_>> = items.into_iter().map(text).collect();
+            format!("[{}]", items?.join(" "))
+        }
+        other => redis::from_redis_value(other)?,
+    })
+}
+
+/// Starts an empty replica. Returns it with the source's end of its link.
+pub(super) fn dialling_replica() -> Result<(Server, TcpStream)> {
+    let port = ports::free()?;
+    let listener = TcpListener::bind(("127.0.0.1", port + ports::LINK_OFFSET))?;
+    listener.set_nonblocking(true)?;
+    let replica =
+        Server::start(&[OPTIONS, &[("replicaof", &format!("127.0.0.1 {port}"))]].concat())?;
+    let (link, _) = wait_for("a link", TIMEOUT, || Ok(listener.accept().ok()))?;
+    link.set_write_timeout(Some(TIMEOUT))?;
+    Ok((replica, link))
+}
+
+/// Forwards bytes until the connection ends. The thread returns them.
+fn tap(mut from: TcpStream, mut to: TcpStream) -> JoinHandle<Vec<u8>> {
+    std::thread::spawn(move || {
+        let (mut bytes, mut buffer) = (Vec::new(), [0; 8192]);
+        while let Ok(count @ 1..) = from.read(&mut buffer) {
+            bytes.extend(&buffer[..count]);
+            to.write_all(&buffer[..count]).ok();
+        }
+        to.shutdown(Shutdown::Both).ok();
+        bytes
+    })
+}
+
+/// Runs the writes of the workload, and returns its queries.
+fn write(at: Instance, prefix: &str) -> Result<Vec<String>> {
+    at.ask::<()>(&["FUNCTION", "LOAD", &LIBRARY.replace('%', prefix)])?;
+    let mut queries = Vec::new();
+    for line in fs::read_to_string(WORKLOAD)?.replace('%', prefix).lines() {
+        if let Some(query) = line.strip_prefix("? ") {
+            queries.push(query.to_owned());
+        } else if !line.is_empty() && !line.starts_with('#') {
+            reply(at, line)?;
+        }
+    }
+    Ok(queries)
+}
+
+#[test]
+fn a_release_can_be_recorded() -> Result<()> {
+    let _story = Story::begin("record a release");
+    let mut primary = Server::start(OPTIONS)?;
+    let (at, files) = (primary.instance(), primary.directory().to_owned());
+    let mut queries = write(at, "saved")?;
+    // Once the beginning of the log is purged, a replica needs a full resync.
+    for _ in 0..4 {
+        at.ask::<()>(&["SET", "filler", &".".repeat(1 << 20)])?;
+    }
+    reply(at, "DEL filler")?;
+    reply(at, "SAVE")?;
+    wait_for_purge(&primary)?;
+
+    let (replica, down) = dialling_replica()?;
+    let up = TcpStream::connect(("127.0.0.1", at.port + ports::LINK_OFFSET))?;
+    let taps = [
+        ("source.link", tap(up.try_clone()?, down.try_clone()?)),
+        ("replica.link", tap(down, up)),
+    ];
+    streams_from_primary(&replica)?;
+    ensure!(replica.instance().resyncs()?.0 > 0, "no full resync");
+    queries.extend(write(at, "logged")?);
+    wait_until_equal(&[at, replica.instance()], TIMEOUT)?;
+
+    let mut replies = BTreeMap::new();
+    for query in &queries {
+        replies.insert(query, reply(at, query)?);
+    }
+    fs::write(
+        files.join("replies.json"),
+        serde_json::to_vec_pretty(&replies)?,
+    )?;
+    let [first, second] = [at, replica.instance()].map(|at| reply(at, "TANDEM STATUS"));
+    fs::write(
+        files.join("status.json"),
+        format!("[{},{}]", first?, second?),
+    )?;
+    let (code, text) = tool(at, &format!("backup {}/backup", files.display()))?;
+    ensure!(code == 0, "{text}");
+    primary.kill();
+    for (name, tap) in taps {
+        fs::write(
+            files.join(name),
+            tap.join().ok().context("the tap panicked")?,
+        )?;
+    }
+    fs::remove_file(files.join("output"))?;
+    if let Ok(version) = std::env::var("TANDEM_RECORD_RELEASE") {
+        tar(
+            "-czf",
+            Path::new(&format!("{ARCHIVES}/{version}.tar.gz")),
+            &files,
+        )?;
+    }
+    Ok(())
+}
