@@ -35,3 +35,4 @@ mod secrets;
 mod security;
 mod smoke;
 mod support;
+mod upgrade;
