@@ -64,7 +64,7 @@ function linksOf(member, status) {
 function card(member, isMaster, status, faults) {
   const role = isMaster ? "master" : member.role.replace(/primary|double_master/, "master, not in charge");
   const link = ({ source, state, lagRecords }) =>
-    tag("small", tone(flows(state)), `← ${source}: `, state === "streaming" ? `lag ${count(lagRecords)}` : state.replace("_", " "));
+    tag("small", tone(flows(state)), `← ${source}: `, state === "streaming" ? `lag\u00a0${count(lagRecords)}` : state.replace("_", " "));
   const button = (fault) =>
     tag("button", { value: `${member.name}/${fault.toLowerCase()}`, "aria-label": `${fault} ${member.name}` }, fault);
   return tag("div", { id: member.name, class: `card ${answers(member) ? (isMaster ? "master" : "") : "down"}` },
@@ -95,19 +95,19 @@ function remote({ name, state, reason, writer, lagRecords, lagSeconds }) {
       tag("small", {}, reason)));
 }
 
-// A line to the right for a replica, and an arc in the left margin between masters.
+// A line to the right for a replica, and through a lane in the left margin between masters.
 function line({ source, receiver, state, lagRecords, both }) {
   const [frame, from, to] = ["picture", source, receiver].map((id) => byId(id)?.getBoundingClientRect());
   if (!from || !to) return [];
   const [y1, y2] = [from, to].map((box) => box.top - frame.top + 36);
   const x1 = (from.left < to.left ? from.right : from.left) - frame.left;
   const x2 = (from.left > to.left ? to.right : to.left) - frame.left;
-  const reach = frame.width * (0.06 + (0.08 * Math.abs(y2 - y1)) / frame.height);
-  const bend = x1 === x2 ? x1 - reach : (x1 + x2) / 2;
-  const middle = { x: (x1 + x2 + 6 * bend) / 8, y: (y1 + y2) / 2 - 6 };
+  const lane = x1 * (0.5 + (0.5 * Math.abs(y2 - y1)) / frame.height);
+  const bend = x1 === x2 ? x1 - lane : (x1 + x2) / 2;
+  const label = { x: x2 - frame.width * 0.04, y: Math.max(y1, y2) + 16 };
   return [
-    tag("path", { d: `M${x1} ${y1}C${bend} ${y1} ${bend} ${y2} ${x2} ${y2}`, class: flows(state) ? (both ? "both" : "") : "bad" }),
-    tag("text", { ...middle, ...tone(flows(state)) }, flows(state) ? count(lagRecords) : "✕"),
+    tag("path", { d: `M${x1} ${y1}H${bend}V${y2}H${x2}`, class: flows(state) ? (both ? "both" : "") : "bad" }),
+    tag("text", { ...label, ...tone(flows(state)) }, flows(state) ? count(lagRecords) : "✕"),
   ];
 }
 
