@@ -1,7 +1,7 @@
 //! The HTTP server behind the probes, the metrics and the live page.
 
+use std::collections::VecDeque;
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::Full;
@@ -12,10 +12,11 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
 
-/// Connections at once; more wait.
+/// One more connection closes the oldest, so that stalled clients cannot keep the liveness probe out.
 const CONNECTIONS_MAX: usize = 64;
+const HEADER_BYTES_MAX: usize = 64 << 10;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) type Request = hyper::Request<Incoming>;
@@ -28,11 +29,8 @@ pub(crate) async fn serve<F>(
 ) where
     F: Future<Output = Response> + Send,
 {
-    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let mut connections = VecDeque::<JoinHandle<()>>::new();
     loop {
-        let Ok(permit) = Arc::clone(&room).acquire_owned().await else {
-            return;
-        };
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
@@ -41,8 +39,14 @@ pub(crate) async fn serve<F>(
                 continue;
             }
         };
+        connections.retain(|task| !task.is_finished());
+        if connections.len() == CONNECTIONS_MAX
+            && let Some(oldest) = connections.pop_front()
+        {
+            oldest.abort();
+        }
         let answer = answer.clone();
-        tokio::spawn(async move {
+        connections.push_back(tokio::spawn(async move {
             let service = service_fn(|request| {
                 let answer = answer(request);
                 async move { Ok::<_, Infallible>(answer.await) }
@@ -50,12 +54,12 @@ pub(crate) async fn serve<F>(
             let serving = http1::Builder::new()
                 .timer(TokioTimer::new())
                 .header_read_timeout(HEADER_TIMEOUT)
+                .max_buf_size(HEADER_BYTES_MAX)
                 .serve_connection(TokioIo::new(stream), service);
             if let Err(error) = serving.await {
                 tracing::debug!(%error, "connection ended");
             }
-            drop(permit);
-        });
+        }));
     }
 }
 
@@ -71,4 +75,32 @@ pub(crate) fn text(status: StatusCode, line: &str) -> Response {
     let mut response = content("text/plain; charset=utf-8", format!("{line}\n"));
     *response.status_mut() = status;
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpStream;
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn clients_that_stop_reading_keep_nobody_out() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        // More than the buffers of a socket hold.
+        let body = Bytes::from(vec![0; 32 << 20]);
+        tokio::spawn(serve(listener, move |_| {
+            std::future::ready(content("text/plain", body.clone()))
+        }));
+        let mut stalled = Vec::new();
+        for _ in 0..=CONNECTIONS_MAX {
+            let mut client = TcpStream::connect(address).await.unwrap();
+            client.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
+            let first = timeout(Duration::from_secs(20), client.read_u8()).await;
+            assert_eq!(first.unwrap().unwrap(), b'H');
+            stalled.push(client);
+        }
+    }
 }
