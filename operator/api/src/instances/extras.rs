@@ -8,10 +8,28 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::core::v1::{Container, EnvVar, Volume};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 /// Volumes that the operator adds to a pod. Sidecars can mount them.
 const OWN_VOLUMES: [&str; 4] = ["data", "config", "tls", "users"];
+/// Ports of the server. Services and network policies refer to them by name or by number.
+const OWN_PORTS: [(&str, i32); 4] = [
+    ("redis", 6379),
+    ("link", 8379),
+    ("metrics", 9121),
+    ("duplication", 9379),
+];
+/// Volume types of the restricted Pod Security Standard. Others, such as `gitRepo`, act with the rights of the node.
+const VOLUME_TYPES: [&str; 8] = [
+    "configMap",
+    "csi",
+    "downwardAPI",
+    "emptyDir",
+    "ephemeral",
+    "persistentVolumeClaim",
+    "projected",
+    "secret",
+];
 
 /// Additions to the pods.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -58,30 +76,49 @@ fn named_objects(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
 }
 
 impl Extras {
-    /// Refuses misspelled fields, names of the operator, and access to the node. An error begins with the field.
+    /// Refuses misspelled fields, names and ports of the server, and access to the node. An error begins with the field.
     pub fn parse(&self) -> Result<PodExtras, String> {
         let extras = PodExtras {
             env: parse("env", &self.env, |name| name.starts_with("TANDEM_"))?,
             sidecars: parse("sidecars", &self.sidecars, |name| name == "tandem")?,
             volumes: parse("volumes", &self.volumes, |name| OWN_VOLUMES.contains(&name))?,
         };
-        if let Some(volume) = extras.volumes.iter().find(|one| one.host_path.is_some()) {
-            return Err(format!(
-                "volumes[{}]: hostPath is not allowed; use another kind of volume",
-                volume.name
-            ));
+        self.volumes.iter().try_for_each(check_volume)?;
+        extras.sidecars.iter().try_for_each(check_sidecar)?;
+        Ok(extras)
+    }
+}
+
+fn check_volume(volume: &Value) -> Result<(), String> {
+    let mut fields = volume.as_object().into_iter().flat_map(Map::keys);
+    match fields.find(|field| *field != "name" && !VOLUME_TYPES.contains(&field.as_str())) {
+        Some(field) => Err(format!(
+            "volumes[{}]: {field} is not allowed; use one of {}",
+            volume["name"].as_str().unwrap_or_default(),
+            VOLUME_TYPES.join(", ")
+        )),
+        None => Ok(()),
+    }
+}
+
+fn check_sidecar(sidecar: &Container) -> Result<(), String> {
+    let refuse = |problem: &str| Err(format!("sidecars[{}]: {problem}", sidecar.name));
+    if sidecar.security_context.is_some() {
+        return refuse("securityContext is not allowed; remove it");
+    }
+    for port in sidecar.ports.iter().flatten() {
+        if port.host_port.is_some() {
+            return refuse("hostPort is not allowed; remove it");
         }
-        for sidecar in &extras.sidecars {
-            let mut ports = sidecar.ports.iter().flatten();
-            if sidecar.security_context.is_some() || ports.any(|port| port.host_port.is_some()) {
-                return Err(format!(
-                    "sidecars[{}]: securityContext and hostPort are not allowed; remove them",
-                    sidecar.name
+        for (name, number) in OWN_PORTS {
+            if port.container_port == number || port.name.as_deref() == Some(name) {
+                return refuse(&format!(
+                    "port {number} and its name `{name}` belong to the server; choose others"
                 ));
             }
         }
-        Ok(extras)
     }
+    Ok(())
 }
 
 fn parse<'v, T: Deserialize<'v>>(
@@ -128,6 +165,7 @@ mod tests {
             json!([{"name": "x", "resources": {"limits": {"cpu": 1}}}]),
         )
         .unwrap();
+        parse("volumes", json!([{"name": "x", "emptyDir": {}}])).unwrap();
         for (field, items, expected) in [
             ("env", json!([{"name": "TANDEM_PASSWORD"}]), "reserved"),
             ("env", json!([{"name": "A"}, {"name": "A"}]), "in use"),
@@ -146,7 +184,22 @@ mod tests {
                 json!([{"name": "x", "securityContext": {}}]),
                 "not allowed",
             ),
+            (
+                "sidecars",
+                json!([{"name": "x", "ports": [{"containerPort": 8379}]}]),
+                "port 8379",
+            ),
+            (
+                "sidecars",
+                json!([{"name": "x", "ports": [{"name": "metrics", "containerPort": 80}]}]),
+                "`metrics`",
+            ),
             ("volumes", json!([{"name": "data"}]), "reserved"),
+            (
+                "volumes",
+                json!([{"name": "x", "gitRepo": {"repository": "r"}}]),
+                "gitRepo is not allowed",
+            ),
             (
                 "volumes",
                 json!([{"name": "x", "hostPath": {"path": "/"}}]),
