@@ -148,7 +148,7 @@ async fn serve_page(
         [runtime.ports().page(), 0].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
     let listener = TcpListener::bind(addresses.as_slice()).await?;
     announcer.say(format!("live page: http://{}/", listener.local_addr()?));
-    // The page has no login, so it must not offer what takes a password elsewhere.
+    // The page has no login, so it must not offer actions that need a password elsewhere.
     let faults = runtime
         .access()
         .passwords

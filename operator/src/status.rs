@@ -198,11 +198,7 @@ fn restore(
         .iter_mut()
         .filter(|member| member.role == "starting")
     {
-        let known = published
-            .status
-            .members
-            .iter()
-            .find(|known| known.name == member.name);
+        let known = published.status.member(&member.name);
         if let Some(known) = known.filter(|_| is_running) {
             member.clone_from(known);
         }
@@ -217,11 +213,7 @@ fn restore(
         );
     }
     if !is_paused {
-        let published_ready = published
-            .status
-            .conditions
-            .iter()
-            .find(|condition| condition.kind == "Ready");
+        let published_ready = published.status.condition("Ready");
         for condition in status
             .conditions
             .iter_mut()

@@ -11,8 +11,8 @@ use kube::ResourceExt as _;
 use kube::api::{Patch, PatchParams};
 use kube::core::object::HasStatus;
 use serde_json::{Value, json};
+use tandem_api::Object;
 use tandem_api::instances::{FleetStatus, MemberStatus};
-use tandem_api::{ConditionStatus, Object};
 use tandem_proto::status::{LinkState, LinkStatus};
 
 use super::encryption::Tunnels;
@@ -192,7 +192,7 @@ impl<'a, K: Deployable> Deployed<'a, K> {
             let wanted = self.object()?.instance_count();
             let status = self.status()?;
             let told = serde_json::to_string(&status)?;
-            ensure!(is(&status, "Ready"), "it is not ready: {told}");
+            ensure!(status.holds("Ready"), "it is not ready: {told}");
             ensure!(status.members.len() == wanted, "not all members: {told}");
             for member in &status.members {
                 let own = self.instance(&member.name)?.status()?;
@@ -339,17 +339,9 @@ pub(super) fn is_later(now: &MemberStatus, before: &MemberStatus) -> bool {
     now.epoch > before.epoch || now.incarnation != before.incarnation
 }
 
-/// Returns whether a condition is `True`.
-pub fn is(status: &FleetStatus, kind: &str) -> bool {
-    let conditions = &status.conditions;
-    conditions
-        .iter()
-        .any(|one| one.kind == kind && one.status == ConditionStatus::True)
-}
-
 /// Returns the instance with this name.
 pub fn member<'a>(status: &'a FleetStatus, name: &str) -> Result<&'a MemberStatus> {
-    let found = status.members.iter().find(|member| member.name == name);
+    let found = status.member(name);
     found.with_context(|| format!("no member `{name}`"))
 }
 

@@ -10,7 +10,7 @@ use tandem_api::instances::{FailoverSummary, MemberStatus};
 use super::deployed::{Deployable, Deployed, is_later};
 use super::wait::wait_until;
 
-pub use super::deployed::{HEAL_LIMIT, is, master, member, usual_spec};
+pub use super::deployed::{HEAL_LIMIT, master, member, usual_spec};
 
 /// Its name.
 pub const NAME: &str = "dm";

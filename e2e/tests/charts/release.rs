@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;
-use tandem_api::{ConditionStatus, DoubleMaster};
+use tandem_api::DoubleMaster;
 use tandem_e2e::client::Client;
 use tandem_e2e::cluster::{Stage, pod_address, wait_until};
 
@@ -57,9 +57,7 @@ impl Release<'_> {
         wait_until("demo is ready", READY_LIMIT, || {
             let object: DoubleMaster = self.stage.get("demo")?;
             let status = object.status.clone().context("it has no status")?;
-            let is_ready = status.conditions.iter().any(|condition| {
-                condition.kind == "Ready" && condition.status == ConditionStatus::True
-            });
+            let is_ready = status.holds("Ready");
             let is_current = Some(status.observed_generation) == object.metadata.generation;
             ensure!(
                 is_ready && is_current,

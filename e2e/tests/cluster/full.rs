@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use k8s_openapi::api::events::v1::Event;
 use tandem_api::double_master::DoubleMasterStatus;
 use tandem_api::instances::MemberStatus;
-use tandem_e2e::cluster::pair::{HEAL_LIMIT, is, member, other, target};
+use tandem_e2e::cluster::pair::{HEAL_LIMIT, member, other, target};
 use tandem_e2e::cluster::{Clients, Pair, Stage, wait_until};
 use tandem_e2e::story::Instance;
 
@@ -35,7 +35,7 @@ fn a_replica_whose_volume_is_full_blocks_no_writes_and_goes_on_when_it_grows() {
         let filled = fill(pair, &slot, &replica.name).unwrap();
         let status = told_full(pair, &replica.name).unwrap();
         let since = Instant::now();
-        assert!(is(&status, "Writable"), "both masters write");
+        assert!(status.holds("Writable"), "both masters write");
         pass(FULL_FOR);
         clients.wait_for_more(SOME).unwrap();
         // It shows what it took before.
@@ -89,7 +89,7 @@ fn a_master_whose_volume_is_full_is_left_by_rw_and_writes_again_when_it_grows() 
             !shown.writable && shown.reason.contains("no space left"),
             "{shown:?}"
         );
-        assert!(is(&status, "Writable"), "its peer writes");
+        assert!(status.holds("Writable"), "its peer writes");
         pair.wait_until("-rw is at the peer", HEAL_LIMIT, |status| {
             target(status, "rw").as_ref() == Some(&peer.name)
         })

@@ -11,7 +11,7 @@ use kube::api::{DynamicObject, Patch, PatchParams};
 use kube::core::ApiResource;
 use serde_json::{Value, json};
 use tandem_api::DoubleMaster;
-use tandem_e2e::cluster::pair::{HEAL_LIMIT, is, usual_spec};
+use tandem_e2e::cluster::pair::{HEAL_LIMIT, usual_spec};
 use tandem_e2e::cluster::{Clients, Operator, Pair, Stage, wait_until};
 
 use super::roll_volumes::delete_and_wait;
@@ -59,11 +59,13 @@ fn objects_of_others_are_left_alone_and_outlive_the_resource() {
         .wait_until(
             "both write, and taken names are told of",
             HEAL_LIMIT,
-            |status| is(status, "NameTaken") && is(status, "Writable") && is(status, "Redundant"),
+            |status| {
+                status.holds("NameTaken") && status.holds("Writable") && status.holds("Redundant")
+            },
         )
         .unwrap();
-    assert!(!is(&status, "Ready"), "{status:?}");
-    let told = status.conditions.iter().find(|one| one.kind == "NameTaken");
+    assert!(!status.holds("Ready"), "{status:?}");
+    let told = status.condition("NameTaken");
     let told = &told.unwrap().message;
     for name in [
         "ServiceAccount `dm`",

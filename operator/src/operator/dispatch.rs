@@ -321,10 +321,8 @@ impl<K: Kind> Dispatcher<K> {
         let message = sentence(error);
         let generation = object.meta().generation.unwrap_or(1);
         let mut status = object.status().cloned().unwrap_or_default();
-        let said = status.as_ref().conditions.iter().any(|condition| {
-            condition.kind == "Ready"
-                && condition.observed_generation == generation
-                && condition.message == message
+        let said = status.as_ref().condition("Ready").is_some_and(|condition| {
+            condition.observed_generation == generation && condition.message == message
         });
         if said {
             return;

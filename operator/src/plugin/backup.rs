@@ -101,9 +101,11 @@ async fn create(
             .iter()
             .any(|owner| Some(&owner.uid) == uid.as_ref())
     };
-    let schedule = found.filter(is_own).ok_or_else(|| Error::Unaskable {
-        problem: format!("`{resource}` has no store for backups"),
-        remedy: "set spec.backup; docs/backup.md has examples".into(),
+    let schedule = found.filter(is_own).ok_or_else(|| {
+        Error::unaskable(
+            format!("`{resource}` has no store for backups"),
+            "set spec.backup; docs/backup.md has examples",
+        )
     })?;
     let metadata = ObjectMeta {
         generate_name: Some(format!("{name}-")),

@@ -36,12 +36,10 @@ pub(super) async fn run(
         .duplications;
     shared.retain(|one| one.terms.remote == remote);
     if shared.is_empty() {
-        return Err(Error::Unaskable {
-            problem: "the two resources share no database".into(),
-            remedy:
-                "name the other side with --remote-context, --remote-namespace or --remote-resource"
-                    .into(),
-        });
+        return Err(Error::unaskable(
+            "the two resources share no database",
+            "name the other side with --remote-context, --remote-namespace or --remote-resource",
+        ));
     }
     let mut is_equal = true;
     for one in shared {

@@ -21,7 +21,7 @@ use crate::invitation::{from_secret, to_secret};
 use crate::runtime::kubernetes::names::PORT_DUPLICATION;
 use crate::runtime::process::BASE_DEFAULT;
 use crate::{kinds, view};
-use halves::{Host, document, invalid};
+use halves::{Host, document};
 
 /// Invites to a resource on Kubernetes.
 pub(super) async fn run(cluster: &Cluster, options: &Invite) -> Result<(), Error> {
@@ -67,7 +67,7 @@ pub(super) fn run_local(path: &Path, options: &Invite) -> Result<(), Error> {
     let host = Host::new(options, &resource, &declared.objects)?;
     if host.spec.source.name != options.name {
         let problem = format!("`{}` describes {}", path.display(), host.spec.source.name);
-        return Err(invalid(problem, "use that name"));
+        return Err(Error::unaskable(problem, "use that name"));
     }
     let name = &host.spec.remote.secret_name;
     let known = usable(name, declared.invitations.get(name).cloned())?;
@@ -96,7 +96,7 @@ fn usable(
     found: Option<Result<Invitation, String>>,
 ) -> Result<Option<Invitation>, Error> {
     found.transpose().map_err(|why| {
-        invalid(
+        Error::unaskable(
             format!("Secret `{name}`: {why}"),
             "correct or delete the Secret",
         )
@@ -113,7 +113,7 @@ async fn addresses(cluster: &Cluster, options: &Invite) -> Result<Vec<(String, u
     let waiting = await_condition(cluster.api::<Service>(), &name, is_ready);
     let no_address = |why: String| {
         let problem = format!("failed to find the address of Service `{name}`: {why}");
-        invalid(problem, "run the command again, or use --address")
+        Error::unaskable(problem, "run the command again, or use --address")
     };
     let service = tokio::time::timeout(options.timeout, waiting).await;
     let service = service.map_err(|error| no_address(error.to_string()))?;

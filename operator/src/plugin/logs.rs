@@ -29,10 +29,10 @@ pub(super) async fn run(cluster: &Cluster, wanted: &Logs) -> Result<(), Error> {
         None => members,
         Some(instance) if members.contains(instance) => vec![instance.clone()],
         Some(instance) => {
-            return Err(Error::Unaskable {
-                problem: format!("there is no instance `{instance}`"),
-                remedy: format!("there are {}", members.join(", ")),
-            });
+            return Err(Error::unaskable(
+                format!("there is no instance `{instance}`"),
+                format!("there are {}", members.join(", ")),
+            ));
         }
     };
     let has_prefix = chosen.len() > 1;

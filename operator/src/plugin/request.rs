@@ -234,11 +234,7 @@ fn check(ask: &Ask, object: &Resource) -> Result<(), Error> {
     }
     if let Some(wanted) = wanted {
         known(wanted, slot, &object.spec, status)?;
-        let is_writer = |name: &str| {
-            let mut members = status.members.iter();
-            members.any(|member| member.name == name && member.writable)
-        };
-        if slot.is_some() && is_writer(wanted) {
+        if slot.is_some() && status.member(wanted).is_some_and(|member| member.writable) {
             return unaskable(
                 format!("`{wanted}` is already the master of its slot"),
                 "choose a replica, or omit `--to`",
@@ -267,14 +263,14 @@ pub(super) fn known(
     let place = slot.map_or_else(String::new, |slot| format!(" in slot {slot}"));
     let replicas = spec.replicas_per_master;
     let replicas = replicas.map(|number| format!(" ({number} replicas per master)"));
-    Err(Error::Unaskable {
-        problem: format!("there is no instance `{wanted}`{place}"),
-        remedy: format!(
+    Err(Error::unaskable(
+        format!("there is no instance `{wanted}`{place}"),
+        format!(
             "there are {}{}",
             of_slot.join(", "),
             replicas.unwrap_or_default()
         ),
-    })
+    ))
 }
 
 fn slot_of(ask: &Ask) -> Option<&str> {
@@ -296,11 +292,7 @@ fn links_of<'a>(ask: &Ask, status: &'a FleetStatus) -> &'a [LinkSummary] {
     let Ask::Resync(instance) = ask else {
         return &[];
     };
-    status
-        .members
-        .iter()
-        .find(|member| member.name == *instance)
-        .map_or(&[], |member| &member.links)
+    status.member(instance).map_or(&[], |member| &member.links)
 }
 
 fn full_resyncs(ask: &Ask, status: &FleetStatus) -> u64 {
@@ -328,8 +320,7 @@ fn judge(ask: &Ask, before: &Before, pending: bool, picture: &Picture) -> Stage 
     let Some(claim) = picture.claims.iter().find(|claim| claim.slot == slot) else {
         return unserved;
     };
-    let mut members = status.members.iter();
-    let member = members.find(|member| member.name == claim.instance);
+    let member = status.member(&claim.instance);
     let mut services = status.services.iter();
     let serves = match services.find(|service| service.name == format!("{}-{slot}", picture.name)) {
         Some(service) => {

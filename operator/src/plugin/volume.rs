@@ -27,10 +27,10 @@ fn check(object: &Resource, volume: &str) -> Result<(), Error> {
     let name = object.metadata.name.clone().unwrap_or_default();
     let status = object.status.as_ref().ok_or(Error::NoStatus(name))?;
     if Some(status.observed_generation) != object.metadata.generation {
-        return Err(Error::Unaskable {
-            problem: "the operator has not processed the latest change of the resource".into(),
-            remedy: "try again in a moment".into(),
-        });
+        return Err(Error::unaskable(
+            "the operator has not processed the latest change of the resource",
+            "try again in a moment",
+        ));
     }
     if status.unused_volumes.iter().any(|unused| unused == volume) {
         return Ok(());
@@ -40,10 +40,10 @@ fn check(object: &Resource, volume: &str) -> Result<(), Error> {
     } else {
         format!("unused volumes: {}", status.unused_volumes.join(", "))
     };
-    Err(Error::Unaskable {
-        problem: format!("`{volume}` is in use, or does not belong to this resource"),
+    Err(Error::unaskable(
+        format!("`{volume}` is in use, or does not belong to this resource"),
         remedy,
-    })
+    ))
 }
 
 #[cfg(test)]

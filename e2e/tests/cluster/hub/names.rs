@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 use tandem_api::HubCluster;
 use tandem_e2e::cluster::hub::spec_of;
-use tandem_e2e::cluster::pair::{HEAL_LIMIT, NAME, is, usual_spec};
+use tandem_e2e::cluster::pair::{HEAL_LIMIT, NAME, usual_spec};
 use tandem_e2e::cluster::{Clients, Operator, Pair, Stage, wait_until};
 
 use crate::roll_watch::lives;
@@ -54,7 +54,7 @@ fn a_hub_cluster_named_like_a_double_master_leaves_its_pods_alone() {
     wait_until("it has the name", HEAL_LIMIT, || {
         let status = stage.get::<HubCluster>(NAME)?.status;
         let status = status.context("no status yet")?;
-        ensure!(is(&status, "Ready"), "{}", serde_json::to_string(&status)?);
+        ensure!(status.holds("Ready"), "{}", serde_json::to_string(&status)?);
         Ok(())
     })
     .unwrap();

@@ -7,7 +7,7 @@ use tandem_proto::status::{LinkKind, LinkState};
 use crate::star::change_members;
 use crate::world::World;
 
-/// `SplitMix64` (Steele, Lea, Flood 2014): small, and the same everywhere.
+/// A seeded source of random choices.
 pub(crate) struct Dice(pub(crate) fastrand::Rng);
 
 impl Dice {

@@ -54,11 +54,7 @@ pub(crate) fn target(plan: &FleetPlan, service: &str) -> String {
 }
 
 fn condition<'a>(plan: &'a FleetPlan, kind: &str) -> (&'a str, &'a str) {
-    let found = plan
-        .status
-        .conditions
-        .iter()
-        .find(|condition| condition.kind == kind);
+    let found = plan.status.condition(kind);
     found.map_or(("", ""), |condition| {
         (condition.status.as_str(), condition.reason.as_str())
     })

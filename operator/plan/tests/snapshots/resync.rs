@@ -158,11 +158,7 @@ fn a_link_that_has_heard_nothing_for_long_is_not_a_pair() {
             "dm-a-7",
             [&format!(", contact: {contact}"), HOLDS, WELL, WELL],
         );
-        let found = plan
-            .status
-            .conditions
-            .iter()
-            .find(|one| one.kind == "Paired");
+        let found = plan.status.condition("Paired");
         let found = found.expect("a condition").clone();
         (
             found.status.as_str().to_string(),

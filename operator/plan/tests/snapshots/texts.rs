@@ -14,9 +14,7 @@ fn ready(plan: &FleetPlan) -> String {
 }
 
 fn member<'p>(plan: &'p FleetPlan, name: &str) -> &'p str {
-    let mut members = plan.status.members.iter();
-    let found = members.find(|member| member.name == name);
-    found.map_or("", |member| &member.reason)
+    plan.status.member(name).map_or("", |member| &member.reason)
 }
 
 /// A whole pair, of which `a1` says otherwise.

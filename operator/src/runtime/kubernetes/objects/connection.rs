@@ -1,4 +1,4 @@
-//! The Secret with all that a client needs to connect. Its keys follow the Service Binding specification.
+//! The Secret with everything a client needs to connect. Its keys follow the Service Binding specification.
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
