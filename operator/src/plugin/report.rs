@@ -116,11 +116,13 @@ impl Report<'_> {
             Ok(explain::render(&picture))
         })
         .await;
-        // Without the credentials, only the answers of the instances are missing.
-        let access = cluster
-            .access(&cluster.resource(name).await?)
-            .await
-            .unwrap_or_default();
+        let access = cluster.access(&cluster.resource(name).await?).await;
+        let access = access.unwrap_or_else(|error| {
+            view::complain(&format!(
+                "warning: the password of {name} cannot be masked in the logs: {error}\n"
+            ));
+            Access::default()
+        });
         self.passwords.extend(access.passwords.clone());
         let members = picture.status.members.iter();
         for instance in members.filter_map(|member| InstanceName::parse(&member.name).ok()) {

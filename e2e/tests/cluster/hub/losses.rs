@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use tandem_e2e::cluster::hub::{HUB, MEMBERS, spec_of};
+use tandem_e2e::cluster::pair::HEAL_LIMIT;
 use tandem_e2e::cluster::{Hub, Operator, Stage, timeout_factor, wait_until};
 
 use super::{one_writer_each, survive, with_hub};
@@ -207,4 +208,27 @@ fn an_operator_that_is_cut_off_while_the_hub_fails_over_makes_no_second_master()
             assert!(now.epoch <= before.epoch + 1, "{now:?} after {before:?}");
         },
     );
+}
+
+#[test]
+fn all_pods_of_the_hub_come_back_with_new_addresses() {
+    with_hub("all hub pods are deleted", |stage, _, hub| {
+        let writers = hub.writers("addresses", &MEMBERS).unwrap();
+        writers.wait_for_more(SOME).unwrap();
+        let mut before = hub.status().unwrap().members;
+        before.retain(|instance| instance.slot == HUB);
+        for instance in &before {
+            stage.delete::<Pod>(&instance.name, Some(0)).unwrap();
+        }
+        let moved = hub.wait_until("new addresses", HEAL_LIMIT, |status| {
+            before.iter().all(|old| {
+                status
+                    .member(&old.name)
+                    .is_some_and(|new| new.pod_ip != old.pod_ip)
+            })
+        });
+        moved.unwrap();
+        hub.wait_until_ready().unwrap();
+        hub.nothing_is_lost(&writers.finish().unwrap()).unwrap();
+    });
 }

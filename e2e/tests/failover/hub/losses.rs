@@ -199,3 +199,23 @@ fn a_member_whose_master_is_lost_for_good_keeps_its_place_over_a_restart_of_the_
     assert_eq!(id(&before), id(&after));
     nothing_is_lost(&story, &local, &ledger);
 }
+
+#[test]
+fn most_of_the_hub_loses_its_disks_while_a_member_fails_over() {
+    let story = Story::begin("two hub disks and a member's master at once");
+    let local = cluster();
+    let (writers, report) = (writers(&local, "together"), local.report().unwrap());
+    writers.wait_for_more(500).unwrap();
+    let mut lost = of_group(&report, "hub");
+    lost.sort_by_key(|instance| instance.role == "replica");
+    lost.truncate(2);
+    for instance in &lost {
+        lose_disk(&local, instance);
+    }
+    send(report.primary("bj").unwrap().pid.unwrap(), Signal::KILL).unwrap();
+    for instance in &lost {
+        wait_for_new_data(&local, instance);
+    }
+    writers.wait_for_more(500).unwrap();
+    nothing_is_lost(&story, &local, &writers.finish().unwrap());
+}

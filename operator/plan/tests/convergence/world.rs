@@ -8,7 +8,7 @@ use tandem_plan::fleet::{Fleet, GroupSpec};
 use tandem_plan::observed::is_writer;
 use tandem_plan::{
     Address, Answer, Attempt, Claim, InstanceObservation, Observed, Placement, Process, Request,
-    StepKey, Trouble,
+    Retained, StepKey, Trouble,
 };
 use tandem_proto::status::{
     DatabaseStatus, InstanceStatus, LinkKind, LinkState, LinkStatus, Role, VvRow,
@@ -280,6 +280,16 @@ impl World {
                 )
             })
             .collect();
+        let volume = |(name, instance): (&InstanceName, &Instance)| {
+            let server_id = instance.server_id;
+            (
+                name.clone(),
+                Retained {
+                    server_id,
+                    epoch: 0,
+                },
+            )
+        };
         Observed {
             instances,
             claims: self.claims.clone(),
@@ -287,6 +297,7 @@ impl World {
             attempts,
             requests: self.requests.clone(),
             sent_to: self.sent_to(),
+            retained: self.instances.iter().map(volume).collect(),
             ..Observed::default()
         }
     }
