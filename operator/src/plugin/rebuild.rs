@@ -2,6 +2,7 @@
 //! the permissions of the user, because the operator has none for that.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use tandem_api::instances::MemberStatus;
 use tandem_api::{FleetStatus, InstanceName};
 use tandem_plan::report::Phase;
 
@@ -14,6 +15,9 @@ use super::request::known;
 use crate::runtime::kubernetes::names;
 use crate::view;
 
+/// Lag up to which an instance has caught up. While clients write, some records are always on their way.
+const LAG_RECORDS_MAX: u64 = 1000;
+
 pub(super) async fn run(cluster: &Cluster, target: &OfInstance, force: bool) -> Result<(), Error> {
     let (name, instance) = (&target.resource.name, &target.instance);
     let object = cluster.resource(name).await?;
@@ -24,6 +28,7 @@ pub(super) async fn run(cluster: &Cluster, target: &OfInstance, force: bool) -> 
     if !force && !is_in_service(before, instance.as_str()) {
         return Err(may_lose(instance, "it is not replicating"));
     }
+    check_not_awaited(before, instance)?;
     let deleting = async {
         fence(cluster, target).await?;
         // Anything can have failed in the meantime.
@@ -46,7 +51,47 @@ pub(super) async fn run(cluster: &Cluster, target: &OfInstance, force: bool) -> 
         ));
     })?;
     unfence(cluster, target).await?;
+    let look = async || {
+        let status = cluster.resource(name).await?.status.unwrap_or_default();
+        let behind = status
+            .member(instance.as_str())
+            .filter(|one| !has_caught_up(&status, one));
+        Ok(behind.map(|_| format!("{instance} copies the data")))
+    };
+    wait(&target.resource, look).await?;
     view::put("done\n");
+    Ok(())
+}
+
+/// Whether an instance has the data of its sources. The only instance of a slot is its master even while it is empty.
+fn has_caught_up(status: &FleetStatus, member: &MemberStatus) -> bool {
+    let has_link = |state: &str| member.links.iter().any(|link| link.state == state);
+    is_in_service(status, &member.name)
+        && has_link("streaming")
+        && !has_link("full_resync")
+        && member.lag_records <= LAG_RECORDS_MAX
+}
+
+/// Refuses a master that the others still copy from, even with `--force`: it may have the only copy of everything.
+fn check_not_awaited(status: &FleetStatus, instance: &InstanceName) -> Result<(), Error> {
+    let masters = || {
+        status
+            .groups
+            .iter()
+            .filter_map(|group| group.primary.as_deref())
+    };
+    let is_master = |name: &str| masters().any(|master| master == name);
+    let is_copy = |one: &MemberStatus| {
+        one.name != instance.as_str()
+            && (one.slot == instance.group() || is_master(&one.name))
+            && has_caught_up(status, one)
+    };
+    if is_master(instance.as_str()) && !status.members.iter().any(is_copy) {
+        return Err(Error::unaskable(
+            format!("no other instance has caught up with {instance}"),
+            "wait until one has; `kubectl tandem status` shows the links",
+        ));
+    }
     Ok(())
 }
 
@@ -109,4 +154,41 @@ async fn delete_volume(cluster: &Cluster, target: &OfInstance) -> Result<(), Err
     wait(&target.resource, look).await?;
     view::put(&format!("deleted {name}\n"));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use tandem_api::instances::{GroupStatus, LinkSummary};
+
+    use super::*;
+
+    #[test]
+    fn a_master_is_not_rebuilt_while_the_other_still_copies_from_it() {
+        for (state, lag_records, is_allowed) in [
+            ("connecting", 0, false),
+            ("full_resync", 0, false),
+            ("streaming", 3000, false),
+            ("streaming", 5, true),
+        ] {
+            let group = |name: &str| GroupStatus {
+                primary: Some(name.into()),
+                ..GroupStatus::default()
+            };
+            let status = FleetStatus {
+                groups: vec![group("dm-a-0"), group("dm-b-0")],
+                members: vec![MemberStatus {
+                    name: "dm-a-0".into(),
+                    lag_records,
+                    links: vec![LinkSummary {
+                        state: state.into(),
+                        ..LinkSummary::default()
+                    }],
+                    ..MemberStatus::default()
+                }],
+                ..FleetStatus::default()
+            };
+            let checked = check_not_awaited(&status, &InstanceName::parse("dm-b-0").unwrap());
+            assert_eq!(checked.is_ok(), is_allowed, "{state}, {lag_records}");
+        }
+    }
 }
