@@ -1,17 +1,22 @@
 //! A master fails while its replicas lack some of its writes.
 
 use rustix::process::Signal;
+use tandem_e2e::story::Story;
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::local::{Report, send};
-use tandem_e2e::story::{Local, Story};
 
+use super::maintenance::start;
 use super::support::{
-    HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, nothing_is_lost, pair, set_cut, wait_until_restored,
+    HEAL_TIMEOUT, light_load, nothing_is_lost, pair, set_cut, wait_until_restored,
 };
 
 /// Cuts off `behind` of two replicas, and kills the master together with the others.
 fn lose_all_that_are_ahead(story: &Story, behind: usize) {
-    let local = Local::start("double-master-two-replicas.yaml", TIMEOUT_FACTOR).unwrap();
+    // Without `durableAcks`, with which a master whose replicas are all cut off would not get ahead of them.
+    let (local, _edit) = start(
+        "DoubleMaster",
+        "replicasPerMaster: 2, config: {appendfsync: always}",
+    );
     let (writers, report) = (light_load(&local, &["a", "b"]), local.report().unwrap());
     let old = report.master("a").unwrap();
     let mut group: Vec<_> = report

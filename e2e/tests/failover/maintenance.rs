@@ -8,7 +8,7 @@ use tandem_e2e::story::{Local, Story, wait_until_equal};
 use super::support::{HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, nothing_is_lost, writer};
 
 /// Starts a resource, and returns a function that replaces its `spec.maintenance`.
-fn start(kind: &'static str, spec: &'static str) -> (Local, impl Fn(&str)) {
+pub(crate) fn start(kind: &'static str, spec: &'static str) -> (Local, impl Fn(&str)) {
     let directory = ScratchDirectory::new(None).unwrap();
     let file = directory.path().join("dm.yaml");
     let edit = move |maintenance: &str| {
@@ -95,4 +95,18 @@ fn with_failover_paused_a_killed_master_gets_its_role_back() {
         .unwrap();
     assert_eq!(report.master(&old.slot).unwrap().name, old.name);
     nothing_is_lost(&story, &local, &writers.finish().unwrap());
+}
+
+#[test]
+fn rw_leaves_a_master_whose_only_durable_replica_is_fenced() {
+    let _story = Story::begin("fence with durableAcks");
+    let (local, edit) = start("DoubleMaster", "sync: {durableAcks: 1}");
+    wait_for_reason(&local, "BothMastersWrite");
+    let (old, report) = (writer(&local), local.report().unwrap());
+    let mut members = report.members.iter();
+    let replica = members.find(|one| one.slot == old.slot && one.name != old.name);
+    edit(&format!("fenced: [{}]", replica.unwrap().name));
+    wait_for_reason(&local, "OneMasterWrites");
+    assert_ne!(writer(&local).slot, old.slot);
+    light_load(&local, &["rw"]).finish().unwrap();
 }

@@ -184,6 +184,12 @@ pub fn is_writer(role: Role) -> bool {
     }
 }
 
+/// Whether a write would succeed. A master with too few replicas for `durableAcks` still reports `writable`.
+pub(crate) fn accepts_writes(status: &InstanceStatus) -> bool {
+    let refusal = status.not_writable_reason.as_deref().unwrap_or_default();
+    status.writable && !refusal.starts_with("NOREPLICAS")
+}
+
 /// The link of `kind` that goes to `address`.
 pub fn link_to<'a>(
     status: &'a InstanceStatus,

@@ -12,7 +12,7 @@ use super::steps::foreign_volume;
 use super::view::View;
 use super::words::{other, pair_or_more};
 use crate::diagnosis::silence;
-use crate::observed::Process;
+use crate::observed::{Process, accepts_writes};
 use crate::placement::Trouble;
 use crate::state::State;
 use crate::suffix::SUFFIX_RW;
@@ -178,7 +178,8 @@ fn not_writing(view: &View<'_>, state: &GroupState<'_>) -> Option<String> {
     }
     let status = view.observed.heard(primary, &view.fleet.timing)?;
     let why = status.not_writable_reason.as_deref().unwrap_or_default();
-    (!status.writable).then(|| format!("{primary} refuses writes: {why}."))
+    let why = why.trim_end_matches('.');
+    (!accepts_writes(status)).then(|| format!("{primary} refuses writes: {why}."))
 }
 
 fn hibernation(view: &View<'_>) -> Condition {

@@ -14,7 +14,7 @@ use super::state::GroupState;
 use crate::detection::Testimony;
 use crate::events::{Event, Reason};
 use crate::group::Decision;
-use crate::observed::Observed;
+use crate::observed::{Observed, accepts_writes};
 use crate::state::State;
 use crate::suffix::{SUFFIX_RO, SUFFIX_RW};
 
@@ -201,7 +201,7 @@ fn stand_in<'g>(
 fn may_write(name: &InstanceName, fleet: &Fleet, observed: &Observed) -> bool {
     observed
         .heard(name, &fleet.timing)
-        .is_some_and(|status| status.writable)
+        .is_some_and(accepts_writes)
 }
 
 /// Nodes send new clients by the present rules of a service within this, as a rule: they write them at
