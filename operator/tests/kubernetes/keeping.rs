@@ -463,3 +463,17 @@ async fn a_typo_in_a_sidecar_is_reported_and_the_resource_stays_managed() {
         None
     );
 }
+
+#[tokio::test]
+async fn a_pod_is_not_deleted_for_one_that_kubernetes_finds_invalid() {
+    let server = Server::new();
+    let kept = settled(&server).await;
+    let instance = kept.runtime.wanted().instance(&name("dm-a-0")).unwrap();
+    server.refuse(|call| (call.verb == "POST" && call.plural == "pods").then_some(422));
+    kept.runtime.replace(&instance).await.unwrap_err();
+    assert!(server.get("pods", "dm-a-0").is_some());
+
+    server.refuse(|_| None);
+    kept.runtime.replace(&instance).await.unwrap();
+    assert!(server.get("pods", "dm-a-0").is_none());
+}

@@ -69,8 +69,26 @@ impl PodActions<'_> {
     /// Shuts down an instance, so that the next plan creates it from the current specification.
     pub(super) async fn replace(self, instance: &DesiredInstance) -> Result<(), Error> {
         match self.own.pod(&instance.name) {
-            Some(pod) => self.delete(&pod, None).await,
+            Some(pod) => {
+                self.check_successor(instance).await?;
+                self.delete(&pod, None).await
+            }
             None => self.start(instance).await,
+        }
+    }
+
+    /// Has Kubernetes validate the next pod of an instance, so that a mistake does not cost the running one.
+    async fn check_successor(self, instance: &DesiredInstance) -> Result<(), Error> {
+        let Owned { world, wanted } = self.own;
+        let pods: Api<Pod> = world.api(Some(&wanted.key.namespace));
+        let mut params = names::created_by_us();
+        params.dry_run = true;
+        match pods.create(&params, &objects::pod(wanted, instance)).await {
+            // The running pod still takes up the quota and the name. Both are checked after the validation.
+            Err(kube::Error::Api(status)) if [403, 409].contains(&status.code) => Ok(()),
+            made => made
+                .map(drop)
+                .map_err(Error::api("create", instance.name.as_str())),
         }
     }
 
