@@ -12,7 +12,7 @@ use super::steps::foreign_volume;
 use super::view::View;
 use super::words::{other, pair_or_more};
 use crate::diagnosis::silence;
-use crate::observed::Process;
+use crate::observed::{Process, accepts_writes};
 use crate::placement::Trouble;
 use crate::state::State;
 use crate::suffix::SUFFIX_RW;
@@ -149,7 +149,8 @@ fn writable(view: &View<'_>) -> Condition {
             };
             let found = troubles(view, &slots);
             let why = if found.is_empty() || refuses {
-                let each: Vec<&str> = without.iter().map(|(_, why)| why.as_str()).collect();
+                let mut each: Vec<&str> = without.iter().map(|(_, why)| why.as_str()).collect();
+                each.dedup();
                 each.join(" ")
             } else {
                 sentences(&found)
@@ -178,7 +179,8 @@ fn not_writing(view: &View<'_>, state: &GroupState<'_>) -> Option<String> {
     }
     let status = view.observed.heard(primary, &view.fleet.timing)?;
     let why = status.not_writable_reason.as_deref().unwrap_or_default();
-    (!status.writable).then(|| format!("{primary} refuses writes: {why}."))
+    let why = why.trim_end_matches('.');
+    (!accepts_writes(status)).then(|| format!("{primary} refuses writes: {why}."))
 }
 
 fn hibernation(view: &View<'_>) -> Condition {

@@ -68,6 +68,9 @@ fn trouble(
     if let Some(trouble) = &seen.placement.trouble {
         return Some(trouble.to_string());
     }
+    if seen.placement.terminating {
+        return Some("is being deleted".into());
+    }
     if let Some(going) = seen.placement.going() {
         return Some(format!("must leave its node: {going}"));
     }
