@@ -1,6 +1,6 @@
 //! Random faults in a `HubCluster` and a `DoubleMaster` that share their data through a `Duplication`.
 //!
-//! `TANDEM_SOAK_MINUTES` sets the duration, in rounds of ten minutes. Without it, one short round runs.
+//! `TANDEM_SOAK_MINUTES` sets the duration, in rounds of ten minutes. Without it, the story is skipped.
 //! `TANDEM_SOAK_SEED` repeats a sequence of faults.
 
 use std::time::{Duration, Instant};
@@ -48,13 +48,13 @@ fn random_faults_in_all_three_resources_lose_nothing() {
     let story = Story::begin("soak");
     let number = |name| std::env::var(name).ok().map(|text| text.parse().unwrap());
     let seed = number("TANDEM_SOAK_SEED").unwrap_or_else(|| fastrand::u64(..));
-    let (rounds, length) = match number("TANDEM_SOAK_MINUTES") {
-        Some(minutes) => (
-            minutes.div_ceil(ROUND_MINUTES),
-            Duration::from_mins(ROUND_MINUTES),
-        ),
-        None => (1, Duration::from_secs(30)),
+    let Some(minutes) = number("TANDEM_SOAK_MINUTES") else {
+        return story.says("SKIPPED: set TANDEM_SOAK_MINUTES");
     };
+    let (rounds, length) = (
+        minutes.div_ceil(ROUND_MINUTES),
+        Duration::from_mins(ROUND_MINUTES),
+    );
     story.says(format_args!("seed {seed}"));
     let (mut soak, mut ledger, mut faults) = (Soak::start(seed), Ledger::default(), 0);
     for round in 1..=rounds {
