@@ -8,6 +8,7 @@
 //! An element that was written by the same record as the base needs no dot. A leaf that is a whole collection has
 //! no keys: they are computed when needed. A small collection may use the denser form of [`slots`].
 
+mod convert;
 mod slots;
 mod splice;
 
