@@ -2,11 +2,13 @@
 
 #![expect(clippy::unwrap_used, reason = "what cannot go on fails the test")]
 
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
+
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 struct Server(Child);
 
@@ -26,6 +28,16 @@ fn free_port() -> u16 {
     ports.into_iter().find(|port| *port < 60_000).unwrap()
 }
 
+/// Connects and waits for a reply. A connection alone proves nothing: a child of another test inherits the
+/// listener of [`free_port`] until it executes its program.
+fn connect(port: u16) -> std::io::Result<TcpStream> {
+    let mut socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
+    socket.write_all(b"PING\r\n")?;
+    socket.read_exact(&mut [0; b"+PONG\r\n".len()])?;
+    Ok(socket)
+}
+
 /// Starts a server whose standard error is closed, and connects to it.
 fn start(directory: &Path, options: &[&str]) -> (Server, TcpStream) {
     let port = free_port();
@@ -39,9 +51,9 @@ fn start(directory: &Path, options: &[&str]) -> (Server, TcpStream) {
     // Close the pipe before the first line.
     drop(server.0.stderr.take());
 
-    let deadline = Instant::now() + Duration::from_mins(1);
+    let deadline = Instant::now() + TIMEOUT;
     let socket = loop {
-        if let Ok(socket) = TcpStream::connect((Ipv4Addr::LOCALHOST, port)) {
+        if let Ok(socket) = connect(port) {
             break socket;
         }
         let ended = server.0.try_wait().unwrap();
@@ -59,6 +71,8 @@ fn logfile_receives_the_log() {
     let options = ["--logfile", path.to_str().unwrap()];
     let (mut server, mut socket) = start(&directory.path().join("data"), &options);
     socket.write_all(b"SHUTDOWN\r\n").unwrap();
+    // Fails after the timeout if the server keeps running.
+    socket.read_to_end(&mut Vec::new()).unwrap();
     server.0.wait().unwrap();
     let log = std::fs::read_to_string(path).unwrap();
     assert!(log.contains("INFO"), "{log}");
