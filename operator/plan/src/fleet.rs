@@ -29,6 +29,7 @@ pub use bounds::check_config;
 pub(crate) use bounds::check_size;
 pub(crate) use groups::LAGGING_MS;
 pub use invalid::InvalidSpec;
+pub(crate) use members::hub_members;
 pub use plan::{FleetPlan, plan};
 pub(crate) use server_ids::assign;
 pub(crate) use settings::{Settings, check_count};

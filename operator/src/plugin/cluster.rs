@@ -33,6 +33,12 @@ const LEASE_FRESH: Duration = Duration::from_secs(5);
 /// A resource of any kind, with the fields that the plugin needs.
 pub(super) type Resource = Object<Specification, FleetStatus>;
 
+/// Returns the status, or an error if the operator has not reported one yet.
+pub(super) fn status_of(object: &Resource) -> Result<&FleetStatus, Error> {
+    let name = || Error::NoStatus(object.metadata.name.clone().unwrap_or_default());
+    object.status.as_ref().ok_or_else(name)
+}
+
 /// Specification fields that the plugin needs.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]

@@ -6,7 +6,7 @@ use tandem_api::condition::rfc3339;
 use tokio::time::{Instant, sleep};
 
 use super::args::{OfInstance, OfResource, Operation};
-use super::cluster::{Cluster, Resource};
+use super::cluster::{Cluster, Resource, status_of};
 use super::error::Error;
 use super::request::{PACE, known};
 use crate::clock::unix_ms;
@@ -21,13 +21,7 @@ pub(super) async fn run(cluster: &Cluster, operation: Operation) -> Result<(), E
             let is_done =
                 |status: &FleetStatus| status.members.iter().all(|one| one.role == "stopped");
             let change = json!({"maintenance": {"hibernate": true}});
-            edit(
-                cluster,
-                &resource,
-                |object| unpaused(object).map(|()| change.clone()),
-                is_done,
-            )
-            .await?;
+            edit(cluster, &resource, only_if(unpaused, change), is_done).await?;
         }
         Operation::Resume(resource) => {
             let is_done = |status: &FleetStatus| {
@@ -35,13 +29,7 @@ pub(super) async fn run(cluster: &Cluster, operation: Operation) -> Result<(), E
                 status.holds("Writable") && unfenced.all(|one| is_in_service(status, &one.name))
             };
             let change = json!({"maintenance": {"hibernate": null}});
-            edit(
-                cluster,
-                &resource,
-                |object| unpaused(object).map(|()| change.clone()),
-                is_done,
-            )
-            .await?;
+            edit(cluster, &resource, only_if(unpaused, change), is_done).await?;
         }
         Operation::Pause { resource, failover } => {
             let change = if failover {
@@ -60,13 +48,7 @@ pub(super) async fn run(cluster: &Cluster, operation: Operation) -> Result<(), E
             if let Some(seconds) = pace {
                 change["maintenance"]["rolloutPauseSeconds"] = seconds.into();
             }
-            edit(
-                cluster,
-                &resource,
-                |object| running(object).map(|()| change.clone()),
-                is_rolled,
-            )
-            .await?;
+            edit(cluster, &resource, only_if(running, change), is_rolled).await?;
         }
         Operation::Resize {
             resource,
@@ -75,13 +57,7 @@ pub(super) async fn run(cluster: &Cluster, operation: Operation) -> Result<(), E
         } => {
             let [requests, limits] = [requests, limits].map(Value::from_iter);
             let change = json!({"resources": {"requests": requests, "limits": limits}});
-            edit(
-                cluster,
-                &resource,
-                |object| running(object).map(|()| change.clone()),
-                is_rolled,
-            )
-            .await?;
+            edit(cluster, &resource, only_if(running, change), is_rolled).await?;
         }
     }
     view::put("done\n");
@@ -136,20 +112,18 @@ fn warn_of_missing_acks(object: &Resource, slot: &str, fenced: &[&str]) {
 
 /// Whether an instance is the master of its group or streams from it.
 pub(super) fn is_in_service(status: &FleetStatus, name: &str) -> bool {
-    let is_master = |name: &str| {
-        status
-            .groups
-            .iter()
-            .any(|group| group.primary.as_deref() == Some(name))
-    };
     let replica = status.member(name).filter(|one| one.role == "replica");
     let mut links = replica.into_iter().flat_map(|one| &one.links);
-    is_master(name) || links.any(|link| link.state == "streaming" && is_master(&link.source))
+    status.is_master(name)
+        || links.any(|link| link.state == "streaming" && status.is_master(&link.source))
 }
 
-pub(super) fn status_of(object: &Resource) -> Result<&FleetStatus, Error> {
-    let name = || Error::NoStatus(object.metadata.name.clone().unwrap_or_default());
-    object.status.as_ref().ok_or_else(name)
+/// Returns a change that is refused unless the resource passes the check.
+fn only_if(
+    check: fn(&Resource) -> Result<(), Error>,
+    change: Value,
+) -> impl Fn(&Resource) -> Result<Value, Error> {
+    move |object| check(object).map(|()| change.clone())
 }
 
 fn unpaused(object: &Resource) -> Result<(), Error> {

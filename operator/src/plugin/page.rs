@@ -6,9 +6,8 @@ use futures::{StreamExt as _, stream};
 use tandem_api::FleetStatus;
 use tokio::net::{TcpListener, TcpStream};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, status_of};
 use super::error::Error;
-use super::maintenance::status_of;
 use super::tunnel::forward;
 use crate::page::OPERATOR_PORT;
 use crate::view;

@@ -7,9 +7,9 @@ use tandem_api::{FleetStatus, InstanceName};
 use tandem_plan::report::Phase;
 
 use super::args::OfInstance;
-use super::cluster::Cluster;
+use super::cluster::{Cluster, status_of};
 use super::error::Error;
-use super::maintenance::{fence, is_in_service, running, status_of, unfence, wait};
+use super::maintenance::{fence, is_in_service, running, unfence, wait};
 use super::picture::Picture;
 use super::request::known;
 use crate::runtime::kubernetes::names;
@@ -74,19 +74,12 @@ fn has_caught_up(status: &FleetStatus, member: &MemberStatus) -> bool {
 
 /// Refuses a master that the others still copy from, even with `--force`: it may have the only copy of everything.
 fn check_not_awaited(status: &FleetStatus, instance: &InstanceName) -> Result<(), Error> {
-    let masters = || {
-        status
-            .groups
-            .iter()
-            .filter_map(|group| group.primary.as_deref())
-    };
-    let is_master = |name: &str| masters().any(|master| master == name);
     let is_copy = |one: &MemberStatus| {
         one.name != instance.as_str()
-            && (one.slot == instance.group() || is_master(&one.name))
+            && (one.slot == instance.group() || status.is_master(&one.name))
             && has_caught_up(status, one)
     };
-    if is_master(instance.as_str()) && !status.members.iter().any(is_copy) {
+    if status.is_master(instance.as_str()) && !status.members.iter().any(is_copy) {
         return Err(Error::unaskable(
             format!("no other instance has caught up with {instance}"),
             "wait until one has; `kubectl tandem status` shows the links",

@@ -15,7 +15,7 @@ use tandem_plan::events::Reason;
 use tandem_plan::request::{Request, RequestKind};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::cluster::{Cluster, Resource, Specification};
+use super::cluster::{Cluster, Resource, Specification, status_of};
 use super::error::Error;
 use super::picture::Picture;
 use crate::view;
@@ -218,9 +218,7 @@ fn check(ask: &Ask, object: &Resource) -> Result<(), Error> {
             );
         }
     }
-    let Some(status) = &object.status else {
-        return Err(Error::NoStatus(name));
-    };
+    let status = status_of(object)?;
     let (wanted, slot) = match ask {
         Ask::Switchover(slot, to) | Ask::Failover(slot, to) => (to.as_ref(), Some(slot.as_str())),
         Ask::Resync(instance) => (Some(instance), None),

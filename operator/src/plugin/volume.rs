@@ -3,7 +3,7 @@
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
-use super::cluster::{Cluster, Resource};
+use super::cluster::{Cluster, Resource, status_of};
 use super::error::Error;
 use crate::view;
 
@@ -24,8 +24,7 @@ fn size(claim: &PersistentVolumeClaim) -> Option<&str> {
 
 /// Whether the operator counts the volume among the unused ones, by the present specification.
 fn check(object: &Resource, volume: &str) -> Result<(), Error> {
-    let name = object.metadata.name.clone().unwrap_or_default();
-    let status = object.status.as_ref().ok_or(Error::NoStatus(name))?;
+    let status = status_of(object)?;
     if Some(status.observed_generation) != object.metadata.generation {
         return Err(Error::unaskable(
             "the operator has not processed the latest change of the resource",

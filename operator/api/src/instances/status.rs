@@ -102,6 +102,13 @@ impl FleetStatus {
         self.members.iter().find(|member| member.name == name)
     }
 
+    /// Whether the instance with this name is the master of its group.
+    pub fn is_master(&self, name: &str) -> bool {
+        self.groups
+            .iter()
+            .any(|group| group.primary.as_deref() == Some(name))
+    }
+
     /// Returns the names of the groups, in the order of their instances.
     pub fn group_names(&self) -> Vec<&str> {
         let mut names: Vec<&str> = Vec::new();

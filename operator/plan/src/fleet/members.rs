@@ -31,10 +31,10 @@ pub(super) fn plan_members(fleet: &Fleet, own: &GroupState<'_>, observed: &Obser
             })
             .collect();
         if !left.is_empty() {
-            steps.extend(
-                left.into_iter()
-                    .filter(|_| is_membership_known(fleet, observed)),
-            );
+            // Only the master of the hub knows whether a member that no longer runs has handed over its writes.
+            if hub_members(fleet, observed).is_some() {
+                steps.extend(left);
+            }
             continue;
         }
         let is_gone = |id: &String| group.as_ref().is_some_and(|ids| !ids.contains(id));
@@ -50,12 +50,12 @@ pub(super) fn plan_members(fleet: &Fleet, own: &GroupState<'_>, observed: &Obser
     steps
 }
 
-/// Only the master of the hub knows whether a member that no longer runs has handed over its writes.
-fn is_membership_known(fleet: &Fleet, observed: &Observed) -> bool {
-    let hub = fleet.hub().and_then(|hub| fleet.groups.get(hub));
-    let claim = hub.and_then(|hub| observed.claims.get(&hub.name));
-    let status = claim.and_then(|claim| observed.heard(&claim.instance, &fleet.timing));
-    status.is_some_and(|status| !status.members.is_empty())
+/// Returns the server ids that the master of the hub lists, if it answers and has a list.
+pub(crate) fn hub_members<'o>(fleet: &Fleet, observed: &'o Observed) -> Option<&'o [u32]> {
+    let hub = fleet.groups.get(fleet.hub()?)?;
+    let claim = observed.claims.get(&hub.name)?;
+    let members = &observed.heard(&claim.instance, &fleet.timing)?.members;
+    (!members.is_empty()).then_some(members)
 }
 
 /// Ids of all instances of a group, when everything that may hold data of it answers. Others are gone for

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tandem_api::{GroupName, InstanceName};
 
 use super::links::edges;
-use crate::fleet::{Fleet, GroupSpec, Part};
+use crate::fleet::{Fleet, GroupSpec, Part, hub_members};
 use crate::observed::{InstanceObservation, Observed, is_writer};
 
 /// Returns the fleet with the members that are being removed.
@@ -49,17 +49,13 @@ fn leaving(
         let seen = observed.instances.get(*name);
         seen.is_none_or(InstanceObservation::is_gone)
     };
-    let heard = |group: &GroupName| {
-        let claim = observed.claims.get(group)?;
-        observed.heard(&claim.instance, &fleet.timing)
-    };
     let name = GroupName::parse(name).ok()?;
-    let hub = fleet.hub().and_then(|hub| fleet.groups.get(hub));
-    let members = hub.and_then(|hub| heard(&hub.name)).map(|hub| &hub.members);
-    let members = members.filter(|members| !members.is_empty());
+    let claim = observed.claims.get(&name);
+    let master = claim.and_then(|claim| observed.heard(&claim.instance, &fleet.timing));
+    let members = hub_members(fleet, observed);
     // The hub has the master of a group stop writing before it takes the group off its list. One that writes
     // is only missing there, because the hub was away when it joined.
-    let writes = heard(&name).is_some_and(|status| is_writer(status.role));
+    let writes = master.is_some_and(|status| is_writer(status.role));
     let is_removed = members.is_some_and(|members| !members.contains(&server_id)) && !writes;
     // Until the hub answers, nothing says that its instances are still needed.
     if (is_removed || members.is_none()) && instances.iter().all(is_gone) {

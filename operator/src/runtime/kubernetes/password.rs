@@ -159,7 +159,6 @@ impl Passwords {
     /// Creates or corrects the connection Secret.
     async fn publish(&mut self, runtime: &KubernetesRuntime) -> Result<(), Error> {
         let (wanted, writes) = (&*runtime.wanted(), runtime.writes());
-        let _permit = runtime.world().quiet_writes.acquire().await.ok();
         let password = self.known.first().map(String::as_str);
         let secret = json!(objects::connection(
             wanted,
@@ -174,6 +173,7 @@ impl Passwords {
         if wanted.valid.pause || (current.is_some() && current == self.published) {
             return Ok(());
         }
+        let _permit = runtime.world().quiet_writes.acquire().await.ok();
         let target = Target {
             kind: "Secret",
             name,
