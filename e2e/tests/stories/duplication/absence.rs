@@ -116,3 +116,20 @@ fn p17_p24_p25_the_switch_and_the_keys_decide_whether_anything_is_sent() -> Resu
     ensure!(!(east.master.output() + &west.master.output()).contains(KEY));
     Ok(())
 }
+
+#[test]
+fn a_second_gateway_that_connects_for_a_moment_does_not_hide_the_first() -> Result<()> {
+    let _story = Story::begin("two gateways");
+    let [east, west] = Site::two(&[])?;
+    let mut second = replica_of(east.master.port(), &[])?;
+    east.duplicate(&west, "")?;
+    east.run("SET first 1")?;
+    wait_until_equal(&[east.at(), second.instance(), west.at()], TIMEOUT)?;
+    ask::<()>(second.instance(), "REPLICAOF NO ONE")?;
+    ask::<()>(second.instance(), "SET second 1")?;
+    wait_for_value(west.at(), "second", "1")?;
+    let before = west.status()?.traffic.failures;
+    second.kill();
+    west.wait_for("ended sessions", |one| one.traffic.failures > before)?;
+    west.wait_for_log().map(drop)
+}

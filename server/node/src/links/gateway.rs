@@ -12,6 +12,7 @@ mod connect;
 mod control;
 mod data;
 mod group;
+mod live;
 mod state;
 mod status;
 mod supervise;

@@ -1,9 +1,8 @@
 //! The control connection between two gateways. Both sides do the same: they send the summaries that
 //! have changed, and the contents of the databases that they share.
 
-use super::state::{Contact, Gateway};
+use super::state::Gateway;
 use super::tunnel::{self, Line};
-use crate::machine::uptime_ms;
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -98,12 +97,7 @@ async fn receive_reports(
             return Ok(reason);
         }
         let latest = Arc::new(report.holdings);
-        let contact = Contact {
-            holdings: Arc::downgrade(&latest),
-            heard_ms: uptime_ms(),
-            failure: String::new(),
-        };
-        gateway.contacts.lock().insert(remote.to_owned(), contact);
+        gateway.note_report(remote, &latest);
         if holdings.replace(latest).is_none() {
             tracing::info!(remote, "remote cluster connected");
         }

@@ -128,7 +128,7 @@ async fn send(gateway: &Gateway, flow: &Flow, pace: Pace, mut pipe: DuplexStream
         now(),
     )?;
     session.exclude_other_databases();
-    gateway.with_sessions(flow.id, |all| all.outgoing = Arc::downgrade(&receiver));
+    gateway.with_sessions(flow.id, |all| all.outgoing.add(&receiver));
     let (mut reading, mut writing) = tokio::io::split(pipe);
     tokio::select! {
         ended = ship(shared, &settings, &attached, &mut session, &mut writing) => ended?,
@@ -171,7 +171,7 @@ async fn receive(gateway: &Gateway, flow: &Flow, mut pipe: DuplexStream) -> Resu
         welcome: *welcome,
     };
     let dial = Dial::new(wanted, None);
-    gateway.with_sessions(flow.id, |all| all.incoming = Arc::downgrade(&dial));
+    gateway.with_sessions(flow.id, |all| all.incoming.add(&dial));
     let ended = pull(shared, &dial, &settings, agreed, pipe).await;
     gateway.with_sessions(flow.id, |all| {
         all.requested_resync = *dial.requested_resync.lock();

@@ -1,12 +1,13 @@
 //! State that the tasks of the gateway share.
 
+use super::live::Live;
 use crate::instance::random_u64;
 use crate::links::dial::Dial;
 use crate::links::shared::Shared;
 use crate::machine::{now, uptime_ms};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use tandem_link::duplication::{
     Catalog, Command, CommandError, Facts, Flow, Holding, Holdings, Pace, Remote,
 };
@@ -47,7 +48,7 @@ pub(super) struct Plan {
 #[derive(Debug, Default)]
 pub(super) struct Contact {
     /// Its last report. The connection owns it, so it ends with the connection.
-    pub(super) holdings: Weak<Holdings>,
+    pub(super) holdings: Live<Holdings>,
     /// Uptime at that report.
     pub(super) heard_ms: u64,
     /// Why the last attempt has failed.
@@ -57,8 +58,8 @@ pub(super) struct Contact {
 /// The sessions of one duplication.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
-    pub(super) outgoing: Weak<Receiver>,
-    pub(super) incoming: Weak<Dial>,
+    pub(super) outgoing: Live<Receiver>,
+    pub(super) incoming: Live<Dial>,
     /// Why the last session has ended.
     pub(super) failure: String,
     pub(super) traffic: Traffic,
@@ -143,7 +144,7 @@ impl Gateway {
         };
         let contacts = self.contacts.lock();
         let reports = contacts.iter().filter_map(|(name, contact)| {
-            Some((name.clone(), Holdings::clone(&*contact.holdings.upgrade()?)))
+            Some((name.clone(), Holdings::clone(&*contact.holdings.newest()?)))
         });
         Facts {
             now_ms: now.wall_ms,
@@ -163,7 +164,7 @@ impl Gateway {
         let flows = self.plan.borrow().flows.clone();
         let flows = flows.iter().filter(|flow| flow.database == database.number);
         let receivers =
-            flows.filter_map(|flow| self.with_sessions(flow.id, |all| all.outgoing.upgrade()));
+            flows.flat_map(|flow| self.with_sessions(flow.id, |all| all.outgoing.all()));
         let reserved = self
             .shared
             .instance
@@ -178,6 +179,14 @@ impl Gateway {
 
     pub(super) fn with_sessions<T>(&self, id: u64, with: impl FnOnce(&mut Sessions) -> T) -> T {
         with(self.sessions.lock().entry(id).or_default())
+    }
+
+    pub(super) fn note_report(&self, remote: &str, holdings: &Arc<Holdings>) {
+        let mut contacts = self.contacts.lock();
+        let contact = contacts.entry(remote.to_owned()).or_default();
+        contact.holdings.add(holdings);
+        contact.heard_ms = uptime_ms();
+        contact.failure.clear();
     }
 
     /// Records why a cluster is not connected, and logs a new reason.

@@ -86,9 +86,9 @@ impl Gateway {
             let state = if flow.is_outgoing {
                 let oldest = all.samples.front().filter(|_| status.pending > 0);
                 status.lag_ms = oldest.map_or(0, |(at, _)| uptime_ms().saturating_sub(*at));
-                all.outgoing.upgrade().map(|one| one.status(now()).state)
+                all.outgoing.newest().map(|one| one.status(now()).state)
             } else {
-                all.incoming.upgrade().map(|one| one.status().state)
+                all.incoming.newest().map(|one| one.status().state)
             };
             match state {
                 Some(LinkState::FullResync) if status.phase == Phase::Log => {

@@ -1,0 +1,30 @@
+//! State that connections own and the gateway reads.
+
+use std::sync::{Arc, Weak};
+
+/// One value per open connection. There can be several, because an instance of the other cluster acts
+/// as its gateway until it learns that the role has moved.
+#[derive(Debug)]
+pub(super) struct Live<T>(Vec<Weak<T>>);
+
+impl<T> Default for Live<T> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<T> Live<T> {
+    /// Lists a value until its owner drops it.
+    pub(super) fn add(&mut self, value: &Arc<T>) {
+        self.0.retain(|one| one.strong_count() > 0);
+        self.0.push(Arc::downgrade(value));
+    }
+
+    pub(super) fn all(&self) -> Vec<Arc<T>> {
+        self.0.iter().filter_map(Weak::upgrade).collect()
+    }
+
+    pub(super) fn newest(&self) -> Option<Arc<T>> {
+        self.0.iter().rev().find_map(Weak::upgrade)
+    }
+}
