@@ -17,6 +17,10 @@ const DAY: Duration = Duration::from_hours(24);
 const SWEEP_PART: u32 = 5;
 /// Largest number of keys that a round evicts from the tracking table.
 const EVICTED_PER_ROUND: usize = 10_000;
+/// Interval between checkpoints of a log that grows slowly. It bounds the replay after a crash.
+const CHECKPOINT_PERIOD: Duration = Duration::from_mins(1);
+/// Length of log that is replayed so quickly that it needs no periodic checkpoint.
+const SHORT_REPLAY_BYTES: u64 = 4 << 20;
 
 /// Runs until stopped.
 pub(crate) fn run(server: &Arc<Server>) {
@@ -25,6 +29,7 @@ pub(crate) fn run(server: &Arc<Server>) {
         sweeper: Sweeper::default(),
         awaited: Swept::default(),
         second: Instant::now(),
+        checkpointed: Instant::now(),
         commands: 0,
     };
     loop {
@@ -47,6 +52,8 @@ struct Keeper<'s> {
     /// Results of the rounds since the last heartbeats.
     awaited: Swept,
     second: Instant,
+    /// When periodic checkpoints were last due.
+    checkpointed: Instant,
     /// Total number of commands at the last second.
     commands: u64,
 }
@@ -60,8 +67,14 @@ impl Keeper<'_> {
             .upkeep
             .clock_ahead_ms
             .store(ahead_ms, Ordering::Relaxed);
+        let is_due = self.checkpointed.elapsed() >= CHECKPOINT_PERIOD;
+        if is_due {
+            self.checkpointed = Instant::now();
+        }
         for database in instance.store.opened() {
-            if database.wants_checkpoint() {
+            if database.wants_checkpoint()
+                || (is_due && database.unsaved_log() > SHORT_REPLAY_BYTES)
+            {
                 upkeep::checkpoint(database);
             }
         }
