@@ -9,7 +9,9 @@ use tandem_e2e::cluster::pair::other;
 use tandem_e2e::cluster::{Clients, Pair, Stage};
 use tandem_e2e::story::Ledger;
 
-use super::support::{SOME, replicas_of, survive, wait_for_another_pod, with_pair};
+use super::roll::replace_all_after;
+use super::roll_volumes::identities;
+use super::support::{SOME, replicas_of, survive, with_pair};
 
 #[test]
 fn a_killed_master_of_each_slot_loses_nothing() {
@@ -171,23 +173,17 @@ fn empty(folder: &std::path::Path) -> Result<()> {
 }
 
 #[test]
-fn a_replica_whose_claim_was_deleted_gets_a_new_volume_with_its_next_pod() {
-    with_pair("claim deleted under a replica", |stage, _, pair| {
-        let slot = pair.writer().unwrap().slot;
-        let replica = replicas_of(pair, &slot).unwrap().remove(0);
+fn deleting_all_volume_claims_rebuilds_one_instance_at_a_time() {
+    with_pair("all claims deleted", |stage, _, pair| {
         let clients = Clients::start(pair, "claim").unwrap();
         clients.wait_for_more(SOME).unwrap();
-        let pod = pair.pod_id(&replica.name).unwrap();
-        let claim = format!("data-{}", replica.name);
-        let old: PersistentVolumeClaim = stage.get(&claim).unwrap();
-        stage.delete::<PersistentVolumeClaim>(&claim, None).unwrap();
-        clients.wait_for_more(SOME).unwrap();
-        stage.delete::<Pod>(&replica.name, None).unwrap();
-        wait_for_another_pod(pair, &replica.name, &pod).unwrap();
-        pair.wait_until_ready().unwrap();
-        let new: PersistentVolumeClaim = stage.get(&claim).unwrap();
-        assert_ne!(old.metadata.uid, new.metadata.uid, "another claim");
-        clients.wait_for_more(SOME).unwrap();
+        let old = identities(stage);
+        replace_all_after(pair, "all claims deleted", || {
+            old.keys()
+                .try_for_each(|name| stage.delete::<PersistentVolumeClaim>(name, None))
+        });
+        let new = identities(stage);
+        assert!(old.iter().all(|(name, uid)| new[name] != *uid), "{new:?}");
         let ledger = clients.finish().unwrap().ledger();
         pair.nothing_is_lost(&ledger).unwrap();
     });

@@ -34,11 +34,20 @@ fn wait_until_current<K: Deployable>(deployed: &Deployed<'_, K>) -> Result<()> {
 /// Makes a change that needs new pods, and waits until all have it: one after another, and none while it is a
 /// master.
 pub(crate) fn replace_all<K: Deployable>(deployed: &Deployed<'_, K>, what: &str, change: &Value) {
+    replace_all_after(deployed, what, || deployed.change(change));
+}
+
+/// Does the same for any cause.
+pub(crate) fn replace_all_after<K: Deployable>(
+    deployed: &Deployed<'_, K>,
+    what: &str,
+    cause: impl FnOnce() -> Result<()>,
+) {
     let stage = deployed.stage();
     let before = lives(stage);
     let watch = Watch::begin(stage);
     let begun = Instant::now();
-    deployed.change(change).unwrap();
+    cause().unwrap();
     wait_until("every pod is another one", 3 * HEAL_LIMIT, || {
         let now = lives(stage);
         let same: Vec<&String> = before

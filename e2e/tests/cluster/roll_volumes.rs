@@ -22,7 +22,7 @@ fn claims(stage: &Stage) -> BTreeMap<String, PersistentVolumeClaim> {
     found.into_iter().map(|one| (one.name_any(), one)).collect()
 }
 
-fn identities(stage: &Stage) -> BTreeMap<String, Option<String>> {
+pub(crate) fn identities(stage: &Stage) -> BTreeMap<String, Option<String>> {
     let found = claims(stage);
     found
         .iter()

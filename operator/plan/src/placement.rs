@@ -19,6 +19,8 @@ pub struct Placement {
     pub outdated: Option<String>,
     /// Whether only its requests and limits are outdated, and can be changed while it runs.
     pub resizable: bool,
+    /// Whether its volume was deleted, and only exists until the instance is replaced. It is outdated then.
+    pub volume_deleted: bool,
     /// Whether `spec.maintenance` stops it. The planner sets this.
     pub fenced: bool,
     /// A persistent problem that keeps it from running.

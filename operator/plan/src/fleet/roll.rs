@@ -7,6 +7,7 @@
 //! outdated replica        ─▶ gate ─▶ replaced
 //! outdated primary        ─▶ gate ─▶ hands over, is a replica then
 //! the same, no replicas   ─▶ gate ─▶ -rw at another group ─▶ replaced
+//! its volume was deleted  ─▶ as above, but only a replica whose writes the primary has is replaced
 //! ```
 
 use tandem_api::InstanceName;
@@ -52,7 +53,9 @@ pub(super) fn plan_roll(fleet: &Fleet, groups: &[GroupState<'_>], observed: &Obs
     };
     let is_stuck = |name: &&InstanceName| {
         observed.instances.get(*name).is_some_and(|seen| {
-            seen.placement.trouble.is_some() && seen.heard(&fleet.timing).is_none()
+            seen.placement.trouble.is_some()
+                && !seen.placement.volume_deleted
+                && seen.heard(&fleet.timing).is_none()
         })
     };
     if let Some((_, name, what)) = outdated.iter().find(|(_, name, _)| is_stuck(name)) {
@@ -75,6 +78,11 @@ pub(super) fn plan_roll(fleet: &Fleet, groups: &[GroupState<'_>], observed: &Obs
     };
     let mut found = troubles(fleet, groups, observed, Some(name));
     found.extend(too_young(fleet, observed));
+    found.extend(
+        groups
+            .get(*index)
+            .and_then(|group| only_copy(group, name, observed)),
+    );
     if !found.is_empty() {
         let what = format!("the replacement of {name} (changed: {what})");
         roll.waits_for.push(Waiting::new(what, found.join("; ")));
@@ -132,6 +140,17 @@ fn to_replace<'a>(
             (!placement.terminating && !placement.fenced).then_some((index, name, what))
         })
         .collect()
+}
+
+/// Returns why an instance whose volume was deleted has to keep running.
+fn only_copy(group: &GroupState<'_>, name: &InstanceName, observed: &Observed) -> Option<String> {
+    let hands_over = group.decision.state.primary() == Some(name) && group.spec.replicas > 0;
+    let is_safe = hands_over || group.decision.merged.contains_key(name);
+    (observed.instances.get(name)?.placement.volume_deleted && !is_safe).then(|| {
+        "its volume was deleted, and may hold writes that no other instance has; give its slot a working \
+         replica, or delete the pod to give them up"
+            .into()
+    })
 }
 
 /// Names an updated instance that has not run for the pause of the rollout. A crash starts the pause again.

@@ -331,6 +331,28 @@ fn replicas_are_replaced_first_and_one_at_a_time() {
 }
 
 #[test]
+fn a_deleted_volume_is_given_up_only_when_another_instance_has_its_writes() {
+    let deleted = ", placement: {outdated: volume, volume_deleted: true}";
+    assert_eq!(steps(&world("", [deleted; 4])), ["replace dm-a-1 (volume)"]);
+    assert_eq!(
+        steps(&world("", [deleted, WELL, WELL, WELL])),
+        ["promote dm-a-1 epoch 2 collecting from dm-a-0"]
+    );
+    let cut_off = format!("{deleted}, link: connecting");
+    let crashing = ", mute: true, running: 50, placement: {outdated: volume, volume_deleted: true, \
+                    trouble: !crash_loop {times: 3, how: exit 1}}";
+    for plan in [
+        world("", [WELL, &cut_off, WELL, WELL]),
+        world("", [WELL, crashing, WELL, WELL]),
+        bare("", "dm-b-0", [deleted, WELL]),
+    ] {
+        let text = plan.to_string();
+        assert!(!text.contains("replace dm-"), "{plan}");
+        assert!(text.contains("delete the pod to give them up"), "{plan}");
+    }
+}
+
+#[test]
 fn progress_ends_when_the_last_instance_runs_what_was_asked_for() {
     let progress = |b1: &str| {
         let plan = world("", [WELL, WELL, WELL, b1]);

@@ -67,7 +67,7 @@ pub fn look(
             trouble: trouble(pod, container, volume),
             // A pod that has ended as a whole is not started again by its kubelet.
             restarts_itself: container.is_some() && !has_ended(pod),
-            ..placement(pod, node, wanted)
+            ..placement(pod, node, volume, wanted)
         },
         doing,
     }
@@ -159,7 +159,12 @@ impl Revision {
 }
 
 #[expect(clippy::option_option, reason = "as the world says it")]
-fn placement(pod: &Pod, node: Option<Option<NodeView>>, wanted: &Revision) -> Placement {
+fn placement(
+    pod: &Pod,
+    node: Option<Option<NodeView>>,
+    volume: Option<&PersistentVolumeClaim>,
+    wanted: &Revision,
+) -> Placement {
     let name = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
     let node_word = name.as_deref().unwrap_or("its node");
     let leaving = match node.flatten() {
@@ -167,10 +172,14 @@ fn placement(pod: &Pod, node: Option<Option<NodeView>>, wanted: &Revision) -> Pl
         Some(node) if node.cordoned => Some(format!("node {node_word} is cordoned")),
         _ => disruption(pod),
     };
-    let outdated = wanted.differs(pod);
+    let volume_deleted = volume.is_some_and(|claim| claim.metadata.deletion_timestamp.is_some());
+    let outdated = volume_deleted
+        .then(|| "volume".into())
+        .or_else(|| wanted.differs(pod));
     let pending = condition(pod, "PodResizePending").filter(|(is_true, _)| *is_true);
     Placement {
         leaving,
+        volume_deleted,
         terminating: pod.metadata.deletion_timestamp.is_some(),
         resizable: outdated.as_deref() == Some("resources") && wanted.may_resize(pod),
         outdated: outdated.or(pending.map(|_| "resources, for which its node has no room".into())),
