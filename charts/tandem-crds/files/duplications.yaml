@@ -84,6 +84,13 @@ spec:
                 - Out
                 - In
                 type: string
+              failMode:
+                default: Slow
+                description: What happens if sending fails ten times at the same record.
+                enum:
+                - Slow
+                - Skip
+                type: string
               force:
                 default: false
                 description: |-

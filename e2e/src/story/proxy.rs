@@ -24,6 +24,7 @@ const WAITING_CHUNKS_MAX: usize = 4096;
 struct Shared {
     delay_us: AtomicU64,
     bytes_per_second: AtomicU64,
+    bytes_max: AtomicU64,
     is_cut: AtomicBool,
     is_over: AtomicBool,
     bytes: AtomicU64,
@@ -79,6 +80,11 @@ impl Proxy {
     pub fn throttle(&self, bytes_per_second: u64) {
         let to = &self.shared.bytes_per_second;
         to.store(bytes_per_second, Ordering::Relaxed);
+    }
+
+    /// Closes each connection that has received more bytes than this in one direction; 0: none.
+    pub fn close_after(&self, bytes: u64) {
+        self.shared.bytes_max.store(bytes, Ordering::Relaxed);
     }
 
     /// Closes all connections and takes no new ones.
@@ -170,13 +176,15 @@ fn pass(mut from: &TcpStream, mut into: &TcpStream, shared: &Shared) {
     let mut waiting: VecDeque<(Instant, Vec<u8>)> = VecDeque::new();
     let mut chunk = vec![0; CHUNK_BYTES];
     let mut free_at = Instant::now();
-    let mut is_ended = false;
+    let (mut is_ended, mut received) = (false, 0);
     while !(shared.is_over() || is_ended && waiting.is_empty()) {
         let mut moved = false;
         if !is_ended && waiting.len() < WAITING_CHUNKS_MAX {
             match from.read(&mut chunk) {
                 Ok(0) => is_ended = true,
                 Ok(count) => {
+                    received += count as u64;
+                    is_ended = (1..received).contains(&shared.bytes_max.load(Ordering::Relaxed));
                     let delay = Duration::from_micros(shared.delay_us.load(Ordering::Relaxed));
                     waiting.push_back((Instant::now() + delay, chunk[..count].to_vec()));
                     moved = true;

@@ -24,6 +24,8 @@ pub struct Server {
     instance: Instance,
     options: Vec<(String, String)>,
     wrapper: Vec<String>,
+    /// Program of another release.
+    binary: Option<PathBuf>,
     // Before the directory: what runs ends before what it writes to goes.
     process: Option<ServerProcess>,
     directory: ScratchDirectory,
@@ -52,6 +54,7 @@ impl Server {
                 .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
                 .collect(),
             wrapper: Vec::new(),
+            binary: None,
             process: None,
             directory: ScratchDirectory::new(None)?,
         })
@@ -87,6 +90,11 @@ impl Server {
     /// Runs the server under another program, from its next start on: `wrapper server --port ...`.
     pub fn run_under(&mut self, wrapper: &[&str]) {
         self.wrapper = wrapper.iter().map(|word| (*word).to_owned()).collect();
+    }
+
+    /// Runs another program than that of this build, from its next start on.
+    pub fn set_binary(&mut self, path: Option<PathBuf>) {
+        self.binary = path;
     }
 
     /// Sets a configuration key from the next start on.
@@ -151,7 +159,7 @@ impl Server {
     /// Starts it on its data without waiting for an answer.
     pub fn spawn(&mut self) -> Result<()> {
         ensure!(self.process.is_none(), "the server runs");
-        let binary = binary::path()?;
+        let binary = self.binary.clone().map_or_else(binary::path, Ok)?;
         let mut command = match self.wrapper.split_first() {
             None => Command::new(binary),
             Some((program, words)) => {

@@ -101,6 +101,10 @@ pub struct DuplicationSpec {
     #[serde(default)]
     pub on_existing: OnExisting,
 
+    /// What happens if sending fails ten times at the same record.
+    #[serde(default)]
+    pub fail_mode: FailMode,
+
     /// How much log is kept for the other cluster. Beyond that, all data is copied again.
     #[serde(default)]
     pub keep: Keep,
@@ -122,6 +126,7 @@ impl DuplicationSpec {
             force: false,
             state: State::default(),
             on_existing: OnExisting::default(),
+            fail_mode: FailMode::default(),
             keep: Keep::default(),
         }
     }
@@ -209,6 +214,16 @@ pub enum OnExisting {
     Refuse,
     /// The data is merged like concurrent writes.
     Merge,
+}
+
+/// What happens if sending fails ten times at the same record.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum FailMode {
+    /// It is tried again for ever.
+    #[default]
+    Slow,
+    /// The pending log is skipped, and the current data is copied instead.
+    Skip,
 }
 
 /// Limits of the log that is kept for another cluster.

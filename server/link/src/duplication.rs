@@ -12,6 +12,7 @@
 //! [`Catalog::flows`] lists them.
 
 mod advance;
+mod backlog;
 mod border;
 mod catalog;
 mod command;
@@ -25,6 +26,7 @@ mod writer;
 mod tests;
 
 pub use advance::Flow;
+pub use backlog::Backlog;
 pub use border::admit;
 pub use catalog::{Catalog, GroupReport, Key, Promise, Remote};
 pub use command::{Command, CommandError};

@@ -75,17 +75,87 @@ fn p10_the_lag_at_rest_is_that_of_the_line() -> Result<()> {
 fn p13_a_damaged_log_is_replaced_by_a_merge() -> Result<()> {
     let story = Story::begin("P13");
     let [east, west] = Site::two(&[])?;
-    let id = east.add(&west, "FREEZED")?;
-    east.run(&format!("DUP FAILMODE 0 {id} slow"))?;
-    east.refuses(&format!("DUP FAILMODE 0 {id} skip"), "never skipped")?;
+    let id = east.duplicate(&west, "")?;
+    east.run(&format!("DUP PAUSE 0 {id}"))?;
+    west.wait_for_reason("has paused")?;
     let load = Load::new("k", 0..20_000);
     load.write(east.at(), 2)?;
     east.run("SAVE")?;
     flip(&east.master)?;
     east.run(&format!("DUP START 0 {id}"))?;
     story.says(format_args!("equal after {} ms", east.equals(&west)?));
-    ensure!(east.status()?.traffic.copies == 1);
+    let traffic = east.status()?.traffic;
+    ensure!(
+        traffic.copies == 1 && traffic.skipped_records > 0,
+        "{traffic:?}"
+    );
     load.check(west.at(), &[])
+}
+
+#[test]
+fn p13_a_record_that_never_arrives_is_retried_or_skipped() -> Result<()> {
+    let story = Story::begin("P13, fail modes");
+    let [east, west] = Site::two(&[])?;
+    let id = east.duplicate(&west, "")?;
+    east.run("SET gone 1")?;
+    east.equals(&west)?;
+    west.line.close_after(256 << 10);
+    let noise: String = std::iter::repeat_with(fastrand::alphanumeric)
+        .take(1 << 20)
+        .collect();
+    east.run(&format!("SET large {noise}"))?;
+    east.run("DEL large gone")?;
+    east.run("INCR later")?;
+    let slow = east.wait_for("many failures", |one| one.traffic.failures > 12)?;
+    ensure!(slow.pending >= 3 && slow.traffic.copies == 0, "{slow:?}");
+
+    east.refuses(&format!("DUP FAILMODE 0 {id} fast"), "slow|skip")?;
+    east.run(&format!("DUP FAILMODE 0 {id} skip"))?;
+    story.says(format_args!("equal after {} ms", east.equals(&west)?));
+    ensure!(ask::<Vec<String>>(west.at(), "KEYS *")? == ["later"]);
+    let traffic = east.wait_for_log()?.traffic;
+    ensure!(
+        (traffic.copies, traffic.skipped_records) == (1, slow.pending),
+        "{traffic:?}"
+    );
+    Ok(())
+}
+
+#[test]
+fn p26_clusters_are_upgraded_one_after_the_other() -> Result<()> {
+    let story = Story::begin("P26");
+    let Some(previous) = std::env::var_os("TANDEM_PREVIOUS_BINARY") else {
+        story.says("SKIPPED, it needs the previous release: set TANDEM_PREVIOUS_BINARY");
+        return Ok(());
+    };
+    let restart = |site: &mut Site, binary| {
+        site.master.stop()?;
+        site.master.set_binary(binary);
+        site.master.start_again()
+    };
+    for order in [[0, 1], [1, 0]] {
+        let mut sites = Site::two(&[])?;
+        for site in &mut sites {
+            restart(site, Some(previous.clone().into()))?;
+        }
+        sites[0].duplicate(&sites[1], "")?;
+        let all = sites.each_ref().map(Site::at);
+        let writers = Writers::start("live", &all, 2, Pace::default());
+        for next in order {
+            writers.wait_for_more(200)?;
+            restart(&mut sites[next], None)?;
+            for (from, to) in [(0, 1), (1, 0)] {
+                sites[from].run(&format!("SET from{from} {next}"))?;
+                wait_for_value(all[to], &format!("from{from}"), &next.to_string())?;
+                ensure!(sites[to].wait_for_log()?.traffic.copies == 0);
+            }
+        }
+        let ledger = writers.finish()?;
+        sites[0].equals(&sites[1])?;
+        ledger.check_all(&all)?;
+        story.says(format_args!("{} writes, none lost", ledger.acknowledged()));
+    }
+    Ok(())
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Commands for the gateway. Each one can be repeated.
 
 use tandem_api::duplication::ANY;
-use tandem_proto::status::duplication::Terms;
+use tandem_proto::status::duplication::{FailMode, Terms};
 
 use super::invitation::SharedKey;
 
@@ -69,13 +69,15 @@ impl Step {
             }
             Command::Forget => format!("FORGET {remote}"),
             Command::Add { terms, is_paused } => format!(
-                "ADD {} {remote} TARGET {} DIRECTION {} {} KEEPBYTES {} KEEPSECONDS {} {}",
+                "ADD {} {remote} TARGET {} DIRECTION {} {} KEEPBYTES {} KEEPSECONDS {} {} {}",
                 terms.database,
                 terms.target,
                 terms.direction.as_str(),
                 flag("MERGE", terms.merges),
                 terms.keep_bytes,
                 terms.keep_seconds,
+                // The default is omitted, because older servers do not know the option.
+                flag("FAILMODE skip", terms.fail_mode == FailMode::Skip),
                 flag("FREEZED", *is_paused),
             ),
             Command::Start(database, id) => format!("START {database} {id}"),

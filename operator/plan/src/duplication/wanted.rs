@@ -1,7 +1,7 @@
 //! Turns objects and external members into wanted remotes, and those into the missing commands.
 
 use tandem_api::Duplication;
-use tandem_api::duplication::{ANY, Dial, Direction, DuplicationSpec, OnExisting, State};
+use tandem_api::duplication::{ANY, Dial, Direction, DuplicationSpec, FailMode, OnExisting, State};
 use tandem_api::instances::bytes;
 use tandem_proto::status::duplication::{self as server, Phase, Terms};
 
@@ -133,6 +133,10 @@ fn terms(fleet: &Fleet, spec: &DuplicationSpec) -> Result<Vec<Terms>, String> {
         merges: spec.on_existing == OnExisting::Merge,
         keep_bytes: size.and_then(bytes).map_or(0, |bytes| bytes as u64),
         keep_seconds: spec.keep.max_age_seconds.unwrap_or(0).into(),
+        fail_mode: match spec.fail_mode {
+            FailMode::Slow => server::FailMode::Slow,
+            FailMode::Skip => server::FailMode::Skip,
+        },
     });
     Ok(terms.collect())
 }

@@ -175,6 +175,14 @@ fn the_cluster_is_named_first_and_a_refusal_shows_in_the_status() {
 }
 
 #[test]
+fn a_changed_fail_mode_reaches_the_gateway() {
+    let mut world = World::streaming();
+    world.object().spec.fail_mode = tandem_api::duplication::FailMode::Skip;
+    let add = "ADD 0 tj TARGET 0 DIRECTION both KEEPBYTES 0 KEEPSECONDS 0 FAILMODE skip";
+    assert_eq!(world.after(1), [add]);
+}
+
+#[test]
 fn only_a_deleted_object_removes_a_duplication() {
     let harmless: [fn(&mut World); 6] = [
         |world| world.declared = Declared::default(),

@@ -10,7 +10,7 @@ use hmac::{Hmac, Mac as _};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
-use tandem_proto::status::duplication::{Direction, Phase};
+use tandem_proto::status::duplication::{Direction, FailMode, Phase};
 
 /// The duplications of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -233,7 +233,14 @@ impl Catalog {
             .any(|one| one.terms.direction == Direction::Both)
     }
 
-    pub(super) fn phase(&self, id: u64) -> Phase {
+    /// Returns what a duplication does when its log cannot be delivered.
+    pub fn fail_mode(&self, id: u64) -> FailMode {
+        let one = self.definitions.get(&id);
+        one.map(|one| one.terms.fail_mode).unwrap_or_default()
+    }
+
+    /// Returns how far a duplication has come, whether or not it is paused.
+    pub fn phase(&self, id: u64) -> Phase {
         self.progress.get(&id).map_or(Phase::Init, |one| one.phase)
     }
 

@@ -4,7 +4,7 @@ use super::catalog::{Catalog, Remote};
 use super::facts::{Facts, applied};
 use super::summary::{Definition, State};
 use crate::reservations::Place;
-use tandem_proto::status::duplication::{Direction, Phase, Terms};
+use tandem_proto::status::duplication::{Direction, FailMode, Phase, Terms};
 
 /// A change of the catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +24,8 @@ pub enum Command {
     },
     /// Moves the duplication with this database and id to `Log`, `Paused` or `Removed`.
     Change(u32, u64, Phase),
+    /// Sets the fail mode of the duplication with this database and id.
+    FailMode(u32, u64, FailMode),
     /// Appoints the cluster that accepts writes.
     Writer {
         /// Number of the database.
@@ -88,6 +90,12 @@ impl Catalog {
             }
             Command::Add { terms, is_frozen } => id = Some(self.add(terms, is_frozen, facts)?),
             Command::Change(database, id, phase) => self.change(database, id, phase)?,
+            Command::FailMode(database, id, mode) => match self.definition_mut(database, id)? {
+                one if one.state == State::Removed => {
+                    return Err(CommandError::NotFound(database, id));
+                }
+                one => one.terms.fail_mode = mode,
+            },
             Command::Writer {
                 database,
                 cluster,
@@ -216,10 +224,14 @@ impl Catalog {
         Ok(())
     }
 
-    fn change(&mut self, database: u32, id: u64, phase: Phase) -> Result<(), CommandError> {
+    fn definition_mut(&mut self, database: u32, id: u64) -> Result<&mut Definition, CommandError> {
         let one = self.definitions.get_mut(&id);
         let one = one.filter(|one| one.terms.database == database);
-        let one = one.ok_or(CommandError::NotFound(database, id))?;
+        one.ok_or(CommandError::NotFound(database, id))
+    }
+
+    fn change(&mut self, database: u32, id: u64, phase: Phase) -> Result<(), CommandError> {
+        let one = self.definition_mut(database, id)?;
         one.state = match phase {
             Phase::Removed => State::Removed,
             _ if one.state == State::Removed => {

@@ -12,18 +12,18 @@ use std::sync::Arc;
 use tandem_link::duplication::{Command, CommandError, Key, Remote};
 use tandem_proto::command::CommandId;
 use tandem_proto::reply::{Protocol, Reply};
-use tandem_proto::status::duplication::{Direction, DuplicationStatus, Phase, Terms};
+use tandem_proto::status::duplication::{Direction, DuplicationStatus, FailMode, Phase, Terms};
 
 const USAGE: [&str; 11] = [
     "CLUSTER name",
     "REMOTE name KEY hex [KEY hex] [DIAL host port]...",
     "FORGET name",
-    "ADD db remote [TARGET db] [DIRECTION both|out|in] [MERGE] [KEEPBYTES n] [KEEPSECONDS n] [FREEZED]",
+    "ADD db remote [TARGET db] [DIRECTION both|out|in] [MERGE] [KEEPBYTES n] [KEEPSECONDS n] [FAILMODE slow|skip] [FREEZED]",
     "START db id",
     "PAUSE db id",
     "REMOVE db id",
     "WRITER db cluster|ANY [FORCE]",
-    "FAILMODE db id slow",
+    "FAILMODE db id slow|skip",
     "LIST",
     "DETAIL db id",
 ];
@@ -32,7 +32,6 @@ enum Request {
     Change(Command),
     List,
     Detail(u32, u64),
-    FailMode(u32, u64),
     Help,
 }
 
@@ -49,10 +48,6 @@ pub(super) fn run(gateway: &Arc<Gateway>, args: &[&[u8]], reply: &mut Reply<'_>)
         Ok(Request::List) => lines(&all().iter().map(overview).collect::<Vec<_>>(), reply),
         Ok(Request::Detail(database, id)) => match find(database, id) {
             Ok(one) => reply.bulk(detail(&one).as_bytes()),
-            Err(error) => reply.error_display(error),
-        },
-        Ok(Request::FailMode(database, id)) => match find(database, id) {
-            Ok(_) => reply.ok(),
             Err(error) => reply.error_display(error),
         },
         Ok(Request::Help) => lines(&USAGE, reply),
@@ -128,7 +123,8 @@ fn detail(one: &DuplicationStatus) -> String {
         "status": one.phase,
         "remote": one.terms.remote,
         "create_ts": one.id * 1000,
-        "fail_mode": "FAIL_SLOW",
+        "fail_mode": one.terms.fail_mode,
+        "skipped_records": one.traffic.skipped_records,
         "progress": [{"pid": 0, "confirmed": confirmed(one)}],
         "target": one.terms.target,
         "direction": one.terms.direction,
@@ -145,8 +141,6 @@ struct Words<'a>(std::slice::Iter<'a, &'a [u8]>);
 
 type Parsed<T> = Result<T, &'static str>;
 
-const NEVER_SKIPS: &str =
-    "records are never skipped: after a damaged log, the data is merged automatically";
 const SYNTAX: &str = "syntax error";
 
 impl Words<'_> {
@@ -164,10 +158,7 @@ impl Words<'_> {
             "HELP" => return Ok(Request::Help),
             "LIST" => return Ok(Request::List),
             "DETAIL" => return Ok(Request::Detail(self.value()?, self.value()?)),
-            "FAILMODE" => {
-                let request = Request::FailMode(self.value()?, self.value()?);
-                return self.take("slow").then_some(request).ok_or(NEVER_SKIPS);
-            }
+            "FAILMODE" => Command::FailMode(self.value()?, self.value()?, self.fail_mode()?),
             "CLUSTER" => Command::Cluster(self.name()?),
             "REMOTE" => Command::Remote(self.name()?, self.remote()?),
             "FORGET" => Command::Forget(self.name()?),
@@ -227,11 +218,19 @@ impl Words<'_> {
                 b"merge" => terms.merges = true,
                 b"keepbytes" => terms.keep_bytes = self.value()?,
                 b"keepseconds" => terms.keep_seconds = self.value()?,
+                b"failmode" => terms.fail_mode = self.fail_mode()?,
                 b"freezed" => is_frozen = true,
                 _ => return Err(SYNTAX),
             }
         }
         Ok(Command::Add { terms, is_frozen })
+    }
+
+    fn fail_mode(&mut self) -> Parsed<FailMode> {
+        if self.take("skip") {
+            return Ok(FailMode::Skip);
+        }
+        self.take("slow").then_some(FailMode::Slow).ok_or(SYNTAX)
     }
 
     /// Reads the name of a cluster. It has to be a DNS label, because it is sent as a server name.

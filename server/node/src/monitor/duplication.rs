@@ -17,7 +17,7 @@ const GAUGES: [Metric<DuplicationStatus, f64>; 5] = [
 ];
 
 #[rustfmt::skip]
-const COUNTERS: [Metric<Traffic, u64>; 11] = [
+const COUNTERS: [Metric<Traffic, u64>; 12] = [
     ("shipped_records", "Records sent.", |all| all.shipped_records),
     ("read_bytes", "Bytes of data sent, before compression.", |all| all.read_bytes),
     ("shipped_bytes", "Bytes of data sent, after compression.", |all| all.shipped_bytes),
@@ -27,6 +27,7 @@ const COUNTERS: [Metric<Traffic, u64>; 11] = [
     ("received_removes", "Records received that remove one key or element.", |all| all.removes),
     ("received_multi_removes", "Records received that remove several.", |all| all.multi_removes),
     ("lagging_records", "Records sent more than 10 seconds after they were written.", |all| all.lagging_records),
+    ("skipped_records", "Records replaced by a copy instead of being sent.", |all| all.skipped_records),
     ("copies", "Full copies begun, in either direction.", |all| all.copies),
     ("failed_sessions", "Sessions that have ended with an error.", |all| all.failures),
 ];

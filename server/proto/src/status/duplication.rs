@@ -106,6 +106,18 @@ impl Direction {
     }
 }
 
+/// What a duplication does when sessions keep failing at the same record, with the names of Apache Pegasus.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FailMode {
+    /// It tries again for ever.
+    #[default]
+    #[serde(rename = "FAIL_SLOW")]
+    Slow,
+    /// It skips the pending log, and copies the current data instead.
+    #[serde(rename = "FAIL_SKIP")]
+    Skip,
+}
+
 /// The arguments of `DUP ADD`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
@@ -123,6 +135,9 @@ pub struct Terms {
     pub keep_bytes: u64,
     /// Longest time without progress for which the log is kept; 0 for no limit.
     pub keep_seconds: u64,
+    /// What happens when the log cannot be delivered.
+    #[serde(default)]
+    pub fail_mode: FailMode,
 }
 
 /// The duplication of one database with one other cluster.
@@ -188,6 +203,8 @@ pub struct Traffic {
     pub multi_removes: u64,
     /// Records sent more than 10 seconds after they were written.
     pub lagging_records: u64,
+    /// Records replaced by a copy, because their log was damaged, purged or could not be delivered.
+    pub skipped_records: u64,
     /// Full copies that have begun, in either direction.
     pub copies: u64,
     /// Connections that have failed.

@@ -15,10 +15,11 @@ use crate::meta::Target;
 use anyhow::{Context as _, Result, bail};
 use std::sync::Arc;
 use tandem_link::duplication::{Flow, Pace};
-use tandem_link::message::{FORMAT, FRAME_BYTES_MAX};
+use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, Hello, WelcomeDatabase};
 use tandem_link::source::{Receiver, answer_database};
-use tandem_link::{Decision, Message, SourceSession, Verdict, Welcome};
+use tandem_link::{Decision, FullMode, Message, Place, SourceSession, Verdict, Welcome};
 use tandem_proto::status::LinkKind;
+use tandem_proto::status::duplication::{FailMode, Phase};
 use tokio::io::DuplexStream;
 use tokio::task::block_in_place;
 
@@ -91,12 +92,8 @@ async fn send(gateway: &Gateway, flow: &Flow, pace: Pace, mut pipe: DuplexStream
     let Message::Hello(hello) = Message::decode(&buffer)? else {
         bail!("the session does not begin with a hello");
     };
-    let theirs = hello
-        .databases
-        .first()
-        .context("the hello names no database")?;
     let run = shared.endpoint.run();
-    let answer = block_in_place(|| answer_database(store, &hello, flow.database, theirs, false))?;
+    let answer = block_in_place(|| answer(gateway, flow, &hello))?;
     let verdict = answer.verdict.clone();
     let welcome = Welcome {
         cluster_id: meta.cluster_id,
@@ -135,6 +132,31 @@ async fn send(gateway: &Gateway, flow: &Flow, pace: Pace, mut pipe: DuplexStream
         ended = listen_to(shared, &settings, &attached, &mut reading) => ended?,
     }
     bail!("{} has ended the session; see its status", flow.remote)
+}
+
+/// Decides between the log and a copy, and counts the records that a copy replaces.
+fn answer(gateway: &Gateway, flow: &Flow, hello: &Hello) -> Result<WelcomeDatabase> {
+    let instance = &gateway.shared.instance;
+    let (store, catalog) = (&instance.store, instance.catalog.known());
+    let theirs = hello.databases.first().cloned();
+    let mut theirs = theirs.context("the hello names no database")?;
+    let mut answer = answer_database(store, hello, flow.database, &theirs, false)?;
+    let here = Place::new(&answer.vv, &answer.origins);
+    let there = Place::new(&theirs.vv, &theirs.origins);
+    let is_stuck = gateway.with_sessions(flow.id, |all| {
+        all.backlog.begin_session(&here, &there);
+        all.backlog.is_stuck()
+    });
+    if is_stuck && catalog.fail_mode(flow.id) == FailMode::Skip {
+        theirs.requested_resync = Some(FullMode::Merge);
+        answer = answer_database(store, hello, flow.database, &theirs, false)?;
+    }
+    if matches!(answer.verdict, Verdict::Full(_)) && catalog.phase(flow.id) == Phase::Log {
+        gateway.with_sessions(flow.id, |all| {
+            all.traffic.skipped_records += all.backlog.skip(&here, &there);
+        });
+    }
+    Ok(answer)
 }
 
 async fn receive(gateway: &Gateway, flow: &Flow, mut pipe: DuplexStream) -> Result<()> {

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use tandem_link::duplication::{
-    Catalog, Command, CommandError, Facts, Flow, Holding, Holdings, Pace, Remote,
+    Backlog, Catalog, Command, CommandError, Facts, Flow, Holding, Holdings, Pace, Remote,
 };
 use tandem_link::source::Receiver;
 use tandem_link::{FullMode, Place};
@@ -63,6 +63,7 @@ pub(super) struct Sessions {
     /// Why the last session has ended.
     pub(super) failure: String,
     pub(super) traffic: Traffic,
+    pub(super) backlog: Backlog,
     /// Full resync that the last incoming session has found necessary.
     pub(super) requested_resync: Option<FullMode>,
     /// Earlier contents of the database that the other cluster has not reached, with their uptimes.
