@@ -17,7 +17,7 @@ use crate::span::Span;
 use crate::tree::{Sink, Summary, Tree, TreeError, check_read};
 use lsm_tree::Slice;
 use std::sync::Arc;
-use tandem_merge::{NewPage, Object, PageId, is_paged};
+use tandem_merge::{NewPage, Object, Origins, PageId, is_paged};
 
 /// Leaves that are settled while their shard is locked.
 const SETTLED_MAX: usize = 256;
@@ -127,9 +127,11 @@ impl Cells {
                 sink.discard();
                 return Ok(());
             }
+            let origins = Origins::clone(&self.lock_shard(0).origins);
             sink.put_summary(&Summary {
                 counts: *counts,
                 copies,
+                origins,
             })?;
             leaves.write(sink)?;
             seal()

@@ -80,6 +80,9 @@ fn resume(mut manifest: Manifest, engine: &Engine, directory: &Path) -> Result<B
     // After a crash between a run and its manifest, the tree is newer.
     if let Some(summary) = tree.summary()? {
         (manifest.counts, copies) = (summary.counts, summary.copies);
+        for (_, origin) in summary.origins.iter() {
+            manifest.history.origins.intern(origin);
+        }
     }
     Ok(Begun {
         manifest,

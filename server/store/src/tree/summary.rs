@@ -1,8 +1,9 @@
-//! What a checkpoint says about the tree as a whole. It is a row of the same run, so it is also right after a crash
+//! What a checkpoint says about the tree as a whole. It is part of the same run, so it is also right after a crash
 //! between the run and its manifest.
 //!
 //! ```text
 //! keys i64 | keys with an expiry i64 | (origin, sequence) of each record with copies
+//! table of origins, in a row of its own
 //! ```
 
 use super::error::TreeError;
@@ -10,10 +11,11 @@ use super::{Sink, Tree, pages};
 use crate::counts::Counts;
 use std::io;
 use tandem_merge::codec::{Reader, put_varint};
-use tandem_merge::{DecodeError, Dot, OriginIndex};
+use tandem_merge::{DecodeError, Dot, OriginIndex, Origins};
 
 /// Key of the row: the number that no page has.
 const KEY: [u8; 8] = [0; 8];
+const ORIGINS_KEY: [u8; 9] = [0; 9];
 
 /// The summary of a tree.
 #[derive(Debug)]
@@ -21,10 +23,12 @@ pub(crate) struct Summary {
     pub(crate) counts: Counts,
     /// Records whose copies the tree has, as far as a restart may replay them.
     pub(crate) copies: Vec<Dot>,
+    /// All origins that its objects name. Lists are ordered by them, so a replay needs them from its first record on.
+    pub(crate) origins: Origins,
 }
 
 impl Summary {
-    fn decode(row: &[u8]) -> Result<Self, DecodeError> {
+    fn decode(row: &[u8], origins: Option<&[u8]>) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(row);
         let counts = Counts {
             keys: reader.fixed64("key count")? as i64,
@@ -37,7 +41,12 @@ impl Summary {
                 sequence: reader.varint("sequence")?,
             });
         }
-        Ok(Self { counts, copies })
+        let origins = origins.map(|row| Origins::decode(&mut Reader::new(row)));
+        Ok(Self {
+            counts,
+            copies,
+            origins: origins.transpose()?.unwrap_or_default(),
+        })
     }
 }
 
@@ -45,7 +54,10 @@ impl Tree {
     /// Returns the summary; `None` if no checkpoint has written to this tree.
     pub(crate) fn summary(&self) -> Result<Option<Summary>, TreeError> {
         let row = self.get(pages::HASH, &KEY)?;
-        let summary = row.map(|row| Summary::decode(&row)).transpose();
+        let origins = self.get(pages::HASH, &ORIGINS_KEY)?;
+        let summary = row
+            .map(|row| Summary::decode(&row, origins.as_deref()))
+            .transpose();
         summary.map_err(|error| self.error("read", io::Error::other(error).into()))
     }
 }
@@ -62,6 +74,9 @@ impl Sink<'_> {
             put_varint(&mut row, dot.origin.0.into());
             put_varint(&mut row, dot.sequence);
         }
-        self.put(pages::HASH, &KEY, Some(row))
+        self.put(pages::HASH, &KEY, Some(row))?;
+        let mut origins = Vec::new();
+        summary.origins.encode(&mut origins);
+        self.put(pages::HASH, &ORIGINS_KEY, Some(origins))
     }
 }
