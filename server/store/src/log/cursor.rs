@@ -4,13 +4,23 @@ use super::format::{
     BLOCK_BYTES, Class, Damage, FRAGMENT_HEADER, Part, SYNC_POINT_BYTES, block_padding,
     read_fragment, read_sync_point,
 };
+use crate::disk::DiskFile;
+use std::io;
 use std::ops::Range;
 
-/// A segment's bytes and how far they have been read.
-pub(super) struct Cursor<'b> {
-    bytes: &'b [u8],
+/// Bytes of a segment that are in memory at a time.
+const WINDOW_BYTES: usize = 8 * BLOCK_BYTES;
+
+/// A segment and how far it has been read.
+pub(super) struct Cursor<'f> {
+    file: &'f dyn DiskFile,
+    /// Offset behind the last byte.
+    pub(super) len: u64,
     /// Offset of the next entry.
     pub(super) offset: u64,
+    /// Whole blocks from `window_at` on, as far as the file goes.
+    window: Vec<u8>,
+    window_at: u64,
     whole: Vec<u8>,
 }
 
@@ -18,14 +28,17 @@ pub(super) struct Cursor<'b> {
 /// it was put together from fragments).
 pub(super) type Found = (Class, u64, Range<usize>);
 
-impl<'b> Cursor<'b> {
+impl<'f> Cursor<'f> {
     /// At the beginning of a segment.
-    pub(super) fn new(bytes: &'b [u8]) -> Self {
-        Self {
-            bytes,
+    pub(super) fn new(file: &'f dyn DiskFile) -> io::Result<Self> {
+        Ok(Self {
+            file,
+            len: file.len()?,
             offset: 0,
+            window: Vec::new(),
+            window_at: 0,
             whole: Vec::new(),
-        }
+        })
     }
 
     /// The payload of the entry that [`next`](Self::next) gave last.
@@ -33,57 +46,66 @@ impl<'b> Cursor<'b> {
         if range.is_empty() {
             &self.whole
         } else {
-            self.bytes.get(range.clone()).unwrap_or_default()
+            self.window.get(range.clone()).unwrap_or_default()
         }
     }
 
-    /// Offset behind the last byte.
-    pub(super) fn len(&self) -> u64 {
-        self.bytes.len() as u64
+    /// Loads the block of an offset. Returns the place of the offset in the window, or the window's end.
+    fn load(&mut self, offset: u64) -> io::Result<usize> {
+        if !(self.window_at..self.window_at + self.window.len() as u64).contains(&offset) {
+            self.window_at = offset - offset % BLOCK_BYTES as u64;
+            self.window.resize(
+                self.len
+                    .saturating_sub(self.window_at)
+                    .min(WINDOW_BYTES as u64) as usize,
+                0,
+            );
+            let count = self.file.read_at(self.window_at, &mut self.window)?;
+            self.window.truncate(count);
+        }
+        Ok(((offset - self.window_at) as usize).min(self.window.len()))
+    }
+
+    /// Returns the bytes from an offset on, at least those of its block.
+    fn bytes(&mut self, offset: u64) -> io::Result<&[u8]> {
+        let at = self.load(offset)?;
+        Ok(&self.window[at..])
     }
 
     /// The next entry; `None` at the end.
-    pub(super) fn next(&mut self) -> Result<Option<Found>, Damage> {
-        let start = self.offset;
+    pub(super) fn next(&mut self) -> io::Result<Result<Option<Found>, Damage>> {
+        let (start, mut offset, mut class) = (self.offset, self.offset, None);
         self.whole.clear();
-        let mut class: Option<Class> = None;
-        let mut offset = self.offset;
-        if offset as usize >= self.bytes.len() {
-            return Ok(None);
+        if offset >= self.len {
+            return Ok(Ok(None));
         }
         loop {
-            let padding = block_padding(offset);
-            let at = offset as usize + padding;
-            if at >= self.bytes.len() {
-                return if class.is_none() && at == self.bytes.len() {
-                    self.offset = at as u64;
-                    Ok(None)
-                } else {
-                    Err(Damage::Short)
-                };
+            offset += block_padding(offset) as u64;
+            if class.is_none() && offset == self.len {
+                self.offset = offset;
+                return Ok(Ok(None));
             }
-            offset += padding as u64;
-            let fragment = read_fragment(&self.bytes[at..], offset)?;
+            let at = self.load(offset)?;
+            let fragment = match read_fragment(&self.window[at..], offset) {
+                Ok(fragment) => fragment,
+                Err(damage) => return Ok(Err(damage)),
+            };
             let opens = matches!(fragment.part, Part::Full | Part::First);
             if opens != class.is_none() || class.is_some_and(|begun| begun != fragment.class) {
-                return Err(Damage::Order);
+                return Ok(Err(Damage::Order));
             }
             class = Some(fragment.class);
             offset += fragment.advance as u64;
             let end = at + fragment.advance;
-            let range = end - fragment.payload.len()..end;
-            match fragment.part {
-                Part::Full => {
-                    self.offset = offset;
-                    self.whole.clear();
-                    return Ok(Some((fragment.class, start, range)));
-                }
-                Part::Last => {
-                    self.whole.extend_from_slice(fragment.payload);
-                    self.offset = offset;
-                    return Ok(Some((fragment.class, start, 0..0)));
-                }
-                Part::First | Part::Middle => self.whole.extend_from_slice(fragment.payload),
+            let range = if fragment.part == Part::Full {
+                end - fragment.payload.len()..end
+            } else {
+                self.whole.extend_from_slice(fragment.payload);
+                0..0
+            };
+            if matches!(fragment.part, Part::Full | Part::Last) {
+                self.offset = offset;
+                return Ok(Ok(Some((fragment.class, start, range))));
             }
         }
     }
@@ -91,50 +113,52 @@ impl<'b> Cursor<'b> {
     /// Goes to the next entry behind the damage; false at the end. A damaged fragment's length is
     /// believed when a whole fragment stands behind it; else the next block is the place to go on.
     /// Nothing in between is looked at: a value may hold bytes that look like an entry.
-    pub(super) fn resync(&mut self) -> bool {
-        let mut offset = self.offset;
+    pub(super) fn resync(&mut self) -> io::Result<bool> {
+        let (start, mut offset) = (self.offset, self.offset);
         loop {
             offset += block_padding(offset) as u64;
-            let Some(bytes) = self.bytes.get(offset as usize..).filter(|b| !b.is_empty()) else {
-                return false;
-            };
+            let bytes = self.bytes(offset)?;
+            if bytes.is_empty() {
+                return Ok(false);
+            }
             if let Ok(fragment) = read_fragment(bytes, offset) {
                 let opens = matches!(fragment.part, Part::Full | Part::First);
-                if opens && offset > self.offset {
+                if opens && offset > start {
                     self.offset = offset;
-                    return true;
+                    return Ok(true);
                 }
                 offset += fragment.advance as u64;
             } else {
                 let next_block = (offset / BLOCK_BYTES as u64 + 1) * BLOCK_BYTES as u64;
-                offset = self.behind(offset).unwrap_or(next_block);
+                offset = behind(bytes, offset).unwrap_or(next_block);
             }
         }
     }
 
-    /// Where a damaged fragment ends by its own word, if a whole one begins there.
-    fn behind(&self, offset: u64) -> Option<u64> {
-        let head = self.bytes.get(offset as usize..)?;
-        let (head, _) = head.split_first_chunk::<FRAGMENT_HEADER>()?;
-        let length = u64::from(u16::from_le_bytes([head[4], head[5]]));
-        let end = offset + FRAGMENT_HEADER as u64 + length;
-        let is_inside = end / BLOCK_BYTES as u64 == offset / BLOCK_BYTES as u64;
-        let bytes = self.bytes.get(end as usize..)?;
-        (is_inside && read_fragment(bytes, end).is_ok()).then_some(end)
+    /// Whether a sync point behind the cursor says that something above `lsn` was durable. Looks at
+    /// every byte, since the damage may hide where entries begin; a value that looks like such a sync point
+    /// turns a torn tail into a reported one, which loses nothing more.
+    pub(super) fn was_durable(&mut self, base: u64, lsn: u64) -> io::Result<bool> {
+        let mut from = self.offset + 1;
+        // A sync point never crosses a block.
+        while let bytes @ [_, ..] = self.bytes(from)? {
+            let mut places = (from..).zip(bytes.windows(SYNC_POINT_BYTES));
+            if places.any(|(at, window)| {
+                read_sync_point(window).is_some_and(|point| point > lsn && point <= base + at)
+            }) {
+                return Ok(true);
+            }
+            from += bytes.len() as u64;
+        }
+        Ok(false)
     }
 }
 
-/// Whether a sync point in `bytes` behind `offset` says that something above `lsn` was durable. Looks at
-/// every byte, since the damage may hide where entries begin; a value that looks like such a sync point
-/// turns a torn tail into a reported one, which loses nothing more.
-pub(super) fn was_durable(bytes: &[u8], offset: u64, base: u64, lsn: u64) -> bool {
-    let from = offset as usize + 1;
-    let rest = bytes.get(from..).unwrap_or_default();
-    rest.windows(SYNC_POINT_BYTES)
-        .enumerate()
-        .any(|(at, window)| {
-            read_sync_point(window).is_some_and(|sync_point| {
-                sync_point > lsn && sync_point <= base + (from + at) as u64
-            })
-        })
+/// Where the damaged fragment at the start of `bytes` ends by its own word, if a whole one begins there.
+fn behind(bytes: &[u8], offset: u64) -> Option<u64> {
+    let head = bytes.first_chunk::<FRAGMENT_HEADER>()?;
+    let size = FRAGMENT_HEADER + usize::from(u16::from_le_bytes([head[4], head[5]]));
+    let end = offset + size as u64;
+    let is_inside = end / BLOCK_BYTES as u64 == offset / BLOCK_BYTES as u64;
+    (is_inside && read_fragment(bytes.get(size..)?, end).is_ok()).then_some(end)
 }

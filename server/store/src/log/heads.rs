@@ -1,9 +1,9 @@
 //! The files of a log as a start finds them: their heads, in order, and what later ones record about earlier ones.
 
-use super::cursor::{Cursor, was_durable};
-use super::format::{BLOCK_BYTES, Class};
+use super::cursor::Cursor;
+use super::format::Class;
 use super::segment::{SegmentHead, number_of, path_of};
-use crate::disk::{Disk, DiskFile};
+use crate::disk::Disk;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -41,8 +41,7 @@ impl Files<'_> {
     pub(super) fn has_sync_point_above(&self, number: u64, lsn: u64) -> io::Result<bool> {
         for (later, head) in self.heads.range(number + 1..) {
             let file = self.disk.open(&path_of(self.directory, *later))?;
-            let bytes = read_upto(&*file, usize::MAX)?;
-            if was_durable(&bytes, 0, head.base, lsn) {
+            if Cursor::new(&*file)?.was_durable(head.base, lsn)? {
                 return Ok(true);
             }
         }
@@ -159,9 +158,9 @@ enum Head {
 /// # Errors
 /// The file could not be read, which says nothing of what is in it.
 fn read_head(disk: &Arc<dyn Disk>, path: &Path) -> io::Result<Head> {
-    let bytes = read_upto(&*disk.open(path)?, 64 * BLOCK_BYTES)?;
-    let mut cursor = Cursor::new(&bytes);
-    Ok(match cursor.next() {
+    let file = disk.open(path)?;
+    let mut cursor = Cursor::new(&*file)?;
+    Ok(match cursor.next()? {
         Ok(Some((Class::Head, _, range))) => SegmentHead::decode(cursor.payload(&range))
             .map_or_else(|error| Head::Foreign(error.to_string()), Head::Whole),
         Ok(Some(_)) => Head::Foreign("it does not begin with a head".to_owned()),
@@ -189,19 +188,12 @@ fn end_before(
 /// `lsn` was durable.
 fn hold_anything(disk: &Arc<dyn Disk>, paths: &[&PathBuf], lsn: u64) -> io::Result<bool> {
     for path in paths {
-        let bytes = read_upto(&*disk.open(path)?, usize::MAX)?;
+        let file = disk.open(path)?;
+        let mut cursor = Cursor::new(&*file)?;
         // Its base is not known, so no sync point is too large.
-        if was_durable(&bytes, 0, u64::MAX - bytes.len() as u64, lsn) {
+        if cursor.was_durable(u64::MAX - cursor.len, lsn)? {
             return Ok(true);
         }
     }
     Ok(false)
-}
-
-/// The bytes of a file, at most this many.
-pub(super) fn read_upto(file: &dyn DiskFile, length: usize) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; (file.len()? as usize).min(length)];
-    let count = file.read_at(0, &mut bytes)?;
-    bytes.truncate(count);
-    Ok(bytes)
 }

@@ -5,7 +5,6 @@
 
 use super::cursor::Cursor;
 use super::format::{BLOCK_BYTES, Class, Damage, Entry, Part, block_padding, read_fragment};
-use super::heads::read_upto;
 use super::segment::Position;
 use super::writer::Log;
 use crate::disk::DiskFile;
@@ -143,11 +142,10 @@ impl LogReader {
     /// Continues behind a damaged entry, at the same place as recovery. Returns false if there is none.
     pub fn skip_damage(&mut self) -> Result<bool, ReadError> {
         let segment = self.segment;
-        let bytes = read_upto(&*self.file, usize::MAX)
-            .map_err(|source| ReadError::Io { segment, source })?;
-        let mut cursor = Cursor::new(&bytes);
+        let failed = |source| ReadError::Io { segment, source };
+        let mut cursor = Cursor::new(&*self.file).map_err(failed)?;
         cursor.offset = self.offset;
-        if cursor.resync() {
+        if cursor.resync().map_err(failed)? {
             self.offset = cursor.offset;
         } else if let Some((_, base)) = self.next {
             self.offset = base - self.base;

@@ -12,9 +12,9 @@
 //!            synced once more: ███▕█████████▕
 //! ```
 
-use super::cursor::{Cursor, was_durable};
+use super::cursor::Cursor;
 use super::format::{Class, Damage, Entry, append_entry};
-use super::heads::{Files, Known, read_heads, read_upto};
+use super::heads::{Files, Known, read_heads};
 use super::segment::{Position, SegmentHead, SegmentInfo, path_of};
 use crate::disk::{Disk, DiskFile};
 use std::collections::BTreeMap;
@@ -239,14 +239,13 @@ impl Pass<'_> {
         each: &mut impl FnMut(Entry<'_>, &Origins) -> io::Result<()>,
     ) -> io::Result<Scanned> {
         let number = head.number;
-        let bytes = read_upto(&*file, usize::MAX)?;
         let mut origins = head.origins.clone();
-        let mut cursor = Cursor::new(&bytes);
+        let mut cursor = Cursor::new(&*file)?;
         // Behind damage only the origins known by then can be told.
         let mut damaged = false;
         let mut is_cut = false;
         loop {
-            match cursor.next() {
+            match cursor.next()? {
                 Ok(None) => break,
                 Ok(Some((class, at, range))) => {
                     let payload = cursor.payload(&range);
@@ -281,10 +280,10 @@ impl Pass<'_> {
                     let place = cursor.offset;
                     let lsn = head.base + place;
                     let was_saved = lsn < self.known.saved()
-                        || was_durable(&bytes, place, head.base, lsn)
+                        || cursor.was_durable(head.base, lsn)?
                         || self.files.has_sync_point_above(number, lsn)?;
                     if !was_saved {
-                        self.torn_bytes += cursor.len() - place;
+                        self.torn_bytes += cursor.len - place;
                         is_cut = true;
                         break;
                     }
@@ -292,18 +291,18 @@ impl Pass<'_> {
                     if self.origins.len() > origins.len() {
                         origins.clone_from(self.origins);
                     }
-                    if !cursor.resync() {
-                        cursor.offset = cursor.len();
+                    if !cursor.resync()? {
+                        cursor.offset = cursor.len;
                     }
                     self.report(number, place, damage, cursor.offset - place);
                 }
             }
         }
         Ok(Scanned {
+            offset: cursor.offset,
             file,
             number,
             base: head.base,
-            offset: cursor.offset,
             origins,
             is_cut,
         })
