@@ -77,7 +77,7 @@ pub fn execute(
         Group::String => string::commands::run(spec.id, args, draft, env, reply),
         Group::Bitmap => bitmap::commands::run(spec.id, args, draft, env, reply),
         Group::Hash => hash::commands::run(spec.id, args, draft, env, reply),
-        Group::List => list::commands::run(spec.id, args, draft, reply),
+        Group::List => list::commands::run(spec.id, args, draft, env, reply),
         Group::Set => set::commands::run(spec.id, args, draft, env, reply),
         Group::Zset => zset::commands::run(spec.id, args, draft, env, reply),
         Group::Geo => geo::commands::run(spec.id, args, draft, env, reply),

@@ -158,8 +158,15 @@ impl<'o> Draft<'o> {
     /// Bytes of the names and values that a key shows.
     pub fn shown_bytes(&self, key: &[u8]) -> usize {
         let Some(kind) = self.kind(key) else { return 0 };
-        let elements = self.elements(key, kind);
-        elements.map(|(name, value)| name.len() + value.len()).sum()
+        let mut bytes = 0;
+        let mut add = |name: &[u8], value: &[u8]| bytes += name.len() + value.len();
+        match self.base(key).filter(|_| !self.keys.contains_key(key)) {
+            Some(base) => base.for_each_element(kind, self.now, self.origins, add),
+            None => self
+                .elements(key, kind)
+                .for_each(|(name, value)| add(name, &value)),
+        }
+        bytes
     }
 
     /// The keys that were looked at for a change, in order.
@@ -297,13 +304,8 @@ impl<'o> Draft<'o> {
         let kind = self.kind(key)?;
         let base = self.base(key).filter(|_| !self.keys.contains_key(key));
         Some(base.map_or_else(
-            || {
-                let elements = self.elements(key, kind);
-                let elements: usize = elements.map(|(name, value)| name.len() + value.len()).sum();
-                let string = self.string(key).map_or(0, |value| value.len());
-                size_of::<Object>() + key.len() + string + elements
-            },
-            |object| size_of_val(object) + object.heap_bytes(),
+            || size_of::<Object>() + key.len() + self.shown_bytes(key),
+            |object| size_of_val(object) + object.loaded_bytes(kind),
         ))
     }
 

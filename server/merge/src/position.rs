@@ -36,8 +36,8 @@ pub enum Side {
 /// Elements were inserted at one place of a list too often, each between the last two.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "too many elements were inserted one between the other at this place of the list; copy the list to a new key, and \
-     rename that"
+    "too many elements were inserted one between the other at this place of the list; rewrite it with `SORT key BY \
+     nosort STORE key`, which also removes its expiry"
 )]
 pub struct TooDeep;
 

@@ -7,6 +7,7 @@ use crate::argument::{integer, is};
 use crate::refusal::{Done, Refusal};
 use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::ops::Range;
 use tandem_merge::{Draft, Kind, Side};
 use tandem_proto::{CommandId, CommandSpec, Reply, number};
 
@@ -120,19 +121,53 @@ impl<'a> Request<'a> {
         Ok(request)
     }
 
-    /// Puts the elements in order; those of lists and sorted sets come in their own.
-    fn order(&self, elements: &mut Vec<Element>, kind: Kind, draft: &Draft<'_>) -> Done {
-        let is_constant = self.by.is_some_and(|by| !by.contains(&b'*'));
-        // A set that is stored has to have an order, the same at all times.
-        let (by, is_alpha) = match is_constant {
-            true if kind == Kind::Set && self.target.is_some() => (None, true),
-            true => {
-                if self.descends && kind != Kind::Set {
-                    elements.reverse();
-                }
-                return Ok(());
-            }
-            false => (self.by.map(Pattern::parse), self.is_alpha),
+    /// Whether the elements keep their own order. A set that is stored has to have one that is the same at all times.
+    fn is_unsorted(&self, kind: Kind) -> bool {
+        self.has_constant_weight() && !(kind == Kind::Set && self.target.is_some())
+    }
+
+    fn has_constant_weight(&self) -> bool {
+        self.by.is_some_and(|by| !by.contains(&b'*'))
+    }
+
+    /// Returns the indexes that LIMIT chooses out of `count`.
+    fn limit(&self, count: usize) -> Range<usize> {
+        let start = self.skipped.min(count);
+        start..start + self.taken.unwrap_or(count).min(count - start)
+    }
+
+    /// Returns the elements of a key that have to be sorted, or those of the result if none has to be.
+    fn elements(&self, key: &[u8], draft: &Draft<'_>) -> Result<(Kind, Vec<Element>), Refusal> {
+        let kind = draft.kind(key).unwrap_or(Kind::List);
+        let ordered = match kind {
+            Kind::List => draft.by_position(key),
+            Kind::Set => draft.by_place(key, kind),
+            Kind::Zset => draft.by_score(key),
+            _ => return Err(Refusal::WrongType),
+        };
+        let copy =
+            |(name, value): (&[u8], &[u8])| if kind == Kind::List { value } else { name }.to_vec();
+        let (count, chosen) = (ordered.len(), self.limit(ordered.len()));
+        let elements = if !self.is_unsorted(kind) {
+            ordered.range(0..count).map(copy).collect()
+        } else if self.descends && kind != Kind::Set {
+            ordered
+                .range(count - chosen.end..count - chosen.start)
+                .rev()
+                .map(copy)
+                .collect()
+        } else {
+            ordered.range(chosen).map(copy).collect()
+        };
+        Ok((kind, elements))
+    }
+
+    /// Puts the elements in order.
+    fn order(&self, elements: &mut Vec<Element>, draft: &Draft<'_>) -> Done {
+        let (by, is_alpha) = if self.has_constant_weight() {
+            (None, true)
+        } else {
+            (self.by.map(Pattern::parse), self.is_alpha)
         };
         let turned = |order: Ordering| {
             if self.descends {
@@ -177,20 +212,6 @@ fn score(text: &[u8]) -> Option<f64> {
     number::parse_f64(text)
 }
 
-/// The elements of a key that can be sorted, in their own order.
-fn elements(key: &[u8], draft: &Draft<'_>) -> Result<(Kind, Vec<Element>), Refusal> {
-    let kind = draft.kind(key).unwrap_or(Kind::List);
-    let ordered = match kind {
-        Kind::List => draft.by_position(key),
-        Kind::Set => draft.by_place(key, kind),
-        Kind::Zset => draft.by_score(key),
-        _ => return Err(Refusal::WrongType),
-    };
-    let all = ordered.range(0..ordered.len());
-    let all = all.map(|(name, value)| if kind == Kind::List { value } else { name });
-    Ok((kind, all.map(<[u8]>::to_vec).collect()))
-}
-
 /// `SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA] [STORE key]`
 pub(crate) fn sort(
     id: CommandId,
@@ -199,10 +220,13 @@ pub(crate) fn sort(
     reply: &mut Reply<'_>,
 ) -> Done {
     let request = Request::parse(id, args)?;
-    let (kind, mut elements) = elements(args[1], draft)?;
-    request.order(&mut elements, kind, draft)?;
-    let taken = request.taken.unwrap_or(usize::MAX);
-    let chosen = elements.iter().skip(request.skipped).take(taken);
+    let (kind, mut elements) = request.elements(args[1], draft)?;
+    let mut chosen = 0..elements.len();
+    if !request.is_unsorted(kind) {
+        request.order(&mut elements, draft)?;
+        chosen = request.limit(elements.len());
+    }
+    let chosen = elements[chosen].iter();
     let gets = match &*request.gets {
         [] => &[Pattern::Element],
         gets => gets,
@@ -245,7 +269,9 @@ pub fn keys_by_content(spec: &CommandSpec, args: &[&[u8]], draft: &Draft<'_>) ->
     if patterns.is_empty() {
         return Vec::new();
     }
-    let elements = elements(args[1], draft).map_or_else(|_| Vec::new(), |(_, elements)| elements);
+    let elements = request
+        .elements(args[1], draft)
+        .map_or_else(|_| Vec::new(), |(_, elements)| elements);
     let named = |element: &Element| {
         let keys = patterns.iter().filter_map(|pattern| pattern.key(element));
         keys.collect::<Vec<_>>()

@@ -1,6 +1,7 @@
 //! Dispatch table of the commands on lists.
 
 use super::{ends, search};
+use crate::env::Env;
 use crate::multi_pop::End;
 use crate::refusal::Done;
 use tandem_merge::Draft;
@@ -11,6 +12,7 @@ pub(crate) fn run(
     id: CommandId,
     args: &[&[u8]],
     draft: &mut Draft<'_>,
+    env: &Env<'_>,
     reply: &mut Reply<'_>,
 ) -> Option<Done> {
     use CommandId as Id;
@@ -28,7 +30,7 @@ pub(crate) fn run(
         Id::LSet => super::lset(args, draft, reply),
         Id::LTrim => super::ltrim(args, draft, reply),
         Id::LPos => search::lpos(args, draft, reply),
-        Id::LInsert => search::linsert(args, draft, reply),
+        Id::LInsert => search::linsert(args, draft, env, reply),
         Id::LRem => search::lrem(args, draft, reply),
         _ => return None,
     })

@@ -2,6 +2,7 @@
 
 use super::is_list;
 use crate::argument::{integer, integer_between, integer_from, is};
+use crate::env::Env;
 use crate::refusal::{Done, Refusal};
 use tandem_merge::{Draft, Kind, Side};
 use tandem_proto::Reply;
@@ -15,15 +16,19 @@ fn find(
     (matches, most): (usize, usize),
 ) -> Vec<usize> {
     let elements = draft.by_position(key);
-    let numbered = elements.range(0..elements.len()).enumerate();
-    let found = |(index, (_, one)): (usize, (&[u8], &[u8]))| (one == value).then_some(index);
-    if from_tail {
-        let looked = numbered.rev().take(most);
-        looked.filter_map(found).take(matches).collect()
-    } else {
-        let looked = numbered.take(most);
-        looked.filter_map(found).take(matches).collect()
-    }
+    let (mut found, mut looked) = (Vec::new(), 0);
+    elements.visit(if from_tail { Side::Right } else { Side::Left }, |one| {
+        if one == value {
+            found.push(if from_tail {
+                elements.len() - 1 - looked
+            } else {
+                looked
+            });
+        }
+        looked += 1;
+        found.len() < matches && looked < most
+    });
+    found
 }
 
 /// `LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len]`
@@ -69,7 +74,12 @@ pub(crate) fn lpos(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> 
 }
 
 /// `LINSERT key BEFORE | AFTER pivot element`
-pub(crate) fn linsert(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
+pub(crate) fn linsert(
+    args: &[&[u8]],
+    draft: &mut Draft<'_>,
+    env: &Env<'_>,
+    reply: &mut Reply<'_>,
+) -> Done {
     let (key, pivot, element) = (args[1], args[3], args[4]);
     let is_behind = is(args[2], "after");
     if !is_behind && !is(args[2], "before") {
@@ -90,7 +100,11 @@ pub(crate) fn linsert(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'
     );
     if index == count {
         draft.push(key, Side::Right, element);
-    } else {
+    } else if let Err(too_deep) = draft.insert(key, index, element) {
+        // Rewriting the list would repeat or undo the concurrent changes of another master.
+        if env.is_shared() || !draft.renumber(key) {
+            return Err(too_deep.into());
+        }
         draft.insert(key, index, element)?;
     }
     reply.integer(count as i64 + 1);

@@ -76,3 +76,26 @@ fn what_changes_nothing_writes_nothing() {
         assert_eq!(site.sequence, sequence, "{line}");
     }
 }
+
+#[test]
+fn insertions_at_one_place_are_limited_only_between_masters() {
+    for is_shared in [false, true] {
+        let mut site = Site::new();
+        site.is_shared = is_shared;
+        site.run("RPUSH l 0 end");
+        site.run("PEXPIRE l 5000");
+        for n in 1..1100 {
+            let insert = format!("LINSERT l {} {} {n}", ["BEFORE", "AFTER"][n % 2], n - 1);
+            if shown(&site.run(&insert)).contains("SORT key BY nosort STORE key") {
+                assert!(is_shared);
+                site.run("SORT l BY nosort STORE l");
+                assert_eq!(shown(&site.run(&insert)), format!(":{}", n + 2));
+            }
+        }
+        assert_eq!(shown(&site.run("LRANGE l 549 550")), "*2|$4|1098|$4|1099");
+        assert_eq!(
+            shown(&site.run("PTTL l")),
+            if is_shared { ":-1" } else { ":5000" }
+        );
+    }
+}

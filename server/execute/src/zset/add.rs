@@ -126,7 +126,7 @@ pub(crate) fn put(
         } else {
             score
         };
-        if new.is_nan() {
+        if new.is_nan() && !options.new {
             return Err(NOT_A_NUMBER);
         }
         if !options.allow(old, new) {

@@ -45,7 +45,7 @@ impl Source<'_> {
             .map_or(0, |kind| draft.element_count(self.key, kind))
     }
 
-    /// The score of a member, with this source's weight.
+    /// The score of a member, with this source's weight. As in Redis, NaN is left to the aggregate.
     fn score_of(&self, member: &[u8], draft: &Draft<'_>) -> Option<f64> {
         let value = draft.element(self.key, self.kind?, member)?;
         Some(self.weigh(&value))
@@ -54,15 +54,13 @@ impl Source<'_> {
     /// The value of a set's member is empty.
     fn weigh(&self, value: &[u8]) -> f64 {
         let score = if value.is_empty() { 1.0 } else { score(value) };
-        number_or_zero(score * self.weight)
+        score * self.weight
     }
 
-    fn members<'d>(&self, draft: &'d Draft<'_>) -> Vec<(&'d [u8], f64)> {
+    fn members<'d>(&self, draft: &'d Draft<'_>) -> impl Iterator<Item = (&'d [u8], f64)> {
         let kinds = self.kind.into_iter();
         let members = kinds.flat_map(|kind| draft.elements(self.key, kind));
-        members
-            .map(|(member, value)| (member, self.weigh(&value)))
-            .collect()
+        members.map(|(member, value)| (member, number_or_zero(self.weigh(&value))))
     }
 }
 
@@ -175,7 +173,7 @@ impl<'a> Request<'a> {
     /// The members of the first source that no other has.
     fn difference<'d>(&self, draft: &'d Draft<'_>) -> Vec<(&'d [u8], f64)> {
         let (first, others) = self.sources.split_at(1);
-        let mut members = first[0].members(draft);
+        let mut members: Vec<_> = first[0].members(draft).collect();
         members.retain(|(member, _)| {
             let mut others = others.iter();
             !others.any(|other| other.score_of(member, draft).is_some())

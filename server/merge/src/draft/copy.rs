@@ -4,6 +4,7 @@ use super::Draft;
 use super::pending::{Pending, Reference};
 use crate::effect::Kind;
 use crate::position::Side;
+use crate::record::RECORD_BYTES_MAX;
 use crate::stamp::{NEVER, Stamp};
 
 impl Draft<'_> {
@@ -19,6 +20,11 @@ impl Draft<'_> {
     /// is `dst`.
     pub fn copy(&mut self, src: &[u8], dst: &[u8]) -> bool {
         src != dst && self.transfer(src, dst, false)
+    }
+
+    /// Writes a list again, with the shortest positions. False if it is too large for that; nothing was changed then.
+    pub fn renumber(&mut self, key: &[u8]) -> bool {
+        self.bytes + self.shown_bytes(key) < RECORD_BYTES_MAX / 2 && self.transfer(key, key, false)
     }
 
     fn transfer(&mut self, src: &[u8], dst: &[u8], take: bool) -> bool {

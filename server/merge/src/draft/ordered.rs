@@ -12,6 +12,7 @@ use super::Draft;
 use crate::effect::Kind;
 use crate::object::{Object, Order, Row, Rows, Table, Target};
 use crate::origin::Origins;
+use crate::position::Side;
 use crate::stamp::Stamp;
 use std::borrow::Cow;
 use std::ops::Range;
@@ -87,6 +88,13 @@ impl<'a> Elements<'a> {
     pub fn partition_point(&self, mut before: impl FnMut(&[u8], &[u8]) -> bool) -> usize {
         let rows = self.rows();
         rows.partition_point(|row| before(row.name, row.value))
+    }
+
+    /// Calls `each` with the values, beginning on one side, until it returns false. Unlike [`Self::range`], this does
+    /// not load the collection into memory.
+    pub fn visit(&self, from: Side, mut each: impl FnMut(&[u8]) -> bool) {
+        self.rows()
+            .visit(0..usize::MAX, from, &mut |row| each(row.value));
     }
 
     /// The elements at these places; bounds beyond the end are cut.

@@ -142,14 +142,28 @@ impl Rows {
         Leaf::new(node.bytes(self.pages.as_ref()))
     }
 
-    /// The element at a position.
+    /// The node of the leaf in which a position lies.
     #[inline]
-    pub(crate) fn find(&self, target: &Target<'_>) -> Option<Row<'_>> {
+    fn node_at(&self, target: &Target<'_>) -> &Node {
         let mut node = &self.root;
         while let Node::Inner(children) = node {
             node = &children[pick(children, target)].node;
         }
-        let leaf = self.leaf(node);
+        node
+    }
+
+    /// The bytes of the leaf in which a position lies, without touching them; none if it is not in memory.
+    pub(crate) fn memory_at(&self, target: &Target<'_>) -> &[u8] {
+        match self.node_at(target) {
+            Node::Page(page) => page.in_memory(),
+            node => node.bytes(None),
+        }
+    }
+
+    /// The element at a position.
+    #[inline]
+    pub(crate) fn find(&self, target: &Target<'_>) -> Option<Row<'_>> {
+        let leaf = self.leaf(self.node_at(target));
         leaf.search(target)
             .ok()
             .map(|index| self.dotted(leaf.row(index)))

@@ -2,6 +2,7 @@
 
 mod builder;
 mod copy;
+mod dead;
 mod disk;
 mod part;
 mod text;
@@ -19,6 +20,7 @@ use super::written::{UNWRITTEN, Written};
 use crate::context::Context;
 use crate::effect::{Kind, Watermark};
 use crate::origin::{Dot, OriginIndex, OriginSet, Origins};
+use crate::position::Side;
 use crate::stamp::{NEVER, Stamp};
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
@@ -31,6 +33,8 @@ pub(crate) struct Table {
     shown: Rows,
     /// Those of which only dead contributions are left.
     unseen: Option<Box<Rows>>,
+    /// Names of the visible elements that have dead contributions. Not stored, so it is incomplete after a load.
+    overwritten: Option<Box<Rows>>,
     /// The members of a sorted set by score. Made on first use, and always there when they are more than a leaf holds:
     /// it is never made from leaves on disk, whose reading may fail.
     by_score: OnceLock<Box<Rows>>,
@@ -108,6 +112,7 @@ impl Table {
             kind,
             shown: Rows::default(),
             unseen: None,
+            overwritten: None,
             by_score: OnceLock::new(),
             text: OnceLock::new(),
             marks: Marks::default(),
@@ -287,12 +292,14 @@ impl Table {
         let is_shown = cell.value.is_some();
         self.show(target, is_shown.then_some(&row));
         let is_unseen = !is_shown && !cell.is_void();
-        if is_unseen || self.unseen.is_some() {
-            let unseen = self.unseen.get_or_insert_default();
-            unseen.change(target, is_unseen.then_some(&row));
-            if unseen.is_empty() {
-                self.unseen = None;
-            }
+        change_side(&mut self.unseen, target, is_unseen.then_some(&row));
+        if before.dead + cell.marks.dead > 0 {
+            let is_overwritten = is_shown && cell.marks.dead > 0;
+            change_side(
+                &mut self.overwritten,
+                target,
+                is_overwritten.then_some(&name_only(target.name)),
+            );
         }
     }
 
@@ -387,12 +394,13 @@ impl Table {
         let start = rank(first).unwrap_or_else(|behind| behind);
         let end = rank(last).map_or_else(|behind| behind, |index| index + 1);
         let range = start..end.max(start);
-        let is_seen = |row: Row<'_>| {
+        let mut is_seen = |row: Row<'_>| {
             let dots = row.cell().dots;
             dots.iter().all(|one| context.covers(one.dot))
         };
-        let mut rows = self.shown.iter_range(range.clone());
-        if matches!(context, Context::Everything) || rows.all(is_seen) {
+        if matches!(context, Context::Everything)
+            || self.shown.visit(range.clone(), Side::Left, &mut is_seen)
+        {
             self.remove_range(range, origins);
             return;
         }
@@ -478,36 +486,21 @@ impl Table {
         });
         *self = left.finish();
     }
+}
 
-    /// Drops dead contributions of which this says so. Readers see no difference.
-    pub(crate) fn drop_dead(&mut self, goes: &mut dyn FnMut(OriginIndex, &Entry) -> bool) {
-        if self.marks.dead == 0 {
-            return;
-        }
-        let mut changed: Vec<(Vec<u8>, Marks, Stored)> = Vec::new();
-        let others = self.marks.dead as usize > self.unseen.as_ref().map_or(0, |rows| rows.len());
-        for row in self
-            .unseen
-            .iter()
-            .flat_map(|rows| rows.iter())
-            .chain(self.shown.iter().filter(|_| others))
-        {
-            let mut cell = row.cell();
-            let before = Marks::of(&cell);
-            let count = cell.counts.len();
-            cell.counts
-                .retain(|(origin, entry)| entry.is_alive() || !goes(*origin, entry));
-            // Storing an unchanged cell would turn its page into a leaf that the store has not accounted for.
-            if cell.counts.len() < count {
-                let value = cell.is_visible(0).then_some(row.value);
-                changed.push((row.name.to_vec(), before, Stored::new(&cell, value)));
-            }
-        }
-        // Only the order of a list needs origins, and a list has no contributions.
-        let origins = Origins::default();
-        for (name, before, cell) in &changed {
-            self.store(&self.target(name, &origins), *before, cell);
-        }
+/// Changes a tree that exists only while it has elements.
+fn change_side(side: &mut Option<Box<Rows>>, target: &Target<'_>, new: Option<&Row<'_>>) {
+    if new.is_some() || side.is_some() {
+        side.get_or_insert_default().change(target, new);
+        side.take_if(|rows| rows.is_empty());
+    }
+}
+
+fn name_only(name: &[u8]) -> Row<'_> {
+    Row {
+        name,
+        value: &[],
+        content: Content::Plain(UNWRITTEN),
     }
 }
 

@@ -296,6 +296,35 @@ impl Object {
             .filter(move |(name, _)| !is_due || !self.has_expired(kind, name, now, origins))
     }
 
+    /// Calls `each` with the [`elements`](Self::elements), without keeping a large collection in memory.
+    pub fn for_each_element(
+        &self,
+        kind: Kind,
+        now: Stamp,
+        origins: &Origins,
+        mut each: impl FnMut(&[u8], &[u8]),
+    ) {
+        let is_as_stored =
+            kind != Kind::String && self.hidden_upto(now) == 0 && self.next_field_expiry() >= now;
+        match self.table(kind).filter(|_| is_as_stored) {
+            Some(table) => {
+                table.shown().visit(0..usize::MAX, Side::Left, &mut |row| {
+                    each(row.name, row.value);
+                    true
+                });
+            }
+            None => self
+                .elements(kind, now, origins)
+                .for_each(|(name, value)| each(name, &value)),
+        }
+    }
+
+    /// Bytes of memory that it takes; an estimate if parts are on disk.
+    pub(crate) fn loaded_bytes(&self, kind: Kind) -> usize {
+        let paged = self.table(kind).filter(|table| table.has_pages());
+        paged.map_or(0, Table::loaded_bytes).max(self.heap_bytes())
+    }
+
     /// The element at an end of a list when expiry is left aside.
     pub(crate) fn list_end(&self, side: Side) -> Option<Row<'_>> {
         let last = self.count_after(Kind::List, 0).checked_sub(1)?;

@@ -86,3 +86,28 @@ fn a_replica_takes_more_than_the_budget_while_more_is_written() {
     let peak = account.peak() * 100 / (2 * MAXMEMORY);
     assert!(peak < PEAK_MAX, "{peak} % of maxmemory on both");
 }
+
+#[test]
+fn a_list_beyond_the_budget_is_read_again_searched_and_trimmed_within_it() {
+    let mut account = Account::open();
+    let mut site = Site::start(&["--maxmemory", "48mb"]);
+    run(&mut site.client(), 95_000, |_| {
+        vec![b"RPUSH".to_vec(), b"l".to_vec(), vec![b'x'; 1000]]
+    });
+    account.begin();
+    site.restart();
+    let mut client = site.client();
+    assert_eq!(client.integer(&["LREM", "l", "0", "absent"]), 0);
+    assert_eq!(
+        client.integer(&["LINSERT", "l", "BEFORE", "absent", "v"]),
+        -1
+    );
+    assert!(client.error(&["MOVE", "l", "1"]).contains("record"));
+    assert!(matches!(
+        client.call(&["SORT", "l", "BY", "nosort", "LIMIT", "0", "1"]),
+        Value::Array(_)
+    ));
+    client.ok(&["LTRIM", "l", "15000", "-1"]);
+    let peak = account.peak() * 100 / MAXMEMORY;
+    assert!(peak < PEAK_MAX, "{peak} % of maxmemory");
+}

@@ -142,23 +142,24 @@ fn digest_object(object: &Object, now: Stamp, origins: &Origins) -> Option<u128>
     all.write(object.key());
     all.write_u8(kind as u8);
     all.write_u64(object.visible_deadline(now).unwrap_or(0));
-    let mut elements = 0u128;
-    for (index, (name, value)) in object.elements(kind, now, origins).enumerate() {
+    let (mut elements, mut index) = (0u128, 0);
+    object.for_each_element(kind, now, origins, |name, value| {
         let mut one = SipHasher13::new();
         if kind == Kind::List {
             one.write_usize(index);
+            index += 1;
         } else {
             one.write_usize(name.len());
             one.write(name);
         }
-        one.write(&value);
+        one.write(value);
         if kind == Kind::Hash
             && let Some(deadline) = object.field_deadline(name, now, origins)
         {
             one.write_u64(deadline);
         }
         elements = elements.wrapping_add(one.finish128().as_u128());
-    }
+    });
     all.write_u128(elements);
     Some(all.finish128().as_u128())
 }

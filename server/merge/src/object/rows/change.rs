@@ -1,6 +1,6 @@
 //! Changing a tree: shared nodes on the way are copied, full ones are split, sparse ones are joined.
 
-use super::{Builder, CHILDREN_MAX, Child, Node, Rows, pick};
+use super::{CHILDREN_MAX, Child, Node, Rows, pick};
 use crate::object::leaf::{self, BYTES_MAX, Leaf, ROWS_MAX, Row};
 use crate::object::order::{Order, Target};
 use crate::object::pages::Pages;
@@ -14,53 +14,56 @@ type Source<'a> = Option<&'a Arc<Pages>>;
 impl Rows {
     /// Puts in an element at its position, in place of the one that is there; `None` removes that one.
     pub(crate) fn change(&mut self, target: &Target<'_>, new: Option<&Row<'_>>) {
-        let mut root = Child {
-            len: self.len,
-            bytes: self.bytes,
-            node: std::mem::take(&mut self.root),
-            ..Child::default()
-        };
+        let mut root = self.take_root();
         if let Some(right) = root.change(target, new, self.pages.as_ref()) {
             root = Child::inner(vec![root, right]);
         }
-        while let Node::Inner(children) = &root.node
-            && let [only] = &**children
-            && !matches!(only.node, Node::Page(_))
-        {
-            root = only.clone();
-        }
-        *self = Self {
-            pages: self.pages.take(),
-            redot: self.redot.take(),
-            ..root.into()
-        };
+        self.set_root(root);
     }
-}
 
-impl Rows {
-    /// Removes the elements at these indexes.
+    /// Removes the elements at these indexes. Only the leaves at both ends of the range are read.
     pub(crate) fn remove_range(&mut self, range: Range<usize>, order: Order<'_>) {
-        /// Times that it takes longer to remove an element than to copy another one into a new tree.
-        const REMOVAL_COST: usize = 8;
-        let left = self.len() - range.len();
-        if range.len() * REMOVAL_COST > left {
-            let mut rest = Builder::default();
-            for row in self
-                .iter_range(0..range.start)
-                .chain(self.iter_range(range.end..self.len()))
-            {
-                rest.push(order.key(row.name, row.value), &row);
-            }
-            *self = rest.finish();
+        if range.len() == self.len {
+            *self = Self::default();
             return;
         }
-        for _ in range.clone() {
+        let left = self.len - range.len();
+        if range.len() >= ROWS_MAX {
+            let mut root = self.take_root();
+            root.remove_leaves(range.clone());
+            self.set_root(root);
+        }
+        for _ in left..self.len {
             let row = self.at(range.start);
             let Some((name, value)) = row.map(|row| (row.name.to_vec(), row.value.to_vec())) else {
                 return;
             };
             self.change(&Target::new(order, &name, &value), None);
         }
+    }
+
+    #[inline]
+    fn take_root(&mut self) -> Child {
+        Child {
+            len: self.len,
+            bytes: self.bytes,
+            node: std::mem::take(&mut self.root),
+            ..Child::default()
+        }
+    }
+
+    #[inline]
+    fn set_root(&mut self, mut root: Child) {
+        while let Node::Inner(children) = &root.node
+            && let [only] = &**children
+            && !matches!(only.node, Node::Page(_))
+        {
+            root = only.clone();
+        }
+        if root.len == 0 {
+            root = Child::default();
+        }
+        (self.len, self.bytes, self.root) = (root.len, root.bytes, root.node);
     }
 }
 
@@ -160,6 +163,37 @@ impl Child {
         rest
     }
 
+    /// Removes the leaves that lie within a range of its elements. The range must leave out at least one element.
+    fn remove_leaves(&mut self, range: Range<usize>) {
+        let Node::Inner(children) = &mut self.node else {
+            return;
+        };
+        if range.is_empty() {
+            return;
+        }
+        let (mut kept, mut first) = (Vec::new(), 0);
+        for mut child in Arc::make_mut(children).iter_mut().map(std::mem::take) {
+            let within = |index: usize| index.saturating_sub(first).min(child.len);
+            let part = within(range.start)..within(range.end);
+            first += child.len;
+            if part.len() < child.len {
+                child.remove_leaves(part);
+                kept.push(child);
+            }
+        }
+        let (low, low_name) = (self.low, self.low_name.take());
+        *self = Self::inner(kept);
+        self.begin_at(low, low_name);
+    }
+
+    /// Moves the beginning of a node. Its first descendants begin there, too: on disk, only those of leaves are kept.
+    fn begin_at(&mut self, low: u64, low_name: Option<Arc<[u8]>>) {
+        if let Node::Inner(children) = &mut self.node {
+            Arc::make_mut(children)[0].begin_at(low, low_name.clone());
+        }
+        (self.low, self.low_name) = (low, low_name);
+    }
+
     /// The last key of a full leaf whose elements all stand before a position.
     fn is_overtaken_by(&self, target: &Target<'_>, pages: Source<'_>) -> Option<u64> {
         let leaf = Leaf::new(self.node.bytes(pages));
@@ -204,7 +238,7 @@ impl Child {
     /// This node with all that the next one holds.
     fn joined(self, next: Self, order: Order<'_>, pages: Source<'_>) -> Self {
         let (low, low_name) = (self.low, self.low_name.clone());
-        let joined = match (self.node, next.node) {
+        let mut joined = match (self.node, next.node) {
             (node, _) if next.len == 0 => Self { node, ..self },
             (_, node) if self.len == 0 => Self { node, ..next },
             (Node::Inner(mut one), Node::Inner(mut other)) => {
@@ -220,11 +254,8 @@ impl Child {
                 Self::leaf(builder.finish(true))
             }
         };
-        Self {
-            low,
-            low_name,
-            ..joined
-        }
+        joined.begin_at(low, low_name);
+        joined
     }
 }
 

@@ -9,7 +9,7 @@
 use super::builder::above;
 use super::{Child, Node, Rows, pick};
 use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};
-use crate::object::leaf::{Leaf, Row};
+use crate::object::leaf::Leaf;
 use crate::object::order::Target;
 use crate::object::pages::{Page, PageId, Pages};
 use std::ops::Range;
@@ -24,29 +24,6 @@ impl Rows {
     /// Whether leaves are on disk.
     pub(crate) fn has_pages(&self) -> bool {
         self.pages.is_some() && self.is_tree()
-    }
-
-    /// Calls `each` with the elements in order until it returns false. Leaves that have to be read for it are not kept in
-    /// memory.
-    pub(crate) fn visit(&self, each: &mut dyn FnMut(Row<'_>) -> bool) {
-        let mut visit_leaf = |leaf: &[u8]| {
-            let leaf = Leaf::new(leaf);
-            (0..leaf.len()).all(|index| each(self.dotted(leaf.row(index))))
-        };
-        if !self.is_tree() {
-            visit_leaf(self.root.bytes(None));
-            return;
-        }
-        let mut goes_on = true;
-        self.root.for_each_leaf(&mut |child| {
-            goes_on = goes_on
-                && match (&child.node, &self.pages) {
-                    (Node::Page(page), Some(pages)) => {
-                        page.peek(pages).is_none_or(|leaf| visit_leaf(&leaf))
-                    }
-                    (node, _) => visit_leaf(node.bytes(None)),
-                };
-        });
     }
 
     /// Calls `each` with the pages of its leaves.

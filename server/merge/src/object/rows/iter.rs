@@ -2,6 +2,7 @@
 
 use super::{Child, Node, Rows};
 use crate::object::leaf::{Leaf, Row};
+use crate::position::Side;
 use std::ops::Range;
 
 /// The elements of a range of indexes.
@@ -55,8 +56,55 @@ impl Rows {
         run.row(index).map(|row| self.dotted(row))
     }
 
+    /// Calls `each` with the elements at these indexes, beginning on one side, until it returns false. Returns whether it
+    /// never did. Unlike an iterator, this keeps no leaf in memory that it has to read.
+    pub(crate) fn visit(
+        &self,
+        range: Range<usize>,
+        from: Side,
+        each: &mut dyn FnMut(Row<'_>) -> bool,
+    ) -> bool {
+        let mut left = range.start..range.end.min(self.len);
+        let mut next = || {
+            if from == Side::Left {
+                left.next()
+            } else {
+                left.next_back()
+            }
+        };
+        let mut wanted = next();
+        while let Some(index) = wanted {
+            let (node, first) = self.holder(index);
+            let peeked = match (node, &self.pages) {
+                (Node::Page(page), Some(pages)) => page.peek(pages),
+                _ => None,
+            };
+            let leaf = Leaf::new(peeked.as_deref().unwrap_or_else(|| node.bytes(None)));
+            let run = Run { leaf, first };
+            while let Some(row) = wanted.and_then(|index| run.row(index)) {
+                if !each(self.dotted(row)) {
+                    return false;
+                }
+                wanted = next();
+            }
+            if leaf.len() == 0 {
+                // It could not be read, so the command fails.
+                break;
+            }
+        }
+        true
+    }
+
     /// The leaf that holds an index.
     fn run(&self, index: usize) -> Run<'_> {
+        let (node, first) = self.holder(index);
+        let leaf = self.leaf(node);
+        Run { leaf, first }
+    }
+
+    /// Returns the node of the leaf that holds an index, and the index of its first element.
+    #[inline]
+    fn holder(&self, index: usize) -> (&Node, usize) {
         let (mut node, mut first, mut end) = (&self.root, 0, self.len);
         while let Node::Inner(children) = node {
             let at;
@@ -64,8 +112,7 @@ impl Rows {
             end = first + children[at].len;
             node = &children[at].node;
         }
-        let leaf = self.leaf(node);
-        Run { leaf, first }
+        (node, first)
     }
 }
 

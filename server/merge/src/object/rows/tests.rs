@@ -158,3 +158,60 @@ fn elements_that_come_in_order_fill_their_leaves() {
         );
     }
 }
+
+/// Checks that each inner node begins where its first child does. Otherwise a tree that is read from disk, where only
+/// the beginnings of leaves are kept, would not find what is inserted between the two.
+fn check_beginnings(node: &Node) {
+    let Node::Inner(children) = node else { return };
+    for child in &**children {
+        if let Node::Inner(below) = &child.node {
+            assert_eq!(
+                (child.low, &child.low_name),
+                (below[0].low, &below[0].low_name)
+            );
+        }
+        check_beginnings(&child.node);
+    }
+}
+
+#[test]
+fn removals_of_long_ranges_leave_a_tree_that_finds_what_is_inserted_later() {
+    const COUNT: usize = 64 * 64 * 64 + 64 * 64 * 3;
+    let order = Order::Name;
+    let name = |n: usize| (n as u64).to_be_bytes();
+    let mut builder = Builder::default();
+    for n in 0..COUNT {
+        builder.push(n as u64, &row(&name(n), &[], 1));
+    }
+    let whole = builder.finish();
+    // This empties the first node of the second half of the tree, while its neighbour is full.
+    let mut rows = whole.clone();
+    for n in 64 * 64 * 64..64 * 64 * 65 {
+        rows.change(&Target::new(order, &name(n), &[]), None);
+    }
+    check_beginnings(&rows.root);
+
+    let mut random = fastrand::Rng::with_seed(1);
+    for _ in 0..20 {
+        let (mut rows, mut left) = (whole.clone(), (0..COUNT).collect::<Vec<_>>());
+        while left.len() > 3_000 {
+            let ends = [0, left.len(), random.usize(..left.len())];
+            let mut range = [random.choice(ends).unwrap(), random.usize(..left.len())];
+            range.sort_unstable();
+            rows.remove_range(range[0]..range[1], order);
+            left.drain(range[0]..range[1]);
+            check_beginnings(&rows.root);
+        }
+        for n in (0..COUNT).step_by(997) {
+            rows.change(
+                &Target::new(order, &name(n), &[]),
+                Some(&row(&name(n), &[], 1)),
+            );
+            left.push(n);
+        }
+        let model = left
+            .iter()
+            .map(|n| ((*n as u64, name(*n).to_vec()), (Vec::new(), 1)));
+        check(&rows, &model.collect(), order);
+    }
+}

@@ -10,6 +10,7 @@ use crate::object::order::{Order, Target};
 use crate::object::pages::{PageId, Pages};
 use crate::object::rows::{Redot, Rows};
 use crate::origin::{OriginSet, Origins};
+use crate::position::Side;
 use crate::stamp::Stamp;
 use std::ops::Range;
 use std::sync::Arc;
@@ -37,6 +38,27 @@ impl Table {
     /// Whether any of its leaves may be on disk.
     pub(crate) fn has_pages(&self) -> bool {
         self.trees().any(Rows::has_pages)
+    }
+
+    /// Estimates the bytes of memory that it would take with all leaves loaded.
+    pub(crate) fn loaded_bytes(&self) -> usize {
+        const SAMPLES: usize = 8;
+        /// Key, end, lengths and dot of an element.
+        const ROW_OVERHEAD: usize = 16;
+        let estimate = |rows: &Rows| {
+            if !rows.has_pages() {
+                return rows.heap_bytes();
+            }
+            let mut bytes = 0;
+            for at in (0..SAMPLES).map(|sample| rows.len() * sample / SAMPLES) {
+                rows.visit(at..at + 1, Side::Left, &mut |row| {
+                    bytes += ROW_OVERHEAD + row.name.len() + row.bytes();
+                    true
+                });
+            }
+            bytes * rows.len() / SAMPLES
+        };
+        self.trees().map(estimate).sum()
     }
 
     /// Calls `each` with the pages of its leaves.
@@ -116,7 +138,7 @@ impl Table {
         let unseen = self.unseen.iter().flat_map(|rows| rows.iter());
         let mut unseen = unseen.peekable();
         let mut goes_on = true;
-        self.shown.visit(&mut |row| {
+        self.shown.visit(0..usize::MAX, Side::Left, &mut |row| {
             while goes_on
                 && let Some(other) = unseen.next_if(|other| is_before(self.kind, other, &row))
             {

@@ -8,7 +8,7 @@ use crate::hash::{SHARDS, SLICES, hash_key};
 use crate::resync::tests::world::{LATE_MS, Site, copy_directory, name, open};
 use std::sync::Arc;
 use tandem_merge::stamp::stamp_of_ms;
-use tandem_merge::{Kind, Objects, is_paged};
+use tandem_merge::{Kind, Number, Objects, Side, is_paged};
 
 const FIELDS: u64 = 2_000;
 
@@ -286,4 +286,60 @@ fn a_small_stream_is_read_back_from_the_tree() {
     checkpoint(&site.database);
     forget(&site.database);
     assert_eq!(site.digest(), before);
+}
+
+/// Lets a site write on under a new origin, as after a restart.
+fn begin_life(site: &mut Site, incarnation: u64) {
+    site.life.incarnation = incarnation;
+    site.database.begin_life(site.life);
+}
+
+#[test]
+fn a_list_keeps_its_order_in_a_replay_although_the_manifest_lacks_its_origins() {
+    let (key, late) = (name(1), stamp_of_ms(LATE_MS));
+    for seed in 0..20 {
+        let (mut site, mut random) = (Site::new(1, seed), fastrand::Rng::with_seed(seed));
+        for _ in 0..4 {
+            begin_life(&mut site, random.u64(..));
+            for _ in 0..6 {
+                site.command(|draft| {
+                    let length = draft.element_count(key.as_bytes(), Kind::List);
+                    if random.u8(..3) == 0 {
+                        draft.cut(key.as_bytes(), random.usize(..=length).max(1)..length);
+                    } else {
+                        draft.push(key.as_bytes(), Side::Right, &[random.u8(..)]);
+                    }
+                });
+            }
+        }
+        site.images
+            .armed
+            .store(true, std::sync::atomic::Ordering::Relaxed);
+        checkpoint(&site.database);
+        let (before, _) = site.images.taken.lock().take().expect("a manifest");
+        assert_eq!(
+            open(before.path()).digest(late).expect("digests"),
+            site.digest(),
+            "seed {seed}"
+        );
+    }
+}
+
+#[test]
+fn scans_and_the_cleanup_of_a_counter_leave_the_leaves_on_disk() {
+    let (mut site, key) = (site(), name(1));
+    let key = key.as_bytes();
+    site.command(|draft| assert!(draft.add(key, Kind::Hash, b"n", Number::Int(1)).is_ok()));
+    begin_life(&mut site, 7);
+    site.command(|draft| assert!(draft.put(key, Kind::Hash, b"n", b"v")));
+    checkpoint(&site.database);
+    let (_directory, again) = after_crash(&site);
+    assert!(again.drop_dead(key, &[1, 2]).expect("reads").is_left);
+    again.digest(0).expect("digests");
+    let locked = again.lock_one(key, 0).expect("locks");
+    let draft = tandem_merge::Draft::new(&locked, locked.origins_ref(), None, 0);
+    let bytes = draft.shown_bytes(key);
+    assert!((bytes..4 * bytes).contains(&draft.memory_bytes(key).expect("exists")));
+    let held = again.cells.tree().pages().held_bytes();
+    assert!(held < bytes / 4, "{held} of {bytes} bytes");
 }
