@@ -88,6 +88,11 @@ type Differences = BTreeMap<Vec<u8>, [Option<Vec<u8>>; 2]>;
 impl Comparison<'_> {
     /// Prints the keys that differ. Returns whether there are none.
     pub(crate) async fn run(mut self) -> Result<bool> {
+        let (here, there) = tokio::try_join!(self.here.0.status(), self.there.0.status())?;
+        ensure!(
+            (here.instance_id, self.here.1) != (there.instance_id, self.there.1),
+            "both addresses lead to the same database of the same instance; check them"
+        );
         let (mut suspects, mut count) = (Vec::new(), 0);
         for slice in self.unequal_slices().await? {
             let keys = self.unequal_keys(slice).await?;
@@ -98,7 +103,7 @@ impl Comparison<'_> {
             );
             suspects.push((slice, keys));
         }
-        let mut changing = 0;
+        let mut changing = Vec::new();
         for _ in 1..KEY_ROUNDS {
             suspects.retain(|(_, keys)| !keys.is_empty());
             if suspects.is_empty() {
@@ -108,7 +113,11 @@ impl Comparison<'_> {
             for (slice, keys) in &mut suspects {
                 let now = self.unequal_keys(*slice).await?;
                 keys.retain(|key, before| {
-                    changing += usize::from(now.get(key).is_some_and(|after| after != before));
+                    changing.extend(
+                        now.get(key)
+                            .filter(|after| *after != before)
+                            .map(|_| key.clone()),
+                    );
                     now.get(key) == Some(before)
                 });
             }
@@ -123,10 +132,14 @@ impl Comparison<'_> {
             view::put(&format!("{how}: {}\n", key.escape_ascii()));
         }
         view::put(&format!(
-            "database {}: {} keys differ, {changing} changed too often to be compared\n",
+            "database {}: {} keys differ, {} changed too often to be compared\n",
             self.here.1,
-            keys.len()
+            keys.len(),
+            changing.len()
         ));
+        for key in changing.iter().take(SHOWN_MAX) {
+            view::put(&format!("not compared: {}\n", key.escape_ascii()));
+        }
         Ok(keys.is_empty())
     }
 

@@ -2,6 +2,8 @@
 //!
 //! P2 uses the object store in `TANDEM_TEST_STORE` if that is set, and a directory otherwise.
 
+use std::os::unix::fs::MetadataExt as _;
+
 use anyhow::{Context as _, Result, ensure};
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::ledger::Pace;
@@ -54,8 +56,12 @@ fn all_types_and_the_functions_reach_every_instance_of_a_new_pair() -> Result<()
                    for i = 1, 50000 do redis.call('HSET', k[1], i, i) end end)";
     at.ask::<()>(&["FUNCTION", "LOAD", library])?;
     ask::<()>(at, "FCALL fill 1 large")?;
+    std::fs::create_dir_all(&store)?;
     for _ in 0..3 {
         succeeds(at, &format!("backup {store} --keep 2"))?;
+    }
+    for folder in std::fs::read_dir(&store)? {
+        ensure!(folder?.metadata()?.mode() & 0o777 == 0o700);
     }
     ensure!(std::fs::read_dir(&store)?.count() == 2);
 
@@ -179,7 +185,7 @@ fn a_database_that_does_not_exist_is_not_reported_as_equal() -> Result<()> {
     let at = server.instance();
     fails(
         at,
-        &format!("compare {} --database 99", at.address()),
+        &format!("compare {} --database 99 --other-database 0", at.address()),
         "does not exist",
     )
 }

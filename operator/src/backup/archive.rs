@@ -15,6 +15,7 @@ use jiff::civil::DateTime;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use tandem_proto::status::VvRow;
 
@@ -22,6 +23,8 @@ use crate::view;
 
 const FORMAT: u32 = 1;
 const MANIFEST: &str = "manifest.json";
+/// Field of a manifest with the checksum of all other fields.
+const CHECKSUM: &str = "checksum";
 const ID_TIME: &str = "%Y%m%dT%H%M%SZ";
 /// Time without a new part after which an unfinished backup counts as abandoned.
 const ABANDONED_SECONDS: i64 = 24 * 3600;
@@ -68,6 +71,15 @@ impl Manifest {
         })
     }
 
+    /// Parses a manifest and verifies its checksum. The first release wrote none.
+    fn decode(bytes: &[u8]) -> Result<Self> {
+        let mut fields: Value = serde_json::from_slice(bytes)?;
+        if let Some(stored) = fields.as_object_mut().and_then(|all| all.remove(CHECKSUM)) {
+            ensure!(stored == checksum_of(&mut fields), "wrong checksum");
+        }
+        Ok(serde_json::from_value(fields)?)
+    }
+
     fn part(&self, checksum: &str) -> Path {
         Path::from(format!("{}/{checksum}.lz4", self.id))
     }
@@ -97,12 +109,10 @@ impl Archive {
     }
 
     pub(super) async fn complete(&self, backup: &Manifest) -> Result<()> {
-        self.0
-            .put(
-                &manifest_path(&backup.id),
-                serde_json::to_vec_pretty(backup)?.into(),
-            )
-            .await?;
+        let mut fields = serde_json::to_value(backup)?;
+        fields[CHECKSUM] = checksum_of(&mut fields).into();
+        let text = serde_json::to_vec_pretty(&fields)?;
+        self.0.put(&manifest_path(&backup.id), text.into()).await?;
         Ok(())
     }
 
@@ -113,8 +123,8 @@ impl Archive {
             Err(object_store::Error::NotFound { .. }) => return Ok(None),
             found => found?.bytes().await?,
         };
-        let read: Manifest = serde_json::from_slice(&bytes)
-            .with_context(|| format!("`{path}` is damaged; delete it"))?;
+        let read =
+            Manifest::decode(&bytes).with_context(|| format!("`{path}` is damaged; delete it"))?;
         ensure!(
             read.format == FORMAT,
             "backup {id} needs a later release of Tandem"
@@ -184,6 +194,11 @@ impl Archive {
     }
 }
 
+fn checksum_of(fields: &mut Value) -> String {
+    fields.sort_all_objects();
+    format!("{:x}", Sha256::digest(fields.to_string()))
+}
+
 fn manifest_path(id: &str) -> Path {
     Path::from_iter([id, MANIFEST])
 }
@@ -199,6 +214,26 @@ mod tests {
     use super::*;
     use jiff::SignedDuration;
     use object_store::memory::InMemory;
+
+    #[tokio::test]
+    async fn no_flipped_bit_changes_the_meaning_of_a_manifest() {
+        let archive = Archive(Box::new(InMemory::new()));
+        let mut backup = Manifest::new("a", Timestamp::now()).unwrap();
+        backup.databases.insert(3, vec!["part".into()]);
+        archive.complete(&backup).await.unwrap();
+        let stored = archive.0.get(&manifest_path(&backup.id)).await.unwrap();
+        let bytes = stored.bytes().await.unwrap();
+        let meaning = |bytes: &[u8]| Manifest::decode(bytes).map(|one| format!("{one:?}"));
+        let original = meaning(&bytes).unwrap();
+        for at in 0..bytes.len() {
+            let mut damaged = bytes.to_vec();
+            damaged[at] ^= 1;
+            assert!(
+                meaning(&damaged).ok().is_none_or(|read| read == original),
+                "byte {at}"
+            );
+        }
+    }
 
     #[tokio::test]
     async fn retention_spares_other_data_sets_and_running_backups() {

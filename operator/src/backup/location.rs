@@ -5,20 +5,18 @@ use object_store::aws::AmazonS3Builder;
 use object_store::local::LocalFileSystem;
 use object_store::prefix::PrefixStore;
 use object_store::{Certificate, ClientOptions, ObjectStore};
-use std::fs::DirBuilder;
-use std::os::unix::fs::DirBuilderExt as _;
+use rustix::fs::Mode;
+use rustix::process::umask;
 
 use crate::instance_client::BULK_TIMEOUT;
 
-/// Creates the directory, if the location is one. Only its owner can read it.
+/// Creates the directory, if the location is one. Only their owner can read the files that this process writes.
 pub(super) fn create(location: &str) -> Result<()> {
     if location.contains("://") {
         return Ok(());
     }
-    let created = DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(location);
+    umask(Mode::RWXG | Mode::RWXO);
+    let created = std::fs::create_dir_all(location);
     created.with_context(|| format!("failed to create `{location}`"))
 }
 
