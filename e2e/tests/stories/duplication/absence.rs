@@ -128,8 +128,45 @@ fn a_second_gateway_that_connects_for_a_moment_does_not_hide_the_first() -> Resu
     ask::<()>(second.instance(), "REPLICAOF NO ONE")?;
     ask::<()>(second.instance(), "SET second 1")?;
     wait_for_value(west.at(), "second", "1")?;
+    // Both gateways correct the summary of their cluster, but not as fast as they can.
+    let (begun, bytes) = (Instant::now(), west.line.bytes());
+    wait_for("traffic", TIMEOUT, || {
+        Ok((west.line.bytes() > bytes + 20_000).then_some(()))
+    })?;
+    ensure!(begun.elapsed().as_millis() > 300, "{:?}", begun.elapsed());
     let before = west.status()?.traffic.failures;
     second.kill();
     west.wait_for("ended sessions", |one| one.traffic.failures > before)?;
     west.wait_for_log().map(drop)
+}
+
+#[test]
+fn a_copy_with_writes_that_its_source_has_lost_is_reported_and_can_give_them_back() -> Result<()> {
+    let _story = Story::begin("one direction, lost writes");
+    let [mut east, west] = Site::two(&[])?;
+    let mut replica = replica_of(east.master.port(), &[])?;
+    let ids: [u64; 2] = [
+        ask(east.at(), "DUP ADD 0 west DIRECTION out")?,
+        ask(west.at(), "DUP ADD 0 east DIRECTION in")?,
+    ];
+    east.run("SET n 1")?;
+    wait_until_equal(&[east.at(), replica.instance(), west.at()], TIMEOUT)?;
+    east.wait_for_log()?;
+    replica.stop()?;
+    east.run("INCR n")?;
+    wait_for_value(west.at(), "n", "2")?;
+    east.master.kill();
+    replica.start_again()?;
+    east.fail_over(&mut replica)?;
+    east.wait_for_reason("west has writes that this cluster has lost")?;
+
+    ask::<()>(
+        east.at(),
+        &format!("TANDEM INSTANCES {}", east.at().status()?.instance_id),
+    )?;
+    for (site, id) in [&east, &west].into_iter().zip(ids) {
+        site.run(&format!("DUP REMOVE 0 {id}"))?;
+    }
+    east.duplicate(&west, "MERGE")?;
+    wait_for_value(east.at(), "n", "2")
 }

@@ -84,11 +84,10 @@ fn p13_a_damaged_log_is_replaced_by_a_merge() -> Result<()> {
     flip(&east.master)?;
     east.run(&format!("DUP START 0 {id}"))?;
     story.says(format_args!("equal after {} ms", east.equals(&west)?));
-    let traffic = east.status()?.traffic;
-    ensure!(
-        traffic.copies == 1 && traffic.skipped_records > 0,
-        "{traffic:?}"
-    );
+    let traffic = east
+        .wait_for("skipped records", |one| one.traffic.skipped_records > 0)?
+        .traffic;
+    ensure!(traffic.copies == 1, "{traffic:?}");
     load.check(west.at(), &[])
 }
 
@@ -100,14 +99,14 @@ fn p13_a_record_that_never_arrives_is_retried_or_skipped() -> Result<()> {
     east.run("SET gone 1")?;
     east.equals(&west)?;
     west.line.close_after(256 << 10);
-    let noise: String = std::iter::repeat_with(fastrand::alphanumeric)
-        .take(1 << 20)
-        .collect();
-    east.run(&format!("SET large {noise}"))?;
+    east.run(&format!("SET large {}", noise(1 << 20)))?;
     east.run("DEL large gone")?;
     east.run("INCR later")?;
     let slow = east.wait_for("many failures", |one| one.traffic.failures > 12)?;
-    ensure!(slow.pending >= 3 && slow.traffic.copies == 0, "{slow:?}");
+    ensure!(
+        slow.pending >= 3 && slow.traffic.copies == 0 && !slow.reason.is_empty(),
+        "{slow:?}"
+    );
 
     east.refuses(&format!("DUP FAILMODE 0 {id} fast"), "slow|skip")?;
     east.run(&format!("DUP FAILMODE 0 {id} skip"))?;
@@ -119,6 +118,24 @@ fn p13_a_record_that_never_arrives_is_retried_or_skipped() -> Result<()> {
         "{traffic:?}"
     );
     Ok(())
+}
+
+#[test]
+fn p14_a_record_may_take_longer_than_the_timeout_while_its_bytes_move() -> Result<()> {
+    let _story = Story::begin("P14, slow line");
+    let [east, west] = Site::two(&[("repl-timeout", "3")])?;
+    east.duplicate(&west, "")?;
+    west.line.throttle(100_000);
+    east.run(&format!("SET large {}", noise(1 << 20)))?;
+    east.run("SET after 1")?;
+    wait_for_value(west.at(), "after", "1")
+}
+
+/// Returns text that cannot be compressed.
+fn noise(bytes: usize) -> String {
+    std::iter::repeat_with(fastrand::alphanumeric)
+        .take(bytes)
+        .collect()
 }
 
 #[test]
@@ -204,5 +221,7 @@ fn p29_a_comparison_under_load_names_exactly_the_keys_that_differ() -> Result<()
     let expected =
         "only there: added\ndifferent: changed\nonly there: removed\ndatabase 0: 3 keys differ";
     ensure!(code == 3 && text.starts_with(expected), "{text}");
+    let (code, text) = tool(east.at(), &format!("compare {}", east.at().address()))?;
+    ensure!(code == 1 && text.contains("same instance"), "{text}");
     Ok(())
 }

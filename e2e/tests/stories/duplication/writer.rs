@@ -4,11 +4,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use tandem_e2e::client::{Client, wait_for};
+use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Story, wait_until_equal};
 use tandem_proto::value::Value;
 
 use super::site::{Site, ask};
-use crate::stage::{TIMEOUT, replica_of, replica_with_id};
+use crate::stage::{TIMEOUT, replica_of, replica_with_id, wait_for_value};
 
 const CLOSED: &str = "written in another cluster";
 
@@ -120,7 +121,6 @@ fn p22_p31_a_switchover_waits_for_every_instance_of_the_old_writer() -> Result<(
     west.wait_for("the replica's name", |one| {
         one.writer.waits_for.contains(&name)
     })?;
-    east.refuses("DUP WRITER 0 east", &name)?;
     west.master.kill();
     west.master.start_again()?;
     west.refuses("INCR n", CLOSED)?;
@@ -134,6 +134,25 @@ fn p22_p31_a_switchover_waits_for_every_instance_of_the_old_writer() -> Result<(
     ensure!(ask::<u8>(west.at(), "GET n")? == 2);
 
     east.run(&format!("DUP REMOVE 0 {}", east.status()?.id))?;
+    east.run("INCR n")
+}
+
+#[test]
+fn p31_a_switchover_that_waits_for_a_replica_can_be_cancelled_and_does_not_begin_again()
+-> Result<()> {
+    let _story = Story::begin("P31");
+    let [east, west] = Site::two(&[])?;
+    let replica = replica_of(east.master.port(), &[])?;
+    begin(&east, &west)?;
+    replica.pause()?;
+    east.run("DUP WRITER 0 west")?;
+    let name = format!("replica 127.0.0.1:{}", replica.port());
+    west.wait_for("the replica's name", |one| {
+        one.writer.waits_for.contains(&name)
+    })?;
+    east.run("DUP WRITER 0 east")?;
+    insist(&east, "INCR n")?;
+    east.refuses("DUP WRITER 0 west", &name)?;
     east.run("INCR n")
 }
 
@@ -177,4 +196,40 @@ fn p32_a_switchover_waits_for_a_former_master_that_clients_still_reach() -> Resu
     insist(&west, "INCR n")?;
     ensure!(ask::<u8>(west.at(), "GET n")? == 2);
     Ok(())
+}
+
+#[test]
+fn no_switchover_begins_while_the_new_writer_is_far_behind() -> Result<()> {
+    let _story = Story::begin("switchover with a backlog");
+    let [east, west] = Site::two(&[])?;
+    begin(&east, &west)?;
+    west.run("CONFIG SET write-throttling 100*delay*10")?;
+    wait_for("a backlog", TIMEOUT, || {
+        Load::new("k", 0..100).write(east.at(), 1)?;
+        Ok((east.status()?.lag_ms > 3_000).then_some(()))
+    })?;
+    for site in [&east, &west] {
+        site.refuses("DUP WRITER 0 west", "west is behind")?;
+    }
+    east.run("SET k 1")
+}
+
+#[test]
+fn a_second_cluster_with_the_same_name_does_not_displace_the_first() -> Result<()> {
+    let _story = Story::begin("namesake");
+    let [east, west] = Site::two(&[])?;
+    begin(&east, &west)?;
+    let namesake = Site::start("east", 3, &[])?;
+    namesake.dial(&west)?;
+    namesake.add(&west, "")?;
+    namesake.wait_for_reason("another connected cluster is called east")?;
+
+    // It counts as a replacement while the first one is away, until that one returns.
+    east.run("CONFIG SET duplication-enabled no")?;
+    namesake.wait_for_log()?;
+    drop(namesake);
+    east.run("CONFIG SET duplication-enabled yes")?;
+    east.wait_for_log()?;
+    insist(&east, "SET back 1")?;
+    wait_for_value(west.at(), "back", "1")
 }

@@ -57,7 +57,8 @@ pub(super) fn plan(
         (is_first, false)
     };
     let is_reached = name(&found.writer) == spec.writer && found.writer.waits_for.is_empty();
-    if is_changed && !is_reached {
+    // Force is passed on in any case, so that it overrides an earlier one in a cluster that is cut off.
+    if is_changed && (force || !is_reached) {
         return Some(Command::Writer {
             database: status.source,
             cluster: spec.writer.clone(),

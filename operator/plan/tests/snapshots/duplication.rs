@@ -233,6 +233,18 @@ fn a_change_of_the_writer_is_requested_until_it_is_accepted_and_never_again() {
 }
 
 #[test]
+fn force_reaches_a_cluster_that_still_takes_itself_for_the_writer() {
+    let mut world = World::streaming();
+    world.database().writer.cluster = Some("bj".into());
+    world.object().spec.writer = "bj".into();
+    assert_eq!(world.after(1), NOTHING);
+    world.object().spec.force = true;
+    assert_eq!(world.after(1), ["WRITER 0 bj FORCE"]);
+    world.answer(Ok(()));
+    assert_eq!(world.after(1), NOTHING);
+}
+
+#[test]
 fn a_new_object_does_not_undo_a_change_to_any() {
     let mut world = World::streaming();
     world.database().writer.epoch = 2;

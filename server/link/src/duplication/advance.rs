@@ -33,18 +33,20 @@ pub struct Flow {
 }
 
 impl Catalog {
-    /// Stores the summaries that the gateway of `remote` has sent. An error refuses that cluster.
-    pub fn receive(
+    /// Stores the summaries that the gateway of `remote` has sent. An error refuses that cluster. A new
+    /// connection is not among `facts.remotes` yet.
+    pub fn receive<'s>(
         &mut self,
         remote: &str,
-        summaries: &[Summary],
+        summaries: impl IntoIterator<Item = &'s Summary>,
         facts: &Facts,
     ) -> Result<(), String> {
         for theirs in summaries {
             let (known, is_direct) = (self.summaries.get(&theirs.name), theirs.name == remote);
             if theirs.name == self.name {
                 self.receive_own(theirs);
-            } else if known.is_some_and(|known| !self.may_replace(known, theirs, is_direct)) {
+            } else if known.is_some_and(|known| !self.may_replace(known, theirs, is_direct, facts))
+            {
                 if is_direct {
                     return Err(format!(
                         "another connected cluster is called {remote}; rename this one with DUP CLUSTER"
@@ -52,7 +54,9 @@ impl Catalog {
                 }
             } else if known.is_none() && self.summaries.len() >= CLUSTERS_MAX {
                 return Err(format!("more than {CLUSTERS_MAX} clusters are connected"));
-            } else if known.is_none_or(|known| known.version < theirs.version) {
+            } else if known.is_none_or(|known| {
+                known.version < theirs.version || (is_direct && known.identity != theirs.identity)
+            }) {
                 if is_direct {
                     self.check_server_ids(theirs, facts)?;
                 }
@@ -63,23 +67,22 @@ impl Catalog {
     }
 
     /// Whether a summary is of the known cluster, or of one that was rebuilt in its place.
-    fn may_replace(&self, known: &Summary, new: &Summary, is_direct: bool) -> bool {
+    fn may_replace(&self, known: &Summary, new: &Summary, is_direct: bool, facts: &Facts) -> bool {
         let neighbours = known.neighbours();
-        known.identity == new.identity
-            || neighbours.is_empty()
+        let is_in_its_place = neighbours.is_empty()
             || (is_direct && neighbours.contains(self.name.as_str()))
-            || !neighbours.is_disjoint(&new.neighbours())
+            || !neighbours.is_disjoint(&new.neighbours());
+        known.identity == new.identity
+            || (is_in_its_place && !facts.remotes.contains_key(&known.name))
     }
 
-    /// Handles a summary of this cluster. Another gateway may have written it, whose catalog has not
-    /// arrived here.
+    /// Handles a summary with the own name. Another gateway may have written it, whose catalog has not
+    /// arrived here, or a cluster that had taken the place of this one.
     fn receive_own(&mut self, theirs: &Summary) {
-        if theirs.identity != self.identity {
-            return;
-        }
+        let is_own = theirs.identity == self.identity;
         for removed in theirs
             .definitions()
-            .filter(|one| one.state == State::Removed)
+            .filter(|one| is_own && one.state == State::Removed)
         {
             self.definitions
                 .entry(removed.id)
@@ -110,8 +113,9 @@ impl Catalog {
             if progress.partner != partner {
                 progress.confirmed = Place::default();
             }
-            (progress.phase, progress.partner) = (phase, partner);
+            (progress.phase, progress.partner, progress.goal) = (phase, partner, None);
         }
+        self.note_goals(facts);
         self.summarise(facts);
     }
 
@@ -128,6 +132,22 @@ impl Catalog {
             self.definitions
                 .entry(id)
                 .and_modify(|one| one.had_data = true);
+        }
+    }
+
+    /// Notes what both sides hold when a copy begins. A duplication whose other side was rebuilt has more to
+    /// copy than it had when it was added.
+    fn note_goals(&mut self, facts: &Facts) {
+        for (id, progress) in &mut self.progress {
+            if let (Phase::Copy, None, Some(one)) =
+                (progress.phase, &progress.goal, self.definitions.get(id))
+                && let Some(there) = facts.remotes.get(&one.terms.remote)
+            {
+                let goal = progress
+                    .goal
+                    .insert(applied(there, one.terms.target).clone());
+                goal.join(applied(&facts.own, one.terms.database));
+            }
         }
     }
 
@@ -153,8 +173,10 @@ impl Catalog {
             (Phase::Copy, Some(mirror)) if mirror.partner == Some(one.id) => {
                 let here = applied(&facts.own, one.terms.database);
                 let there = applied(facts.remotes.get(&one.terms.remote)?, one.terms.target);
-                (is_copied(one, here, there) && is_copied(&mirror.definition, there, here))
-                    .then_some((Phase::Log, partner))
+                let goal = self.progress.get(&one.id)?.goal.as_ref()?;
+                (is_copied(one, goal, here, there)
+                    && is_copied(&mirror.definition, goal, there, here))
+                .then_some((Phase::Log, partner))
             }
             _ => None,
         }
@@ -260,8 +282,9 @@ impl Catalog {
 }
 
 /// Whether the data that one side had at the start has arrived, as far as that side still has it.
-fn is_copied(side: &Definition, source: &Place, receiver: &Place) -> bool {
-    let mut goal = side.start.clone();
+fn is_copied(side: &Definition, goal: &Place, source: &Place, receiver: &Place) -> bool {
+    let mut goal = goal.clone();
+    goal.join(&side.start);
     goal.meet(source);
     side.terms.direction == Direction::In || receiver.lacks(&goal) == 0
 }

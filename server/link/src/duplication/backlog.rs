@@ -3,43 +3,51 @@
 
 use crate::reservations::Place;
 
-/// Sessions in a row without progress after which the fail mode `skip` gives up on the log.
+/// Sessions in a row without progress after which the fail mode `skip` tries a copy.
 const FAILURES_MAX: u32 = 10;
 
 /// What the sending gateway remembers from one session to the next.
 #[derive(Debug, Default)]
 pub struct Backlog {
-    /// Contents of the own database when progress was last seen.
+    /// Contents of the own database when the last session began.
     goal: Place,
-    /// Number of its records that the other cluster lacked then.
+    /// Number of its records that the other cluster lacked then; 0 once any of them has arrived.
     missing: u64,
-    /// Sessions that have ended since.
+    /// Sessions in a row that have ended without delivering a record.
     failures: u32,
-    /// Records that were counted as skipped, or did not need to be.
-    counted: Place,
+    /// Whether the last session has replaced the log by a copy.
+    is_skipping: bool,
 }
 
 impl Backlog {
-    /// Records the contents of both databases at the beginning of a session.
+    /// Records the contents of both databases at the beginning of a session. Call [`Self::observe`] first.
     pub fn begin_session(&mut self, here: &Place, there: &Place) {
-        if self.missing > 0 && there.lacks(&self.goal) == self.missing {
-            self.failures = self.failures.saturating_add(1);
-        } else {
-            (self.goal, self.missing, self.failures) = (here.clone(), there.lacks(here), 0);
+        self.failures = self.failures.saturating_add(u32::from(self.missing > 0));
+        (self.goal, self.missing, self.is_skipping) = (here.clone(), there.lacks(here), false);
+    }
+
+    /// Notes that this session replaces the log by a copy.
+    pub fn skip(&mut self) {
+        self.is_skipping = true;
+    }
+
+    /// Records the contents of the other database. Returns the number of records that a copy has just replaced.
+    pub fn observe(&mut self, there: &Place) -> u64 {
+        if there.lacks(&self.goal) >= self.missing {
+            return 0;
         }
+        self.failures = 0;
+        u64::from(self.is_skipping) * std::mem::take(&mut self.missing)
     }
 
-    /// Whether the last sessions have all ended without delivering a record.
-    pub fn is_stuck(&self) -> bool {
-        self.failures >= FAILURES_MAX
+    /// Whether the last session has failed, and no record has arrived since.
+    pub fn is_failing(&self) -> bool {
+        self.failures > 0
     }
 
-    /// Returns the number of records that a copy replaces. A repeated copy counts only new ones.
-    pub fn skip(&mut self, here: &Place, there: &Place) -> u64 {
-        self.counted.join(there);
-        let count = self.counted.lacks(here);
-        self.counted.join(here);
-        count
+    /// Whether a copy should be tried. It alternates with the log, because it can fail where the log would pass.
+    pub fn wants_copy(&self) -> bool {
+        self.failures >= FAILURES_MAX && self.failures.is_multiple_of(2)
     }
 }
 
@@ -57,27 +65,39 @@ mod tests {
         Place::behind(origin, sequence)
     }
 
-    fn is_stuck_after(sessions: u64, places: fn(u64) -> (u64, u64)) -> bool {
+    /// Returns the sessions, out of 15, that try a copy.
+    fn copies(places: fn(u64) -> (u64, u64)) -> Vec<u64> {
         let mut backlog = Backlog::default();
-        for (here, there) in (1..=sessions).map(places) {
+        let tries = |session: &u64| {
+            let (here, there) = places(*session);
+            backlog.observe(&place(there));
             backlog.begin_session(&place(here), &place(there));
+            backlog.wants_copy()
+        };
+        (1..=15).filter(tries).collect()
+    }
+
+    #[test]
+    fn after_ten_failures_at_one_record_a_copy_alternates_with_the_log() {
+        assert_eq!(copies(|n| (5 + n, 5)), [11, 13, 15]);
+        assert!(copies(|_| (5, 5)).is_empty(), "nothing is pending");
+        assert!(copies(|n| (99, n / 9)).is_empty(), "slow progress");
+    }
+
+    #[test]
+    fn records_count_as_skipped_once_and_only_if_the_copy_arrives() {
+        for (is_last_a_copy, expected) in [(true, [0, 6, 0]), (false, [0; 3])] {
+            let mut backlog = Backlog::default();
+            backlog.begin_session(&place(9), &place(5));
+            backlog.skip();
+            backlog.begin_session(&place(11), &place(5));
+            if is_last_a_copy {
+                backlog.skip();
+            }
+            assert_eq!(
+                [5, 11, 12].map(|there| backlog.observe(&place(there))),
+                expected
+            );
         }
-        backlog.is_stuck()
-    }
-
-    #[test]
-    fn only_ten_failures_at_one_record_count_as_stuck() {
-        assert!(is_stuck_after(11, |n| (5 + n, 5)));
-        assert!(!is_stuck_after(10, |n| (5 + n, 5)));
-        assert!(!is_stuck_after(50, |_| (5, 5)), "nothing is pending");
-        assert!(!is_stuck_after(50, |n| (99, n / 9)), "slow progress");
-    }
-
-    #[test]
-    fn a_record_is_counted_once() {
-        let mut backlog = Backlog::default();
-        let counts = [(9, 5), (11, 5), (30, 29)]
-            .map(|(here, there)| backlog.skip(&place(here), &place(there)));
-        assert_eq!(counts, [4, 2, 1]);
     }
 }

@@ -112,6 +112,9 @@ pub(super) struct Progress {
     pub(super) phase: Phase,
     /// Id of the other side's definition with which it has started.
     pub(super) partner: Option<u64>,
+    /// Records that both sides had when the copy began; `None` in other phases.
+    #[serde(default)]
+    pub(super) goal: Option<Place>,
     /// Records that are durable in the other cluster.
     pub(super) confirmed: Place,
     /// Unix milliseconds since which records are pending and `confirmed` has not moved.

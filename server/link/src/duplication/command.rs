@@ -250,9 +250,8 @@ impl Catalog {
         is_forced: bool,
         facts: &Facts,
     ) -> Result<(), CommandError> {
-        let present = self.appointments.get(&database);
-        let may_wait = present.is_some_and(|one| one.opens_at != Some(Place::default()));
-        if self.writer(database) == cluster && !(is_forced && may_wait) {
+        // Force always counts, because a cluster that is cut off may have been forced before.
+        if self.writer(database) == cluster && !is_forced {
             return Ok(());
         }
         if let Some(name) = cluster {
@@ -261,7 +260,9 @@ impl Catalog {
             }
             let is_known =
                 name == self.name || self.co_writers(database).iter().any(|node| node.0 == name);
+            // During a switchover the database is closed anyway, so it can always be redirected.
             if !is_forced
+                && self.pending_appointment(database).is_none()
                 && (is_known || self.shares(database, name))
                 && let Some(obstacle) = self.switchover_obstacle(database, facts)
             {

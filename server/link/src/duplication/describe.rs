@@ -69,7 +69,10 @@ impl Catalog {
                 } else {
                     phase
                 },
-                reason: self.reason(one).unwrap_or_default(),
+                reason: self
+                    .reason(one)
+                    .or_else(|| self.surplus(one, facts))
+                    .unwrap_or_default(),
                 confirmed: (phase > Phase::Init)
                     .then(|| Place::nothing().lacks(self.confirmed(one))),
                 pending,
@@ -86,6 +89,26 @@ impl Catalog {
             }
         };
         self.active().map(describe).collect()
+    }
+
+    /// Reports records that a read-only copy has received, and that its source has lost since. They cannot return.
+    fn surplus(&self, one: &Definition, facts: &Facts) -> Option<String> {
+        let (terms, remote) = (&one.terms, &one.terms.remote);
+        let there = facts
+            .remotes
+            .get(remote)
+            .filter(|_| terms.direction == Direction::Out)?;
+        let writers = &facts.groups | &self.remote_members(terms.database);
+        let here = applied(&facts.own, terms.database);
+        let mut sent = applied(there, terms.target)
+            .rows()
+            .filter(|(life, _)| writers.contains(&life.server_id));
+        sent.any(|(life, high)| here.lacks(&Place::behind(life, high)) > 0).then(|| {
+            format!(
+                "{remote} has writes that this cluster has lost, so its copy differs; start the instance that \
+                 has them, or fetch them with a duplication in both directions"
+            )
+        })
     }
 
     pub(super) fn reason(&self, one: &Definition) -> Option<String> {

@@ -47,6 +47,8 @@ pub struct Facts {
     pub own: Holdings,
     /// Last report of each connected cluster, by its own database numbers.
     pub remotes: BTreeMap<String, Holdings>,
+    /// Ids of the duplications whose other side is too far behind for a switchover.
+    pub lagging: BTreeSet<u64>,
 }
 
 impl Facts {

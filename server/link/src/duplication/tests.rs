@@ -185,23 +185,46 @@ fn the_writer_that_was_forced_last_wins() {
 }
 
 #[test]
-fn a_name_can_be_used_again_only_in_the_place_of_its_owner() {
+fn a_writer_that_is_forced_again_overrides_an_earlier_force_elsewhere() {
     let (mut world, _) = chain();
+    assert!(appoint(&mut world, 1, 1, true));
+    world.settle();
+    assert!(appoint(&mut world, 0, 0, true) && appoint(&mut world, 1, 1, true));
+    world.settle();
+    assert_eq!(open_clusters(&world), [1].into());
+}
+
+#[test]
+fn a_name_can_be_used_again_only_in_the_place_of_its_disconnected_owner() {
+    let (world, _) = chain();
     let namesake = [Summary {
         name: "a".into(),
-        version: u64::MAX,
         ..Summary::default()
     }];
-    for (at, is_accepted) in [(2, false), (1, true)] {
-        let facts = world.facts(at);
-        assert_eq!(
-            world.instances[at]
-                .catalog
-                .receive("a", &namesake, &facts)
-                .is_ok(),
-            is_accepted
-        );
+    for (at, is_connected, is_accepted) in [(2, false, false), (1, true, false), (1, false, true)] {
+        let (mut facts, mut catalog) = (world.facts(at), world.instances[at].catalog.clone());
+        facts.remotes.retain(|_, _| is_connected);
+        assert_eq!(catalog.receive("a", &namesake, &facts).is_ok(), is_accepted);
+        assert_eq!(catalog.summaries["a"] == namesake[0], is_accepted);
     }
+}
+
+#[test]
+fn a_rebuilt_writer_stays_closed_and_copying_until_it_has_the_data() {
+    let (mut world, _) = chain();
+    world.write(0);
+    world.settle();
+    world.rebuild(0, 4);
+    let [id, _] = world.duplicate((0, 0), (1, 0), false);
+    for at in (0..3).cycle().take(30) {
+        (0..3).for_each(|from| world.pass_catalog(from, at));
+        world.instances[at].sync();
+        world.act(at);
+    }
+    assert_eq!(world.instances[0].catalog.phase(id), Phase::Copy);
+    assert_eq!(open_clusters(&world), [].into());
+    assert_eq!(outcome(&mut world, 0, id).0, Phase::Log);
+    assert_eq!(open_clusters(&world), [0].into());
 }
 
 #[test]

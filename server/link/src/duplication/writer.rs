@@ -94,6 +94,11 @@ impl Catalog {
                     "the duplication with {remote} is not in DS_LOG on both sides"
                 ));
             }
+            if facts.lagging.contains(&one.id) {
+                return Some(format!(
+                    "{remote} is behind, and no cluster would accept writes until it has caught up"
+                ));
+            }
         }
         None
     }
@@ -102,8 +107,17 @@ impl Catalog {
     pub(super) fn advance_writer(&mut self, database: u32, facts: &Facts) {
         let others = self.co_writers(database).into_iter();
         let known = others.filter_map(|node| self.node(node)?.appointment.as_ref());
+        let before = self.appointments.get(&database).map(|one| one.ticket);
         if let Some(highest) = known.max_by_key(|one| one.rank()).cloned() {
+            let is_inherited = before < Some(highest.ticket)
+                && highest.writer.as_ref() == Some(&self.name)
+                && self.is_starting(database);
             self.adopt(database, highest);
+            if is_inherited {
+                // This cluster replaces a lost writer, whose data the others have. It waits for that data as
+                // in any switchover.
+                self.appoint(database, Some(&self.name.clone()), false, facts);
+            }
         }
         let Some(appointment) = self.pending_appointment(database) else {
             return;
@@ -118,6 +132,14 @@ impl Catalog {
             };
             self.adopt(database, complete);
         }
+    }
+
+    /// Whether no duplication has brought the data of the other writers yet.
+    fn is_starting(&self, database: u32) -> bool {
+        let mut exchanges = self
+            .active_in(database)
+            .filter(|one| one.terms.direction == Direction::Both);
+        exchanges.all(|one| self.phase(one.id) != Phase::Log)
     }
 
     pub(super) fn pending_appointment(&self, database: u32) -> Option<&Appointment> {

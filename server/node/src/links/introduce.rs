@@ -2,7 +2,7 @@
 //! [`tandem_link::proof`].
 
 use super::shared::{Settings, Shared};
-use super::wire::{Begun, WireError, begin_frame, read_frame, write_message};
+use super::wire::{Begun, WireError, begin_frame, read_frame, within, write_message};
 use crate::newcomers::Seat;
 use crate::socket::Socket;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use tandem_link::message::{FORMAT, FORMAT_FORMER, OPENING_BYTES_MAX, Opening, agreed_format};
 use tandem_link::proof::{Challenge, Greeting, Nonce, PROOFS_MAX, Proof, Side, Transcript};
 use tandem_link::{Hello, Message, Refusal, RefuseCode};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// Timeout for the receiver's proof.
 const PROOF_TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,16 +48,13 @@ pub(super) async fn meet(
     seat: &mut Seat,
 ) -> Result<Hello, NotMet> {
     let replaced = || WireError::Unexpected("a newer connection, which took the place of this one");
-    let silent = |limit| move |_| WireError::Silent(limit);
     let proving = async {
         let is_denied = shared
             .instance
             .config
             .read()
             .denies(address.ip(), !settings.secrets.taken.is_empty());
-        let introduced = timeout(PROOF_TIMEOUT, admit(settings, socket, is_denied))
-            .await
-            .map_err(silent(PROOF_TIMEOUT))?;
+        let introduced = within(PROOF_TIMEOUT, admit(settings, socket, is_denied)).await?;
         if let Err(NotMet::Refused(refusal)) = &introduced
             && refusal.code == RefuseCode::Auth
         {
@@ -77,13 +74,12 @@ pub(super) async fn meet(
             }
             Introduced::Former(begun, beginning) => {
                 buffer = beginning;
-                timeout(HELLO_TIMEOUT, begun.finish(socket, &mut buffer))
-                    .await
-                    .map_err(silent(HELLO_TIMEOUT))?
+                begun.finish(socket, &mut buffer, HELLO_TIMEOUT).await
             }
         }
     };
-    seat.hold(reading).await.ok_or_else(replaced)??;
+    let read = seat.hold(within(HELLO_TIMEOUT, reading)).await;
+    read.ok_or_else(replaced)???;
     match tokio::task::block_in_place(|| Message::decode(&buffer)).map_err(WireError::from)? {
         Message::Hello(hello) => Ok(*hello),
         _ => Err(WireError::Unexpected("something else than a hello").into()),
@@ -115,7 +111,7 @@ async fn admit(
             };
         }
     };
-    begun.finish(socket, &mut beginning).await?;
+    begun.finish(socket, &mut beginning, PROOF_TIMEOUT).await?;
     let challenge = Challenge {
         format: agreed_format(greeting.format),
         nonce: random_nonce()?,

@@ -31,20 +31,24 @@ pub(super) enum WireError {
     Unexpected(&'static str),
 }
 
-/// Reads the type and body of a frame.
+/// Reads the type and body of a frame. The timeout starts again whenever bytes arrive.
 pub(super) async fn read_frame(
     socket: &mut (impl AsyncRead + Unpin),
     buffer: &mut Vec<u8>,
     bytes_max: usize,
     timeout: Duration,
 ) -> Result<(), WireError> {
-    let read = async {
-        let begun = begin_frame(socket, buffer, bytes_max, 0).await?;
-        begun.finish(socket, buffer).await
-    };
-    time::timeout(timeout, read)
-        .await
-        .map_err(|_| WireError::Silent(timeout))?
+    let begun = within(timeout, begin_frame(socket, buffer, bytes_max, 0)).await??;
+    begun.finish(socket, buffer, timeout).await
+}
+
+/// Fails if `work` takes longer than `timeout`.
+pub(super) async fn within<T>(
+    timeout: Duration,
+    work: impl Future<Output = T>,
+) -> Result<T, WireError> {
+    let done = time::timeout(timeout, work).await;
+    done.map_err(|_| WireError::Silent(timeout))
 }
 
 /// A frame whose header and first bytes were read.
@@ -65,7 +69,7 @@ pub(super) async fn begin_frame(
     socket.read_exact(&mut head).await?;
     let length = frame_length(head, bytes_max)?;
     buffer.clear();
-    read_up_to(socket, buffer, length.min(beginning_max)).await?;
+    read_up_to(socket, buffer, length.min(beginning_max), Duration::MAX).await?;
     Ok(Begun { head, length })
 }
 
@@ -75,8 +79,9 @@ impl Begun {
         self,
         socket: &mut (impl AsyncRead + Unpin),
         buffer: &mut Vec<u8>,
+        timeout: Duration,
     ) -> Result<(), WireError> {
-        read_up_to(socket, buffer, self.length).await?;
+        read_up_to(socket, buffer, self.length, timeout).await?;
         check_frame(self.head, buffer)?;
         Ok(())
     }
@@ -88,30 +93,31 @@ async fn read_up_to(
     socket: &mut (impl AsyncRead + Unpin),
     buffer: &mut Vec<u8>,
     length: usize,
+    timeout: Duration,
 ) -> Result<(), WireError> {
-    let missing = length.saturating_sub(buffer.len());
-    buffer.reserve(missing.min(1 << 20));
-    let mut part = socket.take(missing as u64);
-    if part.read_to_end(buffer).await? != missing {
-        return Err(WireError::Io(io::ErrorKind::UnexpectedEof.into()));
+    while let missing @ 1.. = length.saturating_sub(buffer.len()) {
+        buffer.reserve(missing.min(1 << 20));
+        let mut part = (&mut *socket).take(missing as u64);
+        if within(timeout, part.read_buf(buffer)).await?? == 0 {
+            return Err(WireError::Io(io::ErrorKind::UnexpectedEof.into()));
+        }
     }
     Ok(())
 }
 
+/// Writes all bytes. The timeout starts again whenever the other side takes some.
 pub(super) async fn write_bytes(
     socket: &mut (impl AsyncWrite + Unpin),
-    bytes: &[u8],
+    mut bytes: &[u8],
     timeout: Duration,
 ) -> Result<(), WireError> {
-    let write = async {
-        socket.write_all(bytes).await?;
-        // TLS keeps what the kernel did not take until the next write.
-        socket.flush().await
-    };
-    time::timeout(timeout, write)
-        .await
-        .map_err(|_| WireError::Silent(timeout))??;
-    Ok(())
+    while !bytes.is_empty() {
+        if within(timeout, socket.write_buf(&mut bytes)).await?? == 0 {
+            return Err(WireError::Io(io::ErrorKind::WriteZero.into()));
+        }
+    }
+    // TLS keeps what the kernel did not take until the next write.
+    Ok(within(timeout, socket.flush()).await??)
 }
 
 pub(super) async fn write_message(

@@ -90,6 +90,21 @@ impl World {
         world
     }
 
+    /// Replaces the only instance of a cluster by an empty one with this server id.
+    pub(super) fn rebuild(&mut self, cluster: usize, group: u32) {
+        let at = self.gateway(cluster);
+        self.instances[at] = Instance {
+            cluster,
+            group,
+            is_master: true,
+            ..Instance::default()
+        };
+        // Ids of duplications are seconds.
+        self.now += 10_000;
+        self.run(at, Command::Cluster(NAMES[cluster].into()))
+            .unwrap();
+    }
+
     pub(super) fn gateway(&self, cluster: usize) -> usize {
         let mut all = self.instances.iter();
         all.position(|one| one.cluster == cluster && one.is_gateway())
@@ -127,9 +142,10 @@ impl World {
             .instances
             .iter()
             .partition(|one| one.cluster == own.cluster);
-        let gateways = far.iter().filter(|one| one.is_gateway());
+        let gateways = far
+            .iter()
+            .filter(|one| one.is_gateway() && own.catalog.remotes.contains_key(NAMES[one.cluster]));
         Facts {
-            pace: crate::duplication::Pace::default(),
             // The clocks of the instances disagree.
             now_ms: self.now + 100 * (at as u64 % 3),
             nonce: self.now.wrapping_mul(0x9e37_79b9_7f4a_7c15),
@@ -140,6 +156,7 @@ impl World {
             remotes: gateways
                 .map(|one| (NAMES[one.cluster].into(), one.holdings()))
                 .collect(),
+            ..Facts::default()
         }
     }
 
@@ -219,7 +236,9 @@ impl World {
         {
             let summaries: Vec<_> = source.catalog.summaries.values().cloned().collect();
             let received = self.change(to, |catalog, facts| {
-                catalog.receive(name, &summaries, facts)
+                let mut facts = facts.clone();
+                facts.remotes.remove(name);
+                catalog.receive(name, &summaries, &facts)
             });
             self.refusals.extend(received.err());
         }

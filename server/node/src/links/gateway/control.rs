@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tandem_link::duplication::{Holdings, Summary};
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::task::block_in_place;
@@ -18,6 +18,8 @@ const REPORT_PERIOD: Duration = Duration::from_millis(200);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time that a refused gateway has to read the reason.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Interval between corrections of the own summary. Two gateways of one cluster would outbid each other at once.
+const CORRECTION_PERIOD: Duration = Duration::from_secs(1);
 const REPORT_BYTES_MAX: usize = 16 << 20;
 
 /// A message, as JSON. Unknown fields are ignored, so clusters can be upgraded one at a time.
@@ -77,7 +79,7 @@ async fn receive_reports(
     line: &mut ReadHalf<Line>,
 ) -> Result<String> {
     let mut summaries: Vec<Summary> = Vec::new();
-    let mut holdings = None;
+    let (mut holdings, mut next_correction) = (None, Instant::now());
     loop {
         let payload = tunnel::receive(line, REPORT_BYTES_MAX, REPORT_TIMEOUT).await?;
         let report: Report = serde_json::from_slice(&payload)?;
@@ -91,15 +93,26 @@ async fn receive_reports(
         summaries.retain(|old| report.summaries.iter().all(|new| new.name != old.name));
         summaries.extend(report.summaries);
         let facts = gateway.facts();
-        let stored =
-            block_in_place(|| gateway.change(|all| all.receive(remote, &summaries, &facts)));
+        let (name, corrects) = (
+            gateway.plan.borrow().name.clone(),
+            Instant::now() >= next_correction,
+        );
+        if corrects {
+            next_correction = Instant::now() + CORRECTION_PERIOD;
+        }
+        let due = summaries.iter().filter(|one| corrects || one.name != name);
+        let stored = block_in_place(|| gateway.change(|all| all.receive(remote, due, &facts)));
         if let Err(reason) = stored? {
             return Ok(reason);
         }
         let latest = Arc::new(report.holdings);
         gateway.note_report(remote, &latest);
         if holdings.replace(latest).is_none() {
-            tracing::info!(remote, "remote cluster connected");
+            if facts.remotes.contains_key(remote) {
+                tracing::warn!(remote, "a second gateway of a remote cluster has connected");
+            } else {
+                tracing::info!(remote, "remote cluster connected");
+            }
         }
     }
 }

@@ -8,12 +8,14 @@ use crate::links::attached::Attached;
 use crate::links::dial::{Dial, Wanted};
 use crate::links::hello::{Adoption, Agreed, hello};
 use crate::links::receive::pull;
+use crate::links::shared::Settings;
 use crate::links::ship::ship;
 use crate::links::wire::{read_frame, write_message};
 use crate::machine::now;
 use crate::meta::Target;
 use anyhow::{Context as _, Result, bail};
 use std::sync::Arc;
+use std::time::Duration;
 use tandem_link::duplication::{Flow, Pace};
 use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, Hello, WelcomeDatabase};
 use tandem_link::source::{Receiver, answer_database};
@@ -24,7 +26,7 @@ use tokio::io::DuplexStream;
 use tokio::task::block_in_place;
 
 const PIPE_BYTES: usize = 256 << 10;
-/// A slow line has to drain the pipe before the session's write times out.
+/// On a line with a limit, pings must not queue behind much data.
 const PACED_PIPE_BYTES: usize = 4 << 10;
 /// Batches per second on a line with a limit.
 const PACED_BATCHES: u64 = 10;
@@ -76,8 +78,16 @@ pub(super) fn note_failure(gateway: &Gateway, flow: &Flow, error: &anyhow::Error
     });
 }
 
+/// Returns the settings of a session. It has no timeout: only the tunnel sees whether a large frame is moving.
+fn settings(gateway: &Gateway) -> Settings {
+    Settings {
+        timeout: Duration::MAX,
+        ..gateway.shared.settings()
+    }
+}
+
 async fn send(gateway: &Gateway, flow: &Flow, pace: Pace, mut pipe: DuplexStream) -> Result<()> {
-    let (shared, mut settings) = (&gateway.shared, gateway.shared.settings());
+    let (shared, mut settings) = (&gateway.shared, settings(gateway));
     let sizes = &mut settings.source.sizes;
     if pace.records > 0 {
         sizes.records = sizes.records.min(pace.records.div_ceil(PACED_BATCHES));
@@ -134,7 +144,7 @@ async fn send(gateway: &Gateway, flow: &Flow, pace: Pace, mut pipe: DuplexStream
     bail!("{} has ended the session; see its status", flow.remote)
 }
 
-/// Decides between the log and a copy, and counts the records that a copy replaces.
+/// Decides between the log and a copy.
 fn answer(gateway: &Gateway, flow: &Flow, hello: &Hello) -> Result<WelcomeDatabase> {
     let instance = &gateway.shared.instance;
     let (store, catalog) = (&instance.store, instance.catalog.known());
@@ -143,24 +153,23 @@ fn answer(gateway: &Gateway, flow: &Flow, hello: &Hello) -> Result<WelcomeDataba
     let mut answer = answer_database(store, hello, flow.database, &theirs, false)?;
     let here = Place::new(&answer.vv, &answer.origins);
     let there = Place::new(&theirs.vv, &theirs.origins);
-    let is_stuck = gateway.with_sessions(flow.id, |all| {
+    let wants_copy = gateway.with_sessions(flow.id, |all| {
+        all.observe(&there);
         all.backlog.begin_session(&here, &there);
-        all.backlog.is_stuck()
+        all.backlog.wants_copy()
     });
-    if is_stuck && catalog.fail_mode(flow.id) == FailMode::Skip {
+    if wants_copy && catalog.fail_mode(flow.id) == FailMode::Skip {
         theirs.requested_resync = Some(FullMode::Merge);
         answer = answer_database(store, hello, flow.database, &theirs, false)?;
     }
     if matches!(answer.verdict, Verdict::Full(_)) && catalog.phase(flow.id) == Phase::Log {
-        gateway.with_sessions(flow.id, |all| {
-            all.traffic.skipped_records += all.backlog.skip(&here, &there);
-        });
+        gateway.with_sessions(flow.id, |all| all.backlog.skip());
     }
     Ok(answer)
 }
 
 async fn receive(gateway: &Gateway, flow: &Flow, mut pipe: DuplexStream) -> Result<()> {
-    let (shared, settings) = (&gateway.shared, gateway.shared.settings());
+    let (shared, settings) = (&gateway.shared, settings(gateway));
     block_in_place(|| shared.instance.store.database(flow.database))?;
     let requested = gateway.with_sessions(flow.id, |all| all.requested_resync.take());
     let mut hello = hello(shared, &settings, FORMAT, LinkKind::Peer, false, requested);

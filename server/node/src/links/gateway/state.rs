@@ -21,6 +21,8 @@ use tokio::sync::watch;
 const SAMPLES_MAX: usize = 256;
 /// Age of its last report from which commands treat a cluster as disconnected.
 const REPORT_AGE_MAX_MS: u64 = 2_000;
+/// Lag from which a switchover is refused. Clients would have no writer for about that long.
+const SWITCHOVER_LAG_MAX_MS: u64 = 2_000;
 
 /// The duplications of an instance. It has connections only while it is the gateway of its cluster.
 #[derive(Debug)]
@@ -78,6 +80,18 @@ impl Sessions {
         }
         self.samples.push_back((uptime_ms(), here.clone()));
         self.samples.retain(|(_, place)| there.lacks(place) > 0);
+        self.observe(there);
+    }
+
+    /// Notes what has arrived in the other cluster.
+    pub(super) fn observe(&mut self, there: &Place) {
+        self.traffic.skipped_records += self.backlog.observe(there);
+    }
+
+    /// Returns the age of the oldest record that the other cluster lacks.
+    pub(super) fn lag_ms(&self) -> u64 {
+        let oldest = self.samples.front();
+        oldest.map_or(0, |(at, _)| uptime_ms().saturating_sub(*at))
     }
 }
 
@@ -143,6 +157,13 @@ impl Gateway {
                 bytes: config.write_throttling_by_size.lowest(),
             }
         };
+        let lagging = {
+            let sessions = self.sessions.lock();
+            let behind = sessions
+                .iter()
+                .filter(|(_, all)| all.lag_ms() > SWITCHOVER_LAG_MAX_MS);
+            behind.map(|(id, _)| *id).collect()
+        };
         let contacts = self.contacts.lock();
         let reports = contacts.iter().filter_map(|(name, contact)| {
             Some((name.clone(), Holdings::clone(&*contact.holdings.newest()?)))
@@ -156,6 +177,7 @@ impl Gateway {
             database_count: instance.store.count(),
             own,
             remotes: reports.collect(),
+            lagging,
         }
     }
 

@@ -1,10 +1,13 @@
 //! The status of duplications: what the catalog says, and what the connections add to it.
 
 use super::state::Gateway;
-use crate::machine::{now, uptime_ms};
+use crate::machine::now;
 use tandem_link::duplication::{Catalog, Key, Remote};
 use tandem_proto::status::LinkState;
 use tandem_proto::status::duplication::{ClusterStatus, DuplicationStatus, Phase, RemoteStatus};
+
+/// Time without a message after which an open session is reported.
+const SILENCE_MS: u64 = 10_000;
 
 impl Gateway {
     /// Describes this cluster; `None` until it has a name.
@@ -84,9 +87,20 @@ impl Gateway {
         status.traffic = all.traffic;
         for flow in plan.flows.iter().filter(|flow| flow.id == status.id) {
             let state = if flow.is_outgoing {
-                let oldest = all.samples.front().filter(|_| status.pending > 0);
-                status.lag_ms = oldest.map_or(0, |(at, _)| uptime_ms().saturating_sub(*at));
-                all.outgoing.newest().map(|one| one.status(now()).state)
+                status.lag_ms = if status.pending > 0 { all.lag_ms() } else { 0 };
+                let session = all.outgoing.newest();
+                if session
+                    .as_ref()
+                    .is_some_and(|one| one.idle_ms(now()) > SILENCE_MS)
+                {
+                    status.reason =
+                        format!("{} does not acknowledge; check the network", flow.remote);
+                }
+                // A new session may still fail where the last one did.
+                if all.backlog.is_failing() && status.reason.is_empty() {
+                    status.reason.clone_from(&all.failure);
+                }
+                session.map(|one| one.status(now()).state)
             } else {
                 all.incoming.newest().map(|one| one.status().state)
             };
