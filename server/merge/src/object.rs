@@ -163,19 +163,6 @@ impl Object {
         }
     }
 
-    /// The leaf that holds an element, for the processor to fetch ahead; empty unless the collection is too large for
-    /// its caches.
-    #[inline]
-    pub fn leaf_memory(&self, kind: Kind, name: &[u8]) -> &[u8] {
-        const ELEMENTS_MIN: usize = 20_000;
-        let rows = match &self.0 {
-            Repr::General(general) => general.table(kind).map(Table::shown),
-            Repr::Inline(_) => None,
-        };
-        rows.filter(|rows| rows.len() >= ELEMENTS_MIN)
-            .map_or(&[], |rows| rows.memory_at(&Target::named(name)))
-    }
-
     /// Eight bits of the store's own use.
     #[inline]
     pub fn flags(&self) -> u8 {

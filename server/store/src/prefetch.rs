@@ -3,17 +3,16 @@
 
 /// Bytes of a cache line on all that this runs on.
 const LINE_BYTES: usize = 64;
-/// Bytes of one object that are asked for; the processor goes on by itself in long runs.
-pub(crate) const OBJECT_BYTES_FETCHED: usize = 4 * LINE_BYTES;
-/// The same for a leaf, which is searched rather than read in order.
-pub(crate) const LEAF_BYTES_FETCHED: usize = 24 * LINE_BYTES;
+/// Lines of one object that are asked for; the processor goes on by itself in long runs.
+const LINES_MAX: usize = 4;
 
-/// Asks for the cache lines of `bytes` bytes at an address.
+/// Asks for the cache lines of `bytes` bytes at an address, the first few of them.
 #[inline]
 pub fn prefetch<T>(at: *const T, bytes: usize) {
     let at = at.cast::<u8>();
+    let end = bytes.min(LINES_MAX * LINE_BYTES);
     let mut offset = 0;
-    while offset < bytes {
+    while offset < end {
         line(at.wrapping_add(offset));
         offset += LINE_BYTES;
     }

@@ -11,14 +11,14 @@ use crate::counts::Counts;
 use crate::flags;
 use crate::hash::{SLICES, hash_key, slice_of, table_hash};
 use crate::interests::Interests;
-use crate::prefetch::{LEAF_BYTES_FETCHED, OBJECT_BYTES_FETCHED, prefetch};
+use crate::prefetch::prefetch;
 use crate::unsaved::Unsaved;
 use hashbrown::HashTable;
 use smallvec::SmallVec;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use tandem_merge::{
-    CellId, Context, DecodeError, Dot, Effect, Kind, NEVER, Object, OriginIndex, Origins, Stamp,
+    CellId, Context, DecodeError, Dot, Effect, NEVER, Object, OriginIndex, Origins, Stamp,
 };
 
 /// Where an object lies in its slice's table.
@@ -229,19 +229,15 @@ impl Shard {
     }
 
     /// Asks for the memory of what may be the object of a key with this hash; its slot should have
-    /// been asked for before. Of a large collection, this includes the leaf of `element`.
+    /// been asked for before.
     #[inline]
-    pub fn prefetch_object(&self, hash: u64, element: Option<(Kind, &[u8])>) {
+    pub fn prefetch_object(&self, hash: u64) {
         if let Some(object) = self.slices[slice_of(hash)]
             .iter_hash(table_hash(hash))
             .next()
         {
             let (at, bytes) = object.memory();
-            prefetch(at, bytes.min(OBJECT_BYTES_FETCHED));
-            if let Some((kind, name)) = element {
-                let leaf = object.leaf_memory(kind, name);
-                prefetch(leaf.as_ptr(), leaf.len().min(LEAF_BYTES_FETCHED));
-            }
+            prefetch(at, bytes);
         }
     }
 
@@ -494,7 +490,7 @@ impl Shard {
             self.slices[slice].iter().skip(from).take(count).collect();
         for object in &objects {
             let (address, bytes) = object.memory();
-            prefetch(address, bytes.min(OBJECT_BYTES_FETCHED));
+            prefetch(address, bytes);
         }
         let flags = objects.iter().map(|object| u64::from(object.flags()));
         std::hint::black_box(flags.sum::<u64>());

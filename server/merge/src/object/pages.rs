@@ -124,11 +124,6 @@ impl Page {
         Some(&self.held.get_or_init(|| Held::new(leaf, true, pages)).leaf)
     }
 
-    /// The leaf's bytes; none if they are not in memory.
-    pub(crate) fn in_memory(&self) -> &[u8] {
-        self.held.get().map_or(&[], |held| &held.leaf)
-    }
-
     /// The leaf's bytes for a single look: they are not kept.
     pub(crate) fn peek(&self, pages: &Arc<Pages>) -> Option<Arc<[u8]>> {
         let held = self.held.get().map(|held| Arc::clone(&held.leaf));

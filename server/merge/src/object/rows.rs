@@ -142,28 +142,14 @@ impl Rows {
         Leaf::new(node.bytes(self.pages.as_ref()))
     }
 
-    /// The node of the leaf in which a position lies.
+    /// The element at a position.
     #[inline]
-    fn node_at(&self, target: &Target<'_>) -> &Node {
+    pub(crate) fn find(&self, target: &Target<'_>) -> Option<Row<'_>> {
         let mut node = &self.root;
         while let Node::Inner(children) = node {
             node = &children[pick(children, target)].node;
         }
-        node
-    }
-
-    /// The bytes of the leaf in which a position lies, without touching them; none if it is not in memory.
-    pub(crate) fn memory_at(&self, target: &Target<'_>) -> &[u8] {
-        match self.node_at(target) {
-            Node::Page(page) => page.in_memory(),
-            node => node.bytes(None),
-        }
-    }
-
-    /// The element at a position.
-    #[inline]
-    pub(crate) fn find(&self, target: &Target<'_>) -> Option<Row<'_>> {
-        let leaf = self.leaf(self.node_at(target));
+        let leaf = self.leaf(node);
         leaf.search(target)
             .ok()
             .map(|index| self.dotted(leaf.row(index)))

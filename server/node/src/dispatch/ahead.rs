@@ -1,8 +1,7 @@
 //! Lookup of commands before they run: the row in the command table and the hash of the key. The
 //! memory of several keys can then be prefetched together.
 
-use tandem_merge::Kind;
-use tandem_proto::command::{CommandId, CommandSpec, Group, lookup};
+use tandem_proto::command::{CommandSpec, Group, lookup};
 use tandem_proto::resp::ArgsView;
 use tandem_store::hash::hash_key;
 
@@ -26,21 +25,5 @@ impl Ahead {
         });
         let hash = only.map(|at| hash_key(args.get(at)));
         Self { spec, hash }
-    }
-
-    /// Returns the element of a collection that the command looks up first, if it is one of the common ones.
-    #[inline]
-    pub fn element<'a>(&self, args: ArgsView<'a>) -> Option<(Kind, &'a [u8])> {
-        use CommandId::{
-            HDel, HExists, HGet, HIncrBy, HSet, SAdd, SIsMember, SRem, ZAdd, ZIncrBy, ZRem, ZScore,
-        };
-        let (kind, at) = match self.spec?.id {
-            HGet | HSet | HExists | HIncrBy | HDel => (Kind::Hash, 2),
-            SAdd | SIsMember | SRem => (Kind::Set, 2),
-            ZScore | ZRem => (Kind::Zset, 2),
-            ZAdd | ZIncrBy => (Kind::Zset, 3),
-            _ => return None,
-        };
-        (at < args.len()).then(|| (kind, args.get(at)))
     }
 }

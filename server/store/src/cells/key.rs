@@ -5,7 +5,7 @@ use crate::error::StoreError;
 use crate::hash::shard_of;
 use crate::shard::{Place, Shard};
 use parking_lot::MutexGuard;
-use tandem_merge::{Context, Dot, EffectReader, Kind, Stamp};
+use tandem_merge::{Context, Dot, EffectReader, Stamp};
 
 impl Cells {
     /// Locks the shard of one key and tells where its object is, which is in memory then, and
@@ -38,9 +38,9 @@ impl Cells {
 
     /// Asks for the object of a key that is needed soon, unless its shard is busy.
     #[inline]
-    pub fn prefetch_object(&self, hash: u64, element: Option<(Kind, &[u8])>) {
+    pub fn prefetch_object(&self, hash: u64) {
         if let Some(shard) = self.shards[shard_of(hash)].try_lock() {
-            shard.prefetch_object(hash, element);
+            shard.prefetch_object(hash);
         }
     }
 

@@ -7,7 +7,7 @@
 use crate::database::Database;
 use crate::error::StoreError;
 use crate::hash::{SLICES, hash_key, shard_of, slice_of, slice_range};
-use crate::prefetch::{OBJECT_BYTES_FETCHED, prefetch};
+use crate::prefetch::prefetch;
 use crate::span::Span;
 use crate::tree::{Stored, TreeError};
 use tandem_merge::{Object, VersionVector, is_paged};
@@ -110,7 +110,7 @@ impl Image {
         for (at, object) in objects.iter().enumerate() {
             if let Some(soon) = objects.get(at + FETCHED_AHEAD) {
                 let (address, bytes) = soon.memory();
-                prefetch(address, bytes.min(OBJECT_BYTES_FETCHED));
+                prefetch(address, bytes);
             }
             self.copy(hash_key(object.key()), object);
         }
