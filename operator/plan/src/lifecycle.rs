@@ -5,6 +5,7 @@ use tandem_api::InstanceName;
 use crate::events::{Event, Reason};
 use crate::observed::{InstanceObservation, Observed, Process};
 use crate::outcome::Waiting;
+use crate::placement::ONLY_COPY;
 use crate::step::Step;
 use crate::timing::{BOOT_TIMEOUT_FACTOR, MISSED_PROBES_MIN, Timing, backoff_ms};
 
@@ -86,14 +87,17 @@ fn plan_one(
                     .push(Waiting::new(format!("the restart of {name}"), why));
             }
         }
-        Process::Running { age_ms } => {
-            if let Some(reason) = reason_to_restart(seen, *age_ms, timing) {
-                plan.disruptive.push(Step::Restart {
-                    instance: instance(),
-                    reason,
-                });
+        Process::Running { age_ms } => match reason_to_restart(seen, *age_ms, timing) {
+            Some(_) if seen.placement.volume_deleted => {
+                plan.waits_for
+                    .push(Waiting::new(format!("the restart of {name}"), ONLY_COPY));
             }
-        }
+            Some(reason) => plan.disruptive.push(Step::Restart {
+                instance: instance(),
+                reason,
+            }),
+            None => {}
+        },
         Process::Unknown => {}
     }
 }

@@ -14,8 +14,9 @@ use super::services::departure;
 use super::specification::Fleet;
 use super::state::GroupState;
 use crate::group::has_merged;
-use crate::observed::{Observed, Process, is_writer};
+use crate::observed::{InstanceObservation, Observed, Process, is_writer};
 use crate::outcome::Waiting;
+use crate::placement::ONLY_COPY;
 use crate::state::State;
 use crate::step::Step;
 
@@ -93,6 +94,13 @@ fn why_needed(
     // A new operator asks before it takes an instance for unreachable.
     if seen.ran_before && seen.answer.is_none() && seen.silent_ms < fleet.timing.startup_grace_ms {
         return Some("it has not answered yet");
+    }
+    let is_deleted = |seen: &InstanceObservation| seen.placement.volume_deleted;
+    if fleet.maintenance.hibernate && observed.instances.values().any(is_deleted) {
+        return Some("a volume was deleted; resume until its instance is rebuilt");
+    }
+    if is_deleted(seen) && !own.decision.merged.contains_key(name) {
+        return Some(ONLY_COPY);
     }
     let (status, holder) = (seen.heard(&fleet.timing)?, &own.claim?.instance);
     let of_holder = observed.heard(holder, &fleet.timing);

@@ -19,6 +19,7 @@ use super::state::GroupState;
 use crate::detection::Cause;
 use crate::observed::Observed;
 use crate::outcome::Waiting;
+use crate::placement::ONLY_COPY;
 use crate::step::Step;
 use crate::suffix::SUFFIX_RW;
 
@@ -39,7 +40,7 @@ pub(super) struct Roll {
 
 pub(super) fn plan_roll(fleet: &Fleet, groups: &[GroupState<'_>], observed: &Observed) -> Roll {
     let mut roll = Roll::default();
-    let outdated = to_replace(groups, observed);
+    let outdated = to_replace(groups, observed, &mut roll.waits_for);
     // One that is being deleted still runs what it was made for.
     let is_outdated = |name: &&InstanceName| {
         let seen = observed.instances.get(*name);
@@ -53,9 +54,7 @@ pub(super) fn plan_roll(fleet: &Fleet, groups: &[GroupState<'_>], observed: &Obs
     };
     let is_stuck = |name: &&InstanceName| {
         observed.instances.get(*name).is_some_and(|seen| {
-            seen.placement.trouble.is_some()
-                && !seen.placement.volume_deleted
-                && seen.heard(&fleet.timing).is_none()
+            seen.placement.trouble.is_some() && seen.heard(&fleet.timing).is_none()
         })
     };
     if let Some((_, name, what)) = outdated.iter().find(|(_, name, _)| is_stuck(name)) {
@@ -78,11 +77,6 @@ pub(super) fn plan_roll(fleet: &Fleet, groups: &[GroupState<'_>], observed: &Obs
     };
     let mut found = troubles(fleet, groups, observed, Some(name));
     found.extend(too_young(fleet, observed));
-    found.extend(
-        groups
-            .get(*index)
-            .and_then(|group| only_copy(group, name, observed)),
-    );
     if !found.is_empty() {
         let what = format!("the replacement of {name} (changed: {what})");
         roll.waits_for.push(Waiting::new(what, found.join("; ")));
@@ -125,32 +119,36 @@ pub(super) fn plan_roll(fleet: &Fleet, groups: &[GroupState<'_>], observed: &Obs
     roll
 }
 
-/// Returns the outdated instances that are not ending anyway, each with the index of its group and what has changed.
+/// Returns the outdated instances that can be replaced, each with the index of its group and what has changed.
 fn to_replace<'a>(
     groups: &'a [GroupState<'_>],
     observed: &'a Observed,
+    waits_for: &mut Vec<Waiting>,
 ) -> Vec<(usize, &'a InstanceName, &'a str)> {
-    groups
-        .iter()
-        .enumerate()
-        .flat_map(|(index, state)| state.instances.iter().map(move |name| (index, name)))
-        .filter_map(|(index, name)| {
-            let placement = &observed.instances.get(name)?.placement;
-            let what = placement.outdated.as_deref()?;
-            (!placement.terminating && !placement.fenced).then_some((index, name, what))
-        })
-        .collect()
+    let mut found = Vec::new();
+    for (index, group) in groups.iter().enumerate() {
+        for name in &group.instances {
+            let placement = observed.instances.get(name).map(|seen| &seen.placement);
+            let staying = placement.filter(|it| !it.terminating && !it.fenced);
+            match staying.and_then(|it| it.outdated.as_deref()) {
+                Some(_) if is_only_copy(group, name, observed) => {
+                    waits_for.push(Waiting::new(format!("the rebuild of {name}"), ONLY_COPY));
+                }
+                what => found.extend(what.map(|what| (index, name, what))),
+            }
+        }
+    }
+    found
 }
 
-/// Returns why an instance whose volume was deleted has to keep running.
-fn only_copy(group: &GroupState<'_>, name: &InstanceName, observed: &Observed) -> Option<String> {
+/// Whether an instance has to keep running, because its deleted volume would end with it.
+fn is_only_copy(group: &GroupState<'_>, name: &InstanceName, observed: &Observed) -> bool {
     let hands_over = group.decision.state.primary() == Some(name) && group.spec.replicas > 0;
-    let is_safe = hands_over || group.decision.merged.contains_key(name);
-    (observed.instances.get(name)?.placement.volume_deleted && !is_safe).then(|| {
-        "its volume was deleted, and may hold writes that no other instance has; give its slot a working \
-         replica, or delete the pod to give them up"
-            .into()
-    })
+    let is_deleted = observed
+        .instances
+        .get(name)
+        .is_some_and(|seen| seen.placement.volume_deleted);
+    is_deleted && !hands_over && !group.decision.merged.contains_key(name)
 }
 
 /// Names an updated instance that has not run for the pause of the rollout. A crash starts the pause again.

@@ -71,6 +71,27 @@ fn hibernation_stops_the_masters_first_and_promotes_nobody() {
 }
 
 #[test]
+fn no_pod_with_a_deleted_volume_is_ended_for_hibernation_a_fence_or_a_hang() {
+    let deleted = ", placement: {outdated: volume, volume_deleted: true}";
+    let hung = format!("{deleted}, age: 900000, missed: 900, running: 990000");
+    for (spec, instances) in [
+        (
+            "spec: {maintenance: {hibernate: true}}",
+            [deleted, "", "", ""],
+        ),
+        (
+            "spec: {maintenance: {fenced: [dm-a-1]}}",
+            ["", &hung, "", ""],
+        ),
+        ("", ["", &hung, "", ""]),
+    ] {
+        let plan = world(spec, instances);
+        assert!(steps(&plan).is_empty(), "{plan}");
+        assert!(plan.to_string().contains("volume was deleted"), "{plan}");
+    }
+}
+
+#[test]
 fn paused_failover_moves_rw_and_promotes_only_on_request() {
     let (spec, killed) = (
         "spec: {maintenance: {pauseFailover: true}}",

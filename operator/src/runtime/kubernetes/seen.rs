@@ -173,7 +173,9 @@ fn placement(
         _ => disruption(pod),
     };
     let volume_deleted = volume.is_some_and(|claim| claim.metadata.deletion_timestamp.is_some());
-    let outdated = volume_deleted
+    // Kubernetes does not keep the claim of a pod that has no node.
+    let lacks_volume = volume.is_none() && name.is_none();
+    let outdated = (volume_deleted || lacks_volume)
         .then(|| "volume".into())
         .or_else(|| wanted.differs(pod));
     let pending = condition(pod, "PodResizePending").filter(|(is_true, _)| *is_true);
