@@ -85,6 +85,15 @@ impl Manifest {
     }
 }
 
+/// The contents of a store. Ids ascend with time.
+#[derive(Default)]
+pub(super) struct Listing {
+    /// Oldest first.
+    pub(super) complete: Vec<Manifest>,
+    unfinished: Vec<String>,
+    pub(super) unreadable: Vec<String>,
+}
+
 /// The backups in one store.
 pub(super) struct Archive(pub(super) Box<dyn ObjectStore>);
 
@@ -135,28 +144,36 @@ impl Archive {
         }))
     }
 
-    /// Returns the complete backups, oldest first, and the ids of unfinished ones.
-    pub(super) async fn list(&self) -> Result<(Vec<Manifest>, Vec<String>)> {
-        let (mut complete, mut unfinished) = (Vec::new(), Vec::new());
+    /// Lists the backups, and warns of those that cannot be read.
+    pub(super) async fn list(&self) -> Result<Listing> {
+        let mut all = Listing::default();
         let folders = self.0.list_with_delimiter(None).await?.common_prefixes;
         for id in folders
             .iter()
             .filter_map(Path::filename)
             .filter(|name| is_id(name))
         {
-            match self.manifest(id).await? {
-                Some(manifest) => complete.push(manifest),
-                None => unfinished.push(id.to_owned()),
+            match self.manifest(id).await {
+                Ok(Some(manifest)) => all.complete.push(manifest),
+                Ok(None) => all.unfinished.push(id.to_owned()),
+                Err(error) => {
+                    view::complain(&format!("warning: {error:#}\n"));
+                    all.unreadable.push(id.to_owned());
+                }
             }
         }
-        complete.sort_by_key(|one| one.begun_ms);
-        Ok((complete, unfinished))
+        all.complete.sort_by_key(|one| one.begun_ms);
+        Ok(all)
     }
 
     /// Keeps `count` backups of the data set of `newest`, and deletes abandoned ones. Backups of other data
     /// sets stay, so that an empty successor never displaces what it is about to be restored from.
     pub(super) async fn retain(&self, newest: &Manifest, count: usize) -> Result<()> {
-        let (complete, unfinished) = self.list().await?;
+        let Listing {
+            complete,
+            unfinished,
+            ..
+        } = self.list().await?;
         let older = complete
             .iter()
             .rev()
@@ -253,13 +270,24 @@ mod tests {
             ids.push(backup.id);
         }
         ids.remove(1);
-        let (complete, unfinished) = archive.list().await.unwrap();
+        let damaged = begin("a", 5).await;
+        archive
+            .0
+            .put(&manifest_path(&damaged.id), "{".into())
+            .await
+            .unwrap();
+        let Listing {
+            complete,
+            unfinished,
+            unreadable,
+        } = archive.list().await.unwrap();
+        assert_eq!(unreadable, [damaged.id]);
         assert_eq!(
             complete.into_iter().map(|one| one.id).collect::<Vec<_>>(),
             ids
         );
         assert_eq!(unfinished, [running.id]);
         archive.retain(&begin("c", 25).await, 1).await.unwrap();
-        assert!(archive.list().await.unwrap().1.is_empty());
+        assert!(archive.list().await.unwrap().unfinished.is_empty());
     }
 }

@@ -34,7 +34,12 @@ pub struct Options {
 
 pub async fn run(options: Options) -> Result<()> {
     if options.list {
-        show(&Archive(location::open(&options.store)?).list().await?.0);
+        show(
+            &Archive(location::open(&options.store)?)
+                .list()
+                .await?
+                .complete,
+        );
         return Ok(());
     }
     let mut server = options.endpoint.connect(PASSWORD_VARIABLE).await?;

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-use super::archive::{Archive, Manifest};
+use super::archive::{Archive, Listing, Manifest};
 use super::create::has_functions;
 use super::location;
 use crate::instance_client::{Connection, Endpoint};
@@ -65,7 +65,7 @@ pub async fn run(
             .manifest(id)
             .await?
             .with_context(|| format!("there is no complete backup {id}; see `backup --list`"))?,
-        None => newest(archive.list().await?.0, &server.status().await?.cluster_id)?,
+        None => newest(archive.list().await?, &server.status().await?.cluster_id)?,
     };
     if let Some(number) = selection.database {
         backup.databases.retain(|saved, _| *saved == number);
@@ -111,7 +111,8 @@ pub async fn run(
 }
 
 /// Chooses among the backups that the server has not taken itself, unless they come from several data sets.
-fn newest(mut all: Vec<Manifest>, own: &str) -> Result<Manifest> {
+fn newest(listing: Listing, own: &str) -> Result<Manifest> {
+    let mut all = listing.complete;
     ensure!(!all.is_empty(), "the store has no complete backup");
     all.retain(|one| one.data_set != own);
     let newest = all.pop().context(
@@ -124,6 +125,10 @@ fn newest(mut all: Vec<Manifest>, own: &str) -> Result<Manifest> {
     ensure!(
         all.iter().all(|one| newest.supersedes(one)),
         "the newest backup lacks writes of an earlier one; choose one from `backup --list` with --backup"
+    );
+    ensure!(
+        listing.unreadable.iter().all(|id| *id < newest.id),
+        "the newest backup cannot be read; choose one from `backup --list` with --backup"
     );
     Ok(newest)
 }

@@ -63,8 +63,19 @@ pub(super) async fn run(cluster: &Cluster, only: Option<&str>, file: &Path) -> R
             &cluster.namespace,
             &kind,
         );
-        let all = api.list(&ListParams::default()).await;
-        for mut object in all.map_err(Error::api(format!("list {}", kind.plural)))? {
+        let mut all = Vec::new();
+        let listing = async {
+            let listed = api.list(&ListParams::default()).await;
+            let listed = listed.inspect_err(|error| {
+                view::complain(&format!("warning: {}: {error}\n", kind.plural));
+            });
+            all = listed
+                .map_err(Error::api(format!("list {}", kind.plural)))?
+                .items;
+            Ok(format!("{} found", all.len()))
+        };
+        report.add(&kind.plural, listing).await;
+        for mut object in all {
             remove_private(&mut object.data);
             let (name, source) = (
                 object.name_any(),
