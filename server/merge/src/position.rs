@@ -37,7 +37,7 @@ pub enum Side {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "too many elements were inserted one between the other at this place of the list; rewrite it with `SORT key BY \
-     nosort STORE key`, which also removes its expiry"
+     nosort STORE key` while no other master writes to it, and set its expiry again"
 )]
 pub struct TooDeep;
 

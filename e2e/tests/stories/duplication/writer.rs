@@ -224,7 +224,7 @@ fn a_second_cluster_with_the_same_name_does_not_displace_the_first() -> Result<(
     namesake.add(&west, "")?;
     namesake.wait_for_reason("another connected cluster is called east")?;
 
-    // It counts as a replacement while the first one is away, until that one returns.
+    // It counts as a replacement while the first one is away. That one can return when it is gone.
     east.run("CONFIG SET duplication-enabled no")?;
     namesake.wait_for_log()?;
     drop(namesake);

@@ -1,4 +1,4 @@
-//! Commands for the gateway. Each one can be repeated.
+//! Commands for the gateway. Each one can be repeated; a forced writer then counts as forced again.
 
 use tandem_api::duplication::ANY;
 use tandem_proto::status::duplication::{FailMode, Terms};

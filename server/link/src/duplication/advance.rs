@@ -49,7 +49,7 @@ impl Catalog {
             {
                 if is_direct {
                     return Err(format!(
-                        "another connected cluster is called {remote}; rename this one with DUP CLUSTER"
+                        "another connected cluster is called {remote}; stop one of the two, or give the newer one another name and key"
                     ));
                 }
             } else if known.is_none() && self.summaries.len() >= CLUSTERS_MAX {
@@ -89,7 +89,8 @@ impl Catalog {
                 .and_modify(|one| one.state = State::Removed);
         }
         let own = self.summaries.entry(self.name.clone()).or_default();
-        if own.version <= theirs.version && own != theirs {
+        let is_other = theirs.nonce != own.nonce && theirs.nonce != 0;
+        if own.version < theirs.version || (own.version == theirs.version && is_other) {
             own.version = theirs.version.saturating_add(1);
         }
     }
@@ -230,6 +231,7 @@ impl Catalog {
         let summary = Summary {
             name: self.name.clone(),
             version: own.version,
+            nonce: own.nonce,
             identity: self.identity,
             groups: facts.groups.clone(),
             lives: facts
@@ -242,7 +244,11 @@ impl Catalog {
         };
         if summary != *own {
             let version = facts.now_ms.max(own.version.saturating_add(1));
-            *own = Summary { version, ..summary };
+            *own = Summary {
+                version,
+                nonce: facts.nonce,
+                ..summary
+            };
         }
     }
 

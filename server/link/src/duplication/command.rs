@@ -1,4 +1,5 @@
-//! The `DUP` commands that change the catalog. Repeating one has no further effect.
+//! The `DUP` commands that change the catalog. Repeating one has no further effect, except that a forced
+//! appointment overrides all earlier ones.
 
 use super::catalog::{Catalog, Remote};
 use super::facts::{Facts, applied};

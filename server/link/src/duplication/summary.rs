@@ -13,6 +13,10 @@ pub struct Summary {
     pub name: String,
     /// Rises with each change. The highest version is valid.
     pub version: u64,
+    /// Random number of the last change. It tells two summaries with one version apart, also after an older release
+    /// has passed them on without the fields that it does not know.
+    #[serde(default)]
+    pub(super) nonce: u64,
     /// Random number that tells it from another cluster with the same name.
     pub(super) identity: u64,
     /// Server ids of its groups.

@@ -228,6 +228,16 @@ fn a_rebuilt_writer_stays_closed_and_copying_until_it_has_the_data() {
 }
 
 #[test]
+fn an_echo_without_the_fields_of_a_later_release_changes_nothing() {
+    let (world, _) = chain();
+    let mut catalog = world.instances[0].catalog.clone();
+    let mut echo = catalog.summaries["a"].clone();
+    echo.lives.insert(7);
+    catalog.receive("b", [&echo], &world.facts(0)).unwrap();
+    assert_eq!(catalog, world.instances[0].catalog);
+}
+
+#[test]
 fn a_former_gateway_learns_of_a_removal_from_the_other_cluster() {
     let (mut world, id) = chain();
     let outdated = world.instances[2].catalog.clone();

@@ -10,6 +10,7 @@ use crate::counts::has_end;
 use crate::error::StoreError;
 use crate::hash::{SHARDS, SLICES, hash_key, shard_of, slice_range};
 use crate::shard::Shard;
+use crate::tree::check_read;
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -234,6 +235,7 @@ impl Database {
             left.set(left.get() || !goes);
             goes
         });
+        check_read()?;
         Ok(Dropped {
             is_left: left.get(),
             is_awaited: awaited.get(),

@@ -1,4 +1,4 @@
-//! Forgetting dead contributions (MODEL.md, rule 9), in time that depends only on their number.
+//! Forgetting dead contributions (MODEL.md, rule 9). Only the first attempt after a load searches the collection.
 
 use super::{Marks, Stored, Table, change_side, name_only};
 use crate::object::counter::Entry;

@@ -217,7 +217,16 @@ impl Gateway {
         let reason = error.to_string();
         let mut contacts = self.contacts.lock();
         let contact = contacts.entry(remote.to_owned()).or_default();
-        if contact.failure != reason {
+        if contact.holdings.newest().is_some() {
+            if let Some(omitted) = self.shared.refusals.admit() {
+                tracing::warn!(
+                    remote,
+                    reason,
+                    omitted,
+                    "a second connection to a remote cluster has ended"
+                );
+            }
+        } else if contact.failure != reason {
             tracing::warn!(remote, reason, "remote cluster is not connected");
             contact.failure = reason;
         }

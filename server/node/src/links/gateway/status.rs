@@ -96,10 +96,6 @@ impl Gateway {
                     status.reason =
                         format!("{} does not acknowledge; check the network", flow.remote);
                 }
-                // A new session may still fail where the last one did.
-                if all.backlog.is_failing() && status.reason.is_empty() {
-                    status.reason.clone_from(&all.failure);
-                }
                 session.map(|one| one.status(now()).state)
             } else {
                 all.incoming.newest().map(|one| one.status().state)
@@ -107,6 +103,10 @@ impl Gateway {
             match state {
                 Some(LinkState::FullResync) if status.phase == Phase::Log => {
                     status.phase = Phase::Copy;
+                }
+                // A new session may still fail at the record at which the last one did.
+                Some(LinkState::Streaming) if flow.is_outgoing && all.backlog.is_failing() => {
+                    status.reason.clone_from(&all.failure);
                 }
                 None if status.reason.is_empty() => status.reason.clone_from(&all.failure),
                 _ => {}
