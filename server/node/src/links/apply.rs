@@ -13,7 +13,7 @@ use crate::serving::serve_received;
 use smallvec::SmallVec;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_link::message::MessageError;
 use tandem_link::receiver::{Progress, ReceiveError, Switched};
 use tandem_link::{FullMode, Host, Message, ReceiverSession};
@@ -42,6 +42,7 @@ pub(super) struct Puller {
     pub(super) adoption: Adoption,
     /// Whether received records are synced before the next ones are applied.
     pub(super) sync_always: bool,
+    pub(super) has_resynced: AtomicBool,
 }
 
 impl Host for Puller {
@@ -212,7 +213,11 @@ impl Puller {
             dial.received.lock().insert(database, lsn);
         }
         for switched in progress.switched {
-            counts.full_resyncs.fetch_add(1, Ordering::Relaxed);
+            // The databases of one connection count as one resync.
+            let is_first = !self.has_resynced.swap(true, Ordering::Relaxed);
+            counts
+                .full_resyncs
+                .fetch_add(is_first.into(), Ordering::Relaxed);
             tracing::info!(
                 database = switched.database,
                 mode = ?switched.mode,

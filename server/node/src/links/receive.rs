@@ -220,6 +220,7 @@ fn begin(
         dial: Arc::clone(dial),
         adoption,
         sync_always: settings.sync_always,
+        has_resynced: false.into(),
     };
     let mut session = ReceiverSession::begin(&puller, &shared.endpoint, (&hello, &welcome), now())?;
     puller.note(session.take_progress());

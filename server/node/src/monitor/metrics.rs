@@ -96,7 +96,10 @@ fn identity(server: &Server, page: &mut Page<'_>) -> Result {
     page.gauge(
         "tandem_writable",
         "Whether the instance accepts writes from clients.",
-        u32::from(server.accepts_writes().is_ok()),
+        u32::from(
+            server.accepts_writes().is_ok()
+                && instance.store.opened().all(|one| one.log.check().is_ok()),
+        ),
     )?;
     page.gauge(
         "tandem_eligible",

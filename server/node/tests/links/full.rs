@@ -245,6 +245,6 @@ async fn several_databases_and_a_large_value_come_along() {
         replica.get(3, "large").map(|value| value.len()),
         Some(10 << 20)
     );
-    took(&replica, 3).await;
+    took(&replica, 1).await;
     streams(&replica).await;
 }

@@ -48,7 +48,9 @@ pub struct LogReader {
     segment: u64,
     base: u64,
     offset: u64,
+    /// The first `held` bytes are those of the file from `chunk_at` on. It keeps its size, so it is zeroed only once.
     chunk: Vec<u8>,
+    held: usize,
     chunk_at: u64,
     whole: Vec<u8>,
     /// The segment behind this one, once it exists: number and base.
@@ -89,6 +91,7 @@ impl LogReader {
             base: info.base,
             offset: lsn - info.base,
             chunk: Vec::new(),
+            held: 0,
             chunk_at: 0,
             whole: Vec::new(),
             next: None,
@@ -166,7 +169,7 @@ impl LogReader {
             let offset = self.offset;
             let position = self.position();
             let damaged = |damage| ReadError::Damaged { position, damage };
-            let fragment = read_fragment(&self.chunk[at..], offset).map_err(damaged)?;
+            let fragment = read_fragment(&self.chunk[at..self.held], offset).map_err(damaged)?;
             let (advance, part, length) = (fragment.advance, fragment.part, fragment.payload.len());
             let in_order = class.is_none() == matches!(part, Part::Full | Part::First)
                 && class.is_none_or(|begun| begun == fragment.class);
@@ -220,7 +223,7 @@ impl LogReader {
         self.segment = number;
         self.base = base;
         self.offset = 0;
-        self.chunk.clear();
+        self.held = 0;
         self.chunk_at = 0;
         self.next = None;
         Ok(true)
@@ -229,7 +232,7 @@ impl LogReader {
     /// Makes sure that the block at `offset` is in the chunk as far as the file goes.
     fn fill(&mut self) -> Result<(), ReadError> {
         let block = self.offset / BLOCK_BYTES as u64 * BLOCK_BYTES as u64;
-        let held_to = self.chunk_at + self.chunk.len() as u64;
+        let held_to = self.chunk_at + self.held as u64;
         let whole_block = held_to >= block + BLOCK_BYTES as u64;
         if self.offset >= self.chunk_at
             && self.offset < held_to
@@ -238,6 +241,7 @@ impl LogReader {
             return Ok(());
         }
         self.chunk.resize(CHUNK_BYTES, 0);
+        self.held = 0;
         let count = self
             .file
             .read_at(block, &mut self.chunk)
@@ -245,7 +249,7 @@ impl LogReader {
                 segment: self.segment,
                 source,
             })?;
-        self.chunk.truncate(count);
+        self.held = count;
         self.chunk_at = block;
         if self.offset > block + count as u64 {
             return Err(ReadError::Damaged {
@@ -259,7 +263,7 @@ impl LogReader {
     /// Whether the fragment at `offset` lies whole in the chunk.
     fn holds_entry(&self) -> bool {
         let at = (self.offset - self.chunk_at) as usize;
-        let bytes = &self.chunk[at..];
+        let bytes = &self.chunk[at..self.held];
         bytes.len() >= super::format::FRAGMENT_HEADER
             && bytes.len()
                 >= super::format::FRAGMENT_HEADER

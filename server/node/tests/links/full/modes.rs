@@ -125,7 +125,7 @@ async fn force_gives_up_the_own_state_and_begins_a_new_life() {
     assert!(!after.unfinished_resync);
     assert_eq!(b.get(5, "in another database"), None);
     assert_eq!(b.get(0, "both").as_deref(), Some("a"));
-    took(&b, 2).await;
+    took(&b, 1).await;
     a.pair_with(&b);
     b.set(0, "new life", "b");
     a.set(0, "old life", "a");
@@ -159,7 +159,7 @@ async fn force_gives_up_more_databases_than_are_sent_at_a_time() {
     b.links
         .slaveof("127.0.0.1", a.port, true)
         .expect("asks for a full resync");
-    took(&b, 3).await;
+    took(&b, 1).await;
     streams(&b).await;
     for number in 0..3 {
         assert_eq!(b.all(number), a.all(number), "database {number}");
