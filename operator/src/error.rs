@@ -327,6 +327,12 @@ pub fn chain(error: &dyn std::error::Error) -> String {
     let mut next = error.source();
     while let Some(cause) = next {
         text.push_str(": ");
+        // The client would append a dump of the whole response.
+        if let Some(kube::Error::Api(status)) = cause.downcast_ref()
+            && !status.message.is_empty()
+        {
+            return text + &status.message;
+        }
         text.push_str(&cause.to_string());
         next = cause.source();
     }

@@ -162,15 +162,18 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
             .reconcile(runtime, tracker, announcer, fleet, &plan.groups, &observed)
             .await;
         add_summary(plan.status.as_mut(), summary, &self.conditions);
-        self.status(&plan, &observed);
+        self.journal
+            .advance(&plan.groups, &self.runtime.services_in_force());
+        // The status of the previous operator stays until this one has heard from the instances.
+        if !observed.is_incomplete(&fleet.timing) {
+            self.status(&plan, &observed);
+        }
         self.tracker
             .set_calm(acted.is_ok() && plan.waits_for.is_empty());
         acted.map(|()| plan)
     }
 
     fn status(&mut self, plan: &Plan<K::Status>, observed: &Observed) {
-        self.journal
-            .advance(&plan.groups, &self.runtime.services_in_force());
         let mut status = plan.status.clone();
         let told = status.as_mut();
         told.last_failover = self.journal.last();

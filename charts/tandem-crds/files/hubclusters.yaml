@@ -2316,6 +2316,10 @@ spec:
                     items:
                       description: State of another cluster.
                       properties:
+                        connected:
+                          default: false
+                          description: Whether the gateways are connected.
+                          type: boolean
                         fullResyncs:
                           description: Full copies of a database since the gateway started.
                           minimum: 0.0

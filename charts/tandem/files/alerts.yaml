@@ -30,7 +30,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} does not receive the writes of the other master'
-          description: 'Both masters accept writes, but do not replicate to each other. The writes are merged when the connection is back.'
+          description: 'The other master is down or cut off. Writes are merged when the connection is back.'
           runbook_url: 'RUNBOOKS#tandempaircut'
       # A failover counter first appears with the value 1, which increase() misses. New series therefore count in full.
       - alert: TandemFailover
@@ -180,6 +180,16 @@ groups:
           summary: 'cluster {{ $labels.remote }} needs a full copy from {{ $labels.namespace }}/{{ $labels.pod }}'
           description: 'The log that it needs was purged.'
           runbook_url: 'RUNBOOKS#tandemduplicationneedscopy'
+      - alert: TandemDuplicationStuck
+        expr: >-
+          max by (namespace, duplication) (tandem_operator_duplication_state{reason!~"Streaming|Copying|Paused|Disconnected|NeedsCopy"}) == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Duplication {{ $labels.namespace }}/{{ $labels.duplication }} does not work'
+          description: 'It has not started, or is interrupted. `kubectl get dup -o wide` shows why.'
+          runbook_url: 'RUNBOOKS#tandemduplicationstuck'
       - alert: TandemOperatorDown
         expr: >-
           (sum(tandem_operator_leader) or vector(0)) < 1

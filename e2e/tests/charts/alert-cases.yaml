@@ -151,6 +151,13 @@
   silent: 4m
   fires: 5m
   labels: '{namespace="shop", pod="bad", remote="west"}'
+- alert: TandemDuplicationStuck
+  series:
+    'tandem_operator_duplication_state{namespace="shop", duplication="bad", reason="NoInvitation"}': 1x30
+    'tandem_operator_duplication_state{namespace="shop", duplication="good", reason="Copying"}': 1x30
+  silent: 9m
+  fires: 10m
+  labels: '{namespace="shop", duplication="bad"}'
 - alert: TandemOperatorDown # no leader
   series:
     'tandem_operator_leader{pod="one"}': 1x5 0x10

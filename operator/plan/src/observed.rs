@@ -167,6 +167,14 @@ impl Observed {
         self.instances.get(name)?.heard(timing)
     }
 
+    /// Whether an operator that has just started still waits for the first answers.
+    pub fn is_incomplete(&self, timing: &Timing) -> bool {
+        let mut all = self.instances.values();
+        all.any(|seen| {
+            seen.ran_before && seen.answer.is_none() && seen.silent_ms < 2 * timing.hang_ms
+        })
+    }
+
     /// The name of the instance at an address.
     pub fn name_at(&self, host: &str, port: u16) -> Option<&InstanceName> {
         self.instances

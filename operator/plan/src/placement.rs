@@ -4,8 +4,8 @@
 use serde::{Deserialize, Serialize};
 
 /// Why the pod of an instance is kept although its volume was deleted.
-pub(crate) const ONLY_COPY: &str = "its volume was deleted, and may hold writes that no other instance has; give its \
-                                    slot a working replica, or delete the pod to give them up";
+pub(crate) const ONLY_COPY: &str = "its volume was deleted, and no other instance has all its writes yet; if that \
+                                    lasts, give its slot a working replica, or delete the pod to give them up";
 
 /// Where and how an instance is placed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

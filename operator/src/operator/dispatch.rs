@@ -44,7 +44,7 @@ pub struct Shared {
     is_duplication_enabled: bool,
     board: Board,
     image: String,
-    metrics: Arc<Metrics>,
+    pub(super) metrics: Arc<Metrics>,
     lease: Option<String>,
     pub(super) recorder: Recorder,
     beginning: Arc<Semaphore>,

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::announce;
 use super::dispatch::Shared;
+use super::metrics::Metrics;
 use super::publish::{patch, without_numbers};
 use crate::clock::unix_ms;
 use crate::error::chain;
@@ -90,7 +91,12 @@ fn start(shared: &Shared, object: Duplication) -> Watched {
     ));
     let written = object.status.clone().unwrap_or_default();
     let (latest, reports) = watch::channel(object);
-    tasks.spawn(write_status(Arc::clone(&shared.world), reports, written));
+    tasks.spawn(write_status(
+        Arc::clone(&shared.world),
+        Arc::clone(&shared.metrics),
+        reports,
+        written,
+    ));
     Watched {
         latest,
         announcer,
@@ -100,13 +106,14 @@ fn start(shared: &Shared, object: Duplication) -> Watched {
 
 async fn write_status(
     world: Arc<World>,
+    metrics: Arc<Metrics>,
     mut reports: watch::Receiver<Duplication>,
     mut written: DuplicationStatus,
 ) {
     let namespace = reports.borrow().namespace().unwrap_or_default();
     let name = reports.borrow().name_any();
     let api: Api<Duplication> = world.api(Some(&namespace));
-    let mut written_at = Instant::now();
+    let (mut written_at, mut state) = (Instant::now(), metrics.duplication(&namespace, &name));
     loop {
         match timeout(SOURCE_TIMEOUT, reports.changed()).await {
             Ok(Ok(())) => {}
@@ -121,6 +128,9 @@ async fn write_status(
             .status
             .clone()
             .unwrap_or_default();
+        if let Some(ready) = status.condition("Ready") {
+            state.set(&ready.reason);
+        }
         let is_due = written_at.elapsed() >= COUNTERS_INTERVAL
             || without_counters(&status) != without_counters(&written);
         if status == written || !is_due {

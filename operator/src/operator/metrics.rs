@@ -50,6 +50,37 @@ struct OfCall {
     watch: String,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct OfDuplication {
+    namespace: String,
+    duplication: String,
+    reason: String,
+}
+
+/// The series of one `Duplication`, which ends with this value.
+#[derive(Debug)]
+pub(super) struct DuplicationState {
+    family: Family<OfDuplication, Gauge>,
+    labels: OfDuplication,
+}
+
+impl DuplicationState {
+    /// Replaces the series if the reason of `Ready` has changed.
+    pub(super) fn set(&mut self, reason: &str) {
+        if self.labels.reason != reason {
+            self.family.remove(&self.labels);
+            self.labels.reason = reason.into();
+            self.family.get_or_create(&self.labels).set(1);
+        }
+    }
+}
+
+impl Drop for DuplicationState {
+    fn drop(&mut self) {
+        self.family.remove(&self.labels);
+    }
+}
+
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
@@ -62,6 +93,7 @@ pub struct Metrics {
     ready: Family<Of, Gauge>,
     writable: Family<Of, Gauge>,
     instances: Family<Of, Gauge>,
+    duplications: Family<OfDuplication, Gauge>,
     calls: Family<OfCall, Counter>,
     leader: Gauge,
     log_lines_dropped: Counter,
@@ -89,6 +121,7 @@ impl Metrics {
             ready: Family::default(),
             writable: Family::default(),
             instances: Family::default(),
+            duplications: Family::default(),
             calls: Family::default(),
             leader: Gauge::default(),
             log_lines_dropped: Counter::default(),
@@ -141,6 +174,11 @@ impl Metrics {
             "topology_instances",
             "Instances that answer probes",
             self.instances.clone(),
+        );
+        registry.register(
+            "duplication_state",
+            "Why a Duplication is or is not ready",
+            self.duplications.clone(),
         );
         registry.register(
             "api_requests",
@@ -217,6 +255,17 @@ impl Metrics {
             .set(answering.count() as i64);
     }
 
+    pub(super) fn duplication(&self, namespace: &str, name: &str) -> DuplicationState {
+        DuplicationState {
+            family: self.duplications.clone(),
+            labels: OfDuplication {
+                namespace: namespace.into(),
+                duplication: name.into(),
+                reason: String::new(),
+            },
+        }
+    }
+
     /// Counts a failover.
     pub fn failover_begun(&self, key: &Key, report: &FailoverReport) {
         let of = OfFailover {
@@ -284,5 +333,20 @@ mod tests {
         }
         metrics.forget(&key);
         assert!(!metrics.encode().contains("reconciles_total{"));
+    }
+
+    #[test]
+    fn a_duplication_has_one_series_for_as_long_as_it_exists() {
+        let metrics = Metrics::new();
+        let mut state = metrics.duplication("shop", "d");
+        state.set("Starting");
+        state.set("NoInvitation");
+        let text = metrics.encode();
+        assert!(
+            text.contains(r#"duplication="d",reason="NoInvitation"} 1"#)
+                && !text.contains("Starting")
+        );
+        drop(state);
+        assert!(!metrics.encode().contains("NoInvitation"));
     }
 }

@@ -6,7 +6,7 @@ use serde::Serialize;
 use tandem_api::FleetStatus;
 use tandem_plan::Observed;
 use tandem_plan::election::held;
-use tandem_proto::status::{InstanceStatus, LinkState};
+use tandem_proto::status::InstanceStatus;
 
 const INTERVAL_MS: u64 = 1000;
 const FINE_SAMPLES: usize = 60;
@@ -57,17 +57,8 @@ impl Reading {
                 .entry(id)
                 .or_insert_with(|| most(&|one| held(one, id).0));
         }
-        // An instance that is cut off does not know what it lacks.
-        let lacks = |one: &InstanceStatus| {
-            let is_cut = one
-                .links
-                .iter()
-                .any(|link| link.state != LinkState::Streaming);
-            let groups = written.iter().filter(|_| is_cut);
-            groups.map(|(id, records)| records - held(one, *id).0).sum()
-        };
         Self {
-            lag: status.lag_records.max(most(&lacks)),
+            lag: status.lag_records,
             memory: most(&|one| one.memory_bytes),
             disk: most(&|one| one.disk_bytes),
             written,

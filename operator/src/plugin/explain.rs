@@ -129,7 +129,11 @@ fn outlook(text: &mut String, picture: &Picture, slot: &str) {
         .iter()
         .filter(|member| owner != Some(member.name.as_str()) && member.eligible)
         .min_by_key(|member| member.lag_records);
+    let blocked = picture.status.condition("FailoverBlocked");
     match could {
+        _ if picture.pause || blocked.is_some_and(|it| it.reason == "FailoverPaused") => {
+            text.push_str("  if the master failed now: no replica would be promoted, because failover is paused\n");
+        }
         Some(member) => {
             let _ = writeln!(
                 text,

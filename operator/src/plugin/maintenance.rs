@@ -47,6 +47,9 @@ pub(super) async fn run(cluster: &Cluster, operation: Operation) -> Result<(), E
             let mut change = json!({"maintenance": {"restartedAt": rfc3339(unix_ms())}});
             if let Some(seconds) = pace {
                 change["maintenance"]["rolloutPauseSeconds"] = seconds.into();
+                view::put(
+                    "the pace stays in spec.maintenance.rolloutPauseSeconds; `--pace 0` ends it\n",
+                );
             }
             edit(cluster, &resource, only_if(running, change), is_rolled).await?;
         }

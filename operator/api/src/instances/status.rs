@@ -296,6 +296,9 @@ pub struct RemoteSummary {
     pub name: String,
     /// Whether it is an external member.
     pub member: bool,
+    /// Whether the gateways are connected.
+    #[serde(default)]
+    pub connected: bool,
     /// One of the states of a group.
     pub state: String,
     /// Why writes do not flow.

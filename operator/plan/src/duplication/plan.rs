@@ -127,10 +127,7 @@ impl Planner {
             }
         }
         // A new operator waits for the first answers before it reports that there is no gateway.
-        let is_starting = observed.instances.values().any(|seen| {
-            seen.ran_before && seen.answer.is_none() && seen.silent_ms < 2 * fleet.timing.hang_ms
-        });
-        if is_starting && gateway.is_none() {
+        if observed.is_incomplete(&fleet.timing) && gateway.is_none() {
             plan.reports.clear();
         }
         if fleet.pause {

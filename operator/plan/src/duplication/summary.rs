@@ -30,6 +30,7 @@ pub(super) fn remote(
     RemoteSummary {
         name: name.into(),
         member: is_member,
+        connected: found.remote.is_some_and(|remote| remote.is_connected),
         state: state.into(),
         reason: problem.map(|problem| problem.1).unwrap_or_default(),
         writer: writers(found),
@@ -51,7 +52,46 @@ pub fn add_summary(
             add_member(status, remote, previous);
         }
     }
+    if let Some(writer) = summary
+        .iter()
+        .flat_map(|it| &it.remotes)
+        .find(|remote| remote.writer == remote.name)
+    {
+        add_writer(status, writer, previous);
+    }
     status.duplication = summary;
+}
+
+/// Says in the conditions that clients have to write elsewhere, or that they may have nowhere to write.
+fn add_writer(status: &mut FleetStatus, writer: &RemoteSummary, previous: &[Condition]) {
+    let name = &writer.name;
+    let (reason, message) = if writer.connected {
+        (
+            "WriterElsewhere",
+            format!("Duplicated databases are read-only here, because {name} is the writer."),
+        )
+    } else {
+        (
+            "WriterUnreachable",
+            format!(
+                "Duplicated databases are read-only here, and the writer {name} is not connected. If it is lost, \
+                 set `writer` and `force` in the Duplication."
+            ),
+        )
+    };
+    for one in &mut status.conditions {
+        if ["Ready", "Writable"].contains(&one.kind.as_str()) && one.status == ConditionStatus::True
+        {
+            *one = Condition {
+                status: ConditionStatus::of(writer.connected),
+                reason: reason.into(),
+                message: message.clone(),
+                last_transition_time: status.observed_at.clone(),
+                ..one.clone()
+            }
+            .keep_transition(previous);
+        }
+    }
 }
 
 fn add_member(status: &mut FleetStatus, remote: &RemoteSummary, previous: &[Condition]) {

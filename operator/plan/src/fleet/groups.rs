@@ -57,7 +57,12 @@ fn group(view: &View<'_>, index: usize) -> Option<GroupStatus> {
         epoch: own.claim.map_or(0, |claim| claim.epoch),
         state: format!("{sync:?}"),
         reason,
-        lag_records: links.iter().map(|link| link.lag_records).max().unwrap_or(0),
+        lag_records: links
+            .iter()
+            .map(|link| link.lag_records)
+            .chain(status.map(|status| view.backlog(status)))
+            .max()
+            .unwrap_or(0),
         lag_seconds: links.iter().map(|link| link.lag_ms).max().unwrap_or(0) / 1000,
         full_resyncs: received.map(|link| link.full_resyncs).sum(),
     })

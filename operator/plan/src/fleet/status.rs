@@ -111,8 +111,9 @@ fn member(view: &View<'_>, state: &GroupState<'_>, name: &InstanceName) -> Membe
     if let Some(status) = seen.last_status() {
         describe(&mut member, status, view.observed);
     }
-    if seen.heard(timing).is_some() {
+    if let Some(status) = seen.heard(timing) {
         member.reason = hindrances(seen);
+        member.lag_records = member.lag_records.max(view.backlog(status));
     } else {
         member.role = role_of_silent(seen, timing).into();
         member.writable = false;

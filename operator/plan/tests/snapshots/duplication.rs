@@ -245,6 +245,20 @@ fn force_reaches_a_cluster_that_still_takes_itself_for_the_writer() {
 }
 
 #[test]
+fn a_standby_says_where_the_writer_is_and_whether_it_is_connected() {
+    for (is_connected, reason) in [(true, "WriterElsewhere"), (false, "WriterUnreachable")] {
+        let mut world = World::streaming();
+        world.database().writer.cluster = Some("tj".into());
+        world.cluster().remotes[0].is_connected = is_connected;
+        world.after(1);
+        let mut status = crate::moves::world("", [""; 4]).status;
+        tandem_plan::duplication::add_summary(&mut status, world.last.summary, &[]);
+        assert_eq!(status.condition("Writable").unwrap().reason, reason);
+        assert_eq!(status.holds("Writable"), is_connected);
+    }
+}
+
+#[test]
 fn a_new_object_does_not_undo_a_change_to_any() {
     let mut world = World::streaming();
     world.database().writer.epoch = 2;

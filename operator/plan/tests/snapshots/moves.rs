@@ -353,6 +353,21 @@ fn a_deleted_volume_is_given_up_only_when_another_instance_has_its_writes() {
 }
 
 #[test]
+fn the_lag_of_a_master_that_is_cut_off_is_what_the_other_has_written() {
+    let plan = plan_of(
+        "
+spec: {replicasPerMaster: 0}
+claims: {a: {epoch: 1, instance: dm-a-0}, b: {epoch: 1, instance: dm-b-0}}
+instances:
+  dm-a-0: {role: double_master, epoch: 1, peer: dm-b-0, link: connecting, holds: {1: 9, 2: 9}}
+  dm-b-0: {role: double_master, epoch: 1, peer: dm-a-0, link: connecting, holds: {1: 9, 2: 50}}
+",
+    );
+    let status = plan.status;
+    assert_eq!((status.lag_records, status.groups[0].lag_records), (41, 41));
+}
+
+#[test]
 fn progress_ends_when_the_last_instance_runs_what_was_asked_for() {
     let progress = |b1: &str| {
         let plan = world("", [WELL, WELL, WELL, b1]);

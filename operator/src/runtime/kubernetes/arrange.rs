@@ -149,7 +149,11 @@ pub(super) fn volumes(
         let found = live.annotations.as_ref();
         let found = found.and_then(|all| all.get(labels::SERVER_ID));
         let mut annotations = Entries::new();
-        if let Some(group) = group.filter(|group| group.state.serving().is_some()) {
+        // A patch would conflict with the scheduler while that binds the claim.
+        let phase = volume.status.as_ref().and_then(|it| it.phase.as_deref());
+        if let Some(group) =
+            group.filter(|group| group.state.serving().is_some() && phase != Some("Pending"))
+        {
             let server_id = group.server_id.to_string();
             // Keep the annotation of a volume that holds the data of another group.
             if found.is_none_or(|found| *found == server_id) {

@@ -42,7 +42,7 @@ impl Endpoints {
             kind: ObstacleKind::NotRouted,
             message: format!(
                 "Service {service} selects {target}, but its EndpointSlices do not contain it. Check \
-                 that kube-controller-manager is running."
+                 that the pod exists, and that kube-controller-manager is running."
             ),
             cuts_off: true,
         })

@@ -141,7 +141,8 @@ impl Child {
             Path::new(OWN_PROGRAM)
         };
         let mut child = tokio::process::Command::new(file)
-            .arg0(&program)
+            // Under the name of the plugin, it would not run a server.
+            .arg0(program.with_file_name("tandem"))
             .args(arguments)
             .env(SESSION_VARIABLE, "1")
             .stdin(Stdio::null())
