@@ -112,6 +112,11 @@ impl Node {
             drop(instance.resume_writer(epoch));
         }
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, setup.port + LINK_PORT_OFFSET));
+        // After a restart, the aborted task of the old listener may not have ended yet.
+        until("the link port is free", || {
+            TcpListener::bind(address).is_ok()
+        })
+        .await;
         let links = Links::start(Arc::clone(&instance), &[(address, false)])
             .await
             .expect("listens");
