@@ -121,6 +121,7 @@ fn pause_resize_and_restart_lose_nothing() {
             // Kubernetes refuses to change the QoS class in place, and a first limit is a lower one.
             assert_eq!(replaced_by("resize dm --requests cpu=10m,memory=64Mi").0, 4);
             assert_eq!(replaced_by("resize dm --limits memory=400Mi").0, 4);
+            refused(stage, "resize dm --requests memory=1Gi", "above its limit");
             assert_eq!(
                 replaced_by("resize dm --requests cpu=20m --limits memory=600Mi").0,
                 0

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tandem_api::Duplication;
 use tandem_api::hub_cluster::Member;
 use tandem_api::instances::{
-    Auth, FailoverSummary, FleetStatus, Maintenance, Sync, Tls, secret_name,
+    Auth, FailoverSummary, FleetStatus, Maintenance, Resources, Sync, Tls, secret_name,
 };
 use tandem_plan::report::FailoverReport;
 
@@ -49,6 +49,7 @@ pub(super) struct Specification {
     pub(super) replicas_per_master: Option<u8>,
     pub(super) maintenance: Maintenance,
     pub(super) sync: Sync,
+    pub(super) resources: Resources,
     /// Client authentication.
     pub(super) auth: Option<Auth>,
     /// Encryption.

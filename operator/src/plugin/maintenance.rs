@@ -1,8 +1,10 @@
 //! Operations that edit the specification and follow the status. The same edit in a manifest has the same effect.
 
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::{Value, json};
 use tandem_api::FleetStatus;
 use tandem_api::condition::rfc3339;
+use tandem_api::instances::{Resources, bytes};
 use tokio::time::{Instant, sleep};
 
 use super::args::{OfInstance, OfResource, Operation};
@@ -58,13 +60,43 @@ pub(super) async fn run(cluster: &Cluster, operation: Operation) -> Result<(), E
             requests,
             limits,
         } => {
-            let [requests, limits] = [requests, limits].map(Value::from_iter);
-            let change = json!({"resources": {"requests": requests, "limits": limits}});
-            edit(cluster, &resource, only_if(running, change), is_rolled).await?;
+            let change = |object: &Resource| {
+                running(object)?;
+                let resources = resized(&object.spec.resources, &requests, &limits)?;
+                Ok(json!({"resources": resources}))
+            };
+            edit(cluster, &resource, change, is_rolled).await?;
         }
     }
     view::put("done\n");
     Ok(())
+}
+
+/// Merges new amounts into the old ones. Refuses a request above its limit: no lost pod could be created again.
+fn resized(
+    old: &Resources,
+    requests: &[(String, String)],
+    limits: &[(String, String)],
+) -> Result<Resources, Error> {
+    let entry = |(name, text): &(String, String)| (name.clone(), Quantity(text.clone()));
+    let amount = |text: &str| match text.strip_suffix('m') {
+        Some(thousandths) => bytes(thousandths).map(|it| it / 1000.0),
+        None => bytes(text),
+    };
+    let mut new = old.clone();
+    new.requests.extend(requests.iter().map(entry));
+    new.limits.extend(limits.iter().map(entry));
+    for (name, Quantity(request)) in &new.requests {
+        if let Some(Quantity(limit)) = new.limits.get(name)
+            && amount(limit).is_some_and(|limit| amount(request) > Some(limit))
+        {
+            return Err(Error::unaskable(
+                format!("the request of {name}, {request}, would be above its limit of {limit}"),
+                "give `--requests` and `--limits` together",
+            ));
+        }
+    }
+    Ok(new)
 }
 
 /// Fences an instance and waits until it has stopped.
@@ -220,4 +252,19 @@ pub(super) async fn wait(
         waited: resource.timeout,
         state: told,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_above_its_limit_is_refused() {
+        let cpu = |amount: &str| [("cpu".to_owned(), amount.to_owned())];
+        let old = resized(&Resources::default(), &cpu("500m"), &cpu("1")).unwrap();
+        assert!(resized(&old, &cpu("1000m"), &[]).is_ok());
+        assert!(resized(&old, &cpu("2"), &cpu("2")).is_ok());
+        assert!(resized(&old, &cpu("1001m"), &[]).is_err());
+        assert!(resized(&old, &[], &cpu("0.4")).is_err());
+    }
 }
