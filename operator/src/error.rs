@@ -311,10 +311,7 @@ impl Error {
 /// An error and its causes as a sentence. Of what the API server refuses only its own words are left.
 pub fn sentence(error: &Error) -> String {
     let text = match error {
-        Error::Api { source, .. } => match source.as_ref() {
-            kube::Error::Api(status) if !status.message.is_empty() => status.message.clone(),
-            _ => chain(error),
-        },
+        Error::Api { source, .. } => refusal(source).map_or_else(|| chain(error), String::from),
         _ => chain(error),
     };
     let end = if text.ends_with('?') { "" } else { "." };
@@ -327,14 +324,36 @@ pub fn chain(error: &dyn std::error::Error) -> String {
     let mut next = error.source();
     while let Some(cause) = next {
         text.push_str(": ");
-        // The client would append a dump of the whole response.
-        if let Some(kube::Error::Api(status)) = cause.downcast_ref()
-            && !status.message.is_empty()
-        {
-            return text + &status.message;
+        if let Some(message) = refusal(cause) {
+            return text + message;
         }
         text.push_str(&cause.to_string());
         next = cause.source();
     }
     text
+}
+
+/// Returns the message of the API server, without the dump of the response that the client appends.
+fn refusal<'e>(cause: &'e (dyn std::error::Error + 'static)) -> Option<&'e str> {
+    let boxed = cause.downcast_ref::<Box<kube::Error>>().map(Box::as_ref);
+    match boxed.or_else(|| cause.downcast_ref())? {
+        kube::Error::Api(status) if !status.message.is_empty() => Some(&status.message),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_of_the_api_server_is_told_in_its_own_words() {
+        let status = kube::core::Status::failure("the pod is invalid", "Invalid");
+        let error = Error::api("create", "dm-a-0")(kube::Error::Api(status.into()));
+        assert_eq!(sentence(&error), "the pod is invalid.");
+        assert_eq!(
+            chain(&error),
+            "failed to create `dm-a-0`: the pod is invalid"
+        );
+    }
 }
