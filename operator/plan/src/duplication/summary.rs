@@ -79,18 +79,29 @@ fn add_writer(status: &mut FleetStatus, writer: &RemoteSummary, previous: &[Cond
             ),
         )
     };
-    for one in &mut status.conditions {
-        if ["Ready", "Writable"].contains(&one.kind.as_str()) && one.status == ConditionStatus::True
-        {
-            *one = Condition {
-                status: ConditionStatus::of(writer.connected),
-                reason: reason.into(),
-                message: message.clone(),
-                last_transition_time: status.observed_at.clone(),
-                ..one.clone()
-            }
-            .keep_transition(previous);
+    for kind in ["Ready", "Writable"] {
+        overrule(status, kind, writer.connected, (reason, &message), previous);
+    }
+}
+
+/// Replaces a condition if it is true. One that is false already has a reason of its own.
+fn overrule(
+    status: &mut FleetStatus,
+    kind: &str,
+    holds: bool,
+    (reason, message): (&str, &str),
+    previous: &[Condition],
+) {
+    let mut all = status.conditions.iter_mut();
+    if let Some(one) = all.find(|one| one.kind == kind && one.status == ConditionStatus::True) {
+        *one = Condition {
+            status: ConditionStatus::of(holds),
+            reason: reason.into(),
+            message: message.into(),
+            last_transition_time: status.observed_at.clone(),
+            ..one.clone()
         }
+        .keep_transition(previous);
     }
 }
 
@@ -112,17 +123,9 @@ fn add_member(status: &mut FleetStatus, remote: &RemoteSummary, previous: &[Cond
     let (active, all) = status.active_members.split_once('/').unwrap_or_default();
     let [active, all] = [active, all].map(|count| count.parse().unwrap_or(0_u32));
     status.active_members = format!("{}/{}", active + u32::from(is_active), all + 1);
-    let mut conditions = status.conditions.iter_mut();
-    let connected =
-        conditions.find(|one| one.kind == "Connected" && one.status == ConditionStatus::True);
-    if let Some(connected) = connected.filter(|_| !is_active) {
-        *connected = Condition {
-            status: ConditionStatus::False,
-            reason: "ExternalMember".into(),
-            message: format!("Member {}: {}.", remote.name, remote.reason),
-            last_transition_time: status.observed_at.clone(),
-            ..connected.clone()
-        }
-        .keep_transition(previous);
+    if !is_active {
+        let message = format!("Member {}: {}.", remote.name, remote.reason);
+        let why = ("ExternalMember", message.as_str());
+        overrule(status, "Connected", false, why, previous);
     }
 }

@@ -214,10 +214,9 @@ impl Puller {
         }
         for switched in progress.switched {
             // The databases of one connection count as one resync.
-            let is_first = !self.has_resynced.swap(true, Ordering::Relaxed);
-            counts
-                .full_resyncs
-                .fetch_add(is_first.into(), Ordering::Relaxed);
+            if !self.has_resynced.swap(true, Ordering::Relaxed) {
+                counts.full_resyncs.fetch_add(1, Ordering::Relaxed);
+            }
             tracing::info!(
                 database = switched.database,
                 mode = ?switched.mode,
