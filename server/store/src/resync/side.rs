@@ -51,8 +51,8 @@ impl Side {
     /// The scan is complete: records follow on top of this floor.
     pub(super) fn begin(&mut self, floor: History, scanned: VersionVector) {
         self.scanned = scanned;
-        self.cells.set_origins(&Arc::new(floor.origins.clone()));
         self.history = floor;
+        self.share_origins();
     }
 
     /// Takes over the database's table of origins, which only grows.
@@ -60,8 +60,16 @@ impl Side {
         let known = self.history.origins.len();
         if origins.len() > known {
             self.history.origins = origins.clone();
-            self.cells.set_origins(&Arc::new(origins.clone()));
+            self.share_origins();
         }
+    }
+
+    /// Gives the cells the table of origins, with no life complete. The own life keeps adding to
+    /// counters in the old state, without seeing the removals that arrive here (rule 9).
+    fn share_origins(&mut self) {
+        self.history.find_complete(None, None);
+        let origins = Arc::new(self.history.origins.clone());
+        self.cells.set_origins(&origins);
     }
 
     /// Applies a record whose numbers are the database's. Returns whether it was not held.

@@ -10,7 +10,7 @@ use crate::hash::{SHARDS, SLICES, hash_key};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use tandem_merge::{History, PartEnd, SparseVector};
+use tandem_merge::{History, PartEnd, SparseVector, VersionVector};
 
 /// A range of hashes, whole, as of one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -107,7 +107,7 @@ impl Source {
         let end = range_end(first, slices as usize);
         let buffers = std::mem::take(&mut self.buffers);
         let image = Image::take(&self.database, (first, end), bytes_max, buffers);
-        let (vv, mut last) = (SparseVector::from(&image.vv), image.last);
+        let (vv, mut last) = (self.vector(&image.vv)?, image.last);
         let (begun, mut packed, large) = (out.len(), None, &mut self.large);
         let full = 2 * bytes_max + image.copied();
         self.buffers = image.visit(|hash, key, state| {
@@ -128,6 +128,16 @@ impl Source {
         Ok(Some(Chunk { first, last, vv }))
     }
 
+    /// Returns the vector of a chunk. Fails if the database has discarded records since the scan
+    /// began: the receiver would count them as held without getting their data.
+    fn vector(&self, held: &VersionVector) -> Result<SparseVector, StoreError> {
+        if !self.history.vv.within(held) {
+            let text = "the source discarded its data during the scan, which has to start again";
+            return Err(StoreError::Resync(text.to_owned()));
+        }
+        Ok(held.into())
+    }
+
     /// Packs the next part of a large object.
     fn next_part(
         &mut self,
@@ -140,7 +150,7 @@ impl Source {
         let range = (self.from.as_ref(), None);
         let part = copy_part(&self.database, key, range, bytes_max)?;
         pack_part(out, key, part.object.as_ref(), part.end.as_ref());
-        let (hash, vv) = (hash_key(key), SparseVector::from(&part.vv));
+        let (hash, vv) = (hash_key(key), self.vector(&part.vv)?);
         self.from = part.end;
         if self.from.is_none() {
             self.large.pop_front();

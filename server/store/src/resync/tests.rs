@@ -297,6 +297,53 @@ fn counters_add_up_and_the_longer_life_wins() {
 }
 
 #[test]
+fn a_counter_that_the_source_deleted_stays_deleted_while_the_receiver_adds_to_it() {
+    let add = |site: &mut Site, amount| {
+        site.command(|draft| {
+            let _ = draft.add(b"n", Kind::String, &[], Number::Int(amount));
+        });
+    };
+    for mode in [Mode::Merge, Mode::Replace] {
+        let mut a = Site::new(1, 1).write_as_master();
+        let mut b = Site::new(2, 1).write_as_master();
+        let mut to_a = Link::new(&b.database, 0);
+        add(&mut b, 100);
+        to_a.apply(&a.database, u64::MAX);
+        let mut resync = Resync::begin(&a, &b, mode);
+        while resync.scan(&b, 1 << 16) {}
+        a.command(|draft| {
+            draft.delete(b"n");
+        });
+        resync.records(&b, u64::MAX);
+        // Only the new state has the deletion, so this record carries a total of 101.
+        add(&mut b, 1);
+        to_a.apply(&a.database, u64::MAX);
+        if mode == Mode::Replace {
+            resync.records(&b, u64::MAX);
+            b.database.end_life();
+        }
+        resync.receiver.switch().expect("switches");
+        assert_eq!(a.string("n").as_deref(), Some("1"), "{mode:?}");
+        assert_eq!(b.string("n").as_deref(), Some("1"), "{mode:?}");
+    }
+}
+
+#[test]
+fn a_scan_fails_when_its_source_discards_records_meanwhile() {
+    let empty = Site::new(1, 1);
+    let mut b = Site::new(2, 1).write_as_master();
+    b.command(|draft| draft.set(b"k", b"v", NEVER));
+    b.database.end_life();
+    let mut scan = Source::begin(&b.database).expect("begins");
+    let mut overwrite = Resync::begin(&empty, &b, Mode::Replace);
+    while overwrite.scan(&b, 1 << 16) {}
+    overwrite.receiver.switch().expect("switches");
+    // The scan's history has the record, and none of its chunks would have the key.
+    let chunk = scan.next_chunk(1 << 16, &mut Vec::new());
+    assert!(matches!(chunk, Err(StoreError::Resync(_))), "{chunk:?}");
+}
+
+#[test]
 fn the_log_a_resync_needs_is_not_purged_and_goes_afterwards() {
     let keep = crate::database::Retention {
         segments_min: 1,
