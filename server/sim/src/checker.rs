@@ -181,7 +181,7 @@ fn check_order(name: &str, database: &Arc<Database>) -> Result<(), Failure> {
 }
 
 /// Returns an instance's elements of the ledger set of a life.
-fn elements(database: &Arc<Database>, life: Origin) -> Result<BTreeSet<u64>, Failure> {
+pub(crate) fn elements(database: &Arc<Database>, life: Origin) -> Result<BTreeSet<u64>, Failure> {
     let key = key_of(life);
     let locked = database.lock_one(&key, 0)?;
     let Some(object) = locked.object(&key) else {

@@ -11,6 +11,7 @@ use tandem_link::reservation_table::Membership;
 use tandem_link::{FullMode, Owner};
 use tandem_store::Database;
 use tandem_store::database::Retention;
+use tandem_store::hash::SHARDS;
 
 impl World {
     /// What may go wrong in this step.
@@ -234,6 +235,9 @@ impl World {
         let instance = &mut self.instances[at];
         instance.is_damaged = true;
         instance.has_hidden_damage = instance.store.is_some();
+        if instance.has_hidden_damage {
+            self.ledger.expose((at, number as u32));
+        }
         self.report.damages += 1;
         self.say(|| format!("damage at {at}: {} byte {place}", path.display()));
     }
@@ -296,6 +300,9 @@ impl World {
                     .evict_slice(place / 64, place % 64, usize::MAX);
             }
         }
+        if self.settings.drops_dead && self.now_ms.is_multiple_of(8) {
+            self.drop_dead(at, database)?;
+        }
         if self.random.below(20) == 0 {
             let hard = self.settings.purges_hard && self.random.below(3) == 0;
             let keep = Retention {
@@ -309,6 +316,16 @@ impl World {
             let horizon = needed.unwrap_or_else(|| database.log.durable());
             let (removed, _) = database.purge(horizon, keep)?;
             self.report.purged += removed as u64;
+        }
+        Ok(())
+    }
+
+    /// Drops the contributions to counters that were removed and cannot grow any more (rule 9).
+    fn drop_dead(&self, at: usize, database: &Database) -> Result<(), Failure> {
+        let now = self.instances[at].now(self.now_ms);
+        database.recall();
+        for key in (0..SHARDS).flat_map(|shard| database.look(shard, now).dead) {
+            database.drop_dead(&key, &self.members)?;
         }
         Ok(())
     }

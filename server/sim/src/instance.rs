@@ -161,7 +161,12 @@ impl Instance {
             segment_bytes: self.layout.segment_bytes,
             large_bytes: self.layout.large_bytes,
             checkpoint_log_bytes: u64::MAX,
-            repair: Repair::Refuse,
+            // A volume is replaced only if all that it holds is safe elsewhere.
+            repair: if self.has_hidden_damage {
+                Repair::Fill
+            } else {
+                Repair::Refuse
+            },
             ..Options::default()
         };
         let (count, engine) = (self.layout.databases, self.engine.clone());

@@ -24,6 +24,10 @@ pub(crate) struct Ledger {
     due: BTreeMap<Origin, BTreeSet<u64>>,
     /// All that was ever tried.
     tried: BTreeMap<Origin, BTreeSet<u64>>,
+    /// By instance and database: written behind damage that the process has not noticed.
+    exposed: BTreeMap<(usize, u32), Vec<Write>>,
+    /// Elements whose only copy may have been destroyed by damage.
+    destroyed: BTreeSet<u64>,
     /// Group whose writes a person has given up.
     excused: Option<u32>,
     next: u64,
@@ -45,6 +49,24 @@ impl Ledger {
         self.tried.entry(life).or_default().insert(number);
         let write = Write { lsn, life, number };
         self.waiting.entry(at).or_default().push(write);
+        if let Some(exposed) = self.exposed.get_mut(&at) {
+            exposed.push(write);
+        }
+    }
+
+    /// The log of a database was damaged while its instance keeps writing to it.
+    pub(crate) fn expose(&mut self, at: (usize, u32)) {
+        self.exposed.entry(at).or_default();
+    }
+
+    /// Allows the writes to be missing that were made behind damage and did not survive the start
+    /// of their instance. One flipped bit can make the rest of a block or of a segment unreadable.
+    pub(crate) fn restarted(&mut self, at: usize, has: impl Fn(u32, Origin, u64) -> bool) {
+        for ((_, database), writes) in self.exposed.extract_if(.., |key, _| key.0 == at) {
+            let gone = |write: &&Write| !has(database, write.life, write.number);
+            let numbers = writes.iter().filter(gone).map(|write| write.number);
+            self.destroyed.extend(numbers);
+        }
     }
 
     /// The log of a database is whole up to `written` and durable up to `durable`, as it says.
@@ -94,7 +116,9 @@ impl Ledger {
             .filter(|_| self.excused != Some(life.server_id));
         let due = due.unwrap_or(&none);
         let tried = self.tried.get(&life).unwrap_or(&none);
-        let missing: Vec<_> = due.difference(found).take(5).collect();
+        let missing = due.difference(found);
+        let missing = missing.filter(|number| !self.destroyed.contains(number));
+        let missing: Vec<_> = missing.take(5).collect();
         let invented: Vec<_> = found.difference(tried).take(5).collect();
         let wrong = !missing.is_empty() || !invented.is_empty();
         wrong.then(|| {

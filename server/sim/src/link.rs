@@ -103,13 +103,11 @@ impl From<ReceiveError> for Over {
 #[derive(Debug, Default)]
 pub(crate) struct Brought {
     pub(crate) applied: u64,
-    pub(crate) switched: u64,
+    pub(crate) switched: Vec<Switched>,
     /// Records that were held already, though no state was switched to under them.
     pub(crate) duplicates: u64,
     /// Parts of chunks.
     pub(crate) parts: u64,
-    /// Whether the receiver has given up its own state.
-    pub(crate) has_overwritten: bool,
 }
 
 /// One link.
@@ -416,16 +414,14 @@ impl Link {
             self.says = text;
         }
         self.has_switched |= !progress.switched.is_empty();
-        let overwrites = |switched: &Switched| switched.mode == FullMode::Overwrite;
-        self.brought.has_overwritten |= progress.switched.iter().any(overwrites);
         self.brought.applied += progress.applied;
-        self.brought.switched += progress.switched.len() as u64;
         if !self.has_switched {
             self.brought.duplicates += progress.duplicates;
         }
         if !progress.switched.is_empty() && !session.is_resyncing() {
             receiver.requested_resync = None;
         }
+        self.brought.switched.extend(progress.switched);
         self.to_source.send(out, around.due());
         taken
     }

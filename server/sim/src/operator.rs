@@ -1,6 +1,7 @@
 //! The simulated operator: starts what is down, gives roles, repairs what is not whole, and says who pulls from
 //! whom.
 
+use crate::checker::elements;
 use crate::disk::Crash;
 use crate::failure::Failure;
 use crate::instance::{Held, Obstacle};
@@ -99,6 +100,10 @@ impl World {
                 return Err(Failure::new("corruption out of nothing", text));
             }
         }
+        self.ledger.restarted(at, |number, life, element| {
+            let mut databases = instance.databases().filter(|one| one.number == number);
+            databases.any(|one| elements(one, life).is_ok_and(|found| found.contains(&element)))
+        });
         let name = instance.name.clone();
         let torn: u64 = reports.iter().map(|report| report.torn_bytes).sum();
         let obstacle = instance.obstacle();
@@ -219,7 +224,7 @@ impl World {
         Ok(())
     }
 
-    fn name(&self, at: usize) -> String {
+    pub(crate) fn name(&self, at: usize) -> String {
         self.instances[at].name.clone()
     }
 }

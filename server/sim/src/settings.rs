@@ -53,6 +53,8 @@ pub(crate) struct Settings {
     pub(crate) flushes: bool,
     /// Whether logs are purged although a receiver needs them.
     pub(crate) purges_hard: bool,
+    /// Whether dead contributions to counters are collected.
+    pub(crate) drops_dead: bool,
     pub(crate) delay_ms_max: u64,
     pub(crate) crash: usize,
     /// Of those, crashes between two writes to the disk.
@@ -131,6 +133,7 @@ impl Settings {
             large_bytes: later.pick(&[300, 64 << 10]),
             // A damaged instance counts on records that an overwrite may discard.
             overwrite: if damage == 0 { later.pick(&[0, 10]) } else { 0 },
+            drops_dead: later.below(2) == 0,
         }
     }
 }

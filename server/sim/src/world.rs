@@ -12,6 +12,8 @@ use crate::settings::Settings;
 use crate::workload;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use tandem_link::FullMode;
+use tandem_link::receiver::Switched;
 
 /// Steps within which a healed world has to converge.
 const HEALING_STEPS_MAX: u32 = 20_000;
@@ -261,10 +263,14 @@ impl World {
             let stepped = link.step(instances, &mut around);
             let brought = std::mem::take(&mut link.brought);
             self.report.applied += brought.applied;
-            self.report.switched += brought.switched;
             self.report.parts += brought.parts;
-            if brought.has_overwritten {
-                overwritten.insert(link.receiver);
+            for Switched { database, mode, .. } in brought.switched {
+                self.report.switched += 1;
+                if mode == FullMode::Overwrite {
+                    overwritten.insert(link.receiver);
+                }
+                let (to, from) = (self.name(link.receiver), self.name(link.source));
+                self.say(|| format!("{to} <- {from} switches database {database}: {mode:?}"));
             }
             if pair && brought.duplicates > 0 {
                 let text = format!("{} records that were held", brought.duplicates);

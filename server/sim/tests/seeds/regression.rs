@@ -4,7 +4,7 @@ use super::attempt;
 use tandem_sim::Sabotage;
 
 /// Each with what it found.
-const FOUND: [(u64, &str); 13] = [
+const FOUND: [(u64, &str); 17] = [
     (
         18,
         "after a failed fsync a restart took for durable what was on no disk",
@@ -48,6 +48,22 @@ const FOUND: [(u64, &str); 13] = [
         "an empty replica of such a group was promoted, took a write and was refused",
     ),
     (107_524, "the same after the loss of a volume"),
+    (
+        10_681,
+        "a counter that was deleted during a full resync came back at the receiver",
+    ),
+    (
+        12_910,
+        "a source that discarded its data during a scan sent the old history with the new data",
+    ),
+    (
+        10_756,
+        "the simulator replaced a volume that held the only copy of a write",
+    ),
+    (
+        13_701,
+        "the checker expected a write whose only copy was destroyed by damage",
+    ),
 ];
 
 #[test]
