@@ -107,6 +107,8 @@ fn measure(settings: &Settings, kind: Kind, case: &Case) -> Result<Vec<f64>> {
     let stream = &mut TcpStream::connect(server.address())?;
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(Duration::from_mins(1)))?;
+    // The first write creates the files of the database, which takes several syncs.
+    time(stream, "SET first write", 1, 1)?;
     let mut figures = time(stream, case.fill, ELEMENTS / BATCH, BATCH)?.to_vec();
     for line in case.repeated {
         figures.extend(time(stream, line, REPEATS, 1)?);

@@ -2,6 +2,8 @@
 //!
 //! Reading never panics: every shortage or overlong number is [`DecodeError`].
 
+use std::cmp::Ordering;
+
 /// Bytes that do not decode: truncated, overlong or of an unknown tag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("failed to decode {what} at byte {offset} from the end")]
@@ -146,6 +148,22 @@ pub(crate) fn take_varint(bytes: &[u8], at: &mut usize) -> u64 {
     }
 }
 
+/// Compares the numbers at the start of two slices that this process has written, without decoding
+/// them: the last byte that differs decides, and a byte that is followed by another one is larger.
+#[inline]
+pub(crate) fn compare_varints(one: &[u8], other: &[u8]) -> Ordering {
+    let mut difference = 0;
+    for (one, other) in one.iter().zip(other) {
+        if one != other {
+            difference = i32::from(*one) - i32::from(*other);
+        }
+        if one & other < 0x80 {
+            break;
+        }
+    }
+    difference.cmp(&0)
+}
+
 /// Appends a length and the bytes.
 #[inline]
 pub fn put_prefixed(out: &mut Vec<u8>, bytes: &[u8]) {
@@ -163,4 +181,38 @@ pub fn zigzag(value: i64) -> u64 {
 #[inline]
 pub fn unzigzag(value: u64) -> i64 {
     ((value >> 1) as i64) ^ -((value & 1) as i64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn encoded_numbers_compare_as_the_numbers_do_whatever_follows() {
+        let numbers = [
+            0,
+            1,
+            127,
+            128,
+            129,
+            255,
+            256,
+            16_383,
+            16_384,
+            16_513,
+            u64::MAX,
+        ];
+        let encode = |number, next| {
+            let mut out = Vec::new();
+            put_varint(&mut out, number);
+            out.push(next);
+            out
+        };
+        for one in numbers {
+            for other in numbers {
+                let compared = compare_varints(&encode(one, 0xff), &encode(other, 0));
+                assert_eq!(compared, one.cmp(&other), "{one} and {other}");
+            }
+        }
+    }
 }

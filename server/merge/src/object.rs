@@ -163,6 +163,21 @@ impl Object {
         }
     }
 
+    /// Returns the leaf in which a large hash, set or sorted set would have an element, for the
+    /// processor to fetch ahead. Empty for other objects.
+    #[inline]
+    pub fn element_memory(&self, name: &[u8]) -> &[u8] {
+        let Repr::General(general) = &self.0 else {
+            return &[];
+        };
+        match general.tables.first() {
+            Some(table) if matches!(table.kind, Kind::Hash | Kind::Set | Kind::Zset) => {
+                table.shown().memory(&order::Target::named(name))
+            }
+            _ => &[],
+        }
+    }
+
     /// Eight bits of the store's own use.
     #[inline]
     pub fn flags(&self) -> u8 {

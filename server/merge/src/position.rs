@@ -12,7 +12,9 @@
 //! them have one step. In memory a step has the local number of its origin, in a record the origin in full, or
 //! nothing where it is the record's own.
 
-use crate::codec::{DecodeError, Reader, put_varint, take_varint, unzigzag, zigzag};
+use crate::codec::{
+    DecodeError, Reader, compare_varints, put_varint, take_varint, unzigzag, zigzag,
+};
 use crate::effect::{CellId, Effect, Kind};
 use crate::origin::{Dot, Origin, OriginIndex, Origins};
 use smallvec::SmallVec;
@@ -53,6 +55,7 @@ struct Step {
 type Path = SmallVec<[Step; 2]>;
 
 impl Step {
+    #[inline]
     fn write(&self, out: &mut Vec<u8>) {
         put_varint(out, zigzag(self.number));
         put_varint(out, u64::from(self.dot.origin.0));
@@ -138,19 +141,36 @@ pub(crate) fn key(position: &[u8]) -> u64 {
     number as u64 ^ 1 << 63
 }
 
+/// Returns the end of the list at which this element, or the one it was inserted beside, was pushed.
+#[inline]
+pub(crate) fn pushed_at(position: &[u8]) -> Side {
+    // The lowest bit of the first number is its sign.
+    if position[0] & 1 == 1 {
+        Side::Left
+    } else {
+        Side::Right
+    }
+}
+
 /// Compares two positions in memory.
+#[inline]
 pub(crate) fn compare(one: &[u8], other: &[u8], origins: &Origins) -> Ordering {
     // Mostly one origin has pushed both at the same end, and their sequences decide.
-    if one[..2] == other[..2] && (one[0] | one[1]) < 0x80 {
-        let later = take_varint(one, &mut 2).cmp(&take_varint(other, &mut 2));
+    if let (Some((begin, rest)), Some((other_begin, other_rest))) =
+        (one.split_first_chunk::<2>(), other.split_first_chunk::<2>())
+        && begin == other_begin
+        && (begin[0] | begin[1]) < 0x80
+    {
+        let later = compare_varints(rest, other_rest);
         if later.is_ne() || one == other {
-            let is_right = unzigzag(one[0].into()) > 0;
+            let is_right = unzigzag(begin[0].into()) > 0;
             return if is_right { later } else { later.reverse() };
         }
     }
     compare_steps(steps(one), steps(other), origins)
 }
 
+#[inline(never)]
 fn compare_steps(
     mut one: impl Iterator<Item = Step>,
     mut other: impl Iterator<Item = Step>,
@@ -221,6 +241,7 @@ impl Inserter<'_> {
     }
 
     /// Returns the position of a pushed element as a record has it.
+    #[inline]
     pub(crate) fn pushed(&self, end: Option<&[u8]>, side: Side) -> Vec<u8> {
         let mut out = Vec::with_capacity(16);
         self.beyond(end, side)
@@ -283,7 +304,6 @@ impl Inserter<'_> {
 
 /// Appends a position as a record has it.
 pub(crate) fn to_record(position: &[u8], origins: &Origins, out: &mut Vec<u8>) {
-    out.reserve(32);
     for step in steps(position) {
         step.write_to_record(origins, out);
     }
@@ -295,21 +315,18 @@ pub(crate) fn from_record(
     dot: Dot,
     origins: &Origins,
 ) -> Result<Vec<u8>, DecodeError> {
-    let mut reader = Reader::new(bytes);
-    let mut path = Path::new();
-    while !reader.is_empty() {
-        let (number, index) = (take_number(&mut reader)?, reader.varint("index")?);
+    translate(bytes, |reader| {
+        let (number, index) = (take_number(reader)?, reader.varint("index")?);
         let dot = match reader.varint("sequence")? {
             0 => dot,
             sequence => {
-                let origin = origins.get(&Origin::decode(&mut reader)?);
+                let origin = origins.get(&Origin::decode(reader)?);
                 let origin = origin.ok_or(reader.error("origin that is known"))?;
                 Dot { origin, sequence }
             }
         };
-        path.push(Step { number, dot, index });
-    }
-    checked(&path, &reader)
+        Ok(Step { number, dot, index })
+    })
 }
 
 /// Translates the origins' numbers of a position in memory or in a state.
@@ -317,22 +334,31 @@ pub(crate) fn mapped(
     position: &[u8],
     map: &dyn Fn(OriginIndex) -> Option<OriginIndex>,
 ) -> Result<Vec<u8>, DecodeError> {
-    let mut reader = Reader::new(position);
-    let mut path = Path::new();
-    while !reader.is_empty() {
-        let mut step = Step::read(&mut reader)?;
+    translate(position, |reader| {
+        let mut step = Step::read(reader)?;
         step.dot.origin = map(step.dot.origin).ok_or(reader.error("origin that is known"))?;
-        path.push(step);
-    }
-    checked(&path, &reader)
+        Ok(step)
+    })
 }
 
-fn checked(path: &Path, reader: &Reader<'_>) -> Result<Vec<u8>, DecodeError> {
-    let is_named = |step: &Step| !matches!(step.dot.sequence, 0 | DRAFTED);
-    if path.is_empty() || path.len() > STEPS_MAX || !path.iter().all(is_named) {
-        return Err(reader.error("steps of a position"));
+/// Reads and checks the steps of a position, and returns it in the form for memory.
+#[inline]
+fn translate(
+    bytes: &[u8],
+    read_step: impl Fn(&mut Reader<'_>) -> Result<Step, DecodeError>,
+) -> Result<Vec<u8>, DecodeError> {
+    let (mut reader, mut out) = (Reader::new(bytes), Vec::with_capacity(16));
+    for _ in 0..STEPS_MAX {
+        let step = read_step(&mut reader)?;
+        if matches!(step.dot.sequence, 0 | DRAFTED) {
+            break;
+        }
+        step.write(&mut out);
+        if reader.is_empty() {
+            return Ok(out);
+        }
     }
-    Ok(write(path))
+    Err(reader.error("steps of a position"))
 }
 
 /// An effect of a record with this dot, with the positions that it names as they are in memory. `names` keeps them.

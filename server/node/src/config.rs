@@ -207,6 +207,8 @@ pub struct Config {
     pub read_throttling: Throttling,
     /// Whether to continue without the contents of damaged files.
     pub accept_damaged_data: bool,
+    /// Whether the process does without transparent huge pages.
+    pub disable_thp: bool,
 
     /// Frequency of background maintenance, per second.
     pub hz: u32,
@@ -316,6 +318,7 @@ impl Default for Config {
             write_throttling_by_size: Throttling::default(),
             read_throttling: Throttling::default(),
             accept_damaged_data: false,
+            disable_thp: true,
             hz: 10,
             busy_reply_threshold: Duration::from_secs(5),
             slowlog_log_slower_than: 10_000,

@@ -198,7 +198,11 @@ fn admit(
         reject(spec, scripting::busy_reason(is_function), reply);
         return Admission::Refused;
     }
-    if let Some(long) = spec.keys_in(args).find(|key| key.len() > KEY_BYTES_MAX) {
+    let is_long = |word: &&[u8]| word.len() > KEY_BYTES_MAX;
+    // Finding the keys costs more than looking at all words.
+    if args.iter().any(is_long)
+        && let Some(long) = spec.keys_in(args).find(is_long)
+    {
         data::refuse_long(long, reply);
         return Admission::Refused;
     }

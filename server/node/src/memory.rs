@@ -81,15 +81,10 @@ pub(crate) fn total_bytes(maxmemory: u64) -> u64 {
     }
 }
 
-/// Budget from which transparent huge pages are useful.
-const HUGE_PAGES_MIN: u64 = 1 << 30;
-
-/// Disables transparent huge pages if the budget is small. They are faster with much data, but a page
-/// of 2 MiB is resident as soon as a part of it is used.
-pub(crate) fn choose_page_size(total: u64) {
-    if total < HUGE_PAGES_MIN
-        && let Err(error) = rustix::thread::disable_transparent_huge_pages(true)
-    {
+/// Disables transparent huge pages. The command that first touches one waits until the kernel has found and cleared 2 MiB,
+/// and all of it is resident as soon as a part is used.
+pub(crate) fn disable_huge_pages() {
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
         tracing::debug!(%error, "huge pages not disabled, which takes more memory");
     }
 }

@@ -74,7 +74,9 @@ impl Running {
     pub fn start_on(mut config: Config, machine: Machine) -> anyhow::Result<Self> {
         // New files, also those of the storage engine, are only readable for the own user.
         rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
-        memory::choose_page_size(memory::total_bytes(config.maxmemory));
+        if config.disable_thp {
+            memory::disable_huge_pages();
+        }
         let descriptors = Descriptors::raise();
         let possible = descriptors.clients_max(config.databases);
         if let Some(wanted) = config.fit_clients(possible) {

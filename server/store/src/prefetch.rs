@@ -5,6 +5,16 @@
 const LINE_BYTES: usize = 64;
 /// Lines of one object that are asked for; the processor goes on by itself in long runs.
 const LINES_MAX: usize = 4;
+/// Lines of one leaf that are asked for. An insertion moves most of a leaf.
+const LEAF_LINES_MAX: usize = 48;
+
+/// Asks for the cache lines of a leaf.
+#[inline]
+pub fn prefetch_leaf(leaf: &[u8]) {
+    for bytes in leaf.chunks(LINE_BYTES).take(LEAF_LINES_MAX) {
+        line(bytes.as_ptr());
+    }
+}
 
 /// Asks for the cache lines of `bytes` bytes at an address, the first few of them.
 #[inline]

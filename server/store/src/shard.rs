@@ -11,7 +11,7 @@ use crate::counts::Counts;
 use crate::flags;
 use crate::hash::{SLICES, hash_key, slice_of, table_hash};
 use crate::interests::Interests;
-use crate::prefetch::prefetch;
+use crate::prefetch::{prefetch, prefetch_leaf};
 use crate::unsaved::Unsaved;
 use hashbrown::HashTable;
 use smallvec::SmallVec;
@@ -229,15 +229,18 @@ impl Shard {
     }
 
     /// Asks for the memory of what may be the object of a key with this hash; its slot should have
-    /// been asked for before.
+    /// been asked for before. Of a large collection, it asks for the leaf of `element`.
     #[inline]
-    pub fn prefetch_object(&self, hash: u64) {
+    pub fn prefetch_object(&self, hash: u64, element: Option<&[u8]>) {
         if let Some(object) = self.slices[slice_of(hash)]
             .iter_hash(table_hash(hash))
             .next()
         {
             let (at, bytes) = object.memory();
             prefetch(at, bytes);
+            if let Some(name) = element {
+                prefetch_leaf(object.element_memory(name));
+            }
         }
     }
 

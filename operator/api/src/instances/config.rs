@@ -52,7 +52,7 @@ pub const OPERATOR_KEYS: [&str; 45] = [
 ];
 
 /// Keys that users may set and that take effect when a server starts.
-pub const START_KEYS: [&str; 10] = [
+pub const START_KEYS: [&str; 11] = [
     "tcp-backlog",
     "tcp-keepalive",
     "io-threads",
@@ -62,6 +62,7 @@ pub const START_KEYS: [&str; 10] = [
     "binlog-file-size",
     "max-rsync-parallel-num",
     "member-absence-bound",
+    "disable-thp",
     "loglevel",
 ];
 

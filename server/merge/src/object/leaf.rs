@@ -5,8 +5,8 @@
 //! element = form and length of the name u8 | [rest of that length] | length of the value
 //!           | [dot and stamp, as differences from the base] | name | value | [cell]
 //! ```
-//! An element that was written by the same record as the base needs no dot. A leaf that is a whole collection has
-//! no keys: they are computed when needed. A small collection may use the denser form of [`slots`].
+//! An element that was written by the same record as the base needs no dot. A leaf that is a whole collection or
+//! part of a list has no keys: they are computed when needed. A small collection may use the denser form of [`slots`].
 
 mod convert;
 mod slots;
@@ -33,6 +33,9 @@ pub(crate) const BYTES_MAX: usize = 4096;
 pub(crate) const SHARED_BYTES: usize = 16;
 
 const HEAD: usize = 2 + WRITTEN_BYTES;
+/// Most bytes of an element's key and end, and of its form, lengths, dot and stamp.
+const LISTED_BYTES_MAX: usize = 12;
+const ROW_HEAD_MAX: usize = 48;
 /// Cache lines that hold the keys and ends of a full leaf.
 const FETCHED_LINES: usize = 12;
 const KEYED: u8 = 1;
@@ -157,7 +160,7 @@ impl<'a> Row<'a> {
 /// An element that is ready to be copied into a leaf.
 struct Encoded<'a> {
     /// Form, lengths, dot and stamp.
-    head: [u8; 48],
+    head: [u8; ROW_HEAD_MAX],
     head_len: usize,
     /// Name, value and cell.
     rest: [&'a [u8]; 3],
@@ -259,8 +262,16 @@ impl<'a> Leaf<'a> {
         written_at(self.bytes, 2)
     }
 
+    #[inline]
     pub(crate) fn is_full(self) -> bool {
         self.len >= ROWS_MAX || self.used().len() >= BYTES_MAX
+    }
+
+    /// Whether it can surely take one more element without being split.
+    #[inline]
+    pub(crate) fn has_room_for(self, row: &Row<'_>) -> bool {
+        let most = LISTED_BYTES_MAX + ROW_HEAD_MAX + row.name.len() + row.bytes();
+        self.len < ROWS_MAX && self.slots().is_none() && self.used().len() + most <= BYTES_MAX
     }
 
     #[inline]
@@ -280,7 +291,11 @@ impl<'a> Leaf<'a> {
     }
 
     /// The place of these elements in the bytes.
-    #[inline]
+    #[expect(
+        clippy::inline_always,
+        reason = "several calls share most of their work"
+    )]
+    #[inline(always)]
     fn place(self, rows: Range<usize>) -> Range<usize> {
         if let Some(slots) = self.slots() {
             return slots.place(rows);
@@ -333,6 +348,16 @@ impl<'a> Leaf<'a> {
         order.key(row.name, row.value)
     }
 
+    /// Compares an element with a position.
+    #[inline]
+    pub(crate) fn compare(self, index: usize, target: &Target<'_>) -> Ordering {
+        if target.order.is_queue() && !self.is_keyed() {
+            let name = self.name(index);
+            return target.compare(target.order.key(name, &[]), || name);
+        }
+        target.compare(self.key(index, target.order), || self.name(index))
+    }
+
     /// The index of the element at a position, or of the first one behind it.
     pub(crate) fn search(self, target: &Target<'_>) -> Result<usize, usize> {
         let (mut low, mut high) = (0, self.len);
@@ -355,8 +380,7 @@ impl<'a> Leaf<'a> {
         while low < high {
             let end = if is_queue { ends.next() } else { None };
             let middle = end.unwrap_or(usize::midpoint(low, high));
-            let key = self.key(middle, target.order);
-            match target.compare(key, || self.name(middle)) {
+            match self.compare(middle, target) {
                 Ordering::Less => low = middle + 1,
                 Ordering::Equal => return Ok(middle),
                 Ordering::Greater => high = middle,
@@ -401,9 +425,9 @@ impl<'a> Leaf<'a> {
                 .collect(),
             elements: self.bytes[self.place(0..at)].to_vec(),
         };
-        let first = builder.finish(true);
+        let first = builder.finish(order.stores_keys());
         builder.extend(self, at..self.len, order);
-        (first, builder.finish(true))
+        (first, builder.finish(order.stores_keys()))
     }
 }
 
@@ -440,6 +464,11 @@ impl Builder {
 
     pub(crate) fn is_full(&self) -> bool {
         self.rows.len() >= ROWS_MAX || self.elements.len() >= BYTES_MAX - 8 * ROWS_MAX
+    }
+
+    /// Whether it has several elements, all with the same key.
+    pub(crate) fn has_one_key(&self) -> bool {
+        matches!(&self.rows[..], [(first, _), .., (last, _)] if first == last)
     }
 
     pub(crate) fn push(&mut self, key: u64, row: &Row<'_>) {

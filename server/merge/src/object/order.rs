@@ -50,6 +50,11 @@ impl<'o> Order<'o> {
         matches!(self, Self::Position(_) | Self::Name)
     }
 
+    /// Whether the leaves of a tree store the keys. Those of a list are mostly equal and quick to compute.
+    pub(crate) fn stores_keys(self) -> bool {
+        !matches!(self, Self::Position(_))
+    }
+
     #[inline]
     pub(crate) fn key(self, name: &[u8], value: &[u8]) -> u64 {
         match self {

@@ -102,6 +102,12 @@ impl Page {
         Self { id, held }
     }
 
+    /// Returns its bytes if they are in memory, else none.
+    #[inline]
+    pub(crate) fn held(&self) -> &[u8] {
+        self.held.get().map_or(&[], |held| &held.leaf)
+    }
+
     /// A leaf that has been written.
     pub(crate) fn written(id: PageId, leaf: &Arc<[u8]>, pages: &Arc<Pages>) -> Self {
         let held = Held::new(Arc::clone(leaf), false, pages);

@@ -10,6 +10,7 @@
 mod builder;
 mod change;
 mod disk;
+mod ends;
 mod iter;
 mod redot;
 
@@ -145,14 +146,28 @@ impl Rows {
     /// The element at a position.
     #[inline]
     pub(crate) fn find(&self, target: &Target<'_>) -> Option<Row<'_>> {
+        let leaf = self.leaf(self.leaf_node(target));
+        leaf.search(target)
+            .ok()
+            .map(|index| self.dotted(leaf.row(index)))
+    }
+
+    /// Returns the bytes of the leaf for a position without touching them; none if they are on disk.
+    #[inline]
+    pub(crate) fn memory(&self, target: &Target<'_>) -> &[u8] {
+        match self.leaf_node(target) {
+            Node::Page(page) => page.held(),
+            node => node.bytes(None),
+        }
+    }
+
+    #[inline]
+    fn leaf_node(&self, target: &Target<'_>) -> &Node {
         let mut node = &self.root;
         while let Node::Inner(children) = node {
             node = &children[pick(children, target)].node;
         }
-        let leaf = self.leaf(node);
-        leaf.search(target)
-            .ok()
-            .map(|index| self.dotted(leaf.row(index)))
+        node
     }
 
     /// The index of the element at a position, or of the first one behind it.

@@ -327,12 +327,11 @@ impl Object {
 
     /// The element at an end of a list when expiry is left aside.
     pub(crate) fn list_end(&self, side: Side) -> Option<Row<'_>> {
-        let last = self.count_after(Kind::List, 0).checked_sub(1)?;
-        let index = if side == Side::Left { 0 } else { last };
-        match self.small(Kind::List) {
-            Some(small) => Some(small.leaf().row(index)),
-            None => self.table(Kind::List)?.shown().at(index),
-        }
+        let Some(leaf) = self.small(Kind::List).map(Small::leaf) else {
+            return self.table(Kind::List)?.shown().end(side);
+        };
+        let last = leaf.len().checked_sub(1)?;
+        Some(leaf.row(if side == Side::Left { 0 } else { last }))
     }
 
     /// The elements of a type, if they are a small collection.

@@ -121,7 +121,7 @@ static GROUPS: &[Group] = &[
         &[("daemonize", "no"), ("supervised", "no"), ("pidfile", "")],
         "set-proc-title proc-title-template always-show-logo shutdown-timeout \
          shutdown-on-sigint shutdown-on-sigterm crash-log-enabled \
-         crash-memcheck-enabled disable-thp",
+         crash-memcheck-enabled",
     ),
     ignored(
         "clients connect over TCP; use `port` and `bind`",

@@ -23,6 +23,24 @@ pub(super) struct Key {
     pub(super) show: fn(&Config) -> String,
 }
 
+/// A row of the table: name and aliases, when it can change, one value or words, parser, formatter.
+macro_rules! key {
+    ($name:literal $(| $alias:literal)*, $change:expr, $kind:ident,
+        |$config:ident, $value:ident| $read:expr, $show:expr) => {
+        Key {
+            name: $name,
+            aliases: &[$($alias),*],
+            change: $change,
+            read: Read::$kind(|$config, $value| {
+                $read;
+                Ok(())
+            }),
+            show: $show,
+        }
+    };
+}
+use key;
+
 /// When a key can change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Change {

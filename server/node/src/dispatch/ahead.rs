@@ -1,7 +1,7 @@
 //! Lookup of commands before they run: the row in the command table and the hash of the key. The
 //! memory of several keys can then be prefetched together.
 
-use tandem_proto::command::{CommandSpec, Group, lookup};
+use tandem_proto::command::{CommandId, CommandSpec, Group, lookup};
 use tandem_proto::resp::ArgsView;
 use tandem_store::hash::hash_key;
 
@@ -25,5 +25,19 @@ impl Ahead {
         });
         let hash = only.map(|at| hash_key(args.get(at)));
         Self { spec, hash }
+    }
+
+    /// Returns the name of the element that a command on one element of a collection looks up.
+    #[inline]
+    pub fn element<'a>(&self, args: ArgsView<'a>) -> Option<&'a [u8]> {
+        use CommandId::{
+            HDel, HExists, HGet, HIncrBy, HSet, SAdd, SIsMember, SRem, ZAdd, ZIncrBy, ZRem, ZScore,
+        };
+        let at = match self.spec?.id {
+            HDel | HExists | HGet | HIncrBy | HSet | SAdd | SIsMember | SRem | ZRem | ZScore => 2,
+            ZAdd | ZIncrBy => 3,
+            _ => return None,
+        };
+        (at < args.len()).then(|| args.get(at))
     }
 }

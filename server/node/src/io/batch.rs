@@ -50,7 +50,7 @@ impl Batch {
         if self.count > 1 {
             let number = connection.session.database;
             if let Some(database) = server.instance.store.get(number) {
-                self.fetch(database);
+                self.fetch(database, connection.parts().0);
             }
         }
         turn.clock = Instant::now();
@@ -182,13 +182,18 @@ impl Batch {
     }
 
     /// Prefetches the memory of all keys: first the slots of the hash tables, then the objects.
-    fn fetch(&self, database: &Database) {
-        let hashes = || {
-            let commands = self.commands[..self.count].iter();
-            commands.filter_map(|command| command.ahead.hash)
-        };
-        hashes().for_each(|hash| database.cells.prefetch_slot(hash));
-        hashes().for_each(|hash| database.cells.prefetch_object(hash));
+    fn fetch(&self, database: &Database, mut input: &[u8]) {
+        let commands = &self.commands[..self.count];
+        for hash in commands.iter().filter_map(|command| command.ahead.hash) {
+            database.cells.prefetch_slot(hash);
+        }
+        for command in commands {
+            if let Some(hash) = command.ahead.hash {
+                let element = command.ahead.element(command.args.view(input));
+                database.cells.prefetch_object(hash, element);
+            }
+            input = &input[command.length..];
+        }
     }
 }
 

@@ -38,9 +38,9 @@ impl Cells {
 
     /// Asks for the object of a key that is needed soon, unless its shard is busy.
     #[inline]
-    pub fn prefetch_object(&self, hash: u64) {
+    pub fn prefetch_object(&self, hash: u64, element: Option<&[u8]>) {
         if let Some(shard) = self.shards[shard_of(hash)].try_lock() {
-            shard.prefetch_object(hash);
+            shard.prefetch_object(hash, element);
         }
     }
 

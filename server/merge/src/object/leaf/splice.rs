@@ -1,7 +1,9 @@
 //! Inserts, replaces or removes one element of a leaf in place.
 
-use super::{BYTES_MAX, Builder, Encoded, HEAD, KEYED, Leaf, Row, SHARED_BYTES, allocate, set_end};
-use crate::object::order::Target;
+use super::{
+    BYTES_MAX, Builder, Encoded, HEAD, KEYED, Leaf, ROWS_MAX, Row, SHARED_BYTES, allocate, set_end,
+};
+use crate::object::order::{Order, Target};
 use crate::object::written::u32_at;
 use std::ops::Range;
 use std::sync::Arc;
@@ -44,6 +46,12 @@ impl<'r> Splice<'r> {
             len,
             size,
         })
+    }
+
+    /// Returns the bytes for as many elements again, or for those that still fit into the leaf.
+    fn room_ahead(&self) -> usize {
+        let more = self.len.min(ROWS_MAX.saturating_sub(self.len));
+        (more * (self.added + 2)).min(BYTES_MAX.saturating_sub(self.size))
     }
 
     /// Changes the leaf, which must have room for [`size`](Self::size) bytes.
@@ -136,12 +144,13 @@ fn capacity(size: usize) -> usize {
 
 impl Leaf<'_> {
     /// Puts an element, or nothing, in place of at most one other. A leaf that is shared is copied.
+    /// Returns the bytes in use afterwards.
     pub(crate) fn splice(
         leaf: &mut Arc<[u8]>,
         range: Range<usize>,
         target: &Target<'_>,
         new: Option<&Row<'_>>,
-    ) {
+    ) -> usize {
         let old = Leaf::new(leaf);
         let Some(splice) = Splice::new(old, range.clone(), new.map(|row| (target.key, row))) else {
             *leaf = old.without_slots().expect("only slots reject an element");
@@ -157,20 +166,28 @@ impl Leaf<'_> {
             builder.push(target.key, row);
             builder.extend(old, range.end..old.len, target.order);
             *leaf = builder.finish(old.is_keyed());
-            return;
+            return leaf.len();
         }
+        // A list grows at its ends until the leaf is full, so that leaf is allocated ahead.
+        let is_list = matches!(target.order, Order::Position(_));
+        let is_push = is_list && range.is_empty() && (range.start == 0 || range.start == old.len);
         match Arc::get_mut(leaf) {
             Some(bytes) if bytes.len() >= splice.size => splice.apply(bytes),
             _ => {
                 let used = Leaf::new(leaf).used();
-                *leaf = allocate(capacity(splice.size.max(used.len())), |bytes| {
+                let ahead = if is_push { splice.room_ahead() } else { 0 };
+                let size = splice.size.max(used.len()) + ahead;
+                *leaf = allocate(capacity(size), |bytes| {
                     bytes[..used.len()].copy_from_slice(used);
                     splice.apply(bytes);
                 });
             }
         }
-        if leaf.len() > splice.size + splice.size / 2 + 64 {
+        // A pop after a push must not give back what was allocated ahead.
+        let unused_max = splice.size / 2 + if is_list { splice.size } else { 0 };
+        if !is_push && leaf.len() > splice.size + unused_max + 64 {
             *leaf = leaf[..capacity(splice.size)].into();
         }
+        splice.size
     }
 }

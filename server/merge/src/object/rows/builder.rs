@@ -28,10 +28,12 @@ impl Builder {
     }
 
     fn close(&mut self) {
+        // Equal keys, as in a list, do not help a search.
+        let is_keyed = !self.leaf.has_one_key();
         self.leaves.push(Child {
             low: self.low,
             low_name: self.low_name.take(),
-            ..Child::leaf(self.leaf.finish(true))
+            ..Child::leaf(self.leaf.finish(is_keyed))
         });
     }
 

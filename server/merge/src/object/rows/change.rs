@@ -14,6 +14,9 @@ type Source<'a> = Option<&'a Arc<Pages>>;
 impl Rows {
     /// Puts in an element at its position, in place of the one that is there; `None` removes that one.
     pub(crate) fn change(&mut self, target: &Target<'_>, new: Option<&Row<'_>>) {
+        if matches!(target.order, Order::Position(_)) && self.push_or_pop(target, new) {
+            return;
+        }
         let mut root = self.take_root();
         if let Some(right) = root.change(target, new, self.pages.as_ref()) {
             root = Child::inner(vec![root, right]);
@@ -251,7 +254,7 @@ impl Child {
                 for leaf in [&one, &other].map(|node| Leaf::new(node.bytes(pages))) {
                     builder.extend(leaf, 0..leaf.len(), order);
                 }
-                Self::leaf(builder.finish(true))
+                Self::leaf(builder.finish(order.stores_keys()))
             }
         };
         joined.begin_at(low, low_name);
@@ -288,21 +291,22 @@ fn change_leaf(leaf: &mut Arc<[u8]>, target: &Target<'_>, new: Option<&Row<'_>>)
         }
         return None;
     };
+    let is_keyed = target.order.stores_keys();
     let range = match found {
         Ok(at) => at..at + 1,
         // A full leaf stays whole when something comes at one of its ends: so it does in a list that grows.
         Err(0) if old.is_full() => {
-            let right = std::mem::replace(leaf, alone(target, row, true));
+            let right = std::mem::replace(leaf, alone(target, row, is_keyed));
             return Some(behind(leaf, right, target.order));
         }
         Err(at) if old.is_full() && at == old.len() => {
-            return Some(behind(leaf, alone(target, row, true), target.order));
+            return Some(behind(leaf, alone(target, row, is_keyed), target.order));
         }
         Err(at) => at..at,
     };
-    Leaf::splice(leaf, range.clone(), target, new);
+    let size = Leaf::splice(leaf, range.clone(), target, new);
     let changed = Leaf::new(leaf);
-    if changed.len() <= ROWS_MAX && (changed.used().len() <= BYTES_MAX || changed.len() == 1) {
+    if changed.len() <= ROWS_MAX && (size <= BYTES_MAX || changed.len() == 1) {
         return None;
     }
     let (left, right) = changed.split(range.start, target.order);

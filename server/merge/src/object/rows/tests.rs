@@ -1,10 +1,12 @@
 //! The tree beside a `BTreeMap` that holds the same, through random changes.
 
 use super::{Builder, Node, Rows};
+use crate::codec::{put_varint, zigzag};
 use crate::object::leaf::{Content, Row};
 use crate::object::order::{Order, Target};
-use crate::origin::{Dot, OriginIndex};
-use std::collections::BTreeMap;
+use crate::origin::{Dot, OriginIndex, Origins};
+use crate::position::Side;
+use std::collections::{BTreeMap, VecDeque};
 
 type Model = BTreeMap<(u64, Vec<u8>), (Vec<u8>, u64)>;
 
@@ -213,5 +215,60 @@ fn removals_of_long_ranges_leave_a_tree_that_finds_what_is_inserted_later() {
             .iter()
             .map(|n| ((*n as u64, name(*n).to_vec()), (Vec::new(), 1)));
         check(&rows, &model.collect(), order);
+    }
+}
+
+#[test]
+fn a_list_that_changes_at_its_ends_holds_what_a_deque_holds() {
+    let origins = Origins::default();
+    let order = Order::Position(&origins);
+    let check = |rows: &Rows, model: &VecDeque<(Vec<u8>, Vec<u8>)>| {
+        let listed = rows.iter().map(|row| (row.name, row.value));
+        assert!(listed.eq(model.iter().map(|(name, value)| (&name[..], &value[..]))));
+        for (index, (name, _)) in model.iter().enumerate() {
+            assert_eq!(rows.rank(&Target::new(order, name, &[])), Ok(index));
+        }
+        assert_eq!(rows.heap_bytes(), measured(&rows.root));
+    };
+    for longest in [20, 300, 6_000] {
+        let mut random = fastrand::Rng::with_seed(longest as u64);
+        let (mut rows, mut model, mut copies) = (Rows::default(), VecDeque::new(), Vec::new());
+        for step in 1..40_000_u64 {
+            let side = [Side::Left, Side::Right][random.usize(..2)];
+            let pops_in_ten = if step / 12_000 % 2 == 0 { 2 } else { 9 };
+            if random.usize(..10) < pops_in_ten {
+                let popped = match side {
+                    Side::Left => model.pop_front(),
+                    Side::Right => model.pop_back(),
+                };
+                let (name, _): (Vec<u8>, _) = popped.unwrap_or_default();
+                assert_eq!(rows.end(side).map_or(&[][..], |row| row.name), name);
+                if !name.is_empty() {
+                    rows.change(&Target::new(order, &name, &[]), None);
+                }
+            } else {
+                let mut name = Vec::new();
+                let number = if side == Side::Left { -1 } else { 1 };
+                for part in [zigzag(number), 0, step, 0] {
+                    put_varint(&mut name, part);
+                }
+                let value = vec![b'v'; random.usize(..longest)];
+                let target = Target::new(order, &name, &[]);
+                // The second time it replaces the element at the end, as a replay does.
+                for _ in 0..random.usize(1..=2) {
+                    rows.change(&target, Some(&row(&name, &value, step)));
+                }
+                match side {
+                    Side::Left => model.push_front((name, value)),
+                    Side::Right => model.push_back((name, value)),
+                }
+            }
+            if step % 5_000 == 0 {
+                copies.push((rows.clone(), model.clone()));
+            }
+        }
+        for (rows, model) in copies.iter().chain([&(rows, model)]) {
+            check(rows, model);
+        }
     }
 }

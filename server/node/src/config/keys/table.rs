@@ -7,25 +7,8 @@ use super::words::{
     AUTH_CLIENTS_WORDS, BOOT_ROLE_WORDS, CHANNEL_WORDS, FSYNC_WORDS, LOG_LEVEL_WORDS,
     LOST_PLACE_WORDS,
 };
-use super::{Key, Read, read, show};
+use super::{Key, Read, key, read, show};
 use std::time::Duration;
-
-/// A row of the table: name and aliases, when it can change, one value or words, parser, formatter.
-macro_rules! key {
-    ($name:literal $(| $alias:literal)*, $change:expr, $kind:ident,
-        |$config:ident, $value:ident| $read:expr, $show:expr) => {
-        Key {
-            name: $name,
-            aliases: &[$($alias),*],
-            change: $change,
-            read: Read::$kind(|$config, $value| {
-                $read;
-                Ok(())
-            }),
-            show: $show,
-        }
-    };
-}
 
 /// All keys, in the order of a new configuration file.
 pub(in super::super) static KEYS: &[Key] = &[
@@ -537,6 +520,13 @@ pub(in super::super) static KEYS: &[Key] = &[
         One,
         |c, v| c.accept_damaged_data = value::flag(v)?,
         |c| show::yes_no(c.accept_damaged_data)
+    ),
+    key!(
+        "disable-thp",
+        AtStart,
+        One,
+        |c, v| c.disable_thp = value::flag(v)?,
+        |c| show::yes_no(c.disable_thp)
     ),
     key!(
         "hz",

@@ -1,0 +1,90 @@
+//! Pushes and pops of a list: a shortcut along the edge of the tree, with one comparison. Whatever changes the shape of
+//! the tree is left to [`Rows::change`].
+
+use super::{Node, Rows};
+use crate::object::leaf::{Leaf, Row};
+use crate::object::order::Target;
+use crate::position::{self, Side};
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+impl Rows {
+    /// Returns the first or the last element.
+    #[inline]
+    pub(crate) fn end(&self, side: Side) -> Option<Row<'_>> {
+        let outermost = |len: usize| match side {
+            Side::Left => 0,
+            Side::Right => len - 1,
+        };
+        let mut node = &self.root;
+        while let Node::Inner(children) = node {
+            node = &children[outermost(children.len())].node;
+        }
+        let leaf = self.leaf(node);
+        (leaf.len() > 0).then(|| self.dotted(leaf.row(outermost(leaf.len()))))
+    }
+
+    /// Adds an element beyond an end, or removes the one at an end. False if nothing was changed.
+    #[inline]
+    pub(super) fn push_or_pop(&mut self, target: &Target<'_>, new: Option<&Row<'_>>) -> bool {
+        let sides = match position::pushed_at(target.name) {
+            Side::Left => [Side::Left, Side::Right],
+            Side::Right => [Side::Right, Side::Left],
+        };
+        sides.into_iter().any(|side| {
+            let sizes = (&mut self.len, &mut self.bytes);
+            change_end(&mut self.root, sizes, side, target, new).is_some()
+        })
+    }
+}
+
+/// Changes the outermost leaf below a node, and the node's numbers of elements and bytes. Returns by how many bytes it
+/// has grown.
+fn change_end(
+    node: &mut Node,
+    (len, bytes): (&mut usize, &mut usize),
+    side: Side,
+    target: &Target<'_>,
+    new: Option<&Row<'_>>,
+) -> Option<isize> {
+    let growth = match node {
+        Node::Inner(children) => {
+            let children = Arc::get_mut(children)?;
+            let child = match side {
+                Side::Left => children.first_mut()?,
+                Side::Right => children.last_mut()?,
+            };
+            let sizes = (&mut child.len, &mut child.bytes);
+            change_end(&mut child.node, sizes, side, target, new)?
+        }
+        Node::Leaf(leaf) => change_leaf(leaf, side, target, new)?,
+        Node::Empty | Node::Page(_) => return None,
+    };
+    *len = if new.is_some() { *len + 1 } else { *len - 1 };
+    *bytes = bytes.wrapping_add_signed(growth);
+    Some(growth)
+}
+
+#[inline]
+fn change_leaf(
+    bytes: &mut Arc<[u8]>,
+    side: Side,
+    target: &Target<'_>,
+    new: Option<&Row<'_>>,
+) -> Option<isize> {
+    let (leaf, before) = (Leaf::new(bytes), bytes.len());
+    let last = leaf.len().checked_sub(1)?;
+    let (end, beyond, inward) = match side {
+        Side::Left => (0, 0, Ordering::Greater),
+        Side::Right => (last, last + 1, Ordering::Less),
+    };
+    let range = match new {
+        Some(row) if leaf.has_room_for(row) && leaf.compare(end, target) == inward => {
+            beyond..beyond
+        }
+        None if last > 0 && leaf.name(end) == target.name => end..end + 1,
+        _ => return None,
+    };
+    Leaf::splice(bytes, range, target, new);
+    Some(bytes.len().cast_signed() - before.cast_signed())
+}
