@@ -28,8 +28,8 @@ pub(crate) struct Ledger {
     exposed: BTreeMap<(usize, u32), Vec<Write>>,
     /// Elements whose only copy may have been destroyed by damage.
     destroyed: BTreeSet<u64>,
-    /// Group whose writes a person has given up.
-    excused: Option<u32>,
+    /// Groups whose writes a person has given up.
+    excused: BTreeSet<u32>,
     next: u64,
 }
 
@@ -92,7 +92,7 @@ impl Ledger {
 
     /// Allows the writes of a group to be missing.
     pub(crate) fn excuse(&mut self, server_id: u32) {
-        self.excused = Some(server_id);
+        self.excused.insert(server_id);
     }
 
     /// Nothing more is lost: what was answered in any way has to be there.
@@ -113,7 +113,7 @@ impl Ledger {
         let due = self
             .due
             .get(&life)
-            .filter(|_| self.excused != Some(life.server_id));
+            .filter(|_| !self.excused.contains(&life.server_id));
         let due = due.unwrap_or(&none);
         let tried = self.tried.get(&life).unwrap_or(&none);
         let missing = due.difference(found);

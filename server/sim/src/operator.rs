@@ -4,7 +4,7 @@
 use crate::checker::elements;
 use crate::disk::Crash;
 use crate::failure::Failure;
-use crate::instance::{Held, Obstacle};
+use crate::instance::{Held, Instance, Obstacle};
 use crate::link::{Link, Over};
 use crate::sabotage::Sabotage;
 use crate::world::World;
@@ -29,6 +29,9 @@ impl World {
                 self.start(at)?;
             }
             self.give_role(at);
+            if self.is_healing && self.has_lost_only_copy(at) {
+                self.rebuild(at);
+            }
         }
         self.tend_leaver();
         let wanted = self.wanted();
@@ -121,6 +124,30 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// Whether damage has destroyed a record of an instance's own group that no other instance holds.
+    fn has_lost_only_copy(&self, at: usize) -> bool {
+        let instance = &self.instances[at];
+        let are_up = self.instances.iter().all(|one| one.store.is_some());
+        if !instance.is_damaged || !are_up || instance.obstacle() != Some(Obstacle::Holes) {
+            return false;
+        }
+        let all: Vec<Held> = self.instances.iter().map(Instance::held).collect();
+        all[at].iter().any(|(place, row)| {
+            let rows = || all.iter().filter_map(|held| held.get(place));
+            let is_nowhere = |&(_, last): &(u64, u64)| !rows().any(|row| row.covers(last));
+            place.1.server_id == instance.identity.server_id && row.holes.iter().any(is_nowhere)
+        })
+    }
+
+    /// Does what the runbook tells a person to do then: the instance gives up its data.
+    fn rebuild(&mut self, at: usize) {
+        self.stop(at, Crash::Process);
+        self.ledger.excuse(self.instances[at].identity.server_id);
+        self.instances[at].replace_volume();
+        let name = self.name(at);
+        self.say(|| format!("{name} is rebuilt, because nobody can fill its hole"));
     }
 
     fn give_role(&mut self, at: usize) {

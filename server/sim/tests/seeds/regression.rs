@@ -4,7 +4,7 @@ use super::attempt;
 use tandem_sim::Sabotage;
 
 /// Each with what it found.
-const FOUND: [(u64, &str); 17] = [
+const FOUND: [(u64, &str); 18] = [
     (
         18,
         "after a failed fsync a restart took for durable what was on no disk",
@@ -63,6 +63,10 @@ const FOUND: [(u64, &str); 17] = [
     (
         13_701,
         "the checker expected a write whose only copy was destroyed by damage",
+    ),
+    (
+        9_020,
+        "such a write left a hole, and nobody rebuilt the instance",
     ),
 ];
 
