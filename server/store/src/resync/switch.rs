@@ -91,10 +91,9 @@ impl FullResync {
         exchange(&database, side, guards, commit, &mut upkeep);
         database.renew_unsent();
         database.manifest_in_force(&mut upkeep, manifest.replay_from);
-        // A flush behind P has replaced the tree that the manifest names; the next checkpoint knows.
-        for tree in flushed_after {
-            database.retire(tree);
-        }
+        // A flush behind P has replaced the tree that the manifest names; the next checkpoint names the new one.
+        upkeep.tree_changed = !flushed_after.is_empty();
+        upkeep.retired.extend(flushed_after);
         Ok(())
     }
 

@@ -7,8 +7,8 @@ use super::{Mode, Source};
 use crate::error::StoreError;
 use crate::log::LogReader;
 use fastrand::Rng;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Barrier};
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Kind, NEVER, Number};
 use world::{LATE_MS, Link, Resync, Site, open, vector};
@@ -341,6 +341,30 @@ fn a_scan_fails_when_its_source_discards_records_meanwhile() {
     // The scan's history has the record, and none of its chunks would have the key.
     let chunk = scan.next_chunk(1 << 16, &mut Vec::new());
     assert!(matches!(chunk, Err(StoreError::Resync(_))), "{chunk:?}");
+}
+
+#[test]
+fn keys_that_are_written_after_a_flush_during_the_switch_are_counted_after_a_restart() {
+    let a = Site::new(1, 1);
+    let mut b = Site::new(2, 1).write_as_master();
+    b.command(|draft| draft.set(b"old", b"v", NEVER));
+    let mut resync = Resync::begin(&a, &b, Mode::Merge);
+    while resync.scan(&b, 1 << 16) {}
+    let barrier = Arc::new(Barrier::new(2));
+    *b.images.pause.lock() = Some(Arc::clone(&barrier));
+    let receiver = resync.receiver;
+    let switching = std::thread::spawn(move || receiver.switch());
+    barrier.wait();
+    b.flush();
+    // So many that the new state writes some of them to its tree before the switch.
+    for number in 0..100 {
+        b.command(|draft| draft.set(format!("new-{number}").as_bytes(), &[0; 1_000], NEVER));
+    }
+    barrier.wait();
+    switching.join().expect("ends").expect("switches");
+    while !b.database.checkpoint().expect("checkpoints") {}
+    drop((resync.source, resync.link, b.database));
+    assert_eq!(open(b.directory.path()).cells.keys(), 100);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use fastrand::Rng;
 use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Barrier};
 use tandem_merge::patch::LONG_BYTES;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{
@@ -22,6 +22,8 @@ pub(crate) struct Images {
     real: RealDisk,
     pub(crate) taken: Mutex<Option<(tempfile::TempDir, tempfile::TempDir)>>,
     pub(crate) armed: std::sync::atomic::AtomicBool,
+    /// The next manifest waits at this barrier twice, so that a test can act in between.
+    pub(crate) pause: Mutex<Option<Arc<Barrier>>>,
 }
 
 pub(crate) fn copy_directory(from: &Path, to: &Path) {
@@ -60,6 +62,11 @@ impl Disk for Images {
         self.real.read(path)
     }
     fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        let pause = self.pause.lock().take();
+        if let Some(barrier) = pause {
+            barrier.wait();
+            barrier.wait();
+        }
         let directory = path.parent().expect("a directory");
         let image = || {
             let copy = tempfile::tempdir().expect("a directory");
