@@ -98,7 +98,8 @@ pub(crate) fn client_bytes(total: u64) -> u64 {
 
 /// Returns the size of the block cache.
 pub(crate) fn cache_bytes(total: u64) -> u64 {
-    (total / 8).clamp(8 << 20, 1 << 30)
+    let least = (total / 2).clamp(1 << 20, 8 << 20);
+    (total / 8).clamp(least, 1 << 30)
 }
 
 /// Memory for code, threads and their buffers, in addition to the budget.
@@ -150,6 +151,12 @@ mod tests {
     use super::*;
 
     const MIB: u64 = 1 << 20;
+
+    #[test]
+    fn a_small_budget_leaves_room_for_objects() {
+        assert_eq!(object_bytes(8 * MIB), 3 * MIB);
+        assert_eq!(object_bytes(16 * MIB), 6 * MIB);
+    }
 
     #[test]
     fn more_is_evicted_the_larger_the_process_is() {
