@@ -304,6 +304,7 @@ impl Inserter<'_> {
 
 /// Appends a position as a record has it.
 pub(crate) fn to_record(position: &[u8], origins: &Origins, out: &mut Vec<u8>) {
+    out.reserve(32);
     for step in steps(position) {
         step.write_to_record(origins, out);
     }

@@ -11,16 +11,18 @@ const LEAF_LINES_MAX: usize = 48;
 /// Asks for the cache lines of a leaf.
 #[inline]
 pub fn prefetch_leaf(leaf: &[u8]) {
-    for bytes in leaf.chunks(LINE_BYTES).take(LEAF_LINES_MAX) {
-        line(bytes.as_ptr());
-    }
+    lines(leaf.as_ptr(), leaf.len(), LEAF_LINES_MAX);
 }
 
 /// Asks for the cache lines of `bytes` bytes at an address, the first few of them.
 #[inline]
 pub fn prefetch<T>(at: *const T, bytes: usize) {
-    let at = at.cast::<u8>();
-    let end = bytes.min(LINES_MAX * LINE_BYTES);
+    lines(at.cast(), bytes, LINES_MAX);
+}
+
+#[inline]
+fn lines(at: *const u8, bytes: usize, lines_max: usize) {
+    let end = bytes.min(lines_max * LINE_BYTES);
     let mut offset = 0;
     while offset < end {
         line(at.wrapping_add(offset));

@@ -234,7 +234,7 @@ pub fn remove(
     if object.count_after(kind, 0) == 1 {
         site.clear(out);
     } else if kind == Kind::List {
-        let mut position = Vec::with_capacity(32);
+        let mut position = Vec::new();
         position::to_record(name, origins, &mut position);
         let (first, last) = (&position, &position);
         out.push(&Effect::Cut { key, first, last });
