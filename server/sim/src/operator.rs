@@ -141,13 +141,13 @@ impl World {
         })
     }
 
-    /// Does what the runbook tells a person to do then: the instance gives up its data.
+    /// Replaces the volume of an instance, as an administrator would. The writes of its group may be lost.
     fn rebuild(&mut self, at: usize) {
         self.stop(at, Crash::Process);
         self.ledger.excuse(self.instances[at].identity.server_id);
         self.instances[at].replace_volume();
         let name = self.name(at);
-        self.say(|| format!("{name} is rebuilt, because nobody can fill its hole"));
+        self.say(|| format!("{name} is rebuilt, because no instance has its missing records"));
     }
 
     fn give_role(&mut self, at: usize) {

@@ -66,7 +66,7 @@ const FOUND: [(u64, &str); 18] = [
     ),
     (
         9_020,
-        "such a write left a hole, and nobody rebuilt the instance",
+        "the simulator did not rebuild an instance whose missing records existed nowhere",
     ),
 ];
 

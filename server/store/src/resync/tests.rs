@@ -356,7 +356,7 @@ fn keys_that_are_written_after_a_flush_during_the_switch_are_counted_after_a_res
     let switching = std::thread::spawn(move || receiver.switch());
     barrier.wait();
     b.flush();
-    // So many that the new state writes some of them to its tree before the switch.
+    // Write enough keys to make the resync store some of them in its tree before the switch.
     for number in 0..100 {
         b.command(|draft| draft.set(format!("new-{number}").as_bytes(), &[0; 1_000], NEVER));
     }
