@@ -4,7 +4,7 @@ use super::attempt;
 use tandem_sim::Sabotage;
 
 /// Each with what it found.
-const FOUND: [(u64, &str); 18] = [
+const FOUND: [(u64, &str); 19] = [
     (
         18,
         "after a failed fsync a restart took for durable what was on no disk",
@@ -67,6 +67,10 @@ const FOUND: [(u64, &str); 18] = [
     (
         9_020,
         "the simulator did not rebuild an instance whose missing records existed nowhere",
+    ),
+    (
+        14_544,
+        "damage before the checkpoint hid a later origin, whose records were sent anyway",
     ),
 ];
 

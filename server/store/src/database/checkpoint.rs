@@ -117,7 +117,7 @@ impl Database {
     }
 
     fn write_checkpoint(&self, upkeep: &mut Upkeep, distrusted: bool) -> Result<bool, StoreError> {
-        let (replay_from, history, stamp, tree, retired) = {
+        let ((replay_from, serve_from), history, stamp, tree, retired) = {
             // A flush holds every shard from its record to the tree that follows: with one of them
             // locked, this tree is the one that belongs to this place in the log. So whatever a tree
             // holds is older than a flush that is replayed on top of it.
@@ -125,7 +125,8 @@ impl Database {
             let commit = self.commit.lock();
             let retired = std::mem::take(&mut *self.retired.lock());
             let (history, stamp) = (commit.history.clone(), commit.clock.last);
-            (commit.head(), history, stamp, self.cells.tree(), retired)
+            let positions = (commit.head(), self.serve_from());
+            (positions, history, stamp, self.cells.tree(), retired)
         };
         if !retired.is_empty() {
             upkeep.tree_counts = Counts::default();
@@ -153,7 +154,7 @@ impl Database {
             counts: upkeep.tree_counts,
             counted: self.cells.counted(),
             stamp,
-            serve_from: self.serve_from(),
+            serve_from,
             hollow: self.is_hollow(),
         };
         manifest

@@ -276,6 +276,9 @@ impl Database {
         if !recovered.corruptions.is_empty() {
             history.purge_all();
         }
+        let serve_from = manifest.serve_from;
+        let mut unannounced = recovered.unannounced.iter();
+        let misses_damage = unannounced.any(|range| range.contains(&serve_from));
         let segment_bytes = options.segment_bytes;
         let frame = Frame::resume(&recovered, LogOptions { segment_bytes });
         let last = manifest.stamp;
@@ -308,7 +311,7 @@ impl Database {
             upkeep: Mutex::new(upkeep),
             retired: Mutex::new(replay.retired),
             replay_from: AtomicU64::new(manifest.replay_from),
-            serve_from: AtomicU64::new(manifest.serve_from),
+            serve_from: AtomicU64::new(serve_from),
             concurrent: AtomicU64::new(0),
             owes_sign: AtomicBool::new(false),
             has_news: AtomicBool::new(false),
@@ -323,6 +326,9 @@ impl Database {
             closed: AtomicBool::new(false),
             own: AtomicU32::new(u32::MAX),
         };
+        if misses_damage {
+            database.give_up_log_at(serve_from);
+        }
         Ok((Arc::new(database), report))
     }
 }

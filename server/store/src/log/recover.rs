@@ -19,6 +19,7 @@ use super::segment::{Position, SegmentHead, SegmentInfo, path_of};
 use crate::disk::{Disk, DiskFile};
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use tandem_merge::codec::Reader;
@@ -53,6 +54,9 @@ pub struct Recovered {
     pub corruptions: Vec<Corruption>,
     /// Bytes of torn tail that were cut.
     pub torn_bytes: u64,
+    /// For each record of an unknown origin, the LSNs between the damage and its end. A reader that starts
+    /// there would not notice the damage.
+    pub unannounced: Vec<Range<u64>>,
 }
 
 impl std::fmt::Debug for Recovered {
@@ -93,6 +97,7 @@ pub fn scan(
         },
         origins: &first.origins,
         corruptions: Vec::new(),
+        unannounced: Vec::new(),
         sync_point: 0,
         torn_bytes: 0,
     };
@@ -147,6 +152,7 @@ pub fn scan(
         announced: last.origins,
         corruptions: pass.corruptions,
         torn_bytes: pass.torn_bytes,
+        unannounced: pass.unannounced,
     })
 }
 
@@ -198,6 +204,7 @@ struct Pass<'o> {
     /// The table that the state before the log knows; numbers in the log are the same.
     origins: &'o Origins,
     corruptions: Vec<Corruption>,
+    unannounced: Vec<Range<u64>>,
     /// Highest lsn that a sync point calls durable.
     sync_point: u64,
     torn_bytes: u64,
@@ -241,8 +248,10 @@ impl Pass<'_> {
         let number = head.number;
         let mut origins = head.origins.clone();
         let mut cursor = Cursor::new(&*file)?;
-        // Behind damage only the origins known by then can be told.
+        // Damage may hide the announcement of an origin, which would shift the numbers of all later ones. Those
+        // before `from` are in the checkpoint, so only damage after it leaves origins unknown.
         let mut damaged = false;
+        let mut unknown_from = None;
         let mut is_cut = false;
         loop {
             match cursor.next()? {
@@ -257,13 +266,15 @@ impl Pass<'_> {
                         payload,
                     };
                     match class {
-                        Class::Origin if !damaged => {
+                        Class::Origin if unknown_from.is_some() => {}
+                        Class::Origin if !damaged || start >= self.known.from => {
                             let origin = Origin::decode(&mut Reader::new(payload));
                             origins.intern(origin.map_err(io::Error::other)?);
                         }
                         Class::Record if start < self.known.from => {}
                         Class::Record if damaged && !is_announced(payload, origins.len()) => {
                             self.report(number, at, Damage::Unannounced, end - start);
+                            self.unannounced.push(unknown_from.unwrap_or(start)..end);
                         }
                         Class::Record => each(entry, &origins)?,
                         Class::Head if self.known.is_alone || !self.corruptions.is_empty() => {
@@ -293,6 +304,10 @@ impl Pass<'_> {
                     }
                     if !cursor.resync()? {
                         cursor.offset = cursor.len;
+                    }
+                    let end = head.base + cursor.offset;
+                    if self.known.is_alone || end > self.known.from {
+                        unknown_from.get_or_insert(lsn + 1);
                     }
                     self.report(number, place, damage, cursor.offset - place);
                 }
@@ -365,5 +380,6 @@ fn begin(
         is_spoilt: lost > 0,
         corruptions,
         torn_bytes: 0,
+        unannounced: Vec::new(),
     })
 }

@@ -1,14 +1,16 @@
 //! Damage below what was durable: a hole with a name, shown, and filled by a member's state.
 
-use crate::site::{Site, segment};
+use crate::site::{DIRECTORY, Site, segment};
+use std::path::Path;
 use std::sync::Arc;
 use tandem_merge::OriginIndex;
 use tandem_sim::disk::Crash;
-use tandem_store::Database;
-use tandem_store::database::{OriginMap, Retention};
+use tandem_store::database::{OriginMap, Repair, Retention};
 use tandem_store::disk::Disk;
 use tandem_store::log::{Class, Damage, LogReader};
 use tandem_store::resync::{FullResync, Mode, Source};
+use tandem_store::tree::Engine;
+use tandem_store::{Database, Options};
 
 /// Ten keys of one life, all durable, with a sync point of it behind them.
 fn ten(segment_bytes: u64) -> Site {
@@ -235,4 +237,44 @@ fn a_state_that_lacks_what_is_held_here_does_not_fill_the_hole() {
     assert!(refused.contains("hole"), "{refused}");
     assert_eq!(site.row(1).holes, [(4, 4)], "it stays, and is shown");
     assert_eq!(site.get("alone").as_deref(), Some("1"));
+}
+
+/// Adds writes of a second life to [`ten`], and damages its first record.
+fn with_later_life(mut site: Site) -> Site {
+    site = site.write_as(2);
+    for value in ["one", "two"] {
+        site.set("later", value);
+        site.database.sync().unwrap();
+    }
+    site.spoil(1, "value-1-");
+    site
+}
+
+#[test]
+fn damage_before_the_checkpoint_loses_no_write_of_a_later_life() {
+    let site = ten(u64::MAX);
+    assert!(site.database.checkpoint().unwrap());
+    let site = with_later_life(site).crash(Crash::Power);
+    assert_eq!(site.report.corruptions.len(), 1);
+    assert!(!site.database.has_holes());
+    assert_eq!(site.get("later").as_deref(), Some("two"));
+}
+
+#[test]
+fn records_of_unknown_origins_are_not_served_to_readers_that_start_behind_the_damage() {
+    let site = ten(u64::MAX);
+    site.database.give_up_log_at(0);
+    let site = with_later_life(site);
+    let (directory, head) = (Path::new(DIRECTORY), site.head());
+    site.disk.remove(&directory.join("MANIFEST")).unwrap();
+    let disk: Arc<dyn Disk> = Arc::new(site.disk.copy());
+    let options = Options {
+        repair: Repair::Fill,
+        ..Options::default()
+    };
+    let (database, report) =
+        Database::open(0, directory, &disk, &Engine::memory(), options).unwrap();
+    let last = report.corruptions.last().map(|one| one.damage);
+    assert_eq!(last, Some(Damage::Unannounced));
+    assert!(database.serve_from() >= head);
 }
