@@ -85,6 +85,9 @@ const HEAD: &str = "# Commands
 Every command of Redis 7.2, and its complexity here. This page is generated from the command table of the server.
 
 A command marked with * answers differently from Redis in some cases: see [compatibility](compatibility.md).
+
+A collection is a tree with up to 64 entries per node. The table counts a lookup by name or at an end as O(1): a million \
+elements take four levels. See [limits](limits.md) for deleting and renaming large collections.
 ";
 const TABLE: &str = "\n| Command | Effect | Complexity |\n| --- | --- | --- |\n";
 

@@ -33,7 +33,7 @@ pub(crate) fn memory(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -
         command::write_help(CommandId::Memory.spec(), reply);
         return Ok(());
     };
-    // The size is known, not estimated from samples.
+    // The estimate does not depend on the number of samples that a client asks for.
     for option in options.chunks(2) {
         match option {
             [name, count] if is(name, "samples") && integer(count)? >= 0 => {}

@@ -264,7 +264,7 @@ fn command_docs_are_maps_by_name_with_arguments() {
     let arguments = |one| vec![(bulk("arguments"), Value::Array(vec![one]))];
     let echo = map(
         &[
-            ("summary", "Gives its argument back."),
+            ("summary", "Returns its argument."),
             ("since", "1.0.0"),
             ("group", "connection"),
             ("complexity", "O(1)"),

@@ -9,7 +9,7 @@ macro_rules! connection_commands {
         Echo "echo" 2 [LOADING STALE FAST] []
             "1.0.0" "O(1)"
             "message"
-            "Gives its argument back.",
+            "Returns its argument.",
         Hello "hello" -1 [NOSCRIPT LOADING STALE FAST NO_AUTH] []
             "6.0.0" "O(1)"
             "[protover [AUTH username password] [SETNAME clientname]]"

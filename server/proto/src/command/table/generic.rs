@@ -3,11 +3,11 @@
 macro_rules! generic_commands {
     ($next:ident $($rest:tt)*) => { $next! { $($rest)* Generic {
         Del "del" -2 [WRITE] [from(1, Remove)]
-            "1.0.0" "O(N) for N keys; their elements are freed in the background"
+            "1.0.0" "O(N) for N keys; their elements are freed in the background, with exceptions for several masters"
             "key..."
             "Removes keys.",
         Unlink "unlink" -2 [WRITE FAST] [from(1, Remove)]
-            "4.0.0" "O(N) for N keys; their elements are freed in the background"
+            "4.0.0" "O(N) for N keys; their elements are freed in the background, with exceptions for several masters"
             "key..."
             "Removes keys; their memory is given back later.",
         Exists "exists" -2 [READONLY FAST] [from(1, Look)]
@@ -17,55 +17,55 @@ macro_rules! generic_commands {
         Type "type" 2 [READONLY FAST] [at(1, Look)]
             "1.0.0" "O(1)"
             "key"
-            "Names the type of what a key holds.",
+            "Returns the type of a key.",
         Expire "expire" -3 [WRITE FAST] [at(1, Update)]
             "1.0.0" "O(1)"
             "key seconds [NX | XX | GT | LT]"
-            "Lets a key end after seconds.",
+            "Sets the expiry of a key in seconds.",
         PExpire "pexpire" -3 [WRITE FAST] [at(1, Update)]
             "2.6.0" "O(1)"
             "key milliseconds [NX | XX | GT | LT]"
-            "Lets a key end after milliseconds.",
+            "Sets the expiry of a key in milliseconds.",
         ExpireAt "expireat" -3 [WRITE FAST] [at(1, Update)]
             "1.2.0" "O(1)"
             "key unix-time-seconds [NX | XX | GT | LT]"
-            "Lets a key end at a Unix time in seconds.",
+            "Sets the expiry of a key as a Unix time in seconds.",
         PExpireAt "pexpireat" -3 [WRITE FAST] [at(1, Update)]
             "2.6.0" "O(1)"
             "key unix-time-milliseconds [NX | XX | GT | LT]"
-            "Lets a key end at a Unix time in milliseconds.",
+            "Sets the expiry of a key as a Unix time in milliseconds.",
         Ttl "ttl" 2 [READONLY FAST] [at(1, Read)]
             "1.0.0" "O(1)"
             "key"
-            "Gives the seconds a key has left.",
+            "Returns the time to live of a key in seconds.",
         PTtl "pttl" 2 [READONLY FAST] [at(1, Read)]
             "2.6.0" "O(1)"
             "key"
-            "Gives the milliseconds a key has left.",
+            "Returns the time to live of a key in milliseconds.",
         ExpireTime "expiretime" 2 [READONLY FAST] [at(1, Read)]
             "7.0.0" "O(1)"
             "key"
-            "Gives the Unix time in seconds at which a key ends.",
+            "Returns the expiry of a key as a Unix time in seconds.",
         PExpireTime "pexpiretime" 2 [READONLY FAST] [at(1, Read)]
             "7.0.0" "O(1)"
             "key"
-            "Gives the Unix time in milliseconds at which a key ends.",
+            "Returns the expiry of a key as a Unix time in milliseconds.",
         Persist "persist" 2 [WRITE FAST] [at(1, Update)]
             "2.2.0" "O(1)"
             "key"
-            "Takes the expiry from a key.",
+            "Removes the expiry of a key.",
         Rename "rename" 3 [WRITE] [at(1, Take), at(2, Replace)]
             "1.0.0" "O(1); O(N) for N elements if there are several masters"
             "key newkey"
-            "Moves a key to another name, over what was there.",
+            "Renames a key, and overwrites the target.",
         RenameNx "renamenx" 3 [WRITE FAST] [at(1, Take), at(2, Create)]
             "1.0.0" "O(1); O(N) for N elements if there are several masters"
             "key newkey"
-            "Moves a key to another name that is free.",
+            "Renames a key if the target does not exist.",
         Copy "copy" -3 [WRITE DENYOOM] [at(1, Read), at(2, Replace)]
             "6.2.0" "O(N) for N elements"
             "source destination [DB destination-db] [REPLACE]"
-            "Copies what a key holds to another key.",
+            "Copies the value of a key to another key.",
         Move "move" 3 [WRITE FAST] [at(1, Take)]
             "1.0.0" "O(N) for N elements"
             "key db"
@@ -81,7 +81,7 @@ macro_rules! generic_commands {
         Dump "dump" 2 [READONLY] [at(1, Read)]
             "2.6.0" "O(N) for N bytes"
             "key"
-            "Returns what a key holds in the format of RESTORE.",
+            "Returns the value of a key in the format of RESTORE.",
         Restore "restore" -4 [WRITE DENYOOM] [at(1, Replace)]
             "2.6.0" "O(N * log(N)) for N elements"
             "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]"
@@ -89,7 +89,7 @@ macro_rules! generic_commands {
         Scan "scan" -2 [READONLY] []
             "2.8.0" "O(1) per call, O(N) for a whole database of N keys"
             "cursor [MATCH pattern] [COUNT count] [TYPE type]"
-            "Walks through the keys of a database by a cursor.",
+            "Iterates over the keys of a database with a cursor.",
         Keys "keys" 2 [READONLY] []
             "1.0.0" "O(N) for a database of N keys"
             "pattern"
@@ -105,7 +105,7 @@ macro_rules! generic_commands {
         Object "object" -2 [READONLY CONTAINER] [at(2, Look)]
             "2.2.3" "O(1)"
             ""
-            "Tells how what a key holds is kept.",
+            "Returns the internal encoding of a key.",
         Wait "wait" 3 [NOSCRIPT] []
             "3.0.0" "O(1)"
             "numreplicas timeout"

@@ -33,7 +33,7 @@ macro_rules! hash_commands {
         HExists "hexists" 3 [READONLY FAST] [at(1, Look)]
             "2.0.0" "O(1)"
             "key field"
-            "Tells whether a hash has a field.",
+            "Checks whether a hash has a field.",
         HLen "hlen" 2 [READONLY FAST] [at(1, Look)]
             "2.0.0" "O(1)"
             "key"
@@ -49,7 +49,7 @@ macro_rules! hash_commands {
         HStrLen "hstrlen" 3 [READONLY FAST] [at(1, Look)]
             "3.2.0" "O(1)"
             "key field"
-            "Gives the length of a field's value in bytes.",
+            "Returns the length of a field's value in bytes.",
         HIncrBy "hincrby" 4 [WRITE DENYOOM FAST] [at(1, ReadUpdate)]
             "2.0.0" "O(1)"
             "key field increment"
@@ -61,7 +61,7 @@ macro_rules! hash_commands {
         HScan "hscan" -3 [READONLY] [at(1, Read)]
             "2.8.0" "O(1) per call, O(N) for a whole hash of N fields"
             "key cursor [MATCH pattern] [COUNT count]"
-            "Walks through the fields of a hash by a cursor.",
+            "Iterates over the fields of a hash with a cursor.",
         HRandField "hrandfield" -2 [READONLY] [at(1, Read)]
             "6.2.0" "O(N) for N fields returned"
             "key [count [WITHVALUES]]"

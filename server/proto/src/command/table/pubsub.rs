@@ -37,7 +37,7 @@ macro_rules! pubsub_commands {
         PubSub "pubsub" -2 [PUBSUB LOADING STALE CONTAINER] []
             "2.8.0" "O(N) for N channels"
             ""
-            "Tells which channels are listened to.",
+            "Lists channels and their subscribers.",
     } } };
 }
 pub(super) use pubsub_commands;

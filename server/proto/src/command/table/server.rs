@@ -37,7 +37,7 @@ macro_rules! server_commands {
         Info "info" -1 [LOADING STALE] []
             "1.0.0" "O(N) for N sections"
             "[section...]"
-            "Tells the state of this server, as text.",
+            "Returns information and statistics about this server.",
         Config "config" -2 [ADMIN NOSCRIPT LOADING STALE CONTAINER] []
             "2.0.0" "O(N) for N settings"
             ""
@@ -45,7 +45,7 @@ macro_rules! server_commands {
         Time "time" 1 [LOADING STALE FAST] []
             "2.6.0" "O(1)"
             ""
-            "Gives the server's clock.",
+            "Returns the time of the server.",
         Lolwut "lolwut" -1 [READONLY FAST] []
             "5.0.0" "O(1)"
             "[VERSION version]"
@@ -53,7 +53,7 @@ macro_rules! server_commands {
         Role "role" 1 [NOSCRIPT LOADING STALE FAST] []
             "2.8.12" "O(1)"
             ""
-            "Tells the replication role of this server.",
+            "Returns the replication role of this server.",
         Shutdown "shutdown" -1 [ADMIN NOSCRIPT LOADING STALE NO_MULTI] []
             "1.0.0" "O(1)"
             "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]"
@@ -73,7 +73,7 @@ macro_rules! server_commands {
         LastSave "lastsave" 1 [LOADING STALE FAST] []
             "1.0.0" "O(1)"
             ""
-            "Gives the Unix time of the last save that was asked for.",
+            "Returns the Unix time of the last requested save.",
         Memory "memory" -2 [READONLY CONTAINER] [at(2, Look)]
             "4.0.0" "O(1)"
             ""
@@ -81,7 +81,7 @@ macro_rules! server_commands {
         Latency "latency" -2 [ADMIN NOSCRIPT LOADING STALE CONTAINER] []
             "2.8.13" "O(1)"
             ""
-            "Tells what took longer than `latency-monitor-threshold`.",
+            "Reports events that took longer than `latency-monitor-threshold`.",
         Monitor "monitor" 1 [ADMIN NOSCRIPT LOADING STALE NO_MULTI] []
             "1.0.0" "O(1)"
             ""

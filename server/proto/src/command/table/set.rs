@@ -13,11 +13,11 @@ macro_rules! set_commands {
         SIsMember "sismember" 3 [READONLY FAST] [at(1, Look)]
             "1.0.0" "O(1)"
             "key member"
-            "Tells whether a set has a member.",
+            "Checks whether a set has a member.",
         SMIsMember "smismember" -3 [READONLY FAST] [at(1, Read)]
             "6.2.0" "O(N) for N members"
             "key member..."
-            "Tells for each of several members whether a set has it.",
+            "Checks for each of several members whether a set has it.",
         SCard "scard" 2 [READONLY FAST] [at(1, Look)]
             "1.0.0" "O(1)"
             "key"
@@ -69,7 +69,7 @@ macro_rules! set_commands {
         SScan "sscan" -3 [READONLY] [at(1, Read)]
             "2.8.0" "O(1) per call, O(N) for a whole set of N members"
             "key cursor [MATCH pattern] [COUNT count]"
-            "Walks through the members of a set by a cursor.",
+            "Iterates over the members of a set with a cursor.",
     } } };
 }
 pub(super) use set_commands;

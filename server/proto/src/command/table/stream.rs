@@ -54,11 +54,11 @@ macro_rules! stream_commands {
             "5.0.0" "O(log(N)) for each id, with N pending entries"
             "key group consumer min-idle-time id... [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] \
              [FORCE] [JUSTID] [LASTID lastid]"
-            "Gives pending entries to another consumer.",
+            "Transfers pending entries to another consumer.",
         XAutoClaim "xautoclaim" -6 [WRITE FAST] [at(1, Delete)]
             "6.2.0" "O(M * log(N)) for N pending entries, M of them looked at"
             "key group consumer min-idle-time start [COUNT count] [JUSTID]"
-            "Gives entries to another consumer that are pending for some time.",
+            "Transfers entries that have been pending for some time to another consumer.",
         XInfo "xinfo" -2 [READONLY CONTAINER] [at(2, Read)]
             "5.0.0" "O(N) for N groups, consumers or entries shown"
             ""

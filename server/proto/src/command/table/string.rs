@@ -14,7 +14,7 @@ macro_rules! string_commands {
         GetSet "getset" 3 [WRITE DENYOOM FAST] [at(1, ReadUpdate)]
             "1.0.0" "O(1)"
             "key value"
-            "Sets a key and gives the string it held before.",
+            "Sets a key and returns its previous string.",
         GetDel "getdel" 2 [WRITE FAST] [at(1, Take)]
             "6.2.0" "O(1)"
             "key"
@@ -55,7 +55,7 @@ macro_rules! string_commands {
         StrLen "strlen" 2 [READONLY FAST] [at(1, Look)]
             "2.2.0" "O(1)"
             "key"
-            "Gives the length of a string in bytes.",
+            "Returns the length of a string in bytes.",
         GetRange "getrange" 4 [READONLY] [at(1, Read)]
             "2.4.0" "O(N) for N bytes returned"
             "key start end"
@@ -79,7 +79,7 @@ macro_rules! string_commands {
         Decr "decr" 2 [WRITE DENYOOM FAST] [at(1, ReadUpdate)]
             "1.0.0" "O(1)"
             "key"
-            "Takes one from a counter.",
+            "Subtracts one from a counter.",
         IncrBy "incrby" 3 [WRITE DENYOOM FAST] [at(1, ReadUpdate)]
             "1.0.0" "O(1)"
             "key increment"
@@ -87,7 +87,7 @@ macro_rules! string_commands {
         DecrBy "decrby" 3 [WRITE DENYOOM FAST] [at(1, ReadUpdate)]
             "1.0.0" "O(1)"
             "key decrement"
-            "Takes an integer from a counter.",
+            "Subtracts an integer from a counter.",
         IncrByFloat "incrbyfloat" 3 [WRITE DENYOOM FAST] [at(1, ReadUpdate)]
             "2.6.0" "O(1)"
             "key float-increment"

@@ -17,7 +17,7 @@ macro_rules! transactions_commands {
         Watch "watch" -2 [NOSCRIPT LOADING STALE FAST] [from(1, Look)]
             "2.2.0" "O(N) for N keys"
             "key..."
-            "Lets the next transaction fail if one of the keys changes before.",
+            "Aborts the next transaction if one of the keys changes before it.",
         Unwatch "unwatch" 1 [NOSCRIPT LOADING STALE FAST] []
             "2.2.0" "O(1)"
             ""

@@ -141,7 +141,7 @@ macro_rules! zset_commands {
         ZScan "zscan" -3 [READONLY] [at(1, Read)]
             "2.8.0" "O(1) per call, O(N) for a whole sorted set of N members"
             "key cursor [MATCH pattern] [COUNT count]"
-            "Walks through the members of a sorted set by a cursor.",
+            "Iterates over the members of a sorted set with a cursor.",
     } } };
 }
 pub(super) use zset_commands;
