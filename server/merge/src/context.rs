@@ -39,4 +39,11 @@ impl Context<'_> {
             }
         }
     }
+
+    /// Whether the writer had seen this write and all earlier ones of its origin.
+    pub(crate) fn covers_upto(&self, dot: Dot) -> bool {
+        let has_holes =
+            matches!(self, Self::Of { vector, .. } if !vector.row(dot.origin).holes.is_empty());
+        self.covers(dot) && !has_holes
+    }
 }

@@ -342,10 +342,11 @@ impl Object {
         let Repr::General(general) = &self.0 else {
             return false;
         };
-        matches!(context, Context::Everything)
-            && effect.watermarks().is_empty()
-            && general.types.iter().all(|one| one.stamp <= upto)
-            && general.tables.iter().all(|table| table.goes_whole(upto))
+        let (mut types, mut tables) = (general.types.iter(), general.tables.iter());
+        effect.watermarks().is_empty()
+            && types.all(|one| one.stamp <= upto && context.covers(one.dot))
+            && general.ttl.iter().all(|one| context.covers(one.dot))
+            && tables.all(|table| table.goes_whole(context, upto))
     }
 
     /// The counter of a key that is nothing else, as long as none of it has expired.

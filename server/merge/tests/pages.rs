@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tandem_merge::{
     Context, Dot, Draft, Effect, EffectReader, EffectWriter, Kind, Number, Object, Origin,
-    OriginIndex, Origins, PageId, Pages, Side, VersionVector, Watermarks,
+    OriginIndex, Origins, PageId, Pages, Row, Side, VersionVector, Watermarks,
 };
 
 const KEY: &[u8] = b"key";
@@ -293,27 +293,61 @@ fn a_removal_that_looks_at_each_element_does_not_need_memory_for_all() {
         given.push(Arc::downgrade(&leaf));
         Some(leaf)
     });
-    let mut vector = VersionVector::new();
-    for (seen, is_left) in [(0, true), (world.sequence, false)] {
-        vector.row_mut(OriginIndex(0)).high = seen;
+    for (seen, is_left) in [
+        (0, true),
+        (world.sequence / 2, true),
+        (world.sequence, false),
+    ] {
         let mut object = Object::load(KEY, world.stored.as_ref().unwrap(), &pages).unwrap();
-        let context = Context::Of {
-            vector: &vector,
-            origin: OriginIndex(1),
-            before: 1,
-        };
-        let dot = Dot {
-            origin: OriginIndex(1),
-            sequence: 1,
-        };
-        let clear = Effect::Clear {
-            key: KEY,
-            watermarks: Watermarks::default(),
-        };
-        object
-            .apply(&clear, dot, NOW, context, &world.origins)
-            .unwrap();
+        clear_concurrently(&mut object, seen, Vec::new(), &world.origins);
         assert_eq!(object.has_content(), is_left);
+    }
+}
+
+/// Applies the DEL of another origin, which has seen the writes of the first one up to `high`, less the `holes`.
+fn clear_concurrently(object: &mut Object, high: u64, holes: Vec<(u64, u64)>, origins: &Origins) {
+    let mut vector = VersionVector::new();
+    vector.set_row(OriginIndex(0), Row { high, holes });
+    let (origin, sequence) = (OriginIndex(1), 1);
+    let context = Context::Of {
+        vector: &vector,
+        origin,
+        before: sequence,
+    };
+    let clear = Effect::Clear {
+        key: KEY,
+        watermarks: Watermarks::default(),
+    };
+    let dot = Dot { origin, sequence };
+    object.apply(&clear, dot, NOW, context, origins).unwrap();
+}
+
+#[test]
+fn a_removal_that_has_seen_all_writes_to_a_collection_reads_no_leaf() {
+    const WRITES: u64 = 1_000;
+    let mut world = World::new(Kind::Set);
+    for sequence in 1..=WRITES {
+        let mut draft = Draft::new(&world.paged, &world.origins, Some(OriginIndex(0)), NOW);
+        draft.put(KEY, Kind::Set, &sequence.to_le_bytes(), &[]);
+        let mut effects = EffectWriter::default();
+        draft.finish(&mut effects);
+        apply(&mut world.paged, effects.bytes(), sequence, &world.origins);
+    }
+    world.begin_checkpoint();
+    world.end_checkpoint();
+    for (high, holes, left) in [
+        (WRITES, vec![], 0),
+        (WRITES - 1, vec![], 1),
+        (WRITES, vec![(3, 4)], 2),
+    ] {
+        let leaves = Arc::clone(&world.leaves);
+        let pages = Pages::new(move |page| {
+            assert!(left > 0, "a leaf was read");
+            leaves.lock().unwrap().get(&page).cloned()
+        });
+        let mut object = Object::load(KEY, world.stored.as_ref().unwrap(), &pages).unwrap();
+        clear_concurrently(&mut object, high, holes, &world.origins);
+        assert_eq!(object.element_count(Kind::Set, NOW, &world.origins), left);
     }
 }
 

@@ -4,6 +4,7 @@ mod builder;
 mod copy;
 mod dead;
 mod disk;
+mod latest;
 mod part;
 mod text;
 
@@ -22,6 +23,7 @@ use crate::effect::{Kind, Watermark};
 use crate::origin::{Dot, OriginIndex, OriginSet, Origins};
 use crate::position::Side;
 use crate::stamp::{NEVER, Stamp};
+use latest::Latest;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
@@ -40,23 +42,25 @@ pub(crate) struct Table {
     by_score: OnceLock<Box<Rows>>,
     /// A string with its patches applied. Made on first use.
     text: OnceLock<Arc<Vec<u8>>>,
-    marks: Marks,
+    counters: CounterCounts,
     /// No element has anything stamped later.
     newest: Stamp,
     /// The origins that may have contributions.
     contributors: OriginSet,
+    /// `None` if not known: for a single leaf, and for a collection that an earlier build has stored.
+    latest: Option<Box<Latest>>,
 }
 
 /// Counts elements that need more than to be forgotten when they are removed.
 #[derive(Debug, Clone, Copy, Default)]
-struct Marks {
+struct CounterCounts {
     /// Those with contributions.
     counted: u32,
     /// Those with dead contributions.
     dead: u32,
 }
 
-impl Marks {
+impl CounterCounts {
     fn of(cell: &Cell<'_>) -> Self {
         Self {
             counted: u32::from(!cell.counts.is_empty()),
@@ -67,7 +71,7 @@ impl Marks {
 
 /// A cell in the form in which a leaf takes it.
 struct Stored {
-    marks: Marks,
+    counters: CounterCounts,
     /// The visible value.
     value: Option<Vec<u8>>,
     /// The single write; else the encoded cell, empty when nothing is left.
@@ -83,7 +87,7 @@ impl Stored {
             cell.encode(&mut bytes);
         }
         Self {
-            marks: Marks::of(cell),
+            counters: CounterCounts::of(cell),
             value: value.map(<[u8]>::to_vec),
             written,
             cell: bytes,
@@ -115,9 +119,10 @@ impl Table {
             overwritten: None,
             by_score: OnceLock::new(),
             text: OnceLock::new(),
-            marks: Marks::default(),
+            counters: CounterCounts::default(),
             newest: 0,
             contributors: OriginSet::default(),
+            latest: None,
         }
     }
 
@@ -135,12 +140,12 @@ impl Table {
     pub(crate) fn as_leaf(&self) -> Option<Leaf<'_>> {
         self.shown
             .only_leaf()
-            .filter(|_| self.marks.counted == 0 && !self.has_pages())
+            .filter(|_| self.counters.counted == 0 && !self.has_pages())
     }
 
     /// Whether a write with this context leaves nothing of any cell, so that it need not look at it.
     fn is_covered(&self, context: Context<'_>) -> bool {
-        matches!(context, Context::Everything) && self.marks.counted == 0
+        matches!(context, Context::Everything) && self.counters.counted == 0
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -159,17 +164,16 @@ impl Table {
 
     /// Whether any of these origins may have contributed to an element.
     pub(crate) fn is_counted_by(&self, origins: OriginSet) -> bool {
-        self.marks.counted > 0 && self.contributors.meets(origins)
+        self.counters.counted > 0 && self.contributors.meets(origins)
     }
 
     pub(crate) fn has_dead(&self) -> bool {
-        self.marks.dead > 0
+        self.counters.dead > 0
     }
 
-    /// Whether a removal of what is stamped up to `upto`, which has seen everything, leaves nothing
-    /// to be kept or remembered.
-    pub(crate) fn goes_whole(&self, upto: Stamp) -> bool {
-        self.newest <= upto && self.marks.dead == 0
+    /// Whether a removal of what is stamped up to `upto` is known to leave nothing to be kept or remembered.
+    pub(crate) fn goes_whole(&self, context: Context<'_>, upto: Stamp) -> bool {
+        self.newest <= upto && self.counters.dead == 0 && self.is_seen_by(context)
     }
 
     pub(crate) fn newest(&self) -> Stamp {
@@ -278,23 +282,27 @@ impl Table {
                 }
             }
         }
+        let was_tree = self.shown.is_tree();
         self.shown.change(target, new);
-        if self.kind == Kind::Zset && self.shown.is_tree() {
-            self.by_score();
+        if !was_tree && self.shown.is_tree() {
+            self.latest = Some(self.find_latest());
+            if self.kind == Kind::Zset {
+                self.by_score();
+            }
         }
     }
 
     /// Puts a changed cell where it belongs now.
-    fn store(&mut self, target: &Target<'_>, before: Marks, cell: &Stored) {
-        self.marks.counted = self.marks.counted + cell.marks.counted - before.counted;
-        self.marks.dead = self.marks.dead + cell.marks.dead - before.dead;
+    fn store(&mut self, target: &Target<'_>, before: CounterCounts, cell: &Stored) {
+        self.counters.counted = self.counters.counted + cell.counters.counted - before.counted;
+        self.counters.dead = self.counters.dead + cell.counters.dead - before.dead;
         let row = cell.row(target.name);
         let is_shown = cell.value.is_some();
         self.show(target, is_shown.then_some(&row));
         let is_unseen = !is_shown && !cell.is_void();
         change_side(&mut self.unseen, target, is_unseen.then_some(&row));
-        if before.dead + cell.marks.dead > 0 {
-            let is_overwritten = is_shown && cell.marks.dead > 0;
+        if before.dead + cell.counters.dead > 0 {
+            let is_overwritten = is_shown && cell.counters.dead > 0;
             change_side(
                 &mut self.overwritten,
                 target,
@@ -309,7 +317,7 @@ impl Table {
         let (before, after) = {
             let old = self.at(&target);
             let mut cell = old.map_or_else(Cell::default, |row| row.cell());
-            let before = Marks::of(&cell);
+            let before = CounterCounts::of(&cell);
             change(&mut cell);
             if old.is_none() && cell.is_void() {
                 return;
@@ -335,6 +343,9 @@ impl Table {
             return;
         }
         self.newest = self.newest.max(written.1);
+        if let Some(latest) = &mut self.latest {
+            latest.note(written.0);
+        }
         let target = self.target(name, origins);
         let old = if self.is_covered(context) {
             None
@@ -356,7 +367,7 @@ impl Table {
         }
         let (before, after) = {
             let mut cell = old.map_or_else(Cell::default, |row| row.cell());
-            let before = Marks::of(&cell);
+            let before = CounterCounts::of(&cell);
             cell.put(context, written, value);
             (before, self.stored(&cell, origins))
         };
@@ -398,9 +409,7 @@ impl Table {
             let dots = row.cell().dots;
             dots.iter().all(|one| context.covers(one.dot))
         };
-        if matches!(context, Context::Everything)
-            || self.shown.visit(range.clone(), Side::Left, &mut is_seen)
-        {
+        if self.is_seen_by(context) || self.shown.visit(range.clone(), Side::Left, &mut is_seen) {
             self.remove_range(range, origins);
             return;
         }
@@ -470,7 +479,7 @@ impl Table {
 
     /// Takes away what the context covers and is stamped up to `upto`, everywhere.
     pub(crate) fn remove_all(&mut self, context: Context<'_>, upto: Stamp, origins: &Origins) {
-        if matches!(context, Context::Everything) && self.goes_whole(upto) {
+        if self.goes_whole(context, upto) {
             *self = Self::new(self.kind);
             return;
         }

@@ -1,6 +1,6 @@
 //! Making a table of elements that come in order, in linear time.
 
-use super::{Marks, Table};
+use super::{CounterCounts, Latest, Table};
 use crate::effect::Kind;
 use crate::object::cell::Cell;
 use crate::object::leaf::{Content, Row};
@@ -13,6 +13,7 @@ pub(crate) struct Builder {
     table: Table,
     shown: rows::Builder,
     unseen: rows::Builder,
+    latest: Latest,
 }
 
 impl Builder {
@@ -21,6 +22,7 @@ impl Builder {
             table: Table::new(kind),
             shown: rows::Builder::default(),
             unseen: rows::Builder::default(),
+            latest: Latest::default(),
         }
     }
 
@@ -29,14 +31,15 @@ impl Builder {
         if cell.is_void() {
             return;
         }
+        self.latest.note_cell(cell);
         let table = &mut self.table;
         for (origin, _) in &cell.counts {
             table.contributors.join(OriginSet::of(*origin));
         }
-        let marks = Marks::of(cell);
+        let counters = CounterCounts::of(cell);
         table.newest = table.newest.max(cell.newest());
-        table.marks.counted += marks.counted;
-        table.marks.dead += marks.dead;
+        table.counters.counted += counters.counted;
+        table.counters.dead += counters.dead;
         let mut encoded = Vec::new();
         let content = if let Some(written) = cell.as_plain() {
             Content::Plain(written)
@@ -61,9 +64,10 @@ impl Builder {
     }
 
     pub(crate) fn finish(self) -> Table {
-        let unseen = self.unseen.finish();
+        let (shown, unseen) = (self.shown.finish(), self.unseen.finish());
         let table = Table {
-            shown: self.shown.finish(),
+            latest: shown.is_tree().then(|| Box::new(self.latest)),
+            shown,
             unseen: (!unseen.is_empty()).then(|| Box::new(unseen)),
             ..self.table
         };

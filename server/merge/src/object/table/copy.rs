@@ -11,8 +11,12 @@ impl Table {
             shown: self.shown.clone(),
             by_score: self.by_score.clone(),
             newest: redot.written.1,
+            latest: self.latest.clone(),
             ..Self::new(self.kind)
         };
+        if let Some(latest) = &mut copy.latest {
+            latest.note(redot.written.0);
+        }
         copy.shown.set_redot(redot);
         copy
     }

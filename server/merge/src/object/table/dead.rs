@@ -1,6 +1,6 @@
 //! Forgetting dead contributions (MODEL.md, rule 9). Only the first attempt after a load searches the collection.
 
-use super::{Marks, Stored, Table, change_side, name_only};
+use super::{CounterCounts, Stored, Table, change_side, name_only};
 use crate::object::counter::Entry;
 use crate::object::order::{Order, Target};
 use crate::object::rows::Rows;
@@ -10,18 +10,18 @@ use crate::position::Side;
 impl Table {
     /// Drops dead contributions of which this says so. Readers see no difference.
     pub(crate) fn drop_dead(&mut self, goes: &mut dyn FnMut(OriginIndex, &Entry) -> bool) {
-        if self.marks.dead == 0 {
+        if self.counters.dead == 0 {
             return;
         }
         // Only the order of a list needs origins, and a list has no contributions.
         let origins = Origins::default();
         self.find_overwritten(Order::of(self.kind, &origins));
-        let mut changed: Vec<(Vec<u8>, Marks, Stored)> = Vec::new();
+        let mut changed: Vec<(Vec<u8>, CounterCounts, Stored)> = Vec::new();
         let names = self.overwritten.iter().flat_map(|rows| rows.iter());
         let shown = names.filter_map(|row| self.find(row.name, &origins));
         for row in self.unseen.iter().flat_map(|rows| rows.iter()).chain(shown) {
             let mut cell = row.cell();
-            let before = Marks::of(&cell);
+            let before = CounterCounts::of(&cell);
             let count = cell.counts.len();
             cell.counts
                 .retain(|(origin, entry)| entry.is_alive() || !goes(*origin, entry));
@@ -39,7 +39,7 @@ impl Table {
     /// Completes the names of overwritten counters, after the table was loaded or built.
     fn find_overwritten(&mut self, order: Order<'_>) {
         let len = |side: &Option<Box<Rows>>| side.as_ref().map_or(0, |rows| rows.len());
-        let count = (self.marks.dead as usize).saturating_sub(len(&self.unseen));
+        let count = (self.counters.dead as usize).saturating_sub(len(&self.unseen));
         if len(&self.overwritten) < count {
             self.shown.visit(0..usize::MAX, Side::Left, &mut |row| {
                 if row.cell().has_dead() {

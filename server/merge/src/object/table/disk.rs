@@ -1,7 +1,7 @@
 //! A large collection on disk: what is known of it as a whole, and the leaves of its trees.
 
 use super::part::shown_value;
-use super::{Builder, Marks, Table, is_before};
+use super::{Builder, CounterCounts, Latest, Table, is_before};
 use crate::codec::{DecodeError, Reader, put_varint};
 use crate::context::Context;
 use crate::effect::Kind;
@@ -17,6 +17,8 @@ use std::sync::Arc;
 
 /// Bit beside the type: a [`Redot`] follows.
 const HAS_REDOT: u8 = 0x80;
+/// Bit beside the type: [`Latest`] follows.
+const HAS_LATEST: u8 = 0x40;
 
 /// One of the trees of a collection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,15 +76,19 @@ impl Table {
         out: &mut Vec<u8>,
         write: &mut dyn FnMut(Tree, &Arc<[u8]>) -> PageId,
     ) {
-        match self.shown.redot() {
-            Some(redot) => {
-                out.push(self.kind as u8 | HAS_REDOT);
-                redot.encode(out);
-            }
-            None => out.push(self.kind as u8),
+        let found = (!self.shown.is_tree()).then(|| self.find_latest());
+        let (redot, latest) = (self.shown.redot(), found.as_ref().or(self.latest.as_ref()));
+        out.push(
+            self.kind as u8 | redot.map_or(0, |_| HAS_REDOT) | latest.map_or(0, |_| HAS_LATEST),
+        );
+        if let Some(redot) = redot {
+            redot.encode(out);
         }
-        put_varint(out, u64::from(self.marks.counted));
-        put_varint(out, u64::from(self.marks.dead));
+        if let Some(latest) = latest {
+            latest.encode(out);
+        }
+        put_varint(out, u64::from(self.counters.counted));
+        put_varint(out, u64::from(self.counters.dead));
         put_varint(out, self.newest);
         put_varint(out, self.contributors.0);
         let mut list = |rows: &Rows, tree| {
@@ -104,10 +110,12 @@ impl Table {
         pages: &Arc<Pages>,
     ) -> Result<Self, DecodeError> {
         let tag = reader.byte("kind")?;
-        let kind = Kind::from_u8(tag & !HAS_REDOT).ok_or(reader.error("kind"))?;
+        let kind = Kind::from_u8(tag & !(HAS_REDOT | HAS_LATEST)).ok_or(reader.error("kind"))?;
         let redot = (tag & HAS_REDOT != 0).then(|| Redot::decode(reader));
         let redot = redot.transpose()?;
-        let marks = Marks {
+        let latest = (tag & HAS_LATEST != 0).then(|| Latest::decode(reader).map(Box::new));
+        let latest = latest.transpose()?;
+        let counters = CounterCounts {
             counted: reader.varint32("counted elements")?,
             dead: reader.varint32("dead elements")?,
         };
@@ -121,9 +129,10 @@ impl Table {
         let mut table = Self {
             shown,
             unseen: (!unseen.is_empty()).then(|| Box::new(unseen)),
-            marks,
+            counters,
             newest,
             contributors,
+            latest,
             ..Self::new(kind)
         };
         if kind == Kind::Zset {

@@ -1,6 +1,6 @@
 //! Elements of a collection behind a place, and the way back: another part of the collection joins it.
 
-use super::{Marks, Stored, Table};
+use super::{CounterCounts, Stored, Table};
 use crate::object::leaf::{Content, Row};
 use crate::object::rows::Rows;
 use crate::origin::Origins;
@@ -39,9 +39,13 @@ impl Table {
         self.newest = self.newest.max(other.newest);
         self.contributors.join(other.contributors);
         for row in other.rows() {
-            let stored = Stored::new(&row.cell(), shown_value(&row));
+            let cell = row.cell();
+            if let Some(latest) = &mut self.latest {
+                latest.note_cell(&cell);
+            }
+            let stored = Stored::new(&cell, shown_value(&row));
             let target = self.target(row.name, origins);
-            self.store(&target, Marks::default(), &stored);
+            self.store(&target, CounterCounts::default(), &stored);
         }
     }
 }

@@ -1,0 +1,67 @@
+//! The latest write of each origin to a large collection. A removal that has seen all of them need not visit the
+//! elements, even if it is concurrent with writes to other keys.
+
+use super::Table;
+use crate::codec::{DecodeError, Reader, put_varint};
+use crate::context::Context;
+use crate::object::cell::Cell;
+use crate::origin::{Dot, OriginIndex};
+use smallvec::SmallVec;
+
+/// One dot for each origin that has written an element. No element has a later one of that origin.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Latest(SmallVec<[Dot; 2]>);
+
+impl Latest {
+    #[inline]
+    pub(super) fn note(&mut self, dot: Dot) {
+        match self.0.iter_mut().rfind(|one| one.origin == dot.origin) {
+            Some(one) => one.sequence = one.sequence.max(dot.sequence),
+            None => self.0.push(dot),
+        }
+    }
+
+    pub(super) fn note_cell(&mut self, cell: &Cell<'_>) {
+        for sibling in &cell.dots {
+            self.note(sibling.dot);
+        }
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.0.len() as u64);
+        for dot in &self.0 {
+            put_varint(out, u64::from(dot.origin.0));
+            put_varint(out, dot.sequence);
+        }
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let mut latest = Self::default();
+        for _ in 0..reader.varint("number of writers")? {
+            latest.0.push(Dot {
+                origin: OriginIndex(reader.varint32("origin")?),
+                sequence: reader.varint("sequence")?,
+            });
+        }
+        Ok(latest)
+    }
+}
+
+impl Table {
+    /// Finds the latest writes by visiting all elements. Meant for collections of about one leaf.
+    #[cold]
+    pub(super) fn find_latest(&self) -> Box<Latest> {
+        let mut latest = Latest::default();
+        for row in self.shown.iter() {
+            latest.note_cell(&row.cell());
+        }
+        Box::new(latest)
+    }
+
+    /// Whether a context is known to cover all writes and contributions.
+    pub(super) fn is_seen_by(&self, context: Context<'_>) -> bool {
+        let covers = |latest: &Latest| latest.0.iter().all(|dot| context.covers_upto(*dot));
+        matches!(context, Context::Everything)
+            || (self.counters.counted == 0 && self.latest.as_deref().is_some_and(covers))
+    }
+}
