@@ -208,6 +208,9 @@ impl<'o> Draft<'o> {
         }
         self.changes += 1;
         let pending = self.keys.get_mut(key).expect("inserted above");
+        if pending.order == 0 || (pending.gone && pending.types == 0) {
+            pending.order = self.changes;
+        }
         self.bytes -= pending.bytes;
         Change {
             pending,

@@ -75,16 +75,34 @@ fn narrow<'a>(spec: &CommandSpec, args: &[&'a [u8]], key: &'a [u8]) -> Vec<&'a [
 
 /// Serves the clients that are blocked on the keys in `ready`, all of which are locked. The lock is
 /// only released for commands that need additional keys.
+///
+/// A failure concerns neither the write that made the keys ready nor the clients that were served before.
 pub fn serve<'d>(
     instance: &Instance,
     database: &'d Arc<Database>,
-    mut locked: Locked<'d>,
+    locked: Locked<'d>,
     ready: Vec<Vec<u8>>,
-) -> Result<Vec<Answer>, StoreError> {
-    let mut ready = VecDeque::from(ready);
+) -> Vec<Answer> {
     let mut answers = Vec::new();
+    if let Err(error) = serve_keys(instance, database, locked, ready.into(), &mut answers) {
+        let error = &error as &dyn std::error::Error;
+        tracing::warn!(
+            error,
+            "failed to read the keys of blocked clients; they keep waiting"
+        );
+    }
+    answers
+}
+
+fn serve_keys<'d>(
+    instance: &Instance,
+    database: &'d Arc<Database>,
+    mut locked: Locked<'d>,
+    mut ready: VecDeque<Vec<u8>>,
+    answers: &mut Vec<Answer>,
+) -> Result<(), StoreError> {
     while let Some(key) = ready.front().cloned() {
-        match serve_key(instance, &mut locked, &key, &mut answers)? {
+        match serve_key(instance, &mut locked, &key, answers)? {
             Next::Key => {
                 ready.pop_front();
             }
@@ -102,7 +120,7 @@ pub fn serve<'d>(
             }
         }
     }
-    Ok(answers)
+    Ok(())
 }
 
 /// Next step after a key.
@@ -120,7 +138,11 @@ fn serve_key(
     answers: &mut Vec<Answer>,
 ) -> Result<Next, StoreError> {
     let was_shown = locked.is_shown(key);
-    for client in locked.waiting(key) {
+    // Served clients leave the queue only after the lock is released.
+    for place in 0.. {
+        let Some(client) = locked.waiter(key, place) else {
+            break;
+        };
         // Clients for which no content is left are skipped without cost.
         if was_shown && !locked.is_shown(key) {
             break;
@@ -179,11 +201,7 @@ fn serve_key(
             Err(error @ StoreError::Closed(_)) => {
                 request.answer(format!("-READONLY {error}\r\n").into_bytes(), None);
             }
-            Err(error) => {
-                let text = format!("-ERR {error}\r\n");
-                request.answer(text.into_bytes(), None);
-                return Err(error);
-            }
+            Err(error) => request.answer(format!("-ERR {error}\r\n").into_bytes(), None),
         }
     }
     Ok(Next::Key)
@@ -230,11 +248,13 @@ pub fn serve_received(instance: &Instance, database: &Arc<Database>) -> Result<(
     }
     let now = instance.clock.present().now;
     let locked = database.lock_keys(ready.iter().map(Vec::as_slice), now)?;
-    let answers = serve(instance, database, locked, ready)?;
-    if let Some(last) = answers.iter().map(|answer| answer.write.1.lsn).max() {
-        database.flush(last)?;
-        instance.logs.written.announce();
-    }
+    let answers = serve(instance, database, locked, ready);
+    let Some(last) = answers.iter().map(|answer| answer.write.1.lsn).max() else {
+        return Ok(());
+    };
+    // After a failure, each connection holds its reply back until the log is written.
+    let flushed = database.flush(last);
+    instance.logs.written.announce();
     answers.into_iter().for_each(Answer::send);
-    Ok(())
+    flushed
 }

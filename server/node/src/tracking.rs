@@ -205,13 +205,6 @@ impl Tracker {
         }
     }
 
-    /// Invalidates locked keys in this order. The store reports the keys of a record sorted by name.
-    pub fn invalidate_in_order<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
-        if self.has_clients.load(Relaxed) {
-            keys.for_each(|key| self.invalidate_readers(&self.clients.read(), hash_key(key), key));
-        }
-    }
-
     fn invalidate_readers(&self, clients: &Clients, hash: u64, key: &[u8]) {
         let mut shard = self.shards[shard_of(hash)].lock();
         let Some((owned, mut readers)) = shard.readers.swap_remove_entry(key) else {

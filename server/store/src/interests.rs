@@ -2,22 +2,28 @@
 //! Every change passes here under the shard's lock, whichever instance made it.
 
 use std::collections::{HashMap, HashSet, VecDeque};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+
+/// Numbers the keys that become ready, so that those of all shards can be served in the order of their writes.
+static READY_NUMBER: AtomicU64 = AtomicU64::new(0);
+
+/// Entries of the table of watches that stay allocated.
+const WATCHES_KEPT: usize = 16;
 
 /// The interests in one shard.
 #[derive(Debug, Default)]
 pub(crate) struct Interests {
     /// Flags of transactions, by the hash of the key. A watch ends when its flag is dropped.
     watches: HashMap<u64, Vec<Weak<AtomicBool>>>,
-    /// Changes since flags that are gone were removed.
-    changes: usize,
+    /// New watches and changes until ended watches are removed again.
+    sweep_in: usize,
     /// Ids of the clients that wait for a key, the longest first.
     waits: HashMap<Vec<u8>, VecDeque<u64>>,
     /// Keys of `waits` that a removal makes ready, too.
     woken_by_removal: HashSet<Vec<u8>>,
-    /// Keys with waiting clients that content was written to.
-    ready: Vec<Vec<u8>>,
+    /// Keys with waiting clients that content was written to, with their [`READY_NUMBER`].
+    ready: HashMap<Vec<u8>, u64>,
 }
 
 impl Interests {
@@ -28,6 +34,7 @@ impl Interests {
 
     /// Adds a watch; the flag is set by the next change of the key.
     pub(crate) fn watch(&mut self, hash: u64) -> Arc<AtomicBool> {
+        self.sweep_if_due();
         let flag = Arc::new(AtomicBool::new(false));
         let flags = self.watches.entry(hash).or_default();
         flags.push(Arc::downgrade(&flag));
@@ -36,10 +43,10 @@ impl Interests {
 
     /// Has a client wait for a key, behind those that do already.
     pub(crate) fn wait(&mut self, key: &[u8], client: u64) {
-        let clients = self.waits.entry(key.to_vec()).or_default();
-        if !clients.contains(&client) {
-            clients.push_back(client);
-        }
+        self.waits
+            .entry(key.to_vec())
+            .or_default()
+            .push_back(client);
     }
 
     /// Makes removals from a key wake its waiting clients.
@@ -49,13 +56,17 @@ impl Interests {
 
     /// Notes that all keys were removed.
     pub(crate) fn flushed(&mut self) {
-        self.ready.extend(self.woken_by_removal.iter().cloned());
+        self.ready
+            .extend(self.woken_by_removal.iter().map(|key| (key.clone(), 0)));
     }
 
     /// Ends the wait of a client for a key.
     pub(crate) fn end_wait(&mut self, key: &[u8], client: u64) {
         if let Some(clients) = self.waits.get_mut(key) {
-            clients.retain(|one| *one != client);
+            // A client that was served is at the front.
+            if let Some(at) = clients.iter().position(|one| *one == client) {
+                clients.remove(at);
+            }
             if clients.is_empty() {
                 self.waits.remove(key);
                 self.woken_by_removal.remove(key);
@@ -63,9 +74,9 @@ impl Interests {
         }
     }
 
-    /// The clients that wait for a key, the longest first.
-    pub(crate) fn waiting(&self, key: &[u8]) -> impl Iterator<Item = u64> {
-        self.waits.get(key).into_iter().flatten().copied()
+    /// Returns the client at this place in the queue of a key.
+    pub(crate) fn waiter(&self, key: &[u8], place: usize) -> Option<u64> {
+        self.waits.get(key)?.get(place).copied()
     }
 
     /// A key was changed: content was written to it, or at least clients see the difference.
@@ -79,8 +90,9 @@ impl Interests {
         } else {
             self.woken_by_removal.contains(key)
         };
-        if wakes && self.ready.iter().all(|one| one != key) {
-            self.ready.push(key.to_vec());
+        if wakes && !self.ready.contains_key(key) {
+            let number = READY_NUMBER.fetch_add(1, Ordering::Relaxed);
+            self.ready.insert(key.to_vec(), number);
         }
     }
 
@@ -89,19 +101,27 @@ impl Interests {
         for flag in flags.filter_map(Weak::upgrade) {
             flag.store(true, Ordering::Relaxed);
         }
-        self.changes += 1;
-        if self.changes > self.watches.len() {
-            self.changes = 0;
-            self.watches.retain(|_, flags| {
-                flags.retain(|flag| flag.strong_count() > 0);
-                !flags.is_empty()
-            });
+        self.sweep_if_due();
+    }
+
+    /// Removes ended watches, after as many calls as there were watches left the last time.
+    fn sweep_if_due(&mut self) {
+        if self.sweep_in > 0 {
+            self.sweep_in -= 1;
+            return;
         }
+        self.watches.retain(|_, flags| {
+            flags.retain(|flag| flag.strong_count() > 0);
+            self.sweep_in += flags.len();
+            !flags.is_empty()
+        });
+        self.watches
+            .shrink_to(WATCHES_KEPT.max(2 * self.watches.len()));
     }
 
     /// The shard holds another state: any key may have content.
     pub(crate) fn replaced(&mut self) {
-        self.ready = self.waits.keys().cloned().collect();
+        self.ready = self.waits.keys().map(|key| (key.clone(), 0)).collect();
         let hashes: Vec<u64> = self.watches.keys().copied().collect();
         for hash in hashes {
             self.notify_watches(hash);
@@ -114,9 +134,16 @@ impl Interests {
     }
 
     /// Takes the keys with waiting clients that content was written to since the last call.
-    pub(crate) fn take_ready(&mut self) -> Vec<Vec<u8>> {
+    pub(crate) fn take_ready(&mut self) -> HashMap<Vec<u8>, u64> {
         std::mem::take(&mut self.ready)
     }
+}
+
+/// Returns the ready keys of several shards in the order of their writes.
+pub(crate) fn in_order(ready: impl Iterator<Item = HashMap<Vec<u8>, u64>>) -> Vec<Vec<u8>> {
+    let mut ready: Vec<_> = ready.flatten().map(|(key, number)| (number, key)).collect();
+    ready.sort_unstable();
+    ready.into_iter().map(|(_, key)| key).collect()
 }
 
 #[cfg(test)]
@@ -135,13 +162,33 @@ mod tests {
     }
 
     #[test]
+    fn ended_watches_do_not_accumulate() {
+        // A transaction for each new key, and watches of one key that is never written.
+        for writes in [true, false] {
+            let mut interests = Interests::default();
+            let lasting = interests.watch(0);
+            for number in 1..1_000 {
+                let hash = if writes { number } else { 1 };
+                let _flag = interests.watch(hash);
+                if writes {
+                    interests.changed((hash, b"k"), true, true);
+                }
+            }
+            let held: usize = interests.watches.values().map(Vec::len).sum();
+            assert!(held < 8, "{held} watches");
+            interests.changed((0, b"k"), true, true);
+            assert!(lasting.load(Ordering::Relaxed));
+        }
+    }
+
+    #[test]
     fn clients_wait_in_line_until_a_key_has_content() {
         let mut interests = Interests::default();
-        for client in [7, 3, 7, 5] {
+        for client in [7, 3, 5] {
             interests.wait(b"k", client);
         }
-        let waiting = |interests: &Interests| interests.waiting(b"k").collect::<Vec<_>>();
-        assert_eq!(waiting(&interests), [7, 3, 5]);
+        let waiting = (0..).map_while(|place| interests.waiter(b"k", place));
+        assert!(waiting.eq([7, 3, 5]));
         // Another key, and a removal.
         for (key, has_content) in [(&b"other"[..], true), (b"k", false)] {
             interests.changed((1, key), has_content, true);
@@ -149,7 +196,7 @@ mod tests {
         }
         interests.changed((1, b"k"), true, true);
         interests.changed((1, b"k"), true, true);
-        assert_eq!(interests.take_ready(), [b"k"]);
+        assert_eq!(in_order([interests.take_ready()].into_iter()), [b"k"]);
         assert!(!interests.has_ready());
         for client in [3, 7, 5] {
             interests.end_wait(b"k", client);

@@ -71,8 +71,7 @@ impl Draft<'_> {
             return false;
         };
         let is_as_stored = !self.keys.contains_key(src) && source.hidden_upto(self.now) == 0;
-        let is_collection =
-            kind != Kind::String && !source.has_other_than(kind) && !source.has_field_expiry();
+        let is_collection = kind != Kind::String && !source.has_other_than(kind);
         if src == dst || !is_as_stored || !is_collection || !self.objects.may_refer_to(source) {
             return false;
         }
@@ -85,8 +84,8 @@ impl Draft<'_> {
             replaced: self.base(dst),
             kind,
             moves,
-            order: self.changes,
         });
+        pending.order = self.changes;
         if let Some(replaced) = self.keys.insert(dst.to_vec(), pending) {
             self.bytes -= replaced.bytes;
         }

@@ -1,12 +1,14 @@
 //! The net effects of a draft: flush or copies first, then key by key clear, end, other types, cuts, cells, adds.
+//! Keys come in the order in which they were written, which is the order in which they wake blocked clients.
 
 use super::Draft;
-use super::pending::{Pending, Touched};
+use super::pending::{Pending, Reference, Touched};
 use crate::effect::{CellId, Effect, EffectWriter, Kind, Watermarks};
 use crate::object::{Object, Observed};
 use crate::origin::Origins;
 use crate::position;
 use crate::stamp::{End, Stamp};
+use smallvec::SmallVec;
 
 impl Draft<'_> {
     /// Writes the net effects. A contribution that begins with this record has `start` 0.
@@ -16,9 +18,16 @@ impl Draft<'_> {
                 watermarks: Watermarks(&self.flush_watermarks),
             });
         }
-        self.write_copies(out);
+        let mut keys: SmallVec<[_; 4]> = self.keys.iter().collect();
+        keys.sort_unstable_by_key(|(_, pending)| pending.order);
+        // A later copy may replace the source of an earlier one.
+        for (key, pending) in &keys {
+            if let Some(reference) = pending.reference {
+                self.write_copy(key, reference, out);
+            }
+        }
         let mut watermarks = Vec::new();
-        for (key, pending) in &self.keys {
+        for (key, pending) in keys {
             let mut writer = Net {
                 key,
                 pending,
@@ -30,25 +39,18 @@ impl Draft<'_> {
         }
     }
 
-    fn write_copies(&self, out: &mut EffectWriter) {
-        let keys = self.keys.iter();
-        let mut copies: Vec<_> = keys
-            .filter_map(|(key, pending)| Some((key, pending.reference?)))
-            .collect();
-        copies.sort_unstable_by_key(|(_, reference)| reference.order);
-        for (key, reference) in copies {
-            let mut watermarks = Vec::new();
-            if let Some(replaced) = reference.replaced {
-                replaced.observed_watermarks(Observed::All, false, self.origins, &mut watermarks);
-            }
-            out.push(&Effect::Copy {
-                key,
-                source: reference.source.key(),
-                kind: reference.kind,
-                moves: reference.moves,
-                watermarks: Watermarks(&watermarks),
-            });
+    fn write_copy(&self, key: &[u8], reference: Reference<'_>, out: &mut EffectWriter) {
+        let mut watermarks = Vec::new();
+        if let Some(replaced) = reference.replaced {
+            replaced.observed_watermarks(Observed::All, false, self.origins, &mut watermarks);
         }
+        out.push(&Effect::Copy {
+            key,
+            source: reference.source.key(),
+            kind: reference.kind,
+            moves: reference.moves,
+            watermarks: Watermarks(&watermarks),
+        });
     }
 }
 
@@ -108,7 +110,7 @@ impl Net<'_, '_> {
                 watermarks: Watermarks(self.watermarks),
             });
         }
-        if pending.buried {
+        if pending.has_removed_expired {
             let end = pending.hide;
             self.observe(Observed::UpTo(end));
             self.out.push(&Effect::Expire {

@@ -1,4 +1,4 @@
-//! The elements of one type of a key, in one of three orders:
+//! The elements of one type of a key, in one of four orders:
 //!
 //! ```text
 //! by place     a fixed hash of the name: what SCAN's cursors count in; random choice

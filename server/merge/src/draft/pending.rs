@@ -28,13 +28,15 @@ pub(crate) struct Pending<'o> {
     pub(crate) base: Option<&'o Object>,
     /// With a reference, the base is its source, and only the deadline may be written.
     pub(crate) reference: Option<Reference<'o>>,
+    /// Place among the changes of the draft of the one that created the key, or else of its first one.
+    pub(crate) order: usize,
     pub(crate) now: Stamp,
     /// The base's content up to this stamp has expired; 0: none.
     pub(crate) hide: Stamp,
     /// Nothing of the base is left.
     pub(crate) gone: bool,
     /// Whether expired content and the deadlines of the base have been removed.
-    pub(crate) buried: bool,
+    pub(crate) has_removed_expired: bool,
     /// Types for which all others were removed from the base: one bit each.
     pub(crate) swept: u8,
     /// Type cells written: one bit each.
@@ -66,8 +68,6 @@ pub(crate) struct Reference<'o> {
     pub(crate) replaced: Option<&'o Object>,
     pub(crate) kind: Kind,
     pub(crate) moves: bool,
-    /// Place among the changes of the draft: a later copy may replace this one's source.
-    pub(crate) order: usize,
 }
 
 fn bytes_of(name: &[u8], cell: &Touched) -> usize {
@@ -86,8 +86,9 @@ impl<'o> Pending<'o> {
             expired: OnceCell::new(),
             hide: base.map_or(0, |base| base.hidden_upto(now)),
             reference: None,
+            order: 0,
             gone: base.is_none_or(|base| base.has_only_expired_fields(now, origins)),
-            buried: false,
+            has_removed_expired: false,
             swept: 0,
             types: 0,
             ttl: None,
@@ -232,7 +233,7 @@ impl<'o> Pending<'o> {
         match self.ttl {
             Some(NEVER) => None,
             Some(deadline) => Some(deadline),
-            None if self.gone || self.buried => None,
+            None if self.gone || self.has_removed_expired => None,
             None => self.base?.visible_deadline(now),
         }
     }
@@ -284,7 +285,7 @@ impl<'o> Pending<'o> {
     /// Removes all that was observed of the key.
     pub(crate) fn clear(&mut self) {
         self.gone = true;
-        self.buried = false;
+        self.has_removed_expired = false;
         self.swept = 0;
         self.types = 0;
         self.ttl = None;
@@ -299,7 +300,7 @@ impl<'o> Pending<'o> {
     /// Removes what has expired, so that no new deadline can show it again.
     pub(crate) fn remove_expired(&mut self) {
         if self.hide > 0 && !self.gone {
-            self.buried = true;
+            self.has_removed_expired = true;
         }
     }
 

@@ -162,7 +162,7 @@ pub(super) fn run(
     }
     // From the last database on: only what is locked behind the others may be locked again.
     while let Some((number, locked)) = locks.pop_last() {
-        super::waiters::serve_waiting(server, database(server, number)?, locked, turn)?;
+        super::waiters::serve_waiting(server, database(server, number)?, locked, turn);
     }
     Ok(Ended::Done)
 }

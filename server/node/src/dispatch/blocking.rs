@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use tandem_execute::{may_wait, time_limit, waiting_args};
 use tandem_merge::Draft;
-use tandem_proto::command::CommandSpec;
+use tandem_proto::command::{Access, CommandSpec};
 use tandem_proto::reply::Reply;
 use tandem_store::StoreError;
 
@@ -45,7 +45,7 @@ pub(super) fn run(
                 notifier.publish(ran.events(&before, &locked));
             }
         }
-        serve_waiting(server, database, locked, turn)?;
+        serve_waiting(server, database, locked, turn);
         return Ok(Flow::Next);
     }
     reply.rewind(start);
@@ -62,7 +62,14 @@ pub(super) fn run(
         name: session.name.clone(),
         account: Arc::clone(&session.account),
     });
-    let keys: Vec<Vec<u8>> = spec.keys_in(args).map(<[u8]>::to_vec).collect();
+    // The target of a move is not waited for.
+    let mut keys: Vec<Vec<u8>> = spec
+        .keys_with_access(args)
+        .filter(|(_, access)| *access != Access::Insert)
+        .map(|(key, _)| key.to_vec())
+        .collect();
+    keys.sort_unstable();
+    keys.dedup();
     for key in &keys {
         locked.wait(key, session.id, fails_on_removal(spec));
     }

@@ -108,7 +108,7 @@ pub(super) fn run(
     if let Some(receipt) = receipt {
         note(locked.number(), &receipt, session, turn);
         if locked.has_ready() {
-            serve_waiting(server, database, locked.widen(), turn)?;
+            serve_waiting(server, database, locked.widen(), turn);
         }
     }
     Ok(())
@@ -230,9 +230,6 @@ fn several(
         args,
         has_changed: !turn.effects.is_empty(),
     };
-    if spec.id == CommandId::MSet && ran.has_changed {
-        server.tracker.invalidate_in_order(keys());
-    }
     match commit(&mut locked, session, turn) {
         Err(StoreError::TooLarge { .. }) if is_removal(spec.id) => {
             remove_in_parts(&mut locked, keys(), session, turn)?;
@@ -242,7 +239,8 @@ fn several(
     if let Some(before) = before {
         notifier.publish(ran.events(&before, &locked));
     }
-    serve_waiting(server, database, locked, turn)
+    serve_waiting(server, database, locked, turn);
+    Ok(())
 }
 
 /// Removes the counters of these keys, in several records if necessary.
@@ -327,7 +325,8 @@ fn copy_between(
         server.instance.notifier.publish(events);
     }
     drop(source);
-    serve_waiting(server, to, into, turn)
+    serve_waiting(server, to, into, turn);
+    Ok(())
 }
 
 /// Adds the statistics of a turn to those of the server.

@@ -91,7 +91,7 @@ fn flush(
             Err(StoreError::TooLarge { .. }) => flush_in_parts(&mut locked, session, turn)?,
             done => done?,
         }
-        serve_waiting(server, database, locked, turn)?;
+        serve_waiting(server, database, locked, turn);
     }
     reply.ok();
     Ok(())

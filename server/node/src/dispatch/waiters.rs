@@ -5,7 +5,7 @@ use crate::server::Server;
 use crate::serving::serve;
 use crate::tracking::set_writer;
 use std::sync::Arc;
-use tandem_store::{Database, Locked, StoreError};
+use tandem_store::{Database, Locked};
 
 /// Serves the clients that are blocked on keys written under this lock.
 #[inline]
@@ -14,17 +14,16 @@ pub(super) fn serve_waiting<'d>(
     database: &'d Arc<Database>,
     mut locked: Locked<'d>,
     turn: &mut Turn,
-) -> Result<(), StoreError> {
+) {
     let ready = locked.take_ready();
     if ready.is_empty() {
-        return Ok(());
+        return;
     }
     // The following writes are those of other clients.
     set_writer(None);
-    for answer in serve(&server.instance, database, locked, ready)? {
+    for answer in serve(&server.instance, database, locked, ready) {
         let (number, receipt) = &answer.write;
         turn.wrote(*number, receipt);
         turn.answers.push(answer);
     }
-    Ok(())
 }

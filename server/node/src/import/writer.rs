@@ -92,7 +92,7 @@ impl<'s> Writer<'s> {
         self.commit(&mut locked, &effects)?;
         // Only clients that read are served, and they are answered at once.
         let (database, ready) = (self.database(locked.number())?, locked.take_ready());
-        serve(&self.server.instance, database, locked, ready)?;
+        serve(&self.server.instance, database, locked, ready);
         Ok(())
     }
 

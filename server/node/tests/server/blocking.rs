@@ -2,6 +2,7 @@
 
 use super::support::{Client, Site, bulk, converged, pair, primary_with_replica, until};
 use std::time::{Duration, Instant};
+use tandem_merge::record::RECORD_BYTES_MAX;
 use tandem_proto::value::Value;
 
 fn ask(client: &mut Client, line: &str) {
@@ -307,4 +308,69 @@ fn a_replica_serves_a_blocked_xread() {
     blocked(&replica, 1);
     primary.client().expect(&[("XADD s 1-1 f v", "1-1")]);
     assert_eq!(reader.next_line(), "[[s [[1-1 [f v]]]]]");
+}
+
+fn run_all(client: &mut Client, lines: &[&str]) {
+    client.ok(&["MULTI"]);
+    for line in lines {
+        call(client, line);
+    }
+    assert!(call(client, "EXEC").as_elements().is_some());
+}
+
+#[test]
+fn keys_are_served_in_the_order_in_which_they_got_content() {
+    let site = Site::start(&[]);
+    let (mut waiting, mut writer) = (site.client(), site.client());
+    for (lines, first) in [
+        (&["RPUSH a v", "RPUSH b v"][..], "a"),
+        (&["RPUSH b v", "RPUSH a v", "RPUSH b v"], "b"),
+        (&["DEL a", "LPOP a", "RPUSH b v", "RPUSH a v"], "b"),
+    ] {
+        ask(&mut waiting, "BLPOP a b a 0");
+        blocked(&site, 1);
+        run_all(&mut writer, lines);
+        let expected = Value::Array(vec![bulk(first), bulk("v")]);
+        assert_eq!(waiting.reply(), expected, "{lines:?}");
+        writer.integer(&["DEL", "a", "b"]);
+    }
+}
+
+#[test]
+fn a_write_to_the_target_of_a_move_does_not_let_it_jump_the_queue() {
+    let site = Site::start(&[]);
+    let [mut first, mut second, mut writer] = [(); 3].map(|()| site.client());
+    for (source, target) in [("a", "b"), ("b", "a")] {
+        ask(&mut first, &format!("BLPOP {source} 0"));
+        blocked(&site, 1);
+        ask(
+            &mut second,
+            &format!("BLMOVE {source} {target} LEFT LEFT 0"),
+        );
+        blocked(&site, 2);
+        let pushes = [format!("RPUSH {target} x"), format!("RPUSH {source} y z")];
+        run_all(&mut writer, &[&pushes[0], &pushes[1]]);
+        assert_eq!(first.reply(), Value::Array(vec![bulk(source), bulk("y")]));
+        assert_eq!(second.reply(), bulk("z"));
+        writer.integer(&["DEL", target]);
+    }
+}
+
+#[test]
+fn a_client_that_cannot_be_served_affects_no_other() {
+    let site = Site::start(&[]);
+    let [mut before, mut failing, mut after, mut writer] = [(); 4].map(|()| site.client());
+    // The record for a move of the large element to this key exceeds the limit.
+    let (large, target) = ("v".repeat(RECORD_BYTES_MAX - 1_000), "t".repeat(2_000));
+    ask(&mut before, "BLPOP l 0");
+    blocked(&site, 1);
+    ask(&mut failing, &format!("BLMOVE l {target} LEFT LEFT 0"));
+    blocked(&site, 2);
+    ask(&mut after, "BRPOP l 0");
+    blocked(&site, 3);
+    assert_eq!(writer.integer(&["RPUSH", "l", "a", &large, "z"]), 3);
+    assert_eq!(before.reply(), Value::Array(vec![bulk("l"), bulk("a")]));
+    assert!(failing.reply().as_error().is_some());
+    assert_eq!(after.reply(), Value::Array(vec![bulk("l"), bulk("z")]));
+    assert_eq!(writer.integer(&["LLEN", "l"]), 1);
 }

@@ -3,6 +3,7 @@
 use super::{Database, Locked};
 use crate::error::StoreError;
 use crate::hash::{SHARDS, hash_key, shard_of};
+use crate::interests::in_order;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -26,19 +27,19 @@ impl Locked<'_> {
         }
     }
 
-    /// The clients that wait for a key, the longest first.
-    pub fn waiting(&self, key: &[u8]) -> Vec<u64> {
-        let shard = self.guards.shard(hash_key(key));
-        shard.map_or_else(Vec::new, |shard| shard.interests.waiting(key).collect())
+    /// Returns the client at this place in the queue of a key. The one that has waited longest is at place 0.
+    pub fn waiter(&self, key: &[u8], place: usize) -> Option<u64> {
+        self.guards
+            .shard(hash_key(key))?
+            .interests
+            .waiter(key, place)
     }
 
     /// Takes the keys that content was written to while clients wait for them.
     pub fn take_ready(&mut self) -> Vec<Vec<u8>> {
         let shards = self.guards.shards_mut();
         let ready = shards.filter(|shard| shard.interests.has_ready());
-        ready
-            .flat_map(|shard| shard.interests.take_ready())
-            .collect()
+        in_order(ready.map(|shard| shard.interests.take_ready()))
     }
 
     /// Whether a key is locked. It is in memory then.
@@ -67,7 +68,6 @@ impl Database {
             return Vec::new();
         }
         let shards = (0..SHARDS).map(|at| self.cells.lock_shard(at));
-        let ready = shards.map(|mut shard| shard.interests.take_ready());
-        ready.flatten().collect()
+        in_order(shards.map(|mut shard| shard.interests.take_ready()))
     }
 }
