@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use tandem_store::SYSTEM;
 use tandem_store::database::{OpenReport, Repair};
 use tandem_store::disk::Disk;
+use tandem_store::log::{Corruption, Damage};
 
 /// Result of the check.
 pub(crate) struct Found {
@@ -110,12 +111,16 @@ pub(crate) fn tell_recovery(database: u32, report: &OpenReport) {
         torn_bytes = report.torn_bytes,
         "database recovered"
     );
-    for corruption in &report.corruptions {
+    // Records of an origin whose announcement was damaged are reported together.
+    let is_alike =
+        |one: &Corruption, next: &Corruption| [one.damage, next.damage] == [Damage::Unannounced; 2];
+    for alike in report.corruptions.chunk_by(is_alike) {
+        let corruption = &alike[0];
         tracing::error!(
             database,
             segment = corruption.position.segment,
             offset = corruption.position.offset,
-            bytes = corruption.bytes,
+            bytes = alike.iter().map(|one| one.bytes).sum::<u64>(),
             damage = %corruption.damage,
             "log corrupted: records are missing until a full resync from another instance"
         );

@@ -263,20 +263,12 @@ impl Database {
             is_alone: damage.is_some(),
             drops_unreadable: options.repair != Repair::Refuse,
         };
-        let recovered = replay_log(disk, directory, known, &mut replay)?;
+        let recovered = replay_log(disk, directory, known, &point, &mut replay)?;
         let report = replay.settle(&recovered, damage, &point);
         let report = report.inspect_err(|_| tree.delete_when_unused())?;
         remove_others(engine, &trees, &manifest.tree, &replay.history);
-        let mut history = replay.history;
-        let oldest = recovered.segments.values().next();
-        if let Some(oldest) = oldest.filter(|info| info.base >= manifest.serve_from) {
-            history.base.join(&oldest.vv);
-        }
-        // Damaged records cannot be sent; with holes the log stays open for their repair.
-        if !recovered.corruptions.is_empty() {
-            history.purge_all();
-        }
-        let serve_from = manifest.serve_from;
+        let (mut history, serve_from) = (replay.history, manifest.serve_from);
+        exclude_unservable(&mut history, &recovered, serve_from);
         let mut unannounced = recovered.unannounced.iter();
         let misses_damage = unannounced.any(|range| range.contains(&serve_from));
         let segment_bytes = options.segment_bytes;
@@ -333,6 +325,18 @@ impl Database {
     }
 }
 
+/// Notes in the history which records the log cannot provide.
+fn exclude_unservable(history: &mut History, recovered: &Recovered, serve_from: u64) {
+    let oldest = recovered.segments.values().next();
+    if let Some(oldest) = oldest.filter(|info| info.base >= serve_from) {
+        history.base.join(&oldest.vv);
+    }
+    // Damaged records cannot be sent; with holes the log stays open for their repair.
+    if !recovered.corruptions.is_empty() {
+        history.purge_all();
+    }
+}
+
 fn fresh_trees(
     engine: &Engine,
     directory: &Path,
@@ -350,6 +354,7 @@ fn replay_log(
     disk: &Arc<dyn Disk>,
     directory: &Path,
     known: Known,
+    point: &SyncPoint,
     replay: &mut Replay,
 ) -> Result<Recovered, StoreError> {
     let first = SegmentHead {
@@ -358,12 +363,18 @@ fn replay_log(
         origins: replay.history.origins.clone(),
         vv: replay.history.vv.clone(),
     };
+    let synced = SegmentHead {
+        number: 0,
+        base: point.lsn,
+        origins: point.origins.clone(),
+        vv: point.vv.clone(),
+    };
     let mut failed = None;
     let scanned = scan(
         disk,
         &directory.join("log"),
         known,
-        &first,
+        (&first, &synced),
         |entry, origins| {
             replay.entry(entry, origins).map_err(|error| {
                 let text = io::Error::other(error.to_string());

@@ -72,12 +72,12 @@ impl std::fmt::Debug for Recovered {
 /// Scans the log in `directory` from the place where replay begins to its end, calling `each` with
 /// every record and the origin table of its segment; behind damage also with the head of each later
 /// segment, which tells what was held there. Cuts a torn tail. A log that does not exist is begun
-/// with `first`, which tells what was held at `from`.
+/// with `first`, which tells what was held at `from`. `synced` tells what was held at the last sync that is known.
 pub fn scan(
     disk: &Arc<dyn Disk>,
     directory: &Path,
     known: Known,
-    first: &SegmentHead,
+    (first, synced): (&SegmentHead, &SegmentHead),
     mut each: impl FnMut(Entry<'_>, &Origins) -> io::Result<()>,
 ) -> io::Result<Recovered> {
     disk.create_dir(directory)?;
@@ -96,6 +96,7 @@ pub fn scan(
             heads: &heads,
         },
         origins: &first.origins,
+        synced,
         corruptions: Vec::new(),
         unannounced: Vec::new(),
         sync_point: 0,
@@ -203,6 +204,7 @@ struct Pass<'o> {
     files: Files<'o>,
     /// The table that the state before the log knows; numbers in the log are the same.
     origins: &'o Origins,
+    synced: &'o SegmentHead,
     corruptions: Vec<Corruption>,
     unannounced: Vec<Range<u64>>,
     /// Highest lsn that a sync point calls durable.
@@ -236,6 +238,30 @@ impl Pass<'_> {
             self.report(before.number, before.offset, Damage::Missing, lost);
         } else {
             self.report(before.number + 1, 0, Damage::Missing, lost);
+        }
+    }
+
+    /// Adds the origins whose announcements a damaged segment may have lost, from the checkpoint, and from the head of
+    /// the next segment or else the last sync.
+    fn complete(&self, origins: &mut Origins, segment: u64, end: u64) {
+        if self.origins.len() > origins.len() {
+            origins.clone_from(self.origins);
+        }
+        let synced = (self.synced.base <= end).then_some(self.synced);
+        let Some(later) = self.files.heads.get(&(segment + 1)).or(synced) else {
+            return;
+        };
+        // An earlier recovery may have given the number of a lost origin to a new one. That one has no records yet.
+        let writers = later.vv.rows().filter(|(_, row)| row.high > 0);
+        let count = writers.map(|(index, _)| index.at() + 1).max().unwrap_or(0);
+        if origins
+            .iter()
+            .zip(later.origins.iter())
+            .all(|(one, other)| one == other)
+        {
+            for (_, origin) in later.origins.iter().take(count) {
+                origins.intern(origin);
+            }
         }
     }
 
@@ -299,9 +325,7 @@ impl Pass<'_> {
                         break;
                     }
                     damaged = true;
-                    if self.origins.len() > origins.len() {
-                        origins.clone_from(self.origins);
-                    }
+                    self.complete(&mut origins, number, head.base + cursor.len);
                     if !cursor.resync()? {
                         cursor.offset = cursor.len;
                     }

@@ -93,7 +93,7 @@ pub(crate) fn read_through(
         disk,
         Path::new(DIRECTORY),
         known,
-        &first,
+        (&first, &first),
         |entry, origins| {
             if entry.class == Class::Head {
                 return Ok(());

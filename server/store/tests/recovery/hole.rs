@@ -244,7 +244,7 @@ fn with_later_life(mut site: Site) -> Site {
     site = site.write_as(2);
     for value in ["one", "two"] {
         site.set("later", value);
-        site.database.sync().unwrap();
+        site.sync();
     }
     site.spoil(1, "value-1-");
     site
@@ -264,6 +264,7 @@ fn damage_before_the_checkpoint_loses_no_write_of_a_later_life() {
 fn records_of_unknown_origins_are_not_served_to_readers_that_start_behind_the_damage() {
     let site = ten(u64::MAX);
     site.database.give_up_log_at(0);
+    site.database.sync().unwrap();
     let site = with_later_life(site);
     let (directory, head) = (Path::new(DIRECTORY), site.head());
     site.disk.remove(&directory.join("MANIFEST")).unwrap();
@@ -277,4 +278,40 @@ fn records_of_unknown_origins_are_not_served_to_readers_that_start_behind_the_da
     let last = report.corruptions.last().map(|one| one.damage);
     assert_eq!(last, Some(Damage::Unannounced));
     assert!(database.serve_from() >= head);
+}
+
+#[test]
+fn records_of_an_origin_that_is_announced_behind_damage_survive() {
+    // The origin is known from the last sync, or from the head of the next segment.
+    for segment_bytes in [u64::MAX, 600] {
+        let mut site = Site::new(segment_bytes).write_as(1);
+        site.set("victim", "victim");
+        site = site.write_as(2);
+        for number in 0..20 {
+            site.set(&format!("key-{number}"), "value");
+            site.sync();
+        }
+        if segment_bytes == u64::MAX {
+            site.database.sync().unwrap();
+        }
+        site.spoil(1, "victim");
+        let site = site.crash(Crash::Process);
+        assert_eq!(site.get("victim"), None);
+        assert!(site.get("key-2").is_some(), "{segment_bytes}");
+    }
+}
+
+#[test]
+fn a_number_that_was_given_again_does_not_adopt_the_records_of_a_lost_origin() {
+    let mut site = with_later_life(ten(u64::MAX))
+        .crash(Crash::Process)
+        .write_as(3);
+    assert_eq!(site.get("later"), None);
+    for _ in 0..2 {
+        site.database.sync().unwrap();
+        site = site.crash(Crash::Process).write_as(3);
+        assert_eq!(site.get("later"), None);
+        site.set("other", "value");
+    }
+    assert_eq!(site.crash(Crash::Process).get("later"), None);
 }
