@@ -421,3 +421,30 @@ fn dead_contributions_that_have_to_stay_leave_their_pages_alone() {
     assert!(!object.drop_dead(&|_, _| false));
     assert_eq!((object.heap_bytes(), object.pages()), before);
 }
+
+#[test]
+fn long_members_with_equal_scores_are_not_repeated_in_the_list_of_leaves() {
+    const COUNT: usize = 600;
+    let mut world = World::new(Kind::Zset);
+    let mut draft = Draft::new(&world.paged, &world.origins, Some(OriginIndex(0)), NOW);
+    let members: Vec<String> = (0..COUNT)
+        .map(|number| format!("{number:x<1000}"))
+        .collect();
+    for member in &members {
+        draft.put(KEY, Kind::Zset, member.as_bytes(), &0f64.to_le_bytes());
+    }
+    let mut effects = EffectWriter::default();
+    draft.finish(&mut effects);
+    apply(&mut world.paged, effects.bytes(), 1, &world.origins);
+    // A state that is decoded, as in a full resync, builds its trees in another way.
+    let mut state = Vec::new();
+    world.paged[KEY].encode(&mut state);
+    for object in [
+        world.paged[KEY].clone(),
+        Object::load(KEY, &state, &world.pages).unwrap(),
+    ] {
+        state.clear();
+        object.encode_paged(&mut state, &mut || PageId::new(1).unwrap());
+        assert!(state.len() < 20 * COUNT, "{} bytes", state.len());
+    }
+}

@@ -5,6 +5,7 @@ use crate::origin::Origins;
 use crate::position;
 use siphasher::sip::SipHasher13;
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 const SEED: (u64, u64) = (0x7461_6e64_656d_0002, 0x6873_6361_6e2d_6f72);
 /// Bits of a name's place, so that clients which read a cursor as a float do not round it.
@@ -63,6 +64,19 @@ impl<'o> Order<'o> {
             Self::Position(_) => position::key(name),
             Self::Name => beginning(name),
         }
+    }
+
+    /// Returns a name that separates two neighbours with the same key. Members with the same score may be long, and
+    /// separators stay in memory, so theirs is the shortest one.
+    pub(crate) fn separator(self, before: &[u8], name: &[u8]) -> Arc<[u8]> {
+        let Self::Score = self else {
+            return name.into();
+        };
+        let common = before
+            .iter()
+            .zip(name)
+            .take_while(|(one, other)| one == other);
+        name[..name.len().min(common.count() + 1)].into()
     }
 
     #[inline]

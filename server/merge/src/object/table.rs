@@ -259,7 +259,7 @@ impl Table {
             members.sort_unstable_by(|(key, one), (other_key, other)| {
                 key.cmp(other_key).then_with(|| one.name.cmp(other.name))
             });
-            let mut builder = rows::Builder::default();
+            let mut builder = rows::Builder::by_score();
             for (key, row) in &members {
                 builder.push(*key, row);
             }
@@ -285,7 +285,7 @@ impl Table {
         let was_tree = self.shown.is_tree();
         self.shown.change(target, new);
         if !was_tree && self.shown.is_tree() {
-            self.latest = Some(self.find_latest());
+            self.latest = Some(Box::new(self.find_latest()));
             if self.kind == Kind::Zset {
                 self.by_score();
             }

@@ -1,7 +1,8 @@
 //! Making a tree of elements that come in order, in linear time.
 
 use super::{CHILDREN_MAX, Child, Rows};
-use crate::object::leaf::{self, Row};
+use crate::object::leaf::{self, Leaf, Row};
+use crate::object::order::Order;
 use std::sync::Arc;
 
 /// Takes elements in order.
@@ -13,15 +14,28 @@ pub(crate) struct Builder {
     low: u64,
     low_name: Option<Arc<[u8]>>,
     last: Option<u64>,
+    /// The order, if it has shorter separators than whole names.
+    order: Option<Order<'static>>,
 }
 
 impl Builder {
+    pub(crate) fn by_score() -> Self {
+        Self {
+            order: Some(Order::Score),
+            ..Self::default()
+        }
+    }
+
     /// Adds an element behind all others.
     pub(crate) fn push(&mut self, key: u64, row: &Row<'_>) {
         if self.leaf.is_full() {
             self.close();
             self.low = key;
-            self.low_name = (self.last == Some(key)).then(|| row.name.into());
+            self.low_name = (self.last == Some(key)).then(|| {
+                let left = Leaf::new(self.leaves[self.leaves.len() - 1].node.bytes(None));
+                let order = self.order.unwrap_or(Order::Name);
+                order.separator(left.name(left.len() - 1), row.name)
+            });
         }
         self.leaf.push(key, row);
         self.last = Some(key);

@@ -126,11 +126,12 @@ impl Child {
         if new.is_some()
             && !matches!(target.order, Order::Place)
             && let [left, next, ..] = &mut children[at..]
-            && let Some(last_key) = left.is_overtaken_by(target, pages)
+            && let Some((last_key, last_name)) = left.is_overtaken_by(target, pages)
         {
             // An element after a full leaf goes to the next one, so that inserting at one point fills leaves.
             next.low = target.key;
-            next.low_name = (last_key == target.key).then(|| target.name.into());
+            next.low_name =
+                (last_key == target.key).then(|| target.order.separator(last_name, target.name));
             at += 1;
         }
         let child = &mut children[at];
@@ -197,13 +198,17 @@ impl Child {
         (self.low, self.low_name) = (low, low_name);
     }
 
-    /// The last key of a full leaf whose elements all stand before a position.
-    fn is_overtaken_by(&self, target: &Target<'_>, pages: Source<'_>) -> Option<u64> {
+    /// The last key and name of a full leaf whose elements all stand before a position.
+    fn is_overtaken_by<'a>(
+        &'a self,
+        target: &Target<'_>,
+        pages: Source<'a>,
+    ) -> Option<(u64, &'a [u8])> {
         let leaf = Leaf::new(self.node.bytes(pages));
         let last = leaf.len().checked_sub(1).filter(|_| leaf.is_full())?;
         let key = leaf.key(last, target.order);
         let order = target.compare(key, || leaf.name(last));
-        (order == Ordering::Less).then_some(key)
+        (order == Ordering::Less).then(|| (key, leaf.name(last)))
     }
 
     /// Whether so little is left that a neighbour should take it.
@@ -321,7 +326,7 @@ fn behind(left: &[u8], right: Arc<[u8]>, order: Order<'_>) -> Child {
     let is_same = left.key(left.len() - 1, order) == low;
     Child {
         low,
-        low_name: is_same.then(|| first.row(0).name.into()),
+        low_name: is_same.then(|| order.separator(left.name(left.len() - 1), first.name(0))),
         ..Child::leaf(right)
     }
 }

@@ -77,7 +77,10 @@ impl Table {
         write: &mut dyn FnMut(Tree, &Arc<[u8]>) -> PageId,
     ) {
         let found = (!self.shown.is_tree()).then(|| self.find_latest());
-        let (redot, latest) = (self.shown.redot(), found.as_ref().or(self.latest.as_ref()));
+        let (redot, latest) = (
+            self.shown.redot(),
+            found.as_ref().or(self.latest.as_deref()),
+        );
         out.push(
             self.kind as u8 | redot.map_or(0, |_| HAS_REDOT) | latest.map_or(0, |_| HAS_LATEST),
         );
