@@ -26,7 +26,7 @@ use crate::refusal::{Done, Refusal};
 use length::{put_length, put_number, put_string};
 use piece::Piece;
 use reader::{RdbError, Reader};
-use tandem_merge::record::{RECORD_BYTES_MAX, TooLarge};
+use tandem_merge::record::{ELEMENT_BYTES_MIN, RECORD_BYTES_MAX, TooLarge};
 use tandem_merge::stamp::{deadline_of_ms, ms_of};
 use tandem_merge::{Draft, Kind};
 use tandem_proto::Reply;
@@ -174,7 +174,7 @@ fn check_payload(payload: &[u8]) -> Result<&[u8], Refusal> {
     let content = footer::split(payload).ok_or(Refusal::Message(footer::DAMAGED))?;
     let mut bytes = 0;
     read_content(content, &mut |piece| {
-        bytes += piece.bytes();
+        bytes += piece.bytes().max(ELEMENT_BYTES_MIN);
         (bytes <= RECORD_BYTES_MAX)
             .then_some(())
             .ok_or(RdbError::TooLarge(bytes))

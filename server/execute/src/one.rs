@@ -3,10 +3,14 @@
 
 use crate::expiry::Present;
 use crate::refusal::Refusal;
+use smallvec::SmallVec;
 use std::borrow::Cow;
 use tandem_merge::{
     EffectWriter, Elements, Kind, Number, Object, OriginIndex, Origins, Side, Stamp, direct,
 };
+
+/// Elements of a command that need no allocation.
+pub(crate) const ELEMENTS_INLINE: usize = 4;
 
 /// Context of a command on one key.
 pub(crate) struct One<'a> {
@@ -70,20 +74,49 @@ impl One<'_> {
         out: &mut EffectWriter,
     ) {
         let (object, now, origins) = (self.object, self.now, self.origins);
-        direct::put_field(object, key, kind, name, value, now, origins, out);
+        direct::put_elements(object, key, kind, &[(name, value)], now, origins, out);
     }
 
-    /// Writes an element at an end of a list, and gives the new length; `None` where a draft is needed.
+    /// Writes elements, except those whose old value `stays`, and returns the number of new ones. `None` where a draft
+    /// is needed: for another type, or a name that occurs twice.
+    #[inline]
+    pub(crate) fn put_all<'e>(
+        &self,
+        (key, kind): (&[u8], Kind),
+        elements: impl Iterator<Item = (&'e [u8], &'e [u8])>,
+        stays: impl Fn(&[u8], &[u8]) -> bool,
+        out: &mut EffectWriter,
+    ) -> Option<i64> {
+        let (object, now, origins) = (self.seen(kind).ok()?, self.now, self.origins);
+        let mut elements: SmallVec<[_; ELEMENTS_INLINE]> = elements.collect();
+        elements.sort_unstable_by_key(|(name, _)| *name);
+        if elements.windows(2).any(|two| two[0].0 == two[1].0) {
+            return None;
+        }
+        let mut added = 0;
+        elements.retain(|(name, value)| {
+            let old = object.and_then(|object| object.element(kind, name, now, origins));
+            added += i64::from(old.is_none());
+            // Between masters, the repeated write still wins against a concurrent removal.
+            self.is_shared || old.is_none_or(|old| !stays(&old, value))
+        });
+        if !elements.is_empty() {
+            direct::put_elements(self.object, key, kind, &elements, now, origins, out);
+        }
+        Some(added)
+    }
+
+    /// Writes elements at an end of a list, and gives the new length; `None` where a draft is needed.
     #[inline]
     pub(crate) fn push(
         &self,
         key: &[u8],
         side: Side,
-        value: &[u8],
+        values: &[&[u8]],
         out: &mut EffectWriter,
     ) -> Option<usize> {
         let (object, now, origins) = (self.object, self.now, self.origins);
-        direct::push(object, key, side, value, self.own?, now, origins, out)
+        direct::push(object, key, side, values, self.own?, now, origins, out)
     }
 
     /// Removes an element from an end of a list; `None` where a draft is needed.
@@ -109,6 +142,29 @@ impl One<'_> {
     pub(crate) fn remove(&self, kind: Kind, name: &[u8], out: &mut EffectWriter) -> Option<()> {
         direct::remove(self.only(kind)?, (kind, name), self.now, self.origins, out);
         Some(())
+    }
+
+    /// Removes elements, and returns how many there were. `None` where a draft is needed.
+    #[inline]
+    pub(crate) fn remove_all(
+        &self,
+        kind: Kind,
+        names: &[&[u8]],
+        out: &mut EffectWriter,
+    ) -> Option<i64> {
+        let (object, now, origins) = (self.only(kind)?, self.now, self.origins);
+        let mut names: SmallVec<[_; ELEMENTS_INLINE]> = SmallVec::from_slice(names);
+        names.sort_unstable();
+        names.dedup();
+        names.retain(|name| object.element(kind, name, now, origins).is_some());
+        // The last of several elements would take the key along.
+        if names.len() > 1 && names.len() == object.element_count(kind, now, origins) {
+            return None;
+        }
+        for name in &names {
+            direct::remove(object, (kind, name), now, origins, out);
+        }
+        Some(names.len() as i64)
     }
 
     /// Adds to an element, and gives its sum; `None` where that is refused.

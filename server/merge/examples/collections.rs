@@ -224,7 +224,17 @@ fn measure_queue(length: usize) {
     };
     let push = |object: &Object, origins: &Origins, out: &mut EffectWriter| {
         let value = [b'v'; 20];
-        direct::push(Some(object), b"", Side::Left, &value, own, 1, origins, out).unwrap();
+        direct::push(
+            Some(object),
+            b"",
+            Side::Left,
+            &[&value],
+            own,
+            1,
+            origins,
+            out,
+        )
+        .unwrap();
     };
     let pop = |object: &Object, origins: &Origins, out: &mut EffectWriter| {
         direct::pop(object, Side::Right, 1, origins, out).unwrap();

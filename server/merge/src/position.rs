@@ -187,11 +187,10 @@ fn compare_steps(
     }
 }
 
-/// Whether the record that is being drafted has inserted the element.
-pub(crate) fn is_drafted(position: &[u8]) -> bool {
-    steps(position)
-        .last()
-        .is_some_and(|step| step.dot.sequence == DRAFTED)
+/// Returns the index of the insertion, if the record that is being drafted has inserted the element.
+pub(crate) fn drafted_index(position: &[u8]) -> Option<u64> {
+    let last = steps(position).last()?;
+    (last.dot.sequence == DRAFTED).then_some(last.index)
 }
 
 /// The origin of an insertion, and its index within the record.

@@ -16,6 +16,10 @@ use crate::vv::{Row, decode_row, encode_row};
 /// Most bytes of a record's effects; a larger write is refused. A frame of a link holds it with its header.
 pub const RECORD_BYTES_MAX: usize = 64 << 20;
 
+/// Bytes that an element counts at least where a short command can produce many, as `RESTORE` and `SORT` can. A draft
+/// needs much more memory for each than the record.
+pub const ELEMENT_BYTES_MIN: usize = 32;
+
 /// A write whose record no receiver would take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(

@@ -128,7 +128,8 @@ fn do_directly(
             )
         }
         Command::Put(kind, name, value) => {
-            let done = direct::put_field(object, key, *kind, name, value, now, origins, out);
+            let done =
+                direct::put_elements(object, key, *kind, &[(name, value)], now, origins, out);
             format!("{done:?}")
         }
         Command::Add(kind, name, delta) => {

@@ -153,7 +153,7 @@ fn commands_at_the_ends_written_directly_are_the_same_as_through_a_draft() {
             draft.push(KEY, side, b"new");
             let (mut drafted, mut direct) = (EffectWriter::default(), EffectWriter::default());
             draft.finish(&mut drafted);
-            let pushed = direct::push(object, KEY, side, b"new", own, 20, origins, &mut direct);
+            let pushed = direct::push(object, KEY, side, &[b"new"], own, 20, origins, &mut direct);
             assert_eq!(pushed, Some(length + 1));
             assert_eq!(after(&site, &direct), after(&site, &drafted));
             let Some(object) = object else { continue };

@@ -101,23 +101,24 @@ fn serve_keys<'d>(
     mut ready: VecDeque<Vec<u8>>,
     answers: &mut Vec<Answer>,
 ) -> Result<(), StoreError> {
+    let mut place = 0;
     while let Some(key) = ready.front().cloned() {
-        match serve_key(instance, &mut locked, &key, answers)? {
-            Next::Key => {
-                ready.pop_front();
-            }
-            Next::Lock(more) => {
-                let now = locked.now();
-                drop(locked);
-                let keys = ready.iter().chain([&more]).map(Vec::as_slice);
-                locked = database.lock_keys(keys, now)?;
-            }
+        let next = serve_key(instance, &mut locked, (&key, &mut place), answers)?;
+        if matches!(next, Next::Key) {
+            ready.pop_front();
+            place = 0;
         }
-        // A served command may have written content for other clients.
+        // A served command may have written content for other clients, in shards that the next lock lacks.
         for key in locked.take_ready() {
             if !ready.contains(&key) {
                 ready.push_back(key);
             }
+        }
+        if let Next::Lock(more) = next {
+            let now = locked.now();
+            drop(locked);
+            let keys = ready.iter().chain([&more]).map(Vec::as_slice);
+            locked = database.lock_keys(keys, now)?;
         }
     }
     Ok(())
@@ -127,22 +128,20 @@ fn serve_keys<'d>(
 enum Next {
     /// Continue with the next key.
     Key,
-    /// Repeat the key with this additional key locked.
+    /// Continue with this key, with this additional key locked.
     Lock(Vec<u8>),
 }
 
+/// Serves the clients of a key from a place in its queue on, and advances that place.
 fn serve_key(
     instance: &Instance,
     locked: &mut Locked<'_>,
-    key: &[u8],
+    (key, from): (&[u8], &mut u64),
     answers: &mut Vec<Answer>,
 ) -> Result<Next, StoreError> {
     let was_shown = locked.is_shown(key);
-    // Served clients leave the queue only after the lock is released.
-    for place in 0.. {
-        let Some(client) = locked.waiter(key, place) else {
-            break;
-        };
+    while let Some((place, client)) = locked.waiter(key, *from) {
+        *from = place + 1;
         // Clients for which no content is left are skipped without cost.
         if was_shown && !locked.is_shown(key) {
             break;
@@ -166,6 +165,7 @@ fn serve_key(
         let args = narrow(request.spec, &args, key);
         for needed in request.spec.keys_in(&args) {
             if !locked.reach(needed)? {
+                *from = place;
                 return Ok(Next::Lock(needed.to_vec()));
             }
         }

@@ -10,6 +10,7 @@ use crate::transfer::Transfer;
 use crate::users::Account;
 use crate::writes::Writes;
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,11 +30,12 @@ pub struct Transaction {
     pub bytes: usize,
 }
 
-/// A key that is watched by `WATCH`.
+/// The keys that are watched by `WATCH`, with the number of their database.
+pub type Watches = BTreeMap<(u32, Vec<u8>), Watched>;
+
+/// State of a watched key.
 #[derive(Debug)]
 pub struct Watched {
-    pub database: u32,
-    pub key: Vec<u8>,
     /// Whether the key existed when the watch began.
     pub was_shown: bool,
     /// Set when the key is changed.
@@ -109,7 +111,7 @@ pub struct Session {
     pub has_opted: bool,
     pub mailbox: Arc<Mailbox>,
     pub transaction: Option<Transaction>,
-    pub watched: Vec<Watched>,
+    pub watched: Watches,
     /// `None` if there are none.
     pub subscriptions: Option<Box<Subscriptions>>,
     /// Whether the client has sent a successful write.
@@ -167,7 +169,7 @@ impl Session {
             has_opted: false,
             mailbox: client.mailbox,
             transaction: None,
-            watched: Vec::new(),
+            watched: Watches::new(),
             subscriptions: None,
             has_written: false,
             writes: Writes::default(),
@@ -324,7 +326,7 @@ impl Session {
             tracking: self.tracking.clone(),
             mailbox: Arc::clone(&self.mailbox),
             transaction: None,
-            watched: Vec::new(),
+            watched: Watches::new(),
             subscriptions: None,
             writes: Writes::default(),
             transfer: None,

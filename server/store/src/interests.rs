@@ -1,12 +1,15 @@
 //! Observers of the keys of a shard: transactions that watch them, and clients that wait until they have content.
 //! Every change passes here under the shard's lock, whichever instance made it.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-/// Numbers the keys that become ready, so that those of all shards can be served in the order of their writes.
-static READY_NUMBER: AtomicU64 = AtomicU64::new(0);
+/// Returns a number above all earlier ones. It orders waiting clients, and ready keys across shards.
+pub(crate) fn next_number() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(1);
+    NEXT.fetch_add(1, Ordering::Relaxed)
+}
 
 /// Entries of the table of watches that stay allocated.
 const WATCHES_KEPT: usize = 16;
@@ -14,15 +17,15 @@ const WATCHES_KEPT: usize = 16;
 /// The interests in one shard.
 #[derive(Debug, Default)]
 pub(crate) struct Interests {
-    /// Flags of transactions, by the hash of the key. A watch ends when its flag is dropped.
+    /// Flags of transactions, by the hash of the key. A watch ends when its flag is set or dropped.
     watches: HashMap<u64, Vec<Weak<AtomicBool>>>,
     /// New watches and changes until ended watches are removed again.
     sweep_in: usize,
-    /// Ids of the clients that wait for a key, the longest first.
-    waits: HashMap<Vec<u8>, VecDeque<u64>>,
+    /// Ids of the clients that wait for a key, by their place in the queue.
+    waits: HashMap<Vec<u8>, BTreeMap<u64, u64>>,
     /// Keys of `waits` that a removal makes ready, too.
     woken_by_removal: HashSet<Vec<u8>>,
-    /// Keys with waiting clients that content was written to, with their [`READY_NUMBER`].
+    /// Keys with waiting clients that content was written to, with the order of those writes.
     ready: HashMap<Vec<u8>, u64>,
 }
 
@@ -41,12 +44,12 @@ impl Interests {
         flag
     }
 
-    /// Has a client wait for a key, behind those that do already.
-    pub(crate) fn wait(&mut self, key: &[u8], client: u64) {
+    /// Has a client wait for a key, at this place in the queue.
+    pub(crate) fn wait(&mut self, key: &[u8], place: u64, client: u64) {
         self.waits
             .entry(key.to_vec())
             .or_default()
-            .push_back(client);
+            .insert(place, client);
     }
 
     /// Makes removals from a key wake its waiting clients.
@@ -60,13 +63,10 @@ impl Interests {
             .extend(self.woken_by_removal.iter().map(|key| (key.clone(), 0)));
     }
 
-    /// Ends the wait of a client for a key.
-    pub(crate) fn end_wait(&mut self, key: &[u8], client: u64) {
+    /// Ends the wait at this place in the queue of a key.
+    pub(crate) fn end_wait(&mut self, key: &[u8], place: u64) {
         if let Some(clients) = self.waits.get_mut(key) {
-            // A client that was served is at the front.
-            if let Some(at) = clients.iter().position(|one| *one == client) {
-                clients.remove(at);
-            }
+            clients.remove(&place);
             if clients.is_empty() {
                 self.waits.remove(key);
                 self.woken_by_removal.remove(key);
@@ -74,9 +74,10 @@ impl Interests {
         }
     }
 
-    /// Returns the client at this place in the queue of a key.
-    pub(crate) fn waiter(&self, key: &[u8], place: usize) -> Option<u64> {
-        self.waits.get(key)?.get(place).copied()
+    /// Returns the first place from this one on in the queue of a key, and its client.
+    pub(crate) fn waiter(&self, key: &[u8], from: u64) -> Option<(u64, u64)> {
+        let (place, client) = self.waits.get(key)?.range(from..).next()?;
+        Some((*place, *client))
     }
 
     /// A key was changed: content was written to it, or at least clients see the difference.
@@ -91,14 +92,13 @@ impl Interests {
             self.woken_by_removal.contains(key)
         };
         if wakes && !self.ready.contains_key(key) {
-            let number = READY_NUMBER.fetch_add(1, Ordering::Relaxed);
-            self.ready.insert(key.to_vec(), number);
+            self.ready.insert(key.to_vec(), next_number());
         }
     }
 
     fn notify_watches(&mut self, hash: u64) {
-        let flags = self.watches.get(&hash).into_iter().flatten();
-        for flag in flags.filter_map(Weak::upgrade) {
+        let flags = self.watches.remove(&hash).unwrap_or_default();
+        for flag in flags.iter().filter_map(Weak::upgrade) {
             flag.store(true, Ordering::Relaxed);
         }
         self.sweep_if_due();
@@ -184,11 +184,11 @@ mod tests {
     #[test]
     fn clients_wait_in_line_until_a_key_has_content() {
         let mut interests = Interests::default();
-        for client in [7, 3, 5] {
-            interests.wait(b"k", client);
+        for (place, client) in [(1, 7), (4, 3), (4, 3), (6, 5)] {
+            interests.wait(b"k", place, client);
         }
-        let waiting = (0..).map_while(|place| interests.waiter(b"k", place));
-        assert!(waiting.eq([7, 3, 5]));
+        let waiting = [0, 2, 6, 7].map(|from| interests.waiter(b"k", from));
+        assert_eq!(waiting, [Some((1, 7)), Some((4, 3)), Some((6, 5)), None]);
         // Another key, and a removal.
         for (key, has_content) in [(&b"other"[..], true), (b"k", false)] {
             interests.changed((1, key), has_content, true);
@@ -198,8 +198,8 @@ mod tests {
         interests.changed((1, b"k"), true, true);
         assert_eq!(in_order([interests.take_ready()].into_iter()), [b"k"]);
         assert!(!interests.has_ready());
-        for client in [3, 7, 5] {
-            interests.end_wait(b"k", client);
+        for place in [4, 1, 6] {
+            interests.end_wait(b"k", place);
         }
         assert!(interests.is_empty());
     }

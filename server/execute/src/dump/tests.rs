@@ -101,7 +101,14 @@ fn a_dump_that_unpacks_to_more_than_a_record_holds_is_refused_before_it_fills_th
     let mut many = vec![0x80];
     many.extend(100_000_u32.to_be_bytes());
     many.extend(whole.repeat(100_000 / 100));
-    for (number, content) in [(0, one), (1, many)] {
+    // Empty elements of a list, which need few bytes in a record but many in a draft.
+    let tiny = [
+        &[0x80][..],
+        &3_000_000_u32.to_be_bytes(),
+        &vec![0; 3_000_000],
+    ]
+    .concat();
+    for (number, content) in [(0, one), (1, many), (1, tiny)] {
         let refusal = check_payload(&payload(number, &content)).expect_err("it is too large");
         assert!(matches!(refusal, Refusal::TooLarge(_)), "{refusal}");
     }

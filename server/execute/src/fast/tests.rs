@@ -59,6 +59,17 @@ fn simple_commands_take_the_hot_path() {
         "SREM t m",
         "SPOP t",
         "SPOP t",
+        "HSET h b 1 a 2 f 3",
+        "HMSET h b 1 c 2",
+        "HDEL h c b c x",
+        "SADD t c a b",
+        "SADD t d a",
+        "SREM t d a",
+        "ZADD z 1 b 2 a 3 c",
+        "ZADD z 1 b 5 a",
+        "ZREM z c a",
+        &format!("RPUSH l{}", " v".repeat(300)),
+        "LPUSH l a b",
     ] {
         let before = site.fast_count;
         site.run(line);
@@ -80,7 +91,8 @@ fn what_needs_words_is_left_to_a_draft() {
         "DECRBY s -9223372036854775808",
         "HGET s f",
         "HSET s f v",
-        "HSET h a 1 b 2",
+        "HSET h a 1 a 2",
+        "HDEL h f a",
         "SET s v NX",
         "SET s v EX 0",
         "SET s v EX x",

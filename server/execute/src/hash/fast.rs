@@ -23,10 +23,19 @@ pub(crate) fn run(
             reply.integer(one.element(Kind::Hash, field).ok()?.is_some().into());
         }
         (CommandId::HLen, [_, _]) => reply.integer(one.count(Kind::Hash).ok()?),
-        (CommandId::HSet, [_, key, field, value]) => {
-            let is_new = one.element(Kind::Hash, field).ok()?.is_none();
-            one.put(key, Kind::Hash, field, value, out);
-            reply.integer(is_new.into());
+        (CommandId::HSet | CommandId::HMSet, [_, key, rest @ ..]) => {
+            let (pairs @ [_, ..], []) = rest.as_chunks() else {
+                return None;
+            };
+            let fields = pairs.iter().map(|[field, value]| (*field, *value));
+            let added = one.put_all((key, Kind::Hash), fields, |_, _| false, out)?;
+            match id {
+                CommandId::HSet => reply.integer(added),
+                _ => reply.ok(),
+            }
+        }
+        (CommandId::HDel, [_, _, _, ..]) => {
+            reply.integer(one.remove_all(Kind::Hash, &args[2..], out)?);
         }
         (CommandId::HIncrBy, [_, key, field, delta]) => {
             let delta = Number::Int(number::parse_i64(delta)?);

@@ -8,10 +8,14 @@ use crate::refusal::{Done, Refusal};
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::Range;
+use tandem_merge::record::ELEMENT_BYTES_MIN;
 use tandem_merge::{Draft, Kind, Side};
 use tandem_proto::{CommandId, CommandSpec, Reply, number};
 
 type Element = Vec<u8>;
+
+/// Most keys that are locked one by one. More would need all shards anyway.
+const LOCKED_KEYS_MAX: usize = 1024;
 
 /// A BY or GET pattern.
 #[derive(Debug, Clone, Copy)]
@@ -108,7 +112,9 @@ impl<'a> Request<'a> {
                     tail
                 }
                 [by, tail @ ..] if is(option, "by") => {
-                    request.by = Some(by);
+                    if !request.has_constant_weight() {
+                        request.by = Some(by);
+                    }
                     tail
                 }
                 [get, tail @ ..] if is(option, "get") => {
@@ -162,8 +168,8 @@ impl<'a> Request<'a> {
         Ok((kind, elements))
     }
 
-    /// Puts the elements in order.
-    fn order(&self, elements: &mut Vec<Element>, draft: &Draft<'_>) -> Done {
+    /// Returns the indexes of the elements in their order.
+    fn order(&self, elements: &[Element], draft: &Draft<'_>) -> Result<Vec<usize>, Refusal> {
         let (by, is_alpha) = if self.has_constant_weight() {
             (None, true)
         } else {
@@ -176,29 +182,24 @@ impl<'a> Request<'a> {
                 order
             }
         };
-        let weight = |element: &Element| match by {
-            Some(by) => by.value(element, draft).map(Cow::into_owned),
-            None => Some(element.clone()),
-        };
+        let by = by.unwrap_or(Pattern::Element);
+        let weights = elements.iter().map(|element| by.value(element, draft));
+        let mut order: Vec<usize> = (0..elements.len()).collect();
         if is_alpha {
-            elements.sort_by_cached_key(weight);
-            if self.descends {
-                elements.reverse();
-            }
-            return Ok(());
+            let weights: Vec<_> = weights.collect();
+            order.sort_by(|one, other| turned(weights[*one].cmp(&weights[*other])));
+            return Ok(order);
         }
-        let scored = std::mem::take(elements).into_iter().map(|element| {
-            let score = weight(&element).map_or(Some(0.0), |text| score(&text));
-            let refusal = Refusal::Message("One or more scores can't be converted into double");
-            score.map(|score| (score, element)).ok_or(refusal)
+        let scores = weights.map(|weight| weight.map_or(Some(0.0), |text| score(&text)));
+        let refusal = Refusal::Message("One or more scores can't be converted into double");
+        let scores = scores.collect::<Option<Vec<f64>>>().ok_or(refusal)?;
+        order.sort_unstable_by(|&one, &other| {
+            let order = scores[one]
+                .partial_cmp(&scores[other])
+                .unwrap_or(Ordering::Equal);
+            turned(order.then_with(|| elements[one].cmp(&elements[other])))
         });
-        let mut scored = scored.collect::<Result<Vec<(f64, Element)>, Refusal>>()?;
-        scored.sort_unstable_by(|(one, name), (two, other)| {
-            let order = one.partial_cmp(two).unwrap_or(Ordering::Equal);
-            turned(order.then_with(|| name.cmp(other)))
-        });
-        elements.extend(scored.into_iter().map(|(_, element)| element));
-        Ok(())
+        Ok(order)
     }
 }
 
@@ -220,21 +221,21 @@ pub(crate) fn sort(
     reply: &mut Reply<'_>,
 ) -> Done {
     let request = Request::parse(id, args)?;
-    let (kind, mut elements) = request.elements(args[1], draft)?;
-    let mut chosen = 0..elements.len();
-    if !request.is_unsorted(kind) {
-        request.order(&mut elements, draft)?;
-        chosen = request.limit(elements.len());
-    }
-    let chosen = elements[chosen].iter();
+    let (kind, elements) = request.elements(args[1], draft)?;
+    let chosen = if request.is_unsorted(kind) {
+        (0..elements.len()).collect()
+    } else {
+        request.order(&elements, draft)?[request.limit(elements.len())].to_vec()
+    };
     let gets = match &*request.gets {
         [] => &[Pattern::Element],
         gets => gets,
     };
-    let values = chosen.flat_map(|element| gets.iter().map(|get| get.value(element, draft)));
-    let values: Vec<Option<Cow<'_, [u8]>>> = values.collect();
+    let values = chosen
+        .iter()
+        .flat_map(|at| gets.iter().map(|get| get.value(&elements[*at], draft)));
     let Some(target) = request.target else {
-        reply.array(values.len());
+        reply.array(chosen.len() * gets.len());
         for value in values {
             match value {
                 Some(value) => reply.bulk(&value),
@@ -243,10 +244,12 @@ pub(crate) fn sort(
         }
         return Ok(());
     };
-    let values: Vec<Vec<u8>> = values
-        .into_iter()
-        .map(|value| value.unwrap_or_default().into_owned())
-        .collect();
+    let mut bytes = 0;
+    let values = values.map(Option::unwrap_or_default).map(|value| {
+        bytes += value.len().max(ELEMENT_BYTES_MIN);
+        draft.admit(target, bytes).map(|()| value.into_owned())
+    });
+    let values: Vec<Vec<u8>> = values.collect::<Result<_, _>>()?;
     draft.delete(target);
     for value in &values {
         draft.push(target, Side::Right, value);
@@ -255,26 +258,29 @@ pub(crate) fn sort(
     Ok(())
 }
 
-/// Names the keys that a command reads because of what other keys hold: those of SORT's patterns.
-pub fn keys_by_content(spec: &CommandSpec, args: &[&[u8]], draft: &Draft<'_>) -> Vec<Vec<u8>> {
-    if !matches!(spec.id, CommandId::Sort | CommandId::SortRo) || !spec.accepts(args.len()) {
-        return Vec::new();
-    }
-    let Ok(request) = Request::parse(spec.id, args) else {
-        return Vec::new();
+/// Names the keys that a command reads because of what other keys hold: those of SORT's patterns. `None` if they are
+/// so many that the whole database has to be locked.
+pub fn keys_by_content(
+    spec: &CommandSpec,
+    args: &[&[u8]],
+    draft: &Draft<'_>,
+) -> Option<Vec<Vec<u8>>> {
+    let is_sort =
+        matches!(spec.id, CommandId::Sort | CommandId::SortRo) && spec.accepts(args.len());
+    let Some(Ok(request)) = is_sort.then(|| Request::parse(spec.id, args)) else {
+        return Some(Vec::new());
     };
     let by = request.by.map(Pattern::parse);
     let keyed = |pattern: &&Pattern<'_>| matches!(pattern, Pattern::Key { .. });
     let patterns: Vec<&Pattern<'_>> = request.gets.iter().chain(&by).filter(keyed).collect();
     if patterns.is_empty() {
-        return Vec::new();
+        return Some(Vec::new());
     }
-    let elements = request
+    let (_, elements) = request
         .elements(args[1], draft)
-        .map_or_else(|_| Vec::new(), |(_, elements)| elements);
-    let named = |element: &Element| {
-        let keys = patterns.iter().filter_map(|pattern| pattern.key(element));
-        keys.collect::<Vec<_>>()
-    };
-    elements.iter().flat_map(named).collect()
+        .unwrap_or((Kind::List, Vec::new()));
+    let keys = elements
+        .iter()
+        .flat_map(|element| patterns.iter().filter_map(|pattern| pattern.key(element)));
+    (elements.len() * patterns.len() <= LOCKED_KEYS_MAX).then(|| keys.collect())
 }

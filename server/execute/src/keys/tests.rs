@@ -16,6 +16,20 @@ fn sort_answers_as_redis_does() {
     assert!(commands > 90, "{commands} commands");
 }
 
+#[test]
+fn sort_refuses_a_result_that_no_record_holds_before_it_copies_it() {
+    let mut site = Site::new();
+    site.run(&format!("RPUSH l{}", " 1".repeat(3_000)));
+    site.run("SETRANGE v1 1000000 x");
+    for gets in ["GET v*".to_owned(), "GET none ".repeat(1_000)] {
+        let reply = shown(&site.run(&format!("SORT l {gets} STORE d")));
+        assert!(
+            reply.starts_with("-ERR this write is a record of 6"),
+            "{reply}"
+        );
+    }
+}
+
 /// Copies from one site's database to another's; gives the reply.
 fn copy_between(from: &Site, to: &mut Site, line: &str) -> String {
     let args = split(line);

@@ -20,8 +20,8 @@ pub(crate) fn run(
         _ => Side::Right,
     };
     match (id, args) {
-        (CommandId::LPush | CommandId::RPush, [_, key, value]) => {
-            reply.integer(one.push(key, side, value, out)? as i64);
+        (CommandId::LPush | CommandId::RPush, [_, key, values @ ..]) if !values.is_empty() => {
+            reply.integer(one.push(key, side, values, out)? as i64);
         }
         (CommandId::LPop | CommandId::RPop, [_, _]) => match one.seen(Kind::List).ok()? {
             Some(_) => reply.bulk(one.pop(side, out)?),

@@ -20,12 +20,9 @@ pub(crate) fn run(
             reply.integer(one.element(Kind::Set, member).ok()?.is_some().into());
         }
         (CommandId::SCard, [_, _]) => reply.integer(one.count(Kind::Set).ok()?),
-        (CommandId::SAdd, [_, key, member]) => {
-            let is_new = one.element(Kind::Set, member).ok()?.is_none();
-            if is_new || one.is_shared {
-                one.put(key, Kind::Set, member, &[], out);
-            }
-            reply.integer(is_new.into());
+        (CommandId::SAdd, [_, key, members @ ..]) if !members.is_empty() => {
+            let members = members.iter().map(|member| (*member, &[][..]));
+            reply.integer(one.put_all((key, Kind::Set), members, |_, _| true, out)?);
         }
         (CommandId::SPop, [_, _]) => {
             let members = one.elements(Kind::Set)?;
@@ -33,10 +30,8 @@ pub(crate) fn run(
             one.remove(Kind::Set, member, out)?;
             reply.bulk(member);
         }
-        (CommandId::SRem, [_, _, member]) => {
-            one.element(Kind::Set, member).ok()??;
-            one.remove(Kind::Set, member, out)?;
-            reply.integer(1);
+        (CommandId::SRem, [_, _, _, ..]) => {
+            reply.integer(one.remove_all(Kind::Set, &args[2..], out)?);
         }
         _ => return None,
     }

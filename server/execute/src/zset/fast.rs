@@ -1,7 +1,9 @@
 //! Commands on sorted sets that need no draft.
 
 use crate::argument::float;
-use crate::one::One;
+use crate::one::{ELEMENTS_INLINE, One};
+use smallvec::SmallVec;
+use std::cmp::Ordering;
 use tandem_merge::{EffectWriter, Kind, score};
 use tandem_proto::{CommandId, Reply};
 
@@ -20,14 +22,25 @@ pub(crate) fn run(
             None => reply.null(),
         },
         (CommandId::ZCard, [_, _]) => reply.integer(one.count(Kind::Zset).ok()?),
-        (CommandId::ZAdd, [_, key, new, member]) => {
-            let new = float(new).ok()?;
-            let old = one.element(Kind::Zset, member).ok()?;
-            let old = old.map(|value| score(&value));
-            if old != Some(new) || one.is_shared {
-                one.put(key, Kind::Zset, member, &new.to_le_bytes(), out);
-            }
-            reply.integer(old.is_none().into());
+        (CommandId::ZAdd, [_, key, rest @ ..]) => {
+            let (pairs @ [_, ..], []) = rest.as_chunks() else {
+                return None;
+            };
+            // An option is no number.
+            let scores = pairs
+                .iter()
+                .map(|[new, _]| float(new).ok().map(f64::to_le_bytes));
+            let scores: SmallVec<[_; ELEMENTS_INLINE]> = scores.collect::<Option<_>>()?;
+            let members = pairs
+                .iter()
+                .zip(&scores)
+                .map(|([_, member], new)| (*member, &new[..]));
+            let stays = |old: &[u8], new: &[u8]| {
+                score(old)
+                    .partial_cmp(&score(new))
+                    .is_some_and(Ordering::is_eq)
+            };
+            reply.integer(one.put_all((key, Kind::Zset), members, stays, out)?);
         }
         (CommandId::ZPopMin | CommandId::ZPopMax, [_, _]) => {
             let members = one.elements(Kind::Zset)?;
@@ -38,10 +51,8 @@ pub(crate) fn run(
             reply.bulk(member);
             reply.double(score(value));
         }
-        (CommandId::ZRem, [_, _, member]) => {
-            one.element(Kind::Zset, member).ok()??;
-            one.remove(Kind::Zset, member, out)?;
-            reply.integer(1);
+        (CommandId::ZRem, [_, _, _, ..]) => {
+            reply.integer(one.remove_all(Kind::Zset, &args[2..], out)?);
         }
         _ => return None,
     }

@@ -126,7 +126,15 @@ pub fn replace(
     out: &mut EffectWriter,
 ) {
     if object.and_then(|object| object.kind(now, origins)) == Some(Kind::String) {
-        put_field(object, key, Kind::String, &[], value, now, origins, out);
+        put_elements(
+            object,
+            key,
+            Kind::String,
+            &[(&[], value)],
+            now,
+            origins,
+            out,
+        );
         return;
     }
     let shown = object.filter(|object| object.kind(now, origins).is_some());
@@ -136,17 +144,12 @@ pub fn replace(
     set_string(object, key, value, deadline, origins, out);
 }
 
-/// HSET, SADD, ZADD of one element. False when the key shows another type.
-#[expect(
-    clippy::too_many_arguments,
-    reason = "the hot path borrows everything one by one"
-)]
-pub fn put_field(
+/// HSET, SADD, ZADD of at least one element, each with another name. False when the key shows another type.
+pub fn put_elements(
     object: Option<&Object>,
     key: &[u8],
     kind: Kind,
-    element: &[u8],
-    value: &[u8],
+    elements: &[(&[u8], &[u8])],
     now: Stamp,
     origins: &Origins,
     out: &mut EffectWriter,
@@ -162,11 +165,13 @@ pub fn put_field(
         origins,
     };
     let (left, _) = site.own(kind, shown.is_some(), out);
-    site.put(left, CellId::Element(kind, element), value, out);
+    for (name, value) in elements {
+        site.put(left, CellId::Element(kind, name), value, out);
+    }
     true
 }
 
-/// LPUSH, RPUSH of one value. Returns the new length; `None` when the key shows another type.
+/// LPUSH, RPUSH of at least one value. Returns the new length; `None` when the key shows another type.
 #[expect(
     clippy::too_many_arguments,
     reason = "the hot path borrows everything one by one"
@@ -175,7 +180,7 @@ pub fn push(
     object: Option<&Object>,
     key: &[u8],
     side: Side,
-    value: &[u8],
+    values: &[&[u8]],
     own: OriginIndex,
     now: Stamp,
     origins: &Origins,
@@ -193,14 +198,16 @@ pub fn push(
     };
     let (left, hide) = site.own(Kind::List, shown.is_some(), out);
     let end = left.and_then(|object| object.list_end(side));
-    let inserter = Inserter {
-        own,
-        index: 0,
-        origins,
-    };
-    let name = inserter.pushed(end.map(|row| row.name), side);
-    site.put(None, CellId::Element(Kind::List, &name), value, out);
-    Some(left.map_or(0, |object| object.count_after(Kind::List, hide)) + 1)
+    for (index, value) in (0..).zip(values) {
+        let inserter = Inserter {
+            own,
+            index,
+            origins,
+        };
+        let name = inserter.pushed(end.map(|row| row.name), side);
+        site.put(None, CellId::Element(Kind::List, &name), value, out);
+    }
+    Some(left.map_or(0, |object| object.count_after(Kind::List, hide)) + values.len())
 }
 
 /// LPOP, RPOP of one element, which is returned. The key must hold [only](Object::is_only) a list.

@@ -194,7 +194,12 @@ impl Net<'_, '_> {
         let pending = self.pending;
         let key = self.key;
         for kind in Kind::ALL {
-            for (name, touched) in &pending.cells[kind as usize] {
+            let mut cells: SmallVec<[_; 8]> = pending.cells[kind as usize].iter().collect();
+            if kind == Kind::List {
+                // Pushes are applied fastest in the order in which they were made.
+                cells.sort_by_cached_key(|(name, _)| position::drafted_index(name));
+            }
+            for (name, touched) in cells {
                 let cell = CellId::Element(kind, name);
                 let left = !pending.gone && pending.swept & !(1 << kind.owner() as u8) == 0;
                 let base = pending.base.filter(|_| left);

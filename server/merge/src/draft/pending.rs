@@ -390,7 +390,7 @@ impl<'o> Pending<'o> {
                 }
             }
         }
-        let is_old = |name: &&[u8]| !position::is_drafted(name);
+        let is_old = |name: &&[u8]| position::drafted_index(name).is_none();
         if let Some(first) = names.find(is_old) {
             let last = names.rfind(is_old).unwrap_or(first);
             self.cuts.push((first.to_vec(), last.to_vec()));

@@ -22,7 +22,7 @@ use super::{caching, memory};
 use crate::io::Turn;
 use crate::publication::Topic;
 use crate::server::Server;
-use crate::session::{Session, Watched};
+use crate::session::{Session, Watches};
 use manner::names_by_content;
 use outbox::Outgoing;
 use overlay::Overlay;
@@ -72,7 +72,7 @@ pub(super) type RunScript =
 /// Commands that are to run as one.
 pub(super) struct Bundle<'q> {
     pub(super) steps: &'q [Step<'q>],
-    pub(super) watched: &'q [Watched],
+    pub(super) watched: &'q Watches,
     /// Locks that are needed in addition to the keys of the commands.
     pub(super) needs: Needs<'q>,
     /// Whether they are of a transaction, which counts them here.
@@ -100,14 +100,14 @@ pub(super) fn run(
     for step in steps {
         needs.add(*step, server);
     }
-    for watch in watched {
-        needs.add_key(watch.database, &watch.key);
+    for (database, key) in watched.keys() {
+        needs.add_key(*database, key);
     }
     let answers = answer_aside(server, session, steps, reply.protocol(), turn)?;
     let start = reply.written().len();
     let (mut locks, written, outbox) = loop {
         let mut locks = lock(server, &needs, turn)?;
-        if watched.iter().any(|watch| is_changed(watch, &locks)) {
+        if is_changed(watched, &locks) {
             return Ok(Ended::Changed);
         }
         let mut running = Running {
@@ -167,12 +167,12 @@ pub(super) fn run(
     Ok(Ended::Done)
 }
 
-/// Whether a key was changed since it is watched. One that went as a whole, or has ended, shows by its absence.
-fn is_changed(watch: &Watched, locks: &BTreeMap<u32, Locked<'_>>) -> bool {
-    locks
-        .get(&watch.database)
-        .is_some_and(|locked| locked.is_shown(&watch.key) != watch.was_shown)
-        || watch.changed.load(Ordering::Relaxed)
+/// Whether any key was changed since it is watched. One that was flushed or has expired shows by its absence.
+fn is_changed(watched: &Watches, locks: &BTreeMap<u32, Locked<'_>>) -> bool {
+    watched.iter().any(|((database, key), watch)| {
+        let differs = |locked: &Locked<'_>| locked.is_shown(key) != watch.was_shown;
+        locks.get(database).is_some_and(differs) || watch.changed.load(Ordering::Relaxed)
+    })
 }
 
 /// Locks databases in order of their number.

@@ -63,18 +63,14 @@ pub(super) fn run(
         account: Arc::clone(&session.account),
     });
     // The target of a move is not waited for.
-    let mut keys: Vec<Vec<u8>> = spec
+    let keys: Vec<Vec<u8>> = spec
         .keys_with_access(args)
         .filter(|(_, access)| *access != Access::Insert)
         .map(|(key, _)| key.to_vec())
         .collect();
-    keys.sort_unstable();
-    keys.dedup();
-    for key in &keys {
-        locked.wait(key, session.id, fails_on_removal(spec));
-    }
     Ok(Flow::Blocked(Wait {
         database: session.database,
+        place: locked.wait(&keys, session.id, fails_on_removal(spec)),
         keys,
         deadline: time_limit(spec, args).map(|limit| Instant::now() + limit),
     }))

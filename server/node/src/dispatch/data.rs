@@ -160,6 +160,10 @@ fn lock_by_content<'d>(
         let draft = Draft::new(&locked, locked.origins_ref(), locked.own(), now);
         let more = keys_by_content(spec, args, &draft);
         drop(draft);
+        let Some(more) = more else {
+            drop(locked);
+            return Ok(database.lock_all(now));
+        };
         let mut are_locked = true;
         for key in &more {
             are_locked &= locked.reach(key)?;
@@ -224,6 +228,7 @@ fn several(
     let notifier = &server.instance.notifier;
     let before = notifier.look(spec, args, &locked);
     run_on(&locked, spec, args, reply, turn);
+    locked.keep_read()?;
     let ran = Ran {
         database: locked.number(),
         spec,

@@ -9,6 +9,8 @@ pub struct Wait {
     /// Database of the keys.
     pub database: u32,
     pub keys: Vec<Vec<u8>>,
+    /// Place in the queues of the keys.
+    pub place: u64,
     /// Timeout; `None` for none.
     pub deadline: Option<Instant>,
 }

@@ -90,13 +90,11 @@ pub(super) fn run(
         CommandId::Watch => {
             for key in &args[1..] {
                 let mut locked = database(server, session.database)?.lock_one(key, turn.now)?;
-                let watched = Watched {
-                    database: session.database,
-                    key: key.to_vec(),
+                let entry = session.watched.entry((session.database, key.to_vec()));
+                entry.or_insert_with(|| Watched {
                     was_shown: locked.is_shown(key),
                     changed: locked.watch(key),
-                };
-                session.watched.push(watched);
+                });
             }
             reply.ok();
         }

@@ -201,6 +201,18 @@ impl Connection {
         self.readable && !self.eof
     }
 
+    /// Whether input should be read now. That of a blocked client is buffered up to `bytes_max`, because its
+    /// disconnection arrives only behind that input, and it must not be served afterwards.
+    pub(crate) fn should_read(&self, bytes_max: usize) -> bool {
+        let held = self.input.pending().len();
+        let is_wanted = if self.wait.is_some() {
+            held < bytes_max
+        } else {
+            self.may_run() && (held < READ_BYTES || !self.worth_parsing())
+        };
+        self.is_readable() && is_wanted
+    }
+
     /// Whether the client has closed its end and all its input was read.
     pub(crate) fn is_ended(&self) -> bool {
         self.eof
@@ -271,7 +283,10 @@ impl Connection {
     pub(crate) fn read(&mut self) -> io::Result<()> {
         let held = self.input.pending().len();
         // The buffer at most doubles. Announced sizes alone do not allocate memory.
-        let missing = self.wanted.saturating_sub(held);
+        let missing = match self.wait {
+            Some(_) => held.next_power_of_two() - held,
+            None => self.wanted.saturating_sub(held),
+        };
         let room = missing.clamp(READ_BYTES, held.max(READ_BYTES));
         let space = self.input.room(room);
         let result = loop {

@@ -53,7 +53,7 @@ pub struct Worker {
     /// Timeouts of blocked clients.
     deadlines: BTreeSet<(Instant, Ticket)>,
     /// Waits that are over, and whose keys do not know it yet, with their clients.
-    forgotten: Vec<(u64, Wait)>,
+    forgotten: Vec<Wait>,
     /// Input buffer that connections share.
     input: Input,
     batch: Batch,
@@ -321,9 +321,9 @@ impl Worker {
             self.deadlines.remove(&(end, ticket));
         }
         if self.server.scripts.is_busy() {
-            self.forgotten.push((ticket.client, wait));
+            self.forgotten.push(wait);
         } else {
-            end_wait(&self.server, ticket.client, &wait);
+            end_wait(&self.server, &wait);
         }
     }
 
@@ -372,7 +372,8 @@ impl Worker {
             return;
         };
         connection.borrow(&mut self.input);
-        if connection.is_readable() && connection.may_run() && connection.read().is_err() {
+        let bytes_max = self.turn.request_bytes_max;
+        if connection.should_read(bytes_max) && connection.read().is_err() {
             connection.return_unused(&mut self.input);
             self.close(slot);
             return;
@@ -414,7 +415,7 @@ impl Worker {
         if connection.is_ended() && !connection.worth_parsing() && connection.hold == Hold::Open {
             connection.closing = true;
         }
-        if connection.is_readable() && connection.may_run() {
+        if connection.should_read(bytes_max) {
             self.again.push(slot);
         }
         self.sending.push(slot);
@@ -424,8 +425,8 @@ impl Worker {
     fn end_turn(&mut self) {
         let written = write_logs(&self.server, &mut self.turn);
         if !self.forgotten.is_empty() && !self.server.scripts.is_busy() {
-            for (client, wait) in std::mem::take(&mut self.forgotten) {
-                end_wait(&self.server, client, &wait);
+            for wait in std::mem::take(&mut self.forgotten) {
+                end_wait(&self.server, &wait);
             }
         }
         dispatch::settle(&self.server, &mut self.turn);
@@ -554,9 +555,9 @@ const ROLE_LOST: &[u8] =
     (master -> replica?)\r\n";
 
 /// Takes a client off the keys that it waited for.
-fn end_wait(server: &Server, client: u64, wait: &Wait) {
+fn end_wait(server: &Server, wait: &Wait) {
     if let Some(database) = server.instance.store.get(wait.database) {
-        database.end_wait(&wait.keys, client);
+        database.end_wait(&wait.keys, wait.place);
     }
 }
 

@@ -374,3 +374,52 @@ fn a_client_that_cannot_be_served_affects_no_other() {
     assert_eq!(after.reply(), Value::Array(vec![bulk("l"), bulk("z")]));
     assert_eq!(writer.integer(&["LLEN", "l"]), 1);
 }
+
+#[test]
+fn moves_to_several_targets_wake_the_clients_of_each() {
+    let site = Site::start(&[]);
+    let mut writer = site.client();
+    let targets: Vec<String> = (0..8).map(|number| format!("target-{number}")).collect();
+    let mut clients = Vec::new();
+    for target in &targets {
+        for line in [
+            format!("BLMOVE source {target} LEFT LEFT 0"),
+            format!("BLPOP {target} 0"),
+        ] {
+            let mut client = site.client();
+            ask(&mut client, &line);
+            clients.push(client);
+            blocked(&site, clients.len());
+        }
+    }
+    call(&mut writer, &format!("RPUSH source {}", targets.join(" ")));
+    for (pair, target) in clients.chunks_mut(2).zip(&targets) {
+        assert_eq!(pair[0].reply(), bulk(target));
+        assert_eq!(
+            pair[1].reply(),
+            Value::Array(vec![bulk(target), bulk(target)])
+        );
+    }
+}
+
+#[test]
+fn input_behind_a_blocked_command_is_kept_and_does_not_hide_a_disconnection() {
+    let site = Site::start(&[]);
+    let [mut gone, mut staying, mut writer] = [(); 3].map(|()| site.client());
+    // More than the buffers of the sockets hold.
+    let value = "v".repeat(1 << 20);
+    for (count, client) in [(1, &mut gone), (2, &mut staying)] {
+        ask(client, "BLPOP q 0");
+        blocked(&site, count);
+        for _ in 0..16 {
+            client.ask(&["APPEND", "s", &value]);
+        }
+    }
+    drop(gone);
+    blocked(&site, 1);
+    writer.integer(&["RPUSH", "q", "job"]);
+    assert_eq!(staying.reply(), Value::Array(vec![bulk("q"), bulk("job")]));
+    for count in 1..=16 {
+        assert_eq!(staying.reply(), Value::Integer(count << 20));
+    }
+}

@@ -522,3 +522,24 @@ fn rare_server_commands_answer_as_in_redis() {
     client.ok(&["SCRIPT", "DEBUG", "NO"]);
     assert_eq!(client.text(&["LOLWUT"]), "Redis ver. 7.2.0\n");
 }
+
+#[test]
+fn sort_reads_more_keys_from_disk_than_it_can_lock_one_by_one() {
+    const COUNT: usize = 2_000;
+    let mut site = Site::start(&[]);
+    let mut client = site.client();
+    for number in 0..COUNT {
+        client.line(&format!("RPUSH l {number}"));
+        client.line(&format!(
+            "MSET w{number} {} v{number} value{number}",
+            COUNT - number
+        ));
+    }
+    client.line("RPUSH target old");
+    client.ok(&["SAVE"]);
+    site.restart();
+    let mut client = site.client();
+    client.expect(&[("SORT l BY w* LIMIT 0 2 GET v* STORE target", "2")]);
+    let stored = Value::Array(vec![bulk("value1999"), bulk("value1998")]);
+    assert_eq!(client.call(&["LRANGE", "target", "0", "-1"]), stored);
+}

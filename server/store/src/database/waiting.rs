@@ -3,7 +3,7 @@
 use super::{Database, Locked};
 use crate::error::StoreError;
 use crate::hash::{SHARDS, hash_key, shard_of};
-use crate::interests::in_order;
+use crate::interests::{in_order, next_number};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -16,23 +16,27 @@ impl Locked<'_> {
         shard.map_or_else(Arc::default, |shard| shard.interests.watch(hash))
     }
 
-    /// Has a client wait for content in a key, which must be locked.
-    /// With `sees_removals`, it also waits for removals.
-    pub fn wait(&mut self, key: &[u8], client: u64, sees_removals: bool) {
-        if let Some(shard) = self.guards.shard_mut(hash_key(key)) {
-            shard.interests.wait(key, client);
-            if sees_removals {
-                shard.interests.wake_on_removal(key);
+    /// Has a client wait for content in keys, which must be locked. With `sees_removals`, it also waits for removals.
+    /// Returns its place in their queues, which is behind all others.
+    pub fn wait(&mut self, keys: &[Vec<u8>], client: u64, sees_removals: bool) -> u64 {
+        let place = next_number();
+        for key in keys {
+            if let Some(shard) = self.guards.shard_mut(hash_key(key)) {
+                shard.interests.wait(key, place, client);
+                if sees_removals {
+                    shard.interests.wake_on_removal(key);
+                }
             }
         }
+        place
     }
 
-    /// Returns the client at this place in the queue of a key. The one that has waited longest is at place 0.
-    pub fn waiter(&self, key: &[u8], place: usize) -> Option<u64> {
+    /// Returns the first place from this one on in the queue of a key, and its client.
+    pub fn waiter(&self, key: &[u8], from: u64) -> Option<(u64, u64)> {
         self.guards
             .shard(hash_key(key))?
             .interests
-            .waiter(key, place)
+            .waiter(key, from)
     }
 
     /// Takes the keys that content was written to while clients wait for them.
@@ -53,12 +57,12 @@ impl Locked<'_> {
 }
 
 impl Database {
-    /// Ends the wait of a client for these keys.
-    pub fn end_wait(&self, keys: &[Vec<u8>], client: u64) {
+    /// Ends the wait at this place in the queues of these keys.
+    pub fn end_wait(&self, keys: &[Vec<u8>], place: u64) {
         for key in keys {
             let hash = hash_key(key);
             let mut shard = self.cells.lock_shard(shard_of(hash));
-            shard.interests.end_wait(key, client);
+            shard.interests.end_wait(key, place);
         }
     }
 

@@ -42,7 +42,7 @@ pub(super) fn run_alone(
     }];
     let bundle = Bundle {
         steps: &steps,
-        watched: &[],
+        watched: &crate::session::Watches::new(),
         needs: reached_by(server, &steps),
         is_transaction: false,
     };

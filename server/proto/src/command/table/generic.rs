@@ -3,11 +3,11 @@
 macro_rules! generic_commands {
     ($next:ident $($rest:tt)*) => { $next! { $($rest)* Generic {
         Del "del" -2 [WRITE] [from(1, Remove)]
-            "1.0.0" "O(N) for N keys; their elements are freed in the background, with exceptions for several masters"
+            "1.0.0" "O(N) for N keys; their elements are freed in the background, with exceptions"
             "key..."
             "Removes keys.",
         Unlink "unlink" -2 [WRITE FAST] [from(1, Remove)]
-            "4.0.0" "O(N) for N keys; their elements are freed in the background, with exceptions for several masters"
+            "4.0.0" "O(N) for N keys; their elements are freed in the background, with exceptions"
             "key..."
             "Removes keys; their memory is given back later.",
         Exists "exists" -2 [READONLY FAST] [from(1, Look)]
