@@ -17,6 +17,8 @@ use tandem_store::{Database, Locked, Receipt, StoreError};
 
 /// Number of bytes read or written above which a command does not count as quick.
 const QUICK_BYTES_MAX: usize = 64 << 10;
+/// The same for the number of arguments.
+const QUICK_ARGS_MAX: usize = 64;
 
 /// Returns the session's database, which is opened on first use.
 pub(super) fn database(server: &Server, number: u32) -> Result<&Arc<Database>, StoreError> {
@@ -77,7 +79,8 @@ pub(super) fn run(
     );
     if is_fast {
         let bytes = reply.written().len() - start + turn.effects.bytes().len();
-        turn.is_quick = bytes < QUICK_BYTES_MAX && !locked.has_waited();
+        let is_small = bytes < QUICK_BYTES_MAX && args.len() <= QUICK_ARGS_MAX;
+        turn.is_quick = is_small && !locked.has_waited();
     } else if spec.id == CommandId::Move {
         // It also locks a key in another database.
         drop(locked);
