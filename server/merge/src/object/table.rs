@@ -176,6 +176,13 @@ impl Table {
         self.newest <= upto && self.counters.dead == 0 && self.is_seen_by(context)
     }
 
+    /// Whether a context is known to cover all writes and contributions.
+    fn is_seen_by(&self, context: Context<'_>) -> bool {
+        let latest = self.latest.as_ref().filter(|_| self.counters.counted == 0);
+        matches!(context, Context::Everything)
+            || latest.is_some_and(|latest| latest.is_seen_by(context))
+    }
+
     pub(crate) fn newest(&self) -> Stamp {
         self.newest
     }
@@ -285,7 +292,7 @@ impl Table {
         let was_tree = self.shown.is_tree();
         self.shown.change(target, new);
         if !was_tree && self.shown.is_tree() {
-            self.latest = Some(Box::new(self.find_latest()));
+            self.latest = Some(Box::new(Latest::of(&self.shown)));
             if self.kind == Kind::Zset {
                 self.by_score();
             }
@@ -530,3 +537,6 @@ fn without_write<'a>(row: &Row<'a>) -> Row<'a> {
         ..*row
     }
 }
+
+#[cfg(test)]
+mod tests;

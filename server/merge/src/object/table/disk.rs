@@ -76,7 +76,7 @@ impl Table {
         out: &mut Vec<u8>,
         write: &mut dyn FnMut(Tree, &Arc<[u8]>) -> PageId,
     ) {
-        let found = (!self.shown.is_tree()).then(|| self.find_latest());
+        let found = (!self.shown.is_tree()).then(|| Latest::of(&self.shown));
         let (redot, latest) = (
             self.shown.redot(),
             found.as_ref().or(self.latest.as_deref()),
