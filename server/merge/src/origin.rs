@@ -60,6 +60,25 @@ pub struct Dot {
     pub sequence: u64,
 }
 
+/// Appends a dot.
+#[inline]
+pub(crate) fn put_dot(out: &mut Vec<u8>, dot: Dot) {
+    put_varint(out, u64::from(dot.origin.0));
+    put_varint(out, dot.sequence);
+}
+
+/// Reads a dot whose origin is in a table of this length.
+pub(crate) fn take_dot(reader: &mut Reader<'_>, origins: usize) -> Result<Dot, DecodeError> {
+    let origin = OriginIndex(reader.varint32("origin")?);
+    if origin.at() >= origins {
+        return Err(reader.error("origin in the table"));
+    }
+    Ok(Dot {
+        origin,
+        sequence: reader.varint("sequence")?,
+    })
+}
+
 /// A set of origins of one table, in one word: exact for the first 63, one bit for all others. May
 /// say that it has an origin which it has not, never the reverse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

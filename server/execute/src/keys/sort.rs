@@ -258,8 +258,8 @@ pub(crate) fn sort(
     Ok(())
 }
 
-/// Names the keys that a command reads because of what other keys hold: those of SORT's patterns. `None` if they are
-/// so many that the whole database has to be locked.
+/// Names the keys that a command reads because of what other keys hold: those of SORT's patterns. Returns `None` if
+/// there are more than `LOCKED_KEYS_MAX`; the caller then locks the whole database.
 pub fn keys_by_content(
     spec: &CommandSpec,
     args: &[&[u8]],

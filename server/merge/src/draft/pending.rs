@@ -28,7 +28,7 @@ pub(crate) struct Pending<'o> {
     pub(crate) base: Option<&'o Object>,
     /// With a reference, the base is its source, and only the deadline may be written.
     pub(crate) reference: Option<Reference<'o>>,
-    /// Place among the changes of the draft of the one that created the key, or else of its first one.
+    /// Number of the change that created the key, or else of the first change to it. Orders the keys of the record.
     pub(crate) order: usize,
     pub(crate) now: Stamp,
     /// The base's content up to this stamp has expired; 0: none.

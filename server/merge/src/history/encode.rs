@@ -2,7 +2,7 @@
 
 use super::{History, Last};
 use crate::codec::{DecodeError, Reader, put_varint};
-use crate::origin::{Dot, Origin, OriginIndex, Origins};
+use crate::origin::{Origin, Origins, put_dot, take_dot};
 use crate::vv::{SharedRows, VersionVector, decode_row, encode_row};
 
 /// Vectors by what differs from the rows that they share.
@@ -142,20 +142,4 @@ fn take_shared(reader: &mut Reader<'_>, origins: usize) -> Result<SharedRows, De
         return Err(reader.error("shared row count"));
     }
     (0..count).map(|_| decode_row(reader)).collect()
-}
-
-fn put_dot(out: &mut Vec<u8>, dot: Dot) {
-    put_varint(out, u64::from(dot.origin.0));
-    put_varint(out, dot.sequence);
-}
-
-fn take_dot(reader: &mut Reader<'_>, origins: usize) -> Result<Dot, DecodeError> {
-    let origin = OriginIndex(reader.varint32("origin")?);
-    if origin.at() >= origins {
-        return Err(reader.error("origin in the table"));
-    }
-    Ok(Dot {
-        origin,
-        sequence: reader.varint("sequence")?,
-    })
 }

@@ -201,8 +201,8 @@ impl Connection {
         self.readable && !self.eof
     }
 
-    /// Whether input should be read now. That of a blocked client is buffered up to `bytes_max`, because its
-    /// disconnection arrives only behind that input, and it must not be served afterwards.
+    /// Whether input should be read now. A blocked client's input is buffered up to `bytes_max`. Otherwise its
+    /// disconnection would go unnoticed behind that input, and it could still be served.
     pub(crate) fn should_read(&self, bytes_max: usize) -> bool {
         let held = self.input.pending().len();
         let is_wanted = if self.wait.is_some() {

@@ -52,7 +52,7 @@ pub struct Worker {
     parked: Vec<usize>,
     /// Timeouts of blocked clients.
     deadlines: BTreeSet<(Instant, Ticket)>,
-    /// Waits that are over, and whose keys do not know it yet, with their clients.
+    /// Waits that have ended but are still in the queues of their keys.
     forgotten: Vec<Wait>,
     /// Input buffer that connections share.
     input: Input,

@@ -9,15 +9,14 @@ use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use crate::effect::Number;
 use crate::object::counter::Entry;
 use crate::object::written::Written;
-use crate::origin::{Dot, OriginIndex};
+use crate::origin::{Dot, OriginIndex, put_dot};
 use crate::stamp::Stamp;
 
 /// Translates an origin's number in the bytes to the reader's own; `None` is an error.
 pub(crate) type Map<'m> = &'m dyn Fn(OriginIndex) -> Option<OriginIndex>;
 
 pub(crate) fn put_written(out: &mut Vec<u8>, (dot, stamp): Written) {
-    put_varint(out, u64::from(dot.origin.0));
-    put_varint(out, dot.sequence);
+    put_dot(out, dot);
     out.extend_from_slice(&stamp.to_le_bytes());
 }
 

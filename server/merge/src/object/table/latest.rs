@@ -5,7 +5,7 @@ use crate::codec::{DecodeError, Reader, put_varint};
 use crate::context::Context;
 use crate::object::cell::Cell;
 use crate::object::rows::Rows;
-use crate::origin::{Dot, OriginIndex};
+use crate::origin::{Dot, ORIGINS_MAX, put_dot, take_dot};
 use smallvec::SmallVec;
 
 /// One dot for each origin that has written an element. No element has a later one of that origin.
@@ -44,18 +44,14 @@ impl Latest {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         put_varint(out, self.0.len() as u64);
         for dot in &self.0 {
-            put_varint(out, u64::from(dot.origin.0));
-            put_varint(out, dot.sequence);
+            put_dot(out, *dot);
         }
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let mut latest = Self::default();
         for _ in 0..reader.varint("number of writers")? {
-            latest.0.push(Dot {
-                origin: OriginIndex(reader.varint32("origin")?),
-                sequence: reader.varint("sequence")?,
-            });
+            latest.0.push(take_dot(reader, ORIGINS_MAX)?);
         }
         Ok(latest)
     }
