@@ -165,9 +165,18 @@ impl Connection {
         self.closed_at.get_or_insert(now);
     }
 
-    /// Whether the client has closed its end.
-    pub(crate) fn is_closed(&self) -> bool {
-        self.closed_at.is_some()
+    /// Whether a blocked client has closed its end, or has sent so much that this would go unnoticed. Logs the latter.
+    pub(crate) fn may_be_gone(&self, bytes_max: usize) -> bool {
+        let is_full = self.input.pending().len() >= bytes_max;
+        if is_full {
+            let client = self.session.id;
+            tracing::warn!(
+                client,
+                bytes_max,
+                "client disconnected: too much input behind a blocking command"
+            );
+        }
+        is_full || self.closed_at.is_some()
     }
 
     /// Whether the client has closed its end for at least this time while it waits for a reply.

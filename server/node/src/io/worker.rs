@@ -396,7 +396,7 @@ impl Worker {
         }
         connection.return_unused(&mut self.input);
         connection.catch_up(&self.server);
-        connection.session.buffered = 0;
+        connection.session.buffered = connection.parts().0.len();
         connection.session.show();
         if connection.hold == Hold::Paused {
             park(&mut self.parked, connection, slot);
@@ -404,8 +404,8 @@ impl Worker {
         if let Some(end) = connection.wait.as_ref().and_then(|wait| wait.deadline) {
             self.deadlines.insert((end, connection.session.ticket()));
         }
-        if connection.wait.is_some() && connection.is_closed() {
-            // The reply that it waits for could not be delivered.
+        if connection.wait.is_some() && connection.may_be_gone(bytes_max) {
+            // The reply that it waits for might not be delivered.
             self.close(slot);
             return;
         }

@@ -171,3 +171,16 @@ fn a_client_that_stays_above_the_soft_limit_is_disconnected() {
             == Some("1")
     });
 }
+
+#[test]
+fn watching_a_key_again_takes_no_memory() {
+    let mut account = Account::open();
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    let watch = [&["WATCH"][..], &["key"; 500]].concat();
+    client.ok(&watch);
+    account.begin();
+    (0..200).for_each(|_| client.ok(&watch));
+    let peak = account.peak();
+    assert!(peak < MIB, "{peak} bytes for one watched key");
+}

@@ -423,3 +423,22 @@ fn input_behind_a_blocked_command_is_kept_and_does_not_hide_a_disconnection() {
         assert_eq!(staying.reply(), Value::Integer(count << 20));
     }
 }
+
+#[test]
+fn a_blocked_client_is_disconnected_when_its_input_reaches_the_limit() {
+    let site = Site::start(&["--client-query-buffer-limit", "1mb"]);
+    let [mut eager, mut writer] = [(); 2].map(|()| site.client());
+    ask(&mut eager, "BLPOP q 0");
+    blocked(&site, 1);
+    eager.send(&b"PING\r\n".repeat(1_000));
+    until("the input is reported", || {
+        writer.text(&["CLIENT", "LIST"]).contains(" qbuf=6000 ")
+    });
+    // The server may close the connection before all of it is sent.
+    drop(std::io::Write::write_all(
+        &mut eager.socket,
+        &b"PING\r\n".repeat(200_000),
+    ));
+    blocked(&site, 0);
+    writer.expect(&[("RPUSH q job", "1"), ("LLEN q", "1")]);
+}
