@@ -47,12 +47,16 @@ impl Scores {
     }
 }
 
-/// Reads a number as C's `strtod` does, which takes no text for 0.
+/// Reads a number as C's `strtod` does, which skips leading white space and takes no text for 0.
 fn number(text: &[u8]) -> Option<f64> {
     if text.is_empty() {
         return Some(0.0);
     }
-    let number: f64 = std::str::from_utf8(text).ok()?.parse().ok()?;
+    let text = std::str::from_utf8(text).ok()?;
+    let number: f64 = text
+        .trim_start_matches(|one| matches!(one, ' ' | '\t'..='\r'))
+        .parse()
+        .ok()?;
     (!number.is_nan()).then_some(number)
 }
 
