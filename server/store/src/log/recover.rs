@@ -54,7 +54,7 @@ pub struct Recovered {
     pub corruptions: Vec<Corruption>,
     /// Bytes of torn tail that were cut.
     pub torn_bytes: u64,
-    /// For each record of an unknown origin, the LSNs between the damage and its end. A reader that starts
+    /// The LSNs between a damage and the end of the last record whose origin it hides. A reader that starts
     /// there would not notice the damage.
     pub unannounced: Vec<Range<u64>>,
 }
@@ -300,7 +300,9 @@ impl Pass<'_> {
                         Class::Record if start < self.known.from => {}
                         Class::Record if damaged && !is_announced(payload, origins.len()) => {
                             self.report(number, at, Damage::Unannounced, end - start);
-                            self.unannounced.push(unknown_from.unwrap_or(start)..end);
+                            let from = unknown_from.unwrap_or(start);
+                            self.unannounced.pop_if(|last| last.start == from);
+                            self.unannounced.push(from..end);
                         }
                         Class::Record => each(entry, &origins)?,
                         Class::Head if self.known.is_alone || !self.corruptions.is_empty() => {
