@@ -18,7 +18,7 @@ mod string;
 pub use ordered::Elements;
 
 use crate::effect::{Kind, Number};
-use crate::object::{Amount, Object};
+use crate::object::{Amount, Object, Rows};
 use crate::origin::{OriginIndex, Origins};
 
 use crate::record::{RECORD_BYTES_MAX, TooLarge};
@@ -284,7 +284,7 @@ impl<'o> Draft<'o> {
         let view = pending
             .filter(|_| kind != Kind::String)
             .map(|pending| pending.view(kind, self.origins).shown());
-        let rows = view.into_iter().flat_map(|rows| rows.iter());
+        let rows = view.into_iter().flat_map(Rows::iter);
         plain.chain(rows.map(|row| (row.name, Cow::Borrowed(row.value))))
     }
 

@@ -144,6 +144,7 @@ pub fn has_copies(effects: &[u8]) -> bool {
 
 impl<'a> Effect<'a> {
     /// The key it works on; `None` for a flush.
+    #[inline]
     pub fn key(&self) -> Option<&'a [u8]> {
         match self {
             Self::Flush { .. } => None,
@@ -168,6 +169,7 @@ impl<'a> Effect<'a> {
     }
 
     /// The watermarks it carries.
+    #[inline]
     pub fn watermarks(&self) -> Watermarks<'a> {
         match self {
             Self::Flush { watermarks }
@@ -193,6 +195,7 @@ pub struct EffectWriter {
 
 impl EffectWriter {
     /// Returns the encoded effects.
+    #[inline]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
@@ -203,11 +206,13 @@ impl EffectWriter {
     }
 
     /// Whether nothing has been written.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
     /// Forgets everything and keeps the memory.
+    #[inline]
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.key_at = (0, 0);
@@ -222,6 +227,7 @@ impl EffectWriter {
     }
 
     /// Appends an effect.
+    #[inline]
     pub fn push(&mut self, effect: &Effect<'_>) {
         let watermarks = effect.watermarks();
         let op = match effect {
@@ -291,6 +297,7 @@ impl EffectWriter {
         self.count += 1;
     }
 
+    #[inline]
     fn start(&mut self, op: u8, key: Option<&[u8]>) {
         let Some(key) = key else {
             self.bytes.push(op);
@@ -324,6 +331,11 @@ impl<'a> EffectReader<'a> {
     }
 
     /// The next effect; `None` at the end.
+    #[expect(
+        clippy::inline_always,
+        reason = "an effect is large, and copying it out stalls the processor"
+    )]
+    #[inline(always)]
     pub fn next_effect(&mut self) -> Result<Option<Effect<'a>>, DecodeError> {
         if self.reader.is_empty() {
             return Ok(None);

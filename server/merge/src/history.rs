@@ -300,11 +300,17 @@ impl History {
     /// The gains that the next own record has to carry: rows that changed since this life's previous
     /// record, all of them in its first one (then the second value is true). Takes no time when
     /// nothing changed. The record must be written: the rows are not given again.
+    #[inline]
     pub fn own_gains(&mut self, own: OriginIndex) -> (Vec<(OriginIndex, Row)>, bool) {
         let whole = self.last_context(own).is_none();
         if !whole && self.changed.is_empty() {
             return (Vec::new(), false);
         }
+        (self.take_gains(own, whole), whole)
+    }
+
+    #[inline(never)]
+    fn take_gains(&mut self, own: OriginIndex, whole: bool) -> Vec<(OriginIndex, Row)> {
         if whole {
             self.share_rows();
         }
@@ -334,7 +340,7 @@ impl History {
             self.is_changed[origin.at()] = false;
         }
         self.last_mut(own).context = Some(context);
-        (gains, whole)
+        gains
     }
 
     /// Takes note of an own record, whose gains came from [`own_gains`](Self::own_gains). The hot
@@ -361,7 +367,9 @@ impl History {
         if settled {
             last.settled = Some(context.clone());
         }
-        self.close(closes, dot);
+        if !closes.is_empty() {
+            self.close(closes, dot);
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 //! An [`Object`] is two words. A plain string or counter is one allocation that holds key, dots and
 //! value ([`packed`]), and so is a [`small`] collection. Everything else is a boxed `General`.
 
+mod ahead;
 mod cell;
 mod copy;
 pub(crate) mod counter;
@@ -22,6 +23,7 @@ mod table;
 mod view;
 mod written;
 
+pub use ahead::Wanted;
 pub use counter::Entry;
 pub use disk::{NewPage, is_leaf, is_paged};
 pub use merge::merge_objects;
@@ -31,7 +33,6 @@ pub use part::PartEnd;
 
 pub(crate) use cell::Cell;
 pub(crate) use counter::{Amount, Parts, Share};
-pub(crate) use leaf::Row;
 pub(crate) use order::{Order, Target};
 pub(crate) use rows::Rows;
 pub(crate) use table::Table;
@@ -148,33 +149,6 @@ impl Object {
         match &self.0 {
             Repr::Inline(bytes) => bytes.len(),
             Repr::General(general) => general.heap_bytes(),
-        }
-    }
-
-    /// Address and size of its first allocation, for the processor to fetch ahead.
-    #[inline]
-    pub fn memory(&self) -> (*const u8, usize) {
-        match &self.0 {
-            Repr::Inline(bytes) => (bytes.as_ptr(), bytes.len()),
-            Repr::General(general) => (
-                std::ptr::from_ref::<General>(general).cast(),
-                size_of::<General>(),
-            ),
-        }
-    }
-
-    /// Returns the leaf in which a large hash, set or sorted set would have an element, for the
-    /// processor to fetch ahead. Empty for other objects.
-    #[inline]
-    pub fn element_memory(&self, name: &[u8]) -> &[u8] {
-        let Repr::General(general) = &self.0 else {
-            return &[];
-        };
-        match general.tables.first() {
-            Some(table) if matches!(table.kind, Kind::Hash | Kind::Set | Kind::Zset) => {
-                table.shown().memory(&order::Target::named(name))
-            }
-            _ => &[],
         }
     }
 
@@ -419,6 +393,7 @@ impl Object {
     /// Appends the watermarks that a removal of this scope has to carry (rule 9): what it observes
     /// of live contributions that may still grow unseen. `with_key` for a flush. Appends nothing when
     /// there are none.
+    #[inline]
     pub fn observed_watermarks(
         &self,
         scope: Observed<'_>,
@@ -426,9 +401,19 @@ impl Object {
         origins: &Origins,
         out: &mut Vec<u8>,
     ) {
-        if !self.is_counted_by(origins.growing()) {
-            return;
+        if self.is_counted_by(origins.growing()) {
+            self.write_watermarks(scope, with_key, origins, out);
         }
+    }
+
+    #[inline(never)]
+    fn write_watermarks(
+        &self,
+        scope: Observed<'_>,
+        with_key: bool,
+        origins: &Origins,
+        out: &mut Vec<u8>,
+    ) {
         let key = if with_key { self.key() } else { &[] };
         let upto = if let Observed::UpTo(end) = scope {
             end

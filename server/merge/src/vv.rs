@@ -119,13 +119,21 @@ impl VersionVector {
     }
 
     /// The row for changing it; made when absent.
+    #[inline]
     pub fn row_mut(&mut self, origin: OriginIndex) -> &mut Row {
+        let at = origin.at().wrapping_sub(self.shared().len());
+        if at < self.rows.len() {
+            return &mut self.rows[at];
+        }
+        self.make_row(origin)
+    }
+
+    /// Returns a row that is shared, or beyond the last one, for changing it.
+    fn make_row(&mut self, origin: OriginIndex) -> &mut Row {
         let (at, base) = (origin.at(), self.shared().len());
         if at >= base {
             let at = at - base;
-            if self.rows.len() <= at {
-                self.rows.resize(at + 1, Row::default());
-            }
+            self.rows.resize(at + 1, Row::default());
             return &mut self.rows[at];
         }
         let place = self.place(origin).unwrap_or_else(|place| {

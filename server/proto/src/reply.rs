@@ -261,11 +261,23 @@ impl<'a> Reply<'a> {
 
     #[inline]
     fn head(&mut self, kind: u8, number: i64) {
-        if let 0..=9 = number {
-            self.out
-                .extend_from_slice(&[kind, b'0' + number as u8, b'\r', b'\n']);
-            return;
+        let digit = |number: i64| b'0' + number as u8;
+        match number {
+            0..10 => self
+                .out
+                .extend_from_slice(&[kind, digit(number), b'\r', b'\n']),
+            10..100 => self.out.extend_from_slice(&[
+                kind,
+                digit(number / 10),
+                digit(number % 10),
+                b'\r',
+                b'\n',
+            ]),
+            _ => self.long_head(kind, number),
         }
+    }
+
+    fn long_head(&mut self, kind: u8, number: i64) {
         let mut digits = itoa::Buffer::new();
         let digits = digits.format(number);
         self.out.push(kind);

@@ -4,11 +4,39 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use tandem_merge::{CellId, Effect, Kind};
 
 /// Returns a number above all earlier ones. It orders waiting clients, and ready keys across shards.
 pub(crate) fn next_number() -> u64 {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     NEXT.fetch_add(1, Ordering::Relaxed)
+}
+
+/// Whether an effect may give a key content of a type that clients can wait for.
+pub(crate) fn may_end_wait(effect: &Effect<'_>) -> bool {
+    let kind = match effect {
+        // Another master may have extended the life of content that has expired here.
+        Effect::Put {
+            cell: CellId::Ttl, ..
+        } => return true,
+        Effect::Put {
+            cell: CellId::Type(kind) | CellId::Element(kind, _),
+            ..
+        }
+        | Effect::Add { kind, .. }
+        | Effect::Copy { kind, .. } => kind,
+        Effect::SetString { .. }
+        | Effect::Flush { .. }
+        | Effect::Clear { .. }
+        | Effect::Expire { .. }
+        | Effect::Others { .. }
+        | Effect::Remove { .. }
+        | Effect::Cut { .. } => return false,
+    };
+    match kind {
+        Kind::List | Kind::Zset | Kind::Stream => true,
+        Kind::String | Kind::Hash | Kind::Set | Kind::FieldExpiry => false,
+    }
 }
 
 /// Entries of the table of watches that stay allocated.
@@ -80,15 +108,16 @@ impl Interests {
         Some((*place, *client))
     }
 
-    /// A key was changed: content was written to it, or at least clients see the difference.
+    /// A key was changed: it got content that clients can wait for, or at least they see the difference.
     #[cold]
-    pub(crate) fn changed(&mut self, (hash, key): (u64, &[u8]), has_content: bool, is_seen: bool) {
+    pub(crate) fn changed(&mut self, (hash, key): (u64, &[u8]), may_serve: bool, is_seen: bool) {
         if is_seen {
             self.notify_watches(hash);
         }
-        let wakes = if has_content {
+        let wakes = if may_serve {
             self.waits.contains_key(key)
         } else {
+            // A write of another type removes a stream, too.
             self.woken_by_removal.contains(key)
         };
         if wakes && !self.ready.contains_key(key) {
@@ -179,6 +208,38 @@ mod tests {
             interests.changed((0, b"k"), true, true);
             assert!(lasting.load(Ordering::Relaxed));
         }
+    }
+
+    #[test]
+    fn writes_of_types_that_nobody_can_wait_for_wake_nobody() {
+        let (key, value, watermarks) = (
+            &b"k"[..],
+            &[][..],
+            tandem_merge::effect::Watermarks::default(),
+        );
+        let put = |kind| Effect::Put {
+            key,
+            cell: CellId::Element(kind, b"e"),
+            value,
+            watermarks,
+        };
+        let set = Effect::SetString {
+            key,
+            value,
+            deadline: 0,
+            watermarks,
+        };
+        assert!(
+            ![put(Kind::Hash), put(Kind::Set), set]
+                .iter()
+                .any(may_end_wait)
+        );
+        assert!(
+            [Kind::List, Kind::Zset, Kind::Stream]
+                .map(put)
+                .iter()
+                .all(may_end_wait)
+        );
     }
 
     #[test]

@@ -10,8 +10,8 @@ use crate::background::free;
 use crate::counts::Counts;
 use crate::flags;
 use crate::hash::{SLICES, hash_key, slice_of, table_hash};
-use crate::interests::Interests;
-use crate::prefetch::{prefetch, prefetch_leaf};
+use crate::interests::{Interests, may_end_wait};
+use crate::prefetch::{TableHint, prefetch};
 use crate::unsaved::Unsaved;
 use hashbrown::HashTable;
 use smallvec::SmallVec;
@@ -217,31 +217,10 @@ impl Shard {
         self.slices[slice_of(hash)].get_bucket(place.0)
     }
 
-    /// Asks for the memory of what may be the slot of a key with this hash.
+    /// Returns an object that probably has a key with this hash, without touching it.
     #[inline]
-    pub fn prefetch_slot(&self, hash: u64) {
-        if let Some(slot) = self.slices[slice_of(hash)]
-            .iter_hash(table_hash(hash))
-            .next()
-        {
-            prefetch(slot, size_of::<Object>());
-        }
-    }
-
-    /// Asks for the memory of what may be the object of a key with this hash; its slot should have
-    /// been asked for before. Of a large collection, it asks for the leaf of `element`.
-    #[inline]
-    pub fn prefetch_object(&self, hash: u64, element: Option<&[u8]>) {
-        if let Some(object) = self.slices[slice_of(hash)]
-            .iter_hash(table_hash(hash))
-            .next()
-        {
-            let (at, bytes) = object.memory();
-            prefetch(at, bytes);
-            if let Some(name) = element {
-                prefetch_leaf(object.element_memory(name));
-            }
-        }
+    pub(crate) fn candidate(&self, hash: u64, hint: &TableHint) -> Option<&Object> {
+        hint.look(&self.slices[slice_of(hash)], table_hash(hash))
     }
 
     /// Applies one effect to its key's object and keeps the books: key count, bytes, dirtiness. A
@@ -257,9 +236,9 @@ impl Shard {
         context: Context<'_>,
     ) -> Result<Option<Place>, DecodeError> {
         if !self.interests.is_empty() {
-            let has_content = effect.writes_content();
-            let is_seen = has_content || self.is_shown(hash, key, stamp);
-            self.interests.changed((hash, key), has_content, is_seen);
+            let is_seen = effect.writes_content() || self.is_shown(hash, key, stamp);
+            self.interests
+                .changed((hash, key), may_end_wait(effect), is_seen);
         }
         let at = slice_of(hash);
         let slice = &mut self.slices[at];

@@ -204,7 +204,7 @@ pub fn push(
             index,
             origins,
         };
-        let name = inserter.pushed(end.map(|row| row.name), side);
+        let name = inserter.pushed(end.map(|(name, _)| name), side);
         site.put(None, CellId::Element(Kind::List, &name), value, out);
     }
     Some(left.map_or(0, |object| object.count_after(Kind::List, hide)) + values.len())
@@ -218,9 +218,9 @@ pub fn pop<'o>(
     origins: &Origins,
     out: &mut EffectWriter,
 ) -> Option<&'o [u8]> {
-    let row = object.list_end(side)?;
-    remove(object, (Kind::List, row.name), now, origins, out);
-    Some(row.value)
+    let (name, value) = object.list_end(side)?;
+    remove(object, (Kind::List, name), now, origins, out);
+    Some(value)
 }
 
 /// Removes an element that is there. The key must hold [only](Object::is_only) this type.

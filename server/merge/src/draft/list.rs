@@ -43,7 +43,10 @@ impl Draft<'_> {
         }
         let list = pending.view(Kind::List, origins).shown();
         let left = index.checked_sub(1).and_then(|index| list.at(index));
-        let (left, right) = (left.map(|row| row.name), list.at(index).map(|row| row.name));
+        let (left, right) = (
+            left.map(|(name, _)| name),
+            list.at(index).map(|(name, _)| name),
+        );
         let position = inserter.between(left, right, side)?;
         pending.put(Kind::List, &position, value, origins);
         drop(pending);

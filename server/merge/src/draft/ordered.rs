@@ -10,7 +10,7 @@
 
 use super::Draft;
 use crate::effect::Kind;
-use crate::object::{Object, Order, Row, Rows, Table, Target};
+use crate::object::{Object, Order, Rows, Table, Target};
 use crate::origin::Origins;
 use crate::position::Side;
 use crate::stamp::Stamp;
@@ -22,10 +22,6 @@ use std::ops::Range;
 pub struct Elements<'a> {
     table: Cow<'a, Table>,
     order: Order<'a>,
-}
-
-fn pair(row: Row<'_>) -> (&[u8], &[u8]) {
-    (row.name, row.value)
 }
 
 impl<'a> Elements<'a> {
@@ -42,8 +38,7 @@ impl<'a> Elements<'a> {
 
     /// Returns the value of an element. Not for the order by score.
     pub fn value(&self, name: &[u8]) -> Option<&[u8]> {
-        let row = self.rows().find(&Target::new(self.order, name, &[]));
-        row.map(|row| row.value)
+        self.rows().value(&Target::new(self.order, name, &[]))
     }
 
     /// Returns the number of elements before a name, which need not exist. Not for the order by score.
@@ -71,13 +66,13 @@ impl<'a> Elements<'a> {
 
     /// Name and value at a place in the order.
     pub fn at(&self, index: usize) -> Option<(&[u8], &[u8])> {
-        self.rows().at(index).map(pair)
+        self.rows().at(index)
     }
 
     /// The place of an element in the order.
     pub fn rank(&self, name: &[u8]) -> Option<usize> {
         let value = match self.order {
-            Order::Score => self.table.shown().find(&Target::named(name))?.value,
+            Order::Score => self.table.shown().value(&Target::named(name))?,
             Order::Place | Order::Position(_) | Order::Name => &[],
         };
         let target = Target::new(self.order, name, value);
@@ -98,11 +93,12 @@ impl<'a> Elements<'a> {
     }
 
     /// The elements at these places; bounds beyond the end are cut.
+    #[inline]
     pub fn range(
         &self,
         range: Range<usize>,
     ) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> + ExactSizeIterator {
-        self.rows().iter_range(range).map(pair)
+        self.rows().pairs(range)
     }
 }
 

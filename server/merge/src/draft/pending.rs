@@ -395,6 +395,7 @@ impl<'o> Pending<'o> {
             let last = names.rfind(is_old).unwrap_or(first);
             self.cuts.push((first.to_vec(), last.to_vec()));
         }
+        drop(names);
         view.remove_range(range, origins);
         self.view = view.into();
     }

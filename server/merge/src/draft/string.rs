@@ -109,7 +109,7 @@ impl Pending<'_> {
         let encoded = patch.encode();
         let stored = base.patched(Kind::String).map(Table::shown);
         // Concurrent values do not count: two masters would answer each other's whole values with whole values.
-        let first = stored.and_then(|rows| rows.at(0));
+        let first = stored.and_then(|rows| rows.iter().next());
         let patches = stored.zip(first).map_or(0, |(rows, first)| {
             rows.heap_bytes().saturating_sub(first.bytes())
         });

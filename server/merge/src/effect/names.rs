@@ -92,6 +92,7 @@ impl<'a> CellId<'a> {
     }
 
     /// Reads an encoded name.
+    #[inline]
     pub fn decode(reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
         let tag = reader.byte("cell tag")?;
         if tag == Self::TTL {

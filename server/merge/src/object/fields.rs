@@ -44,7 +44,7 @@ impl Object {
         let first = self
             .table(Kind::FieldExpiry)
             .and_then(|table| table.shown().at(0));
-        first.map_or(NEVER, |row| scheduled(row.name).0)
+        first.map_or(NEVER, |(name, _)| scheduled(name).0)
     }
 
     /// Returns the deadline of a field, which may have passed.
@@ -129,7 +129,7 @@ impl Object {
                 let fields = self.count_after(Kind::Hash, hide);
                 // The schedule is sorted, so one entry tells whether enough are due.
                 let last = fields.checked_sub(1).and_then(|last| rows.at(last));
-                last.is_some_and(|row| scheduled(row.name).0 < now)
+                last.is_some_and(|(name, _)| scheduled(name).0 < now)
                     && self.kind_after(hide, origins) == Some(Kind::Hash)
                     && self.expired(Kind::Hash, now, origins).count() == fields
             })

@@ -62,6 +62,9 @@ pub(crate) struct Row<'a> {
     pub(crate) content: Content<'a>,
 }
 
+/// The name and the visible value of an element.
+pub(crate) type Pair<'a> = (&'a [u8], &'a [u8]);
+
 /// Metadata of an element.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Content<'a> {
@@ -316,19 +319,26 @@ impl<'a> Leaf<'a> {
         Row::read(&self.bytes[self.place(index..index + 1)], self.base())
     }
 
-    /// Returns the name of an element. Mostly it is found from the end, without decoding the dot.
+    /// Returns the name and the value of an element. Mostly they are found from the end, without decoding the dot.
     #[inline]
-    pub(crate) fn name(self, index: usize) -> &'a [u8] {
+    pub(crate) fn pair(self, index: usize) -> Pair<'a> {
         if let Some(slots) = self.slots() {
-            return slots.parts(index)[1];
+            let [_, name, value] = slots.parts(index);
+            return (name, value);
         }
         let bytes = &self.bytes[self.place(index..index + 1)];
         let length = usize::from(bytes[0]) & SHORT_NAME;
         if length == SHORT_NAME || bytes[0] >> 6 == FULL {
-            return self.row(index).name;
+            let row = self.row(index);
+            return (row.name, row.value);
         }
         let end = bytes.len() - take_varint(bytes, &mut 1) as usize;
-        &bytes[end - length..end]
+        (&bytes[end - length..end], &bytes[end..])
+    }
+
+    #[inline]
+    pub(crate) fn name(self, index: usize) -> &'a [u8] {
+        self.pair(index).0
     }
 
     /// Finds a name by comparing all of them, which is faster than computing the keys for a search.
@@ -344,8 +354,8 @@ impl<'a> Leaf<'a> {
         if self.is_keyed() {
             return u64_at(self.bytes, HEAD + 8 * index);
         }
-        let row = self.row(index);
-        order.key(row.name, row.value)
+        let (name, value) = self.pair(index);
+        order.key(name, value)
     }
 
     /// Compares an element with a position.

@@ -152,13 +152,17 @@ impl Rows {
             .map(|index| self.dotted(leaf.row(index)))
     }
 
+    /// Returns the value of the element at a position.
+    #[inline]
+    pub(crate) fn value(&self, target: &Target<'_>) -> Option<&[u8]> {
+        let leaf = self.leaf(self.leaf_node(target));
+        leaf.search(target).ok().map(|index| leaf.pair(index).1)
+    }
+
     /// Returns the bytes of the leaf for a position without touching them; none if they are on disk.
     #[inline]
     pub(crate) fn memory(&self, target: &Target<'_>) -> &[u8] {
-        match self.leaf_node(target) {
-            Node::Page(page) => page.held(),
-            node => node.bytes(None),
-        }
+        self.leaf_node(target).held()
     }
 
     #[inline]
@@ -211,6 +215,15 @@ impl Rows {
 }
 
 impl Node {
+    /// Returns the bytes of a leaf if they are in memory, else none.
+    #[inline]
+    fn held(&self) -> &[u8] {
+        match self {
+            Self::Page(page) => page.held(),
+            node => node.bytes(None),
+        }
+    }
+
     /// The bytes of a leaf; none when they cannot be read.
     #[inline]
     fn bytes<'a>(&'a self, pages: Option<&'a Arc<Pages>>) -> &'a [u8] {

@@ -278,10 +278,10 @@ impl Table {
     fn show(&mut self, target: &Target<'_>, new: Option<&Row<'_>>) {
         self.text.take();
         if let Some(scores) = self.by_score.get_mut() {
-            let old = self.shown.find(target);
-            if old.map(|row| row.value) != new.map(|row| row.value) {
-                if let Some(row) = old {
-                    scores.change(&Target::new(Order::Score, row.name, row.value), None);
+            let old = self.shown.value(target);
+            if old != new.map(|row| row.value) {
+                if let Some(score) = old {
+                    scores.change(&Target::new(Order::Score, target.name, score), None);
                 }
                 if let Some(row) = new {
                     let target = Target::new(Order::Score, row.name, row.value);

@@ -3,7 +3,7 @@
 use super::cell::{Cell, Rank, rank};
 use super::counter::Parts;
 use super::general::{General, TypeDot};
-use super::leaf::Row;
+use super::leaf::Pair;
 use super::small::Small;
 use super::table::{Builder, Table};
 use super::{Form, Object, packed};
@@ -260,15 +260,15 @@ impl Object {
         if let Some(table) = self.patched(kind) {
             return table.text(hide, origins);
         }
-        let row = match self.form() {
-            Form::Small(small) if hide == 0 => small.find(kind, element),
+        let value = match self.form() {
+            Form::Small(small) if hide == 0 => small.find(kind, element).map(|row| row.value),
             Form::General(general) if hide == 0 => {
                 let table = general.table(kind)?;
-                table.shown().find(&table.target(element, origins))
+                table.shown().value(&table.target(element, origins))
             }
             _ => return self.cell(kind, element, origins).read(kind, hide, origins),
         };
-        row.map(|row| Cow::Borrowed(row.value))
+        value.map(Cow::Borrowed)
     }
 
     /// All visible elements of a type with their values: of a list by position, of others by place.
@@ -326,12 +326,12 @@ impl Object {
     }
 
     /// The element at an end of a list when expiry is left aside.
-    pub(crate) fn list_end(&self, side: Side) -> Option<Row<'_>> {
+    pub(crate) fn list_end(&self, side: Side) -> Option<Pair<'_>> {
         let Some(leaf) = self.small(Kind::List).map(Small::leaf) else {
             return self.table(Kind::List)?.shown().end(side);
         };
         let last = leaf.len().checked_sub(1)?;
-        Some(leaf.row(if side == Side::Left { 0 } else { last }))
+        Some(leaf.pair(if side == Side::Left { 0 } else { last }))
     }
 
     /// The elements of a type, if they are a small collection.

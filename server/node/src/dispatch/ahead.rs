@@ -1,6 +1,7 @@
 //! Lookup of commands before they run: the row in the command table and the hash of the key. The
 //! memory of several keys can then be prefetched together.
 
+use tandem_merge::{Side, Wanted};
 use tandem_proto::command::{CommandId, CommandSpec, Group, lookup};
 use tandem_proto::resp::ArgsView;
 use tandem_store::hash::hash_key;
@@ -27,17 +28,20 @@ impl Ahead {
         Self { spec, hash }
     }
 
-    /// Returns the name of the element that a command on one element of a collection looks up.
+    /// Returns the element that a command on one element of a collection looks up.
     #[inline]
-    pub fn element<'a>(&self, args: ArgsView<'a>) -> Option<&'a [u8]> {
+    pub fn element<'a>(&self, args: ArgsView<'a>) -> Option<Wanted<'a>> {
         use CommandId::{
-            HDel, HExists, HGet, HIncrBy, HSet, SAdd, SIsMember, SRem, ZAdd, ZIncrBy, ZRem, ZScore,
+            HDel, HExists, HGet, HIncrBy, HSet, SAdd, SIsMember, SRem, ZAdd, ZIncrBy, ZPopMax,
+            ZPopMin, ZRem, ZScore,
         };
         let at = match self.spec?.id {
             HDel | HExists | HGet | HIncrBy | HSet | SAdd | SIsMember | SRem | ZRem | ZScore => 2,
             ZAdd | ZIncrBy => 3,
+            ZPopMin => return Some(Wanted::Popped(Side::Left)),
+            ZPopMax => return Some(Wanted::Popped(Side::Right)),
             _ => return None,
         };
-        (at < args.len()).then(|| args.get(at))
+        (at < args.len()).then(|| Wanted::Named(args.get(at)))
     }
 }

@@ -181,19 +181,17 @@ impl Batch {
         self.count > 0
     }
 
-    /// Prefetches the memory of all keys: first the slots of the hash tables, then the objects.
+    /// Prefetches the memory of all keys.
     fn fetch(&self, database: &Database, mut input: &[u8]) {
-        let commands = &self.commands[..self.count];
-        for hash in commands.iter().filter_map(|command| command.ahead.hash) {
-            database.cells.prefetch_slot(hash);
-        }
-        for command in commands {
+        let (mut keys, mut count) = ([(0, None); COMMANDS_MAX], 0);
+        for command in &self.commands[..self.count] {
             if let Some(hash) = command.ahead.hash {
-                let element = command.ahead.element(command.args.view(input));
-                database.cells.prefetch_object(hash, element);
+                keys[count] = (hash, command.ahead.element(command.args.view(input)));
+                count += 1;
             }
             input = &input[command.length..];
         }
+        database.cells.prefetch(&keys[..count]);
     }
 }
 

@@ -2,10 +2,12 @@
 
 use super::Cells;
 use crate::error::StoreError;
-use crate::hash::shard_of;
+use crate::hash::{SLICES, shard_of, slice_of, table_hash};
+use crate::prefetch::{TableHint, prefetch_address, prefetch_leaf, prefetch_objects};
 use crate::shard::{Place, Shard};
 use parking_lot::MutexGuard;
-use tandem_merge::{Context, Dot, EffectReader, Stamp};
+use smallvec::SmallVec;
+use tandem_merge::{Context, Dot, EffectReader, Object, Stamp, Wanted};
 
 impl Cells {
     /// Locks the shard of one key and tells where its object is, which is in memory then, and
@@ -28,20 +30,42 @@ impl Cells {
         Ok((guard, place, has_waited || is_read))
     }
 
-    /// Asks for the slot of a key that is needed soon, unless its shard is busy.
     #[inline]
-    pub fn prefetch_slot(&self, hash: u64) {
-        if let Some(shard) = self.shards[shard_of(hash)].try_lock() {
-            shard.prefetch_slot(hash);
-        }
+    fn hint(&self, hash: u64) -> &TableHint {
+        &self.hints[shard_of(hash) * SLICES + slice_of(hash)]
     }
 
-    /// Asks for the object of a key that is needed soon, unless its shard is busy.
+    /// Asks for the memory of keys that are needed soon, and of their elements: first the hash tables, then the objects.
+    /// Skips shards that are busy.
     #[inline]
-    pub fn prefetch_object(&self, hash: u64, element: Option<&[u8]>) {
-        if let Some(shard) = self.shards[shard_of(hash)].try_lock() {
-            shard.prefetch_object(hash, element);
+    pub fn prefetch(&self, keys: &[(u64, Option<Wanted<'_>>)]) {
+        let addresses = |(hash, _): &(u64, _)| self.hint(*hash).addresses(table_hash(*hash));
+        for [_, tag, _] in keys.iter().filter_map(addresses) {
+            prefetch_address(tag);
         }
+        for [table, _, slot] in keys.iter().filter_map(addresses) {
+            // A search often goes on to the next slots.
+            for address in [table, slot, slot.wrapping_sub(2 * size_of::<Object>())] {
+                prefetch_address(address);
+            }
+        }
+        let mut objects: SmallVec<[_; 16]> = SmallVec::new();
+        for same in keys.chunk_by(|one, other| one.0 == other.0) {
+            let hash = same[0].0;
+            let shard = self.shards[shard_of(hash)].try_lock();
+            let Some(object) = shard
+                .as_ref()
+                .and_then(|one| one.candidate(hash, self.hint(hash)))
+            else {
+                continue;
+            };
+            objects.push(object.memory());
+            for (before, wanted) in same.iter().filter_map(|one| one.1).enumerate() {
+                prefetch_leaf(object.element_memory(wanted, before));
+            }
+        }
+        // After all locks, each of which would wait for the prefetches before it.
+        prefetch_objects(&objects);
     }
 
     /// Applies effects on one key, whose shard is locked and whose object is at `place`.

@@ -38,7 +38,8 @@ impl Rows {
         }
         for _ in left..self.len {
             let row = self.at(range.start);
-            let Some((name, value)) = row.map(|row| (row.name.to_vec(), row.value.to_vec())) else {
+            let Some((name, value)) = row.map(|(name, value)| (name.to_vec(), value.to_vec()))
+            else {
                 return;
             };
             self.change(&Target::new(order, &name, &value), None);

@@ -2,7 +2,7 @@
 //! the tree is left to [`Rows::change`].
 
 use super::{Node, Rows};
-use crate::object::leaf::{Leaf, Row};
+use crate::object::leaf::{Leaf, Pair, Row};
 use crate::object::order::Target;
 use crate::position::{self, Side};
 use std::cmp::Ordering;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 impl Rows {
     /// Returns the first or the last element.
     #[inline]
-    pub(crate) fn end(&self, side: Side) -> Option<Row<'_>> {
+    pub(crate) fn end(&self, side: Side) -> Option<Pair<'_>> {
         let outermost = |len: usize| match side {
             Side::Left => 0,
             Side::Right => len - 1,
@@ -21,7 +21,7 @@ impl Rows {
             node = &children[outermost(children.len())].node;
         }
         let leaf = self.leaf(node);
-        (leaf.len() > 0).then(|| self.dotted(leaf.row(outermost(leaf.len()))))
+        (leaf.len() > 0).then(|| leaf.pair(outermost(leaf.len())))
     }
 
     /// Adds an element beyond an end, or removes the one at an end. False if nothing was changed.

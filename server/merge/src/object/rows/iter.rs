@@ -1,13 +1,13 @@
 //! Elements one after the other, from both ends.
 
 use super::{Child, Node, Rows};
-use crate::object::leaf::{Leaf, Row};
+use crate::object::leaf::{Leaf, Pair, Row};
 use crate::position::Side;
 use std::ops::Range;
 
-/// The elements of a range of indexes.
+/// The elements of a range of indexes, each as a leaf and an index in it.
 #[derive(Debug, Clone)]
-pub(crate) struct Iter<'a> {
+struct Iter<'a> {
     rows: &'a Rows,
     left: Range<usize>,
     front: Run<'a>,
@@ -23,20 +23,37 @@ struct Run<'a> {
 
 impl<'a> Run<'a> {
     #[inline]
-    fn row(&self, index: usize) -> Option<Row<'a>> {
-        let index = index.checked_sub(self.first)?;
-        (index < self.leaf.len()).then(|| self.leaf.row(index))
+    fn find(&self, index: usize) -> Option<(Leaf<'a>, usize)> {
+        let index = index.wrapping_sub(self.first);
+        (index < self.leaf.len()).then_some((self.leaf, index))
     }
 }
 
 impl Rows {
     /// All elements.
-    pub(crate) fn iter(&self) -> Iter<'_> {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = Row<'_>> + Clone {
         self.iter_range(0..self.len())
     }
 
     /// The elements at these indexes; bounds beyond the end are cut.
-    pub(crate) fn iter_range(&self, range: Range<usize>) -> Iter<'_> {
+    pub(crate) fn iter_range(
+        &self,
+        range: Range<usize>,
+    ) -> impl DoubleEndedIterator<Item = Row<'_>> + Clone {
+        self.walk(range).map(|(leaf, at)| self.dotted(leaf.row(at)))
+    }
+
+    /// Returns only the names and values of these elements, which is faster.
+    #[inline]
+    pub(crate) fn pairs(
+        &self,
+        range: Range<usize>,
+    ) -> impl DoubleEndedIterator<Item = Pair<'_>> + ExactSizeIterator {
+        self.walk(range).map(|(leaf, at)| leaf.pair(at))
+    }
+
+    #[inline]
+    fn walk(&self, range: Range<usize>) -> Iter<'_> {
         let end = range.end.min(self.len());
         let none = Run {
             leaf: Leaf::new(&[]),
@@ -50,10 +67,25 @@ impl Rows {
         }
     }
 
-    /// Returns the element at an index.
-    pub(crate) fn at(&self, index: usize) -> Option<Row<'_>> {
+    /// Returns the name and the value of the element at an index.
+    pub(crate) fn at(&self, index: usize) -> Option<Pair<'_>> {
         let run = (index < self.len).then(|| self.run(index))?;
-        run.row(index).map(|row| self.dotted(row))
+        run.find(index).map(|(leaf, at)| leaf.pair(at))
+    }
+
+    /// Returns the name of the element at a distance from one end, if its leaf is in memory.
+    pub(crate) fn held_name(&self, from: Side, distance: usize) -> Option<&[u8]> {
+        let mirrored = self.len.checked_sub(distance + 1)?;
+        let index = if from == Side::Left {
+            distance
+        } else {
+            mirrored
+        };
+        let (node, first) = self.holder(index);
+        let leaf = Leaf::new(node.held());
+        Run { leaf, first }
+            .find(index)
+            .map(|(leaf, at)| leaf.name(at))
     }
 
     /// Calls `each` with the elements at these indexes, beginning on one side, until it returns false. Returns whether it
@@ -81,8 +113,8 @@ impl Rows {
             };
             let leaf = Leaf::new(peeked.as_deref().unwrap_or_else(|| node.bytes(None)));
             let run = Run { leaf, first };
-            while let Some(row) = wanted.and_then(|index| run.row(index)) {
-                if !each(self.dotted(row)) {
+            while let Some((leaf, at)) = wanted.and_then(|index| run.find(index)) {
+                if !each(self.dotted(leaf.row(at))) {
                     return false;
                 }
                 wanted = next();
@@ -139,16 +171,15 @@ fn holder(children: &[Child], index: usize, mut first: usize, mut end: usize) ->
 }
 
 impl<'a> Iterator for Iter<'a> {
-    type Item = Row<'a>;
+    type Item = (Leaf<'a>, usize);
 
     #[inline]
-    fn next(&mut self) -> Option<Row<'a>> {
+    fn next(&mut self) -> Option<Self::Item> {
         let index = self.left.next()?;
-        let row = self.front.row(index).or_else(|| {
+        if self.front.find(index).is_none() {
             self.front = self.rows.run(index);
-            self.front.row(index)
-        });
-        row.map(|row| self.rows.dotted(row))
+        }
+        self.front.find(index)
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -159,11 +190,10 @@ impl<'a> Iterator for Iter<'a> {
 impl DoubleEndedIterator for Iter<'_> {
     fn next_back(&mut self) -> Option<Self::Item> {
         let index = self.left.next_back()?;
-        let row = self.back.row(index).or_else(|| {
+        if self.back.find(index).is_none() {
             self.back = self.rows.run(index);
-            self.back.row(index)
-        });
-        row.map(|row| self.rows.dotted(row))
+        }
+        self.back.find(index)
     }
 }
 

@@ -51,7 +51,7 @@ fn check(rows: &Rows, model: &Model, order: Order<'_>) {
         let target = Target::new(order, name, value);
         assert_eq!(target.key, *key);
         assert_eq!(rows.rank(&target), Ok(index));
-        assert_eq!(rows.at(index).map(|row| row.name), Some(&name[..]));
+        assert_eq!(rows.at(index).map(|(name, _)| name), Some(&name[..]));
         let before = |row: Row<'_>| (order.key(row.name, row.value), row.name) < (*key, &name[..]);
         assert_eq!(rows.partition_point(before), index);
     }
@@ -242,7 +242,7 @@ fn a_list_that_changes_at_its_ends_holds_what_a_deque_holds() {
                     Side::Right => model.pop_back(),
                 };
                 let (name, _): (Vec<u8>, _) = popped.unwrap_or_default();
-                assert_eq!(rows.end(side).map_or(&[][..], |row| row.name), name);
+                assert_eq!(rows.end(side).map_or(&[][..], |(name, _)| name), name);
                 if !name.is_empty() {
                     rows.change(&Target::new(order, &name, &[]), None);
                 }

@@ -18,7 +18,7 @@ impl Table {
     #[inline]
     pub(crate) fn is_patched(&self) -> bool {
         self.kind == Kind::String
-            && (self.shown.len() > 1 || self.shown.at(0).is_some_and(|row| !row.name.is_empty()))
+            && (self.shown.len() > 1 || self.shown.at(0).is_some_and(|(name, _)| !name.is_empty()))
     }
 
     /// Returns the string for a reader who sees only what is stamped after `hide`.

@@ -1,0 +1,50 @@
+//! Addresses of the memory that a command will need, for the processor to fetch ahead. Never reads from disk.
+
+use super::general::General;
+use super::order::Target;
+use super::{Object, Repr};
+use crate::effect::Kind;
+use crate::position::Side;
+
+/// The element of a collection that a command is going to use.
+#[derive(Debug, Clone, Copy)]
+pub enum Wanted<'a> {
+    /// The one with this name.
+    Named(&'a [u8]),
+    /// The member at one end of a sorted set.
+    Popped(Side),
+}
+
+impl Object {
+    /// Returns the address and the size of its first allocation.
+    #[inline]
+    pub fn memory(&self) -> (*const u8, usize) {
+        match &self.0 {
+            Repr::Inline(bytes) => (bytes.as_ptr(), bytes.len()),
+            Repr::General(general) => (
+                std::ptr::from_ref::<General>(general).cast(),
+                size_of::<General>(),
+            ),
+        }
+    }
+
+    /// Returns the leaf in which a large hash, set or sorted set would have an element, when `before` similar commands
+    /// have run. Empty for other objects.
+    #[inline]
+    pub fn element_memory(&self, wanted: Wanted<'_>, before: usize) -> &[u8] {
+        let Repr::General(general) = &self.0 else {
+            return &[];
+        };
+        let Some(table) = general.tables.first() else {
+            return &[];
+        };
+        let name = match (wanted, table.kind) {
+            (Wanted::Named(name), Kind::Hash | Kind::Set | Kind::Zset) => Some(name),
+            (Wanted::Popped(side), Kind::Zset) if table.shown().is_tree() => {
+                table.by_score().held_name(side, before)
+            }
+            _ => None,
+        };
+        name.map_or(&[], |name| table.shown().memory(&Target::named(name)))
+    }
+}
