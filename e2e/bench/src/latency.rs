@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use tandem_e2e::story::ports;
 
 use super::commands::{HSET, LPUSH, SADD, XADD, ZADD};
 use super::request::Requests;
@@ -13,12 +14,18 @@ use super::scan::ReplyScanner;
 use super::server::{Fsync, KINDS, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Table, median};
+use super::usage::PeakMemory;
 
 const ELEMENTS: u64 = 1_000_000;
 /// Commands per batch while the collection grows.
 const BATCH: u64 = 100;
 /// Number of times that a command is measured.
 const REPEATS: u64 = 200;
+/// Name of the rows with a memory budget.
+const BUDGET: &str = "maxmemory 64mb, hash of 1 M";
+/// Time between commands during a checkpoint. Without it, client, checkpoint and disk can exhaust the processor quota of
+/// a virtual machine, whose pauses would be measured instead.
+const PAUSE: Duration = Duration::from_millis(1);
 
 /// The commands on one type.
 struct Case {
@@ -99,29 +106,75 @@ pub fn run(settings: &Settings, table: &mut Table) {
         let measured = KINDS.map(|kind| measure(settings, kind, case));
         table.add_measured(Better::Lower, &rows, &[measured]);
     }
+    if settings.wants_row(BUDGET) {
+        let rows = ["HSET during BGSAVE, worst ms", "peak resident MiB"];
+        let round = |_| KINDS.map(|kind| measure_checkpoint(settings, kind));
+        let rounds: Vec<_> = (0..settings.rounds).map(round).collect();
+        table.add_measured(
+            Better::Lower,
+            &rows.map(|row| format!("{BUDGET}, {row}")),
+            &rounds,
+        );
+    }
+}
+
+/// Measures a hash that is written to during a checkpoint. Redis has no limit, under which it would refuse the writes.
+fn measure_checkpoint(settings: &Settings, kind: Kind) -> Result<Vec<f64>> {
+    settings.ensure_time()?;
+    let limit = ["--maxmemory", "64mb"].map(str::to_owned);
+    let more = if kind == Kind::Tandem {
+        &limit[..]
+    } else {
+        &[]
+    };
+    let server = Server::start_on(settings, kind, Fsync::Everysec, ports::free()?, more)?;
+    let (stream, mut control) = (&mut connect(&server)?, server.client()?);
+    let mut peak = PeakMemory::watch(server.id())?;
+    time(stream, HSET, ELEMENTS / BATCH, BATCH, Duration::ZERO)?;
+    control.ask(["BGSAVE"])?;
+    let mut worst_ms: f64 = 0.0;
+    loop {
+        peak.look();
+        worst_ms = worst_ms.max(time(stream, "HSET k f000~~~~~~ changed", 50, 1, PAUSE)?[1]);
+        if control.info("rdb_bgsave_in_progress")?.as_deref() != Some("1") {
+            return Ok(vec![worst_ms, peak.bytes()? as f64 / f64::from(1 << 20)]);
+        }
+        settings.ensure_time()?;
+    }
+}
+
+fn connect(server: &Server) -> Result<TcpStream> {
+    let stream = TcpStream::connect(server.address())?;
+    stream.set_nodelay(true)?;
+    stream.set_read_timeout(Some(Duration::from_mins(1)))?;
+    Ok(stream)
 }
 
 fn measure(settings: &Settings, kind: Kind, case: &Case) -> Result<Vec<f64>> {
     settings.ensure_time()?;
     let server = Server::start(settings, kind, Fsync::Everysec)?;
-    let stream = &mut TcpStream::connect(server.address())?;
-    stream.set_nodelay(true)?;
-    stream.set_read_timeout(Some(Duration::from_mins(1)))?;
+    let stream = &mut connect(&server)?;
     // The first write creates the files of the database, which takes several syncs.
-    time(stream, "SET first write", 1, 1)?;
-    let mut figures = time(stream, case.fill, ELEMENTS / BATCH, BATCH)?.to_vec();
+    time(stream, "SET first write", 1, 1, Duration::ZERO)?;
+    let mut figures = time(stream, case.fill, ELEMENTS / BATCH, BATCH, Duration::ZERO)?.to_vec();
     for line in case.repeated {
-        figures.extend(time(stream, line, REPEATS, 1)?);
+        figures.extend(time(stream, line, REPEATS, 1, Duration::ZERO)?);
     }
     for line in case.once {
-        figures.push(time(stream, line, 1, 1)?[0]);
+        figures.push(time(stream, line, 1, 1, Duration::ZERO)?[0]);
     }
     Ok(figures)
 }
 
 /// Sends batches whose numbers are spread over all elements. Gives the median and the longest time of
 /// a batch in milliseconds.
-fn time(stream: &mut TcpStream, line: &str, batches: u64, size: u64) -> Result<[f64; 2]> {
+fn time(
+    stream: &mut TcpStream,
+    line: &str,
+    batches: u64,
+    size: u64,
+    pause: Duration,
+) -> Result<[f64; 2]> {
     let (requests, mut scanner) = (Requests::parse(line), ReplyScanner::default());
     let (mut times_ms, mut buffer) = (Vec::new(), vec![0; 64 << 10]);
     for first in (0..ELEMENTS).step_by((ELEMENTS / batches) as usize) {
@@ -135,6 +188,7 @@ fn time(stream: &mut TcpStream, line: &str, batches: u64, size: u64) -> Result<[
             replies += scanner.feed(&buffer[..count])?;
         }
         times_ms.push(start.elapsed().as_secs_f64() * 1e3);
+        std::thread::sleep(pause);
     }
     let worst = times_ms.iter().copied().fold(0.0, f64::max);
     Ok([median(times_ms.into_iter()), worst])

@@ -8,10 +8,12 @@ mod flush;
 mod guards;
 mod key;
 mod run;
+mod snapshots;
 mod write;
 
 pub use guards::Guards;
 
+use crate::background::give_way;
 use crate::counts::Counts;
 use crate::error::StoreError;
 use crate::hash::{SHARDS, SLICES, hash_key, shard_of, slice_of, slice_range};
@@ -48,6 +50,7 @@ pub struct Cells {
     last_large: Mutex<Option<(u64, Instant)>>,
     /// Size from which on collections are written leaf by leaf.
     large_bytes: usize,
+    snapshots: snapshots::Snapshots,
     /// The counts of the last report.
     reported: Mutex<Counts>,
     copies: Mutex<run::Copies>,
@@ -78,6 +81,7 @@ impl Cells {
             listener: OnceLock::new(),
             last_large: Mutex::new(None),
             large_bytes,
+            snapshots: snapshots::Snapshots::default(),
             reported: Mutex::default(),
             copies: Mutex::default(),
         };
@@ -457,6 +461,7 @@ impl Cells {
     /// Prefetches the objects of a slice, a few at a time, so that a scan does not wait for memory under the shard's
     /// lock.
     pub(crate) fn warm(&self, at: usize, slice: usize) {
+        give_way();
         let mut from = 0;
         while self.shards[at].lock().warm(slice, from, WARMED) {
             from += WARMED;

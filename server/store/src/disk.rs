@@ -10,6 +10,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+/// Bytes after which a growing file is synced. A much larger sync delays commands by tens of milliseconds.
+pub const SYNC_STEP_BYTES: u64 = 4 << 20;
+
 /// An append-only file that can be read at any offset while it grows.
 pub trait DiskFile: Send + Sync {
     /// Writes all bytes at `offset`: the current end, or below it what stands there already.

@@ -252,6 +252,9 @@ impl Shard {
             if before > FREED_HERE_MAX && object.goes_whole(effect, context) {
                 free(std::mem::replace(object, Object::new(key)));
             }
+            if flags & flags::FLUSHING != 0 {
+                self.unsaved.copied += object.copied_bytes(effect);
+            }
             object.apply(effect, dot, stamp, context, origins)?;
             let after = object.heap_bytes();
             self.unsaved.change(flags, before, after);

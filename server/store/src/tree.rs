@@ -14,11 +14,13 @@ mod pages;
 mod rows;
 mod summary;
 mod turnover;
+mod writeback;
 
 pub use error::TreeError;
 pub(crate) use pages::check_read;
 pub(crate) use summary::Summary;
 
+use crate::background::give_way;
 use crate::disk::{Disk, RealDisk};
 use lsm_tree::checksum::ChecksummedWriter;
 use lsm_tree::config::{CompressionPolicy, PinningPolicy};
@@ -36,6 +38,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_merge::{DecodeError, Object, PageId, Pages};
 use turnover::Turnover;
+use writeback::Writeback;
 
 /// Resources that all trees of a process share: block cache and open files.
 #[derive(Clone)]
@@ -130,6 +133,9 @@ impl Drop for Tree {
         }
     }
 }
+
+/// Rows that are written between two looks at the clock.
+const ROWS_PER_PAUSE: usize = 32;
 
 /// Length of the hash in front of each tree key.
 const HASH_BYTES: usize = 8;
@@ -331,6 +337,8 @@ impl Tree {
         fill: impl FnOnce(&mut Sink<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         let rows = self.created()?;
+        let _writeback =
+            matches!(rows, Rows::Files { .. }).then(|| Writeback::begin(&self.directory));
         let into = match rows {
             Rows::Files { tree, .. } => {
                 let run = tree.ingestion();
@@ -510,6 +518,9 @@ impl Sink<'_> {
                 return Ok(());
             }
         };
+        if self.count.is_multiple_of(ROWS_PER_PAUSE) {
+            give_way();
+        }
         let key = self.key.as_slice();
         match state {
             Some(state) => run.write(key, state),

@@ -16,6 +16,8 @@ pub struct Unsaved {
     pub read: usize,
     /// Of those that a checkpoint is writing.
     pub flushing: usize,
+    /// Of the leaves among those that were copied to be changed.
+    pub copied: usize,
 }
 
 impl Unsaved {
@@ -61,6 +63,7 @@ impl AddAssign for Unsaved {
         self.dirty += other.dirty;
         self.read += other.read;
         self.flushing += other.flushing;
+        self.copied += other.copied;
     }
 }
 

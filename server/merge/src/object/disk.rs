@@ -8,11 +8,12 @@
 
 use super::encode::{decode_key, encode_key};
 use super::leaf::Leaf;
+use super::order::Target;
 use super::pages::{PageId, Pages};
 use super::table::{Table, Tree};
 use super::{Form, Object, Repr};
 use crate::codec::{DecodeError, Reader, put_varint};
-use crate::effect::Kind;
+use crate::effect::{CellId, Effect, Kind};
 use crate::origin::Origins;
 use std::ops::Range;
 use std::sync::Arc;
@@ -82,6 +83,34 @@ impl Object {
         // A string is needed as a whole.
         let has_leaves = |table: &Table| table.kind != Kind::String && table.shown().is_tree();
         tables.any(|table| table.has_pages() || (is_large && has_leaves(table)))
+    }
+
+    /// Estimates the bytes that an effect copies because a checkpoint shares its leaves. Lists and streams do not count:
+    /// they are mostly changed at their ends.
+    pub fn copied_bytes(&self, effect: &Effect<'_>) -> usize {
+        let (Effect::Put {
+            cell: CellId::Element(kind, name),
+            ..
+        }
+        | Effect::Remove {
+            cell: CellId::Element(kind, name),
+            ..
+        }
+        | Effect::Add {
+            kind,
+            element: name,
+            ..
+        }) = *effect
+        else {
+            return 0;
+        };
+        let trees = match kind {
+            Kind::Hash | Kind::Set => 1,
+            Kind::Zset => 2,
+            Kind::String | Kind::List | Kind::Stream | Kind::FieldExpiry => return 0,
+        };
+        let shared = |table: &Table| table.shown().shared_bytes(&Target::named(name));
+        trees * self.table(kind).map_or(0, shared)
     }
 
     /// Appends the state of a large object as its tree has to hold it. Returns the leaves that have to be written with it,

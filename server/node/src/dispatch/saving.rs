@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use tandem_proto::command::CommandId;
 use tandem_proto::reply::Reply;
 use tandem_store::StoreError;
+use tandem_store::background::behind_clients;
 
 pub(super) fn run(
     server: &Arc<Server>,
@@ -75,9 +76,11 @@ fn in_background(server: &Arc<Server>) {
 
 /// Creates a checkpoint of every database. A checkpoint is repeated if a flush has overtaken it.
 fn checkpoint(server: &Server) -> Result<(), StoreError> {
-    let tried = server.instance.store.opened().try_for_each(|database| {
-        while !database.checkpoint()? {}
-        Ok(())
+    let tried = behind_clients(&|| {
+        server.instance.store.opened().try_for_each(|database| {
+            while !database.checkpoint()? {}
+            Ok(())
+        })
     });
     if tried.is_ok() {
         let now = server.wall_ms() / 1000;

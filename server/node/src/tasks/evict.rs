@@ -18,7 +18,7 @@ use tandem_store::hash::{SHARDS, SLICES};
 const DIRTY_PART: usize = 4;
 /// Longest interval between checks.
 const PERIOD: Duration = Duration::from_millis(100);
-/// Longest interval while the budget is exceeded.
+/// Longest interval while the budget is exceeded, or during a checkpoint, which can make writers copy leaves.
 const PERIOD_OVER: Duration = Duration::from_millis(10);
 /// Interval between measurements of the memory limit and of the usage.
 const PERIOD_MEASURE: Duration = Duration::from_secs(1);
@@ -36,14 +36,14 @@ pub(crate) fn run(instance: &Instance, stats: &Stats) {
         let total = memory::total_bytes(instance.config.read().maxmemory);
         let budget = memory::object_bytes(total);
         let target = memory::eviction_target(total, memory::resident_bytes());
-        let held = write_dirty(instance, budget as usize);
+        let (held, is_writing) = write_dirty(instance, budget as usize);
         instance.pressure.begin_look(held as u64, budget);
         let held = evict(instance, stats, (held, target as usize), &mut hand);
         let databases = instance.store.opened();
         let lag = databases.map(|one| one.compaction_lag()).max();
         let lag = lag.unwrap_or_default();
         instance.pressure.found(held as u64, budget, lag);
-        period = if held as u64 > budget {
+        period = if held as u64 > budget || is_writing {
             // If few objects can be evicted, the search takes long, so pauses get longer.
             PERIOD_OVER.max(2 * begun.elapsed())
         } else {
@@ -66,13 +66,14 @@ fn measure(instance: &Instance, stats: &Stats) {
 }
 
 /// Starts a checkpoint of the database with the most dirty objects if there are many in total.
-/// Returns the size of all objects in bytes.
-fn write_dirty(instance: &Instance, budget: usize) -> usize {
+/// Returns the size of all objects in bytes, and whether a checkpoint is in progress.
+fn write_dirty(instance: &Instance, budget: usize) -> (usize, bool) {
     let (mut held, mut dirty, mut most) = (0, 0, 0);
-    let mut next = None;
+    let (mut next, mut is_writing) = (None, false);
     for database in instance.store.opened() {
         let (bytes, unsaved) = database.memory();
         held += bytes;
+        is_writing |= database.is_checkpointing();
         dirty += unsaved.dirty;
         if unsaved.dirty > most && unsaved.is_worth_writing(0, database.unsaved_log()) {
             (most, next) = (unsaved.dirty, Some(database));
@@ -82,8 +83,9 @@ fn write_dirty(instance: &Instance, budget: usize) -> usize {
     let is_short = held > budget - budget / DIRTY_PART || dirty > budget / 2;
     if let Some(database) = next.filter(|_| is_short && dirty > budget / DIRTY_PART) {
         checkpoint(database);
+        is_writing = true;
     }
-    held
+    (held, is_writing)
 }
 
 /// Evicts clean and unused objects until `held` has dropped to the target or none are left. `hand`

@@ -1,6 +1,6 @@
-//! The thread that syncs the logs: once a second (`everysec`), after every turn with writes
-//! (`always`), or on request. One fsync covers everything that was written before it (group
-//! commit).
+//! The thread that syncs the logs: once a second and after a few megabytes from clients
+//! (`everysec`), after every turn with writes (`always`), or on request. One fsync covers
+//! everything that was written before it (group commit).
 
 use crate::instance::Instance;
 use parking_lot::{Condvar, Mutex};

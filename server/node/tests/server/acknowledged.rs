@@ -4,8 +4,10 @@ use crate::gate::Gate;
 use crate::support::{Client, Site, until};
 use std::io::{ErrorKind, Read as _};
 use std::sync::Arc;
+use std::time::Instant;
 use tandem_node::machine::Machine;
 use tandem_proto::value::{Value, encode_command};
+use tandem_store::disk::SYNC_STEP_BYTES;
 
 /// One I/O thread, so that its turns are told from outside.
 fn on_gate(words: &[&str]) -> (Site, Gate) {
@@ -132,4 +134,17 @@ fn waitaof_waits_for_all_databases_that_were_written_to() {
         waited,
         Value::Array(vec![Value::Integer(1), Value::Integer(0)])
     );
+}
+
+#[test]
+fn a_log_that_grows_quickly_is_synced_more_than_once_a_second() {
+    let (begun, site) = (Instant::now(), Site::start(&[]));
+    let (mut client, value) = (site.client(), vec![b'x'; SYNC_STEP_BYTES as usize]);
+    until("more syncs than seconds", || {
+        client.ok(&[&b"SET"[..], b"k", &value]);
+        let log = &site.database(0).log;
+        let written = log.written();
+        until("the sync", || log.durable() >= written);
+        log.syncs() > begun.elapsed().as_secs() + 3
+    });
 }

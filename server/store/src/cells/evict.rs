@@ -1,6 +1,7 @@
 //! How much memory the objects take, and which of them are forgotten when it is short.
 
 use super::Cells;
+use crate::background::give_way;
 use crate::flags;
 use crate::hash::hash_key;
 use crate::shard::LARGE_BYTES;
@@ -25,12 +26,14 @@ impl Cells {
         }
         let tree = self.tree();
         unsaved.read += tree.pages().changed_bytes();
-        (bytes + tree.pages().held_bytes(), unsaved)
+        let superseded = self.snapshots.superseded_bytes(unsaved.copied);
+        (bytes + tree.pages().held_bytes() + superseded, unsaved)
     }
 
     /// Evicts clean objects that were not used since the last pass over this slice, and then leaves of the large
     /// ones that are left, up to about `wanted` bytes. Returns the bytes gained.
     pub fn evict_slice(&self, at: usize, slice: usize, wanted: usize) -> usize {
+        give_way();
         let mut shard = self.shards[at].lock();
         let before = shard.bytes;
         shard.evict(slice, |object| {
@@ -49,6 +52,7 @@ impl Cells {
         for hash in paged {
             let mut passed = 0;
             while gained < wanted {
+                give_way();
                 let mut shard = self.shards[at].lock();
                 let Some((bytes, count)) = shard.cool(hash, COOLED_ELEMENTS) else {
                     break;

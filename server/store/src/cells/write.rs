@@ -8,6 +8,8 @@
 //! States and leaves of a run become visible together, so that a state in the tree never lists a leaf that is not there.
 
 use super::Cells;
+use super::snapshots::Snapshots;
+use crate::background::give_way;
 use crate::counts::Counts;
 use crate::error::StoreError;
 use crate::flags;
@@ -21,6 +23,9 @@ use tandem_merge::{NewPage, Object, Origins, PageId, is_paged};
 
 /// Leaves that are settled while their shard is locked.
 const SETTLED_MAX: usize = 256;
+/// Number of times per collection that a run frees the leaves that were changed after it had written them. Under
+/// random writes, that is soon most of them.
+const RELEASES: usize = 16;
 
 /// Leaves of large collections that a run writes and removes.
 #[derive(Default)]
@@ -42,7 +47,11 @@ impl Leaves {
         object: &Object,
     ) -> Result<Slice, StoreError> {
         let mut state = Vec::new();
-        let written = object.encode_paged(&mut state, &mut tree.new_page()?);
+        let mut new_page = tree.new_page()?;
+        let written = object.encode_paged(&mut state, &mut || {
+            give_way();
+            new_page()
+        });
         check_read()?;
         self.kept.append(&mut object.pages());
         self.written.push((hash, key.clone(), written));
@@ -58,7 +67,7 @@ impl Leaves {
     }
 
     /// Ends the run. Numbers of new pages are higher than those of all others.
-    fn write(&mut self, sink: &mut Sink<'_>) -> Result<(), TreeError> {
+    fn write(&mut self, sink: &mut Sink<'_>, snapshots: &Snapshots) -> Result<(), TreeError> {
         self.replaced.sort_unstable();
         self.kept.sort_unstable();
         for page in &self.replaced {
@@ -67,15 +76,17 @@ impl Leaves {
             }
         }
         for (_, _, pages) in &mut self.written {
-            let mut done = Ok(());
-            pages.retain(|new| {
-                if done.is_ok() {
-                    done = sink.put_page(new.id, Some(new.bytes()));
+            let part = (pages.len() / RELEASES).max(SETTLED_MAX);
+            for (count, new) in (1..).zip(std::mem::take(pages)) {
+                sink.put_page(new.id, Some(new.bytes()))?;
+                snapshots.note_written(new.bytes().len());
+                if new.is_in_use() {
+                    pages.push(new);
                 }
-                // One that only this run still has was changed meanwhile.
-                new.is_in_use()
-            });
-            done?;
+                if count % part == 0 {
+                    pages.retain(NewPage::is_in_use);
+                }
+            }
         }
         Ok(())
     }
@@ -133,9 +144,10 @@ impl Cells {
                 copies,
                 origins,
             })?;
-            leaves.write(sink)?;
+            leaves.write(sink, &self.snapshots)?;
             seal()
         });
+        self.snapshots.release();
         if result.is_ok() {
             self.settle_leaves(tree, &leaves.written);
         } else {
@@ -172,7 +184,8 @@ impl Cells {
         }
         for span in spans {
             span.was_paged = shard.paged.contains_key(&span.hash);
-            if span.large.is_some() {
+            if let Some(object) = &span.large {
+                self.snapshots.note_taken(object.heap_bytes());
                 shard.paged.entry(span.hash).or_default();
             }
         }
@@ -188,6 +201,7 @@ impl Cells {
     fn settle_leaves(&self, tree: &Arc<Tree>, written: &[(u64, Slice, Vec<NewPage>)]) {
         for (hash, key, pages) in written {
             for pages in pages.chunks(SETTLED_MAX) {
+                give_way();
                 let mut shard = self.shards[shard_of(*hash)].lock();
                 // After a flush of the whole database this tree is out of force.
                 if !Arc::ptr_eq(&self.tree(), tree) {
@@ -235,7 +249,8 @@ impl Cells {
                     });
                 }
             }
-            self.shards[at].lock().unsaved.flushing = 0;
+            let unsaved = &mut self.shards[at].lock().unsaved;
+            (unsaved.flushing, unsaved.copied) = (0, 0);
         }
     }
 }

@@ -6,6 +6,7 @@
 use super::Tree;
 use super::error::TreeError;
 use super::rows::Rows;
+use super::writeback::Writeback;
 use lsm_tree::AbstractTree;
 use lsm_tree::compaction::Leveled;
 use std::sync::Arc;
@@ -26,12 +27,15 @@ impl Tree {
         let _one_at_a_time = self.compacting.lock();
         let garbage = self.turnover.lock().garbage_bytes(tree);
         let live = tree.disk_space().saturating_sub(garbage);
-        let compacted = if garbage >= live.max(GARBAGE_BYTES_MIN) && live < free_bytes {
-            tree.major_compact(TABLE_BYTES, visible.get())
-        } else if tree.l0_run_count() > RUNS_MAX {
-            tree.compact(Arc::new(Leveled::default()), visible.get())
-        } else {
+        let is_major = garbage >= live.max(GARBAGE_BYTES_MIN) && live < free_bytes;
+        if !is_major && tree.l0_run_count() <= RUNS_MAX {
             return Ok(());
+        }
+        let _writeback = Writeback::begin(&self.directory);
+        let compacted = if is_major {
+            tree.major_compact(TABLE_BYTES, visible.get())
+        } else {
+            tree.compact(Arc::new(Leveled::default()), visible.get())
         };
         // The engine would keep the replaced tables until its next compaction. Readers hold the version that they use.
         let released = tree

@@ -26,6 +26,19 @@ impl Rows {
         self.pages.is_some() && self.is_tree()
     }
 
+    /// Returns the size of the leaf for a position if the disk lacks it and something else holds it, too; else 0.
+    pub(crate) fn shared_bytes(&self, target: &Target<'_>) -> usize {
+        let (mut node, mut is_shared) = (&self.root, false);
+        while let Node::Inner(children) = node {
+            is_shared |= Arc::strong_count(children) > 1;
+            node = &children[pick(children, target)].node;
+        }
+        match node {
+            Node::Leaf(leaf) if is_shared || Arc::strong_count(leaf) > 1 => leaf.len(),
+            _ => 0,
+        }
+    }
+
     /// Calls `each` with the pages of its leaves.
     pub(crate) fn for_each_page(&self, each: &mut dyn FnMut(PageId)) {
         self.root.for_each_leaf(&mut |child| {

@@ -96,6 +96,26 @@ fn after_crash(site: &Site) -> (tempfile::TempDir, Arc<Database>) {
 }
 
 #[test]
+fn leaves_that_are_copied_during_a_checkpoint_count_as_memory_once() {
+    let mut site = site();
+    let database = Arc::clone(&site.database);
+    let copied = || database.memory().1.copied;
+    let superseded = || database.cells.snapshots.superseded_bytes(copied());
+    let written = write(&database, || {
+        put(&mut site, 7..8, "new");
+        let one_leaf = copied();
+        assert!((1..5_000).contains(&one_leaf), "{one_leaf} bytes");
+        put(&mut site, 7..8, "two");
+        assert_eq!(copied(), one_leaf);
+        put(&mut site, 0..FIELDS, "new");
+        assert!(copied() > 20 * one_leaf && superseded() > 0);
+        Ok(())
+    });
+    written.expect("writes");
+    assert_eq!((superseded(), copied()), (0, 0));
+}
+
+#[test]
 fn a_leaf_that_changes_while_it_is_written_is_not_forgotten() {
     let mut site = site();
     let database = Arc::clone(&site.database);
