@@ -126,6 +126,7 @@ const MAY_USE_FILES: &[&str] = &[
     "operator/src/runtime/process/atomic.rs",
     // The directory of a tree belongs to the LSM engine.
     "server/store/src/tree.rs",
+    "server/store/src/tree/writeback.rs",
 ];
 
 /// Imports from a lower file to an upper one.

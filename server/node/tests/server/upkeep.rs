@@ -140,8 +140,9 @@ fn what_an_absent_master_never_heard_of_does_not_wait_for_it() {
             .step_by(97)
             .all(|n| is_forgotten(&one, &format!("k{n}")))
     });
-    assert_eq!(client.integer(&["DBSIZE"]), 1);
-    assert_eq!(number(&one, "stats", "expired_keys"), 2_000);
+    until("the sweep has passed the other keys, too", || {
+        client.integer(&["DBSIZE"]) == 1 && number(&one, "stats", "expired_keys") == 2_000
+    });
     assert_eq!(client.call(&["RANDOMKEY"]), bulk("stays"));
 }
 
