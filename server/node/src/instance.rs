@@ -16,7 +16,7 @@ use crate::meta::{Meta, MetaFile, Peer, Sibling, StoredRole, Target};
 use crate::pubsub::PubSub;
 use crate::tls::Tls;
 use crate::users::Users;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{RwLock, RwLockUpgradableReadGuard};
 use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
@@ -77,7 +77,8 @@ pub struct Instance {
     pub logs: LogNotifier,
     /// Duplications to other clusters.
     pub(crate) catalog: StoredCatalog,
-    meta: Mutex<Meta>,
+    /// Readable while a change is stored, so that a slow disk does not keep the instance from reporting its status.
+    meta: RwLock<Meta>,
     /// Files for the identity and other small files.
     pub file: MetaFile,
     writable: AtomicBool,
@@ -180,7 +181,7 @@ impl Instance {
             logs: LogNotifier::default(),
             has_members: AtomicBool::new(meta.members.len() > 1),
             life: AtomicU32::new(life_of(&meta)),
-            meta: Mutex::new(meta),
+            meta: RwLock::new(meta),
             file,
             writable: AtomicBool::new(false),
             generation: AtomicU64::new(0),
@@ -190,7 +191,7 @@ impl Instance {
 
     /// Returns a copy of the identity.
     pub fn meta(&self) -> Meta {
-        self.meta.lock().clone()
+        self.meta.read().clone()
     }
 
     /// Returns the password for another instance: that of the peer at this address, or `masterauth`.
@@ -201,7 +202,7 @@ impl Instance {
 
     /// Returns the password of the peer at this address, if it has its own.
     pub(crate) fn peer_password(&self, target: &Target) -> Option<Secret> {
-        let meta = self.meta.lock();
+        let meta = self.meta.read();
         let peer = meta.peers.iter().find(|peer| peer.target == *target);
         peer.and_then(|peer| peer.password.clone())
     }
@@ -232,7 +233,7 @@ impl Instance {
     /// Returns the server ids of all groups whose writes arrive in a database, in any cluster.
     pub(crate) fn members_of(&self, database: u32) -> Vec<u32> {
         let remote = self.catalog.known().remote_members(database);
-        let meta = self.meta.lock();
+        let meta = self.meta.read();
         let own = (meta.members.is_empty() && !remote.is_empty()).then_some(meta.server_id);
         meta.members
             .iter()
@@ -265,20 +266,19 @@ impl Instance {
 
     /// Changes the identity. The change is stored before other threads see it.
     pub fn update(&self, change: impl FnOnce(&mut Meta)) -> io::Result<()> {
-        let mut meta = self.meta.lock();
+        let meta = self.meta.upgradable_read();
         let mut next = meta.clone();
         change(&mut next);
         if next != *meta {
             self.file.store(&next)?;
-            *meta = next;
-            drop(meta);
+            *RwLockUpgradableReadGuard::upgrade(meta) = next;
             self.bump();
         }
         Ok(())
     }
 
     fn bump(&self) {
-        let meta = self.meta.lock();
+        let meta = self.meta.read();
         self.life.store(life_of(&meta), Ordering::Relaxed);
         self.has_members
             .store(meta.members.len() > 1, Ordering::Relaxed);
@@ -289,7 +289,7 @@ impl Instance {
 
     /// Returns why this instance must not be promoted, or `None` if it may be.
     pub fn not_eligible(&self) -> Option<String> {
-        if self.meta.lock().unfinished_resync {
+        if self.meta.read().unfinished_resync {
             return Some("a full resync is incomplete".to_owned());
         }
         for database in self.store.opened() {
@@ -311,7 +311,7 @@ impl Instance {
         }
         self.refresh_catalog()
             .map_err(|error| RoleError::NotEligible(error.to_string()))?;
-        let mut meta = self.meta.lock();
+        let mut meta = self.meta.write();
         if self.is_writable() && meta.writer_epoch == epoch {
             return Ok(origin_of(&meta));
         }
@@ -343,7 +343,7 @@ impl Instance {
     /// Continues to write after a restart, with the given epoch and a new incarnation.
     pub fn resume_writer(&self, epoch: u64) -> Result<Origin, RoleError> {
         {
-            let mut meta = self.meta.lock();
+            let mut meta = self.meta.write();
             if !self.is_writable() {
                 meta.end_life();
             }
@@ -375,7 +375,7 @@ impl Instance {
 
     /// Follows a primary of the own group.
     pub fn follow(&self, epoch: u64, target: Target) -> Result<(), RoleError> {
-        let seen = self.meta.lock().epoch;
+        let seen = self.meta.read().epoch;
         if epoch < seen {
             return Err(RoleError::Stale { asked: epoch, seen });
         }
@@ -411,7 +411,7 @@ impl Instance {
     /// Changes the server id and stops accepting writes. Returns the highest known epoch of the new
     /// group, or `None` if the instance already belongs to it.
     pub fn change_group(&self, server_id: u32, replicas: &[String]) -> io::Result<Option<u64>> {
-        if self.meta.lock().server_id == server_id {
+        if self.meta.read().server_id == server_id {
             return Ok(None);
         }
         let known = self.store.opened().map(|one| known_epoch(one, server_id));
@@ -457,7 +457,7 @@ impl Instance {
             instance_id: instance_id.to_owned(),
             target: Some(target),
         };
-        let known = self.meta.lock().siblings.contains(&sibling);
+        let known = self.meta.read().siblings.contains(&sibling);
         if known {
             return Ok(());
         }
@@ -482,7 +482,7 @@ impl Instance {
     pub fn keep_notes(&self) -> io::Result<()> {
         let clock = self.clock.stored();
         let databases: Vec<u32> = self.store.opened().map(|one| one.number).collect();
-        let mut meta = self.meta.lock();
+        let meta = self.meta.upgradable_read();
         let is_near = meta.clock.as_ref().is_some_and(|kept| kept.is_near(&clock));
         if is_near && databases == meta.databases {
             return Ok(());
@@ -491,7 +491,7 @@ impl Instance {
         next.clock = Some(clock);
         next.databases = databases;
         self.file.store(&next)?;
-        *meta = next;
+        *RwLockUpgradableReadGuard::upgrade(meta) = next;
         Ok(())
     }
 }

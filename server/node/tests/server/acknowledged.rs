@@ -148,3 +148,15 @@ fn a_log_that_grows_quickly_is_synced_more_than_once_a_second() {
         log.syncs() > begun.elapsed().as_secs() + 3
     });
 }
+
+#[test]
+fn the_status_does_not_wait_while_the_identity_is_stored() {
+    let (site, gate) = on_gate(&[]);
+    gate.hold_syncs("/instance");
+    // The identity lists the databases that exist.
+    let mut client = site.client();
+    client.expect(&[("SELECT 3", "OK"), ("SET k v", "OK")]);
+    until("the identity is being stored", || gate.is_reached());
+    assert!(site.status().writable);
+    gate.open(None);
+}

@@ -134,6 +134,7 @@ impl Disk for Gate {
     }
 
     fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        self.pass(path, |state| state.held_syncs);
         RealDisk.replace(path, bytes)
     }
 }
