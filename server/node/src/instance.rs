@@ -14,6 +14,7 @@ use crate::machine::{Machine, wall_ms};
 use crate::memory::Pressure;
 use crate::meta::{Meta, MetaFile, Peer, Sibling, StoredRole, Target};
 use crate::pubsub::PubSub;
+use crate::syncer::Syncer;
 use crate::tls::Tls;
 use crate::users::Users;
 use parking_lot::{RwLock, RwLockUpgradableReadGuard};
@@ -75,6 +76,8 @@ pub struct Instance {
     pub(crate) tls: Tls,
     /// Notifications about the progress of the logs.
     pub logs: LogNotifier,
+    /// Syncs the logs.
+    pub syncer: Syncer,
     /// Duplications to other clusters.
     pub(crate) catalog: StoredCatalog,
     /// Readable while a change is stored, so that a slow disk does not keep the instance from reporting its status.
@@ -179,6 +182,7 @@ impl Instance {
             tls: Tls::default(),
             catalog: StoredCatalog::default(),
             logs: LogNotifier::default(),
+            syncer: Syncer::default(),
             has_members: AtomicBool::new(meta.members.len() > 1),
             life: AtomicU32::new(life_of(&meta)),
             meta: RwLock::new(meta),
@@ -211,6 +215,12 @@ impl Instance {
     #[inline]
     pub fn is_writable(&self) -> bool {
         self.writable.load(Ordering::Acquire)
+    }
+
+    /// To be called after a log was written: wakes the tasks that send it, and the thread that syncs it.
+    pub fn log_grew(&self) {
+        self.logs.written.announce();
+        self.syncer.note_growth(&self.store);
     }
 
     /// Whether other groups write to the data set.

@@ -52,6 +52,7 @@ pub mod socket;
 pub mod start;
 pub mod stats;
 pub mod switchover;
+pub mod syncer;
 pub mod tasks;
 pub mod tls;
 pub mod tracking;

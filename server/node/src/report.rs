@@ -54,7 +54,7 @@ pub fn status(server: &Server, links: &Links) -> InstanceStatus {
         receivers,
         reservations: links.reservations(),
         members: meta.members,
-        last_sync_age_ms: server.syncer.age_ms(),
+        last_sync_age_ms: server.instance.syncer.age_ms(),
         poisoned: instance
             .store
             .opened()

@@ -1,7 +1,7 @@
 //! State that all client sessions share.
 
 use crate::clients::Clients;
-use crate::config::{AppendFsync, OutputBufferLimit};
+use crate::config::OutputBufferLimit;
 use crate::failover::Failover;
 use crate::functions::Functions;
 use crate::instance::{Instance, RoleError};
@@ -17,7 +17,7 @@ use crate::rate_limits::RateLimits;
 use crate::scripts::Scripts;
 use crate::slowlog::Slowlog;
 use crate::stats::Stats;
-use crate::tasks::{Syncer, Upkeep, heartbeats};
+use crate::tasks::{Upkeep, heartbeats};
 use crate::tracking::Tracker;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -43,8 +43,6 @@ pub struct Server {
     /// Whether clients can connect.
     pub accepting: Arc<Accepting>,
     pub stats: Stats,
-    /// The thread that syncs the logs.
-    pub syncer: Syncer,
     /// The maintenance thread.
     pub upkeep: Upkeep,
     pub slowlog: Slowlog,
@@ -74,8 +72,6 @@ pub struct Server {
 /// Settings that every command reads, as atomics. `CONFIG SET` updates them.
 #[derive(Debug, Default)]
 struct Tuning {
-    always: AtomicBool,
-    never: AtomicBool,
     clients_max: AtomicUsize,
     /// Limits for ordinary clients and for clients with subscriptions.
     output: [OutputTuning; 2],
@@ -136,7 +132,6 @@ impl Server {
             clients: Clients::default(),
             accepting: Arc::default(),
             stats: Stats::default(),
-            syncer: Syncer::default(),
             upkeep: Upkeep::default(),
             slowlog: Slowlog::default(),
             latency: Latency::default(),
@@ -176,7 +171,7 @@ impl Server {
     /// Returns the condition for sending replies to writes.
     #[inline]
     pub fn durability(&self) -> Durability {
-        if self.tuning.always.load(Ordering::Relaxed) {
+        if self.instance.syncer.syncs_always() {
             Durability::Durable
         } else {
             Durability::Written
@@ -443,13 +438,8 @@ impl Server {
     pub fn retune(&self) {
         let config = self.instance.config.read();
         let tuning = &self.tuning;
-        tuning
-            .always
-            .store(config.appendfsync == AppendFsync::Always, Ordering::Relaxed);
+        self.instance.syncer.configure(config.appendfsync);
         tuning.is_hub.store(config.hub, Ordering::Relaxed);
-        tuning
-            .never
-            .store(config.appendfsync == AppendFsync::No, Ordering::Relaxed);
         self.instance.users.configure(&config);
         self.rate_limits.configure(&config);
         self.tracker.set_keys_max(config.tracking_table_max_keys);
@@ -499,22 +489,16 @@ impl Server {
         drop(self.links.set(links));
     }
 
-    /// Whether logs are synced once per second.
-    pub(crate) fn syncs_each_second(&self) -> bool {
-        !self.tuning.never.load(Ordering::Relaxed)
-    }
-
     /// Resolves when a shutdown is requested.
     pub(crate) async fn asked_to_stop(&self) {
         self.stop.notified().await;
     }
 
-    /// Notifies tasks that wait for new log.
-    #[inline]
+    /// To be called after local writes were logged. Links sync what they receive themselves.
     pub fn log_grew(&self) {
-        self.instance.logs.written.announce();
-        if self.tuning.always.load(Ordering::Relaxed) {
-            self.syncer.request();
+        self.instance.log_grew();
+        if self.instance.syncer.syncs_always() {
+            self.instance.syncer.request();
         }
     }
 

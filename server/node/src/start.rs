@@ -134,7 +134,7 @@ impl Running {
         self.server.instance.pressure.stop();
         drop(self.evicting.join());
         self.runtime.stop(LINKS_END);
-        self.server.syncer.stop();
+        self.server.instance.syncer.stop();
         drop(self.syncing.join());
         for database in self.server.instance.store.opened() {
             if let Err(error) = database.seal() {
@@ -262,13 +262,12 @@ fn serve(
         let serve = move || Worker::new(poll, inbox, server).run();
         serving.push(spawn("tandem-io", serve)?);
     }
-    let syncer = Arc::clone(&server);
+    let synced = Arc::clone(&server);
     let syncing = spawn("tandem-sync", move || {
-        syncer.syncer.run(
-            &syncer.instance,
-            || syncer.syncs_each_second(),
-            |took| syncer.synced(took),
-        );
+        let instance = &synced.instance;
+        instance
+            .syncer
+            .run(&instance.store, |took| synced.synced(took));
     })?;
     let keeper = Arc::clone(&server);
     let keeping = spawn("tandem-upkeep", move || keeper::run(&keeper))?;

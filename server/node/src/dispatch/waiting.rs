@@ -149,7 +149,7 @@ async fn wait(
     let deadline = timeout.map(|timeout| Instant::now() + timeout);
     let logs = &server.instance.logs;
     if request.local {
-        server.syncer.request();
+        server.instance.syncer.request();
     }
     loop {
         let counts = request.count(server);

@@ -165,9 +165,13 @@ impl Connection {
         self.closed_at.get_or_insert(now);
     }
 
+    fn is_input_full(&self, bytes_max: usize) -> bool {
+        self.input.pending().len() >= bytes_max
+    }
+
     /// Whether a blocked client has closed its end, or has sent so much that this would go unnoticed. Logs the latter.
     pub(crate) fn may_be_gone(&self, bytes_max: usize) -> bool {
-        let is_full = self.input.pending().len() >= bytes_max;
+        let is_full = self.is_input_full(bytes_max);
         if is_full {
             let client = self.session.id;
             tracing::warn!(
@@ -213,11 +217,10 @@ impl Connection {
     /// Whether input should be read now. A blocked client's input is buffered up to `bytes_max`. Otherwise its
     /// disconnection would go unnoticed behind that input, and it could still be served.
     pub(crate) fn should_read(&self, bytes_max: usize) -> bool {
-        let held = self.input.pending().len();
         let is_wanted = if self.wait.is_some() {
-            held < bytes_max
+            !self.is_input_full(bytes_max)
         } else {
-            self.may_run() && (held < READ_BYTES || !self.worth_parsing())
+            self.may_run() && !(self.is_input_full(READ_BYTES) && self.worth_parsing())
         };
         self.is_readable() && is_wanted
     }

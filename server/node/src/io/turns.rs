@@ -3,7 +3,6 @@
 use super::turn::Turn;
 use crate::server::Server;
 use std::time::Instant;
-use tandem_store::disk::SYNC_STEP_BYTES;
 
 /// Takes over the present and the settings.
 pub(crate) fn begin_turn(server: &Server, turn: &mut Turn) {
@@ -25,14 +24,9 @@ pub(crate) fn write_logs(server: &Server, turn: &mut Turn) -> u64 {
         let Some(database) = server.instance.store.get(number) else {
             continue;
         };
-        let before = database.log.written();
-        written += lsn.saturating_sub(before).max(1);
+        written += lsn.saturating_sub(database.log.written()).max(1);
         if let Err(error) = database.flush(lsn) {
             tracing::warn!(error = &error as &dyn std::error::Error, "log not written");
-        }
-        let has_step = database.log.written() / SYNC_STEP_BYTES > before / SYNC_STEP_BYTES;
-        if has_step && server.syncs_each_second() {
-            server.syncer.request();
         }
     }
     if written > 0 {

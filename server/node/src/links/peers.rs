@@ -127,7 +127,7 @@ impl Links {
             database.flush(receipt.lsn)?;
             behind.insert(database.number, Place::of(database));
         }
-        instance.logs.written.announce();
+        instance.log_grew();
         Ok(behind)
     }
 

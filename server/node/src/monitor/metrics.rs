@@ -391,7 +391,7 @@ fn syncs(server: &Server, page: &mut Page<'_>) -> Result {
     page.gauge(
         "tandem_fsync_age_seconds",
         "Time since the last fsync. Grows if the disk hangs.",
-        seconds(server.syncer.age_ms()),
+        seconds(server.instance.syncer.age_ms()),
     )
 }
 

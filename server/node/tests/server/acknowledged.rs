@@ -1,7 +1,7 @@
 //! No reply to a write leaves before the log has it.
 
 use crate::gate::Gate;
-use crate::support::{Client, Site, until};
+use crate::support::{Client, Site, primary_with_replica, until};
 use std::io::{ErrorKind, Read as _};
 use std::sync::Arc;
 use std::time::Instant;
@@ -138,15 +138,19 @@ fn waitaof_waits_for_all_databases_that_were_written_to() {
 
 #[test]
 fn a_log_that_grows_quickly_is_synced_more_than_once_a_second() {
-    let (begun, site) = (Instant::now(), Site::start(&[]));
-    let (mut client, value) = (site.client(), vec![b'x'; SYNC_STEP_BYTES as usize]);
-    until("more syncs than seconds", || {
-        client.ok(&[&b"SET"[..], b"k", &value]);
-        let log = &site.database(0).log;
-        let written = log.written();
-        until("the sync", || log.durable() >= written);
-        log.syncs() > begun.elapsed().as_secs() + 3
-    });
+    let (primary, replica) = primary_with_replica(&[]);
+    let (mut client, value) = (primary.client(), vec![b'x'; SYNC_STEP_BYTES as usize]);
+    for site in [&primary, &replica] {
+        let (begun, log) = (Instant::now(), &site.database(0).log);
+        let before = log.syncs();
+        // A replica has a second timer, for its acks.
+        until("more syncs than the timers start", || {
+            let written = log.written();
+            client.ok(&[&b"SET"[..], b"k", &value]);
+            until("the sync", || log.durable() >= written + SYNC_STEP_BYTES);
+            log.syncs() - before > 2 * begun.elapsed().as_secs() + 4
+        });
+    }
 }
 
 #[test]

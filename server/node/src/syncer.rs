@@ -1,12 +1,13 @@
-//! The thread that syncs the logs: once a second and after a few megabytes from clients
+//! The thread that syncs the logs: once a second and after a few megabytes
 //! (`everysec`), after every turn with writes (`always`), or on request. One fsync covers
 //! everything that was written before it (group commit).
 
-use crate::instance::Instance;
+use crate::config::AppendFsync;
 use parking_lot::{Condvar, Mutex};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+use tandem_store::disk::SYNC_STEP_BYTES;
+use tandem_store::{Database, Store};
 
 /// Starts syncs and reports when they are complete.
 #[derive(Debug)]
@@ -14,6 +15,8 @@ pub struct Syncer {
     wanted: Mutex<bool>,
     signal: Condvar,
     stop: AtomicBool,
+    always: AtomicBool,
+    never: AtomicBool,
     started: Instant,
     /// Milliseconds from `started` to the end of the last sync.
     last_ms: AtomicU64,
@@ -27,6 +30,8 @@ impl Default for Syncer {
             wanted: Mutex::new(false),
             signal: Condvar::new(),
             stop: AtomicBool::new(false),
+            always: AtomicBool::new(false),
+            never: AtomicBool::new(false),
             started: Instant::now(),
             last_ms: AtomicU64::new(0),
         }
@@ -34,6 +39,30 @@ impl Default for Syncer {
 }
 
 impl Syncer {
+    /// Takes over the setting `appendfsync`.
+    pub fn configure(&self, policy: AppendFsync) {
+        self.always
+            .store(policy == AppendFsync::Always, Ordering::Relaxed);
+        self.never
+            .store(policy == AppendFsync::No, Ordering::Relaxed);
+    }
+
+    /// Whether every write is synced before its reply.
+    #[inline]
+    pub fn syncs_always(&self) -> bool {
+        self.always.load(Ordering::Relaxed)
+    }
+
+    /// Starts a sync ahead of the timer if a log has grown by a step.
+    pub fn note_growth(&self, store: &Store) {
+        let has_step =
+            |one: &Database| one.log.written().saturating_sub(one.log.durable()) >= SYNC_STEP_BYTES;
+        if !self.never.load(Ordering::Relaxed) && store.opened().any(|one| has_step(one)) {
+            // Not a request: it would be repeated during the sync, and start another one for a few bytes.
+            self.signal.notify_one();
+        }
+    }
+
     /// Requests a sync of everything that has been written.
     pub fn request(&self) {
         let mut wanted = self.wanted.lock();
@@ -55,14 +84,8 @@ impl Syncer {
             .saturating_sub(self.last_ms.load(Ordering::Acquire))
     }
 
-    /// Runs the thread. `done` is called with the duration of each sync. `periodic` returns whether
-    /// to sync once a second (not for `appendfsync no`).
-    pub fn run(
-        &self,
-        instance: &Arc<Instance>,
-        periodic: impl Fn() -> bool,
-        done: impl Fn(Duration),
-    ) {
+    /// Runs the thread. `done` is called with the duration of each sync.
+    pub fn run(&self, store: &Store, done: impl Fn(Duration)) {
         while !self.stop.load(Ordering::Acquire) {
             let asked = {
                 let mut wanted = self.wanted.lock();
@@ -71,10 +94,10 @@ impl Syncer {
                 }
                 std::mem::take(&mut *wanted)
             };
-            let due = asked || periodic();
+            let due = asked || !self.never.load(Ordering::Relaxed);
             let mut moved = false;
             let begun = Instant::now();
-            for database in instance.store.opened() {
+            for database in store.opened() {
                 // A failed log is synced in any case, because the kernel may take arbitrarily long.
                 if due || database.log.has_ended() {
                     let before = database.log.durable();
@@ -88,7 +111,7 @@ impl Syncer {
                 .store(self.started.elapsed().as_millis() as u64, Ordering::Release);
         }
         let begun = Instant::now();
-        for database in instance.store.opened() {
+        for database in store.opened() {
             // The log reports its errors.
             drop(database.sync());
         }
