@@ -367,9 +367,7 @@ impl History {
         if settled {
             last.settled = Some(context.clone());
         }
-        if !closes.is_empty() {
-            self.close(closes, dot);
-        }
+        self.close(closes, dot);
     }
 }
 

@@ -25,8 +25,8 @@ pub use draft::{AddError, Draft, Elements, Objects, direct};
 pub use effect::{CellId, Effect, EffectReader, EffectWriter, Kind, Number, Watermark, Watermarks};
 pub use history::{Admission, History, Last, Refused};
 pub use object::{
-    NewPage, Object, Observed, PageId, Pages, PartEnd, Wanted, is_leaf, is_paged, merge_objects,
-    place, score,
+    NewPage, Object, Observed, PageId, Pages, PartEnd, Summary, Wanted, is_leaf, is_paged,
+    merge_objects, place, score,
 };
 pub use origin::{Dot, ORIGINS_MAX, Origin, OriginIndex, OriginSet, Origins};
 pub use patch::Patch;

@@ -19,6 +19,7 @@ mod pages;
 mod part;
 mod rows;
 mod small;
+mod summary;
 mod table;
 mod view;
 mod written;
@@ -30,6 +31,7 @@ pub use merge::merge_objects;
 pub use order::{place, score};
 pub use pages::{PageId, Pages};
 pub use part::PartEnd;
+pub use summary::Summary;
 
 pub(crate) use cell::Cell;
 pub(crate) use counter::{Amount, Parts, Share};

@@ -1,6 +1,6 @@
 //! Key counts of a database, for memory and tree together.
 
-use tandem_merge::{NEVER, Object};
+use tandem_merge::{Object, Summary};
 
 /// Keys with content, and those of them that have an end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -15,19 +15,18 @@ impl Counts {
     /// Returns the counts of one object.
     #[inline]
     pub fn of(object: &Object) -> Self {
-        let has_content = object.has_content();
-        Self {
-            keys: i64::from(has_content),
-            expires: i64::from(has_content && (has_end(object) || object.has_field_expiry())),
-        }
+        object.summary().into()
     }
 }
 
-/// Whether an object has a deadline that passes some day.
-#[inline]
-pub fn has_end(object: &Object) -> bool {
-    let deadline = object.deadline();
-    deadline != NEVER && deadline != 0
+impl From<Summary> for Counts {
+    #[inline]
+    fn from(summary: Summary) -> Self {
+        Self {
+            keys: i64::from(summary.has_content),
+            expires: i64::from(summary.has_content && summary.expires),
+        }
+    }
 }
 
 impl std::ops::AddAssign for Counts {

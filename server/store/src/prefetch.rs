@@ -70,7 +70,7 @@ pub(crate) fn prefetch_objects(objects: &[(*const u8, usize)]) {
 
 /// Asks for the cache lines of a leaf.
 #[inline]
-pub fn prefetch_leaf(leaf: &[u8]) {
+pub(crate) fn prefetch_leaf(leaf: &[u8]) {
     if !leaf.is_empty() {
         lines(leaf.as_ptr(), leaf.len(), 0..LEAF_LINES_MAX);
     }

@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use tandem_merge::{
-    CellId, Context, DecodeError, Dot, Effect, NEVER, Object, OriginIndex, Origins, Stamp,
+    CellId, Context, DecodeError, Dot, Effect, NEVER, Object, OriginIndex, Origins, Stamp, Summary,
 };
 
 /// Where an object lies in its slice's table.
@@ -93,27 +93,18 @@ pub(crate) fn begin_flush(object: &mut Object) -> Counts {
 
 /// When an object has to be looked at: at once when it has leftovers, else at its end.
 #[inline]
-fn next_look(object: &Object) -> Stamp {
-    if object.has_dead() || (!object.holds_content() && !object.is_void()) {
+fn next_look(summary: Summary) -> Stamp {
+    if summary.has_leftovers {
         0
     } else {
-        next_end(object)
-    }
-}
-
-/// Returns when the key or the first of its fields expires.
-#[inline]
-fn next_end(object: &Object) -> Stamp {
-    match object.deadline() {
-        0 => object.next_field_expiry(),
-        end => end.min(object.next_field_expiry()),
+        summary.next_end
     }
 }
 
 /// The same for an object that an effect of this stamp has just changed; [`NEVER`] when an entry for
 /// its former end, which still lies ahead, leads there.
 #[inline]
-fn next_look_after(object: &Object, effect: &Effect<'_>, former: Stamp, stamp: Stamp) -> Stamp {
+fn next_look_after(summary: Summary, effect: &Effect<'_>, former: Stamp, stamp: Stamp) -> Stamp {
     let creates = matches!(
         effect,
         Effect::Put {
@@ -122,7 +113,7 @@ fn next_look_after(object: &Object, effect: &Effect<'_>, former: Stamp, stamp: S
         }
     );
     // The content of a new key follows in the same record.
-    let next = if creates { NEVER } else { next_look(object) };
+    let next = if creates { NEVER } else { next_look(summary) };
     if next != 0 && stamp < former && former <= next {
         NEVER
     } else {
@@ -246,8 +237,7 @@ impl Shard {
         if let Some(place) = place
             && let Some(object) = slice.get_bucket_mut(place.0)
         {
-            let (had, before, flags) = (Counts::of(object), object.heap_bytes(), object.flags());
-            let former = next_end(object);
+            let (had, before, flags) = (object.summary(), object.heap_bytes(), object.flags());
             let is_known = is_known(object, self.unsent);
             if before > FREED_HERE_MAX && object.goes_whole(effect, context) {
                 free(std::mem::replace(object, Object::new(key)));
@@ -256,15 +246,17 @@ impl Shard {
                 self.unsaved.copied += object.copied_bytes(effect);
             }
             object.apply(effect, dot, stamp, context, origins)?;
-            let after = object.heap_bytes();
+            let (has, after) = (object.summary(), object.heap_bytes());
             self.unsaved.change(flags, before, after);
             let known = if is_known { flags::KNOWN } else { 0 };
             object.set_flags((flags & !flags::LOADED) | known | flags::DIRTY | flags::TOUCHED);
-            self.counts += Counts::of(object);
-            self.counts -= had;
+            self.counts += has.into();
+            self.counts -= had.into();
             self.bytes = self.bytes + after - before;
-            let mut next = next_look_after(object, effect, former, stamp);
-            let is_gone = object.is_void() && flags & (flags::IN_TREE | flags::FLUSHING) == 0;
+            let mut next = next_look_after(has, effect, had.next_end, stamp);
+            let is_gone = !has.has_content
+                && object.is_void()
+                && flags & (flags::IN_TREE | flags::FLUSHING) == 0;
             if is_gone {
                 self.bytes -= after;
                 self.unsaved.drop_dirty(after);
@@ -286,12 +278,12 @@ impl Shard {
         if object.is_void() {
             return Ok(None);
         }
-        let bytes = object.heap_bytes();
+        let (has, bytes) = (object.summary(), object.heap_bytes());
         object.set_flags(flags::DIRTY | flags::TOUCHED);
-        self.counts += Counts::of(&object);
+        self.counts += has.into();
         self.bytes += bytes;
         self.unsaved.change(0, 0, bytes);
-        let next = next_look_after(&object, effect, 0, stamp);
+        let next = next_look_after(has, effect, 0, stamp);
         let place = insert_new(slice, hash, object);
         self.enter(next, hash);
         Ok(Some(place))
@@ -319,7 +311,7 @@ impl Shard {
             let agenda = &mut self.agendas[slice];
             agenda.clear();
             for object in &self.slices[slice] {
-                let at = next_look(object);
+                let at = next_look(object.summary());
                 if at != NEVER {
                     agenda.push(at, hash_key(object.key()));
                 }
@@ -428,7 +420,7 @@ impl Shard {
         self.bytes = self.bytes + after - before;
         if !object.has_dead() && !object.is_void() {
             // The last that it held may have gone, or it ends some day.
-            self.agendas[slice_of(hash)].push(next_look(object), hash);
+            self.agendas[slice_of(hash)].push(next_look(object.summary()), hash);
         }
         if object.is_void() && flags & (flags::IN_TREE | flags::FLUSHING) == 0 {
             self.bytes -= after;
@@ -446,7 +438,7 @@ impl Shard {
         self.counts += Counts::of(&object);
         self.bytes += bytes;
         self.unsaved.change(0, 0, bytes);
-        self.enter(next_look(&object), hash);
+        self.enter(next_look(object.summary()), hash);
         insert_new(&mut self.slices[slice_of(hash)], hash, object);
     }
 
@@ -458,7 +450,7 @@ impl Shard {
             self.paged.entry(hash).or_default();
         }
         self.bytes += object.heap_bytes();
-        self.enter(next_look(&object), hash);
+        self.enter(next_look(object.summary()), hash);
         insert_new(&mut self.slices[slice_of(hash)], hash, object)
     }
 
@@ -507,7 +499,7 @@ impl Shard {
             let kept = keep(object);
             if !kept {
                 *whole &= object.is_void();
-                *cold_due = (*cold_due).min(next_look(object));
+                *cold_due = (*cold_due).min(next_look(object.summary()));
                 let size = object.heap_bytes();
                 *bytes -= size;
                 if size > FREED_HERE_MAX {

@@ -8,6 +8,7 @@ use crate::vv::{Row, SharedRows, VersionVector};
 
 impl History {
     /// Takes note that these lives were closed by this record.
+    #[inline]
     pub(super) fn close(&mut self, lives: &[Origin], by: Dot) {
         if lives.is_empty() {
             return;

@@ -407,6 +407,12 @@ pub(crate) fn has_content(bytes: &[u8]) -> bool {
     Scalar::read(bytes).cell().is_visible(0)
 }
 
+/// Whether the key is exactly what SET without a deadline makes.
+#[inline]
+pub(crate) fn is_lasting_value(bytes: &[u8]) -> bool {
+    bytes[0] == HAS_VALUE | TTL_NEVER && u64_at(bytes, STAMP_AT) > 0
+}
+
 /// The value when the key is a plain string without contribution: the fast way of GET.
 #[inline]
 pub(crate) fn plain_value(bytes: &[u8]) -> Option<(Stamp, &[u8])> {

@@ -105,6 +105,7 @@ impl Object {
     }
 
     /// Whether the key was created by this life, later than by its record of this number.
+    #[inline]
     pub fn is_created_after(&self, life: OriginIndex, sequence: u64) -> bool {
         let is_later = |dot: Dot| dot.origin == life && dot.sequence > sequence;
         match self.form() {

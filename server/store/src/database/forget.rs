@@ -6,7 +6,6 @@
 
 use super::Database;
 use crate::cells::Cells;
-use crate::counts::has_end;
 use crate::error::StoreError;
 use crate::hash::{SHARDS, SLICES, hash_key, shard_of, slice_range};
 use crate::shard::Shard;
@@ -64,10 +63,9 @@ impl Found {
 
     /// Takes up what is to be done about an object; gives its end when that lies ahead.
     fn examine(&mut self, object: &Object, now: Stamp, is_only_here: bool) -> Stamp {
-        let end = if has_end(object) {
-            object.deadline()
-        } else {
-            NEVER
+        let end = match object.deadline() {
+            0 => NEVER,
+            end => end,
         };
         let key = || object.key().to_vec();
         if object.is_void() {

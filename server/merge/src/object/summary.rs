@@ -1,0 +1,44 @@
+//! What the store counts and schedules for a key. It is read before and after every write, so it is read at once.
+
+use super::{Form, Object, packed};
+use crate::stamp::{NEVER, Stamp};
+
+/// The state of a key, as far as the store keeps track of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Summary {
+    /// See [`Object::has_content`].
+    pub has_content: bool,
+    /// Whether it has dead contributions, or type and TTL cells without content.
+    pub has_leftovers: bool,
+    /// Whether it has a deadline, or fields that may have one.
+    pub expires: bool,
+    /// When the key or the first of its fields expires; [`NEVER`] if nothing does.
+    pub next_end: Stamp,
+}
+
+impl Object {
+    /// Returns the summary of its state.
+    #[inline]
+    pub fn summary(&self) -> Summary {
+        match self.form() {
+            Form::Packed(bytes) if packed::is_lasting_value(bytes) => Summary {
+                has_content: true,
+                has_leftovers: false,
+                expires: false,
+                next_end: NEVER,
+            },
+            _ => self.summarize(),
+        }
+    }
+
+    fn summarize(&self) -> Summary {
+        let end = Some(self.deadline()).filter(|end| *end != 0);
+        let end = end.unwrap_or(NEVER);
+        Summary {
+            has_content: self.has_content(),
+            has_leftovers: self.has_dead() || !(self.holds_content() || self.is_void()),
+            expires: end != NEVER || self.has_field_expiry(),
+            next_end: end.min(self.next_field_expiry()),
+        }
+    }
+}
