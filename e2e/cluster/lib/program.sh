@@ -10,13 +10,13 @@ tool_for() {
     echo "$tool"
 }
 
-# build_program ARCHITECTURE PROFILE: sets `binary` to the path of the result.
+# build_program ARCHITECTURE PROFILE [RUSTC_FLAG]...: sets `binary` to the path of the result.
 build_program() {
     local target=${MACHINES[$1]}-unknown-linux-gnu linker targets
     linker=$(tool_for "$1" gcc)
     # A separate directory, because the flags differ from those of every other build.
     targets=${CARGO_TARGET_DIR:-$HERE/../../target}/image
-    RUSTFLAGS="-C target-feature=+crt-static" cargo build --quiet --locked \
+    RUSTFLAGS="-C target-feature=+crt-static ${*:3}" cargo build --quiet --locked \
         --manifest-path "$HERE/../../Cargo.toml" --package tandem --profile "$2" \
         --target "$target" --target-dir "$targets" --config "target.$target.linker='$linker'"
     binary=$targets/$target/${2/#dev/debug}/tandem
