@@ -217,8 +217,8 @@ impl Instance {
         self.writable.load(Ordering::Acquire)
     }
 
-    /// To be called after a log was written: wakes the tasks that send it, and the thread that syncs it.
-    pub fn log_grew(&self) {
+    /// Wakes the tasks that send new log, and the thread that syncs it if there is much.
+    pub fn announce_log(&self) {
         self.logs.written.announce();
         self.syncer.note_growth(&self.store);
     }

@@ -494,9 +494,9 @@ impl Server {
         self.stop.notified().await;
     }
 
-    /// To be called after local writes were logged. Links sync what they receive themselves.
+    /// Announces local writes, and syncs them for `appendfsync always`. Links sync what they receive themselves.
     pub fn log_grew(&self) {
-        self.instance.log_grew();
+        self.instance.announce_log();
         if self.instance.syncer.syncs_always() {
             self.instance.syncer.request();
         }

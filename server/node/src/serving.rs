@@ -254,7 +254,7 @@ pub fn serve_received(instance: &Instance, database: &Arc<Database>) -> Result<(
     };
     // After a failure, each connection holds its reply back until the log is written.
     let flushed = database.flush(last);
-    instance.log_grew();
+    instance.announce_log();
     answers.into_iter().for_each(Answer::send);
     flushed
 }

@@ -6,8 +6,9 @@ use crate::config::AppendFsync;
 use parking_lot::{Condvar, Mutex};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+use tandem_store::Store;
 use tandem_store::disk::SYNC_STEP_BYTES;
-use tandem_store::{Database, Store};
+use tandem_store::log::Log;
 
 /// Starts syncs and reports when they are complete.
 #[derive(Debug)]
@@ -39,7 +40,7 @@ impl Default for Syncer {
 }
 
 impl Syncer {
-    /// Takes over the setting `appendfsync`.
+    /// Applies the setting `appendfsync`.
     pub fn configure(&self, policy: AppendFsync) {
         self.always
             .store(policy == AppendFsync::Always, Ordering::Relaxed);
@@ -55,12 +56,19 @@ impl Syncer {
 
     /// Starts a sync ahead of the timer if a log has grown by a step.
     pub fn note_growth(&self, store: &Store) {
-        let has_step =
-            |one: &Database| one.log.written().saturating_sub(one.log.durable()) >= SYNC_STEP_BYTES;
-        if !self.never.load(Ordering::Relaxed) && store.opened().any(|one| has_step(one)) {
-            // Not a request: it would be repeated during the sync, and start another one for a few bytes.
+        if self.has_step(store) {
+            // Not a request: one made during a sync would start another one for a few bytes.
+            let _wanted = self.wanted.lock();
             self.signal.notify_one();
         }
+    }
+
+    fn has_step(&self, store: &Store) -> bool {
+        let unsynced = |log: &Log| log.written().saturating_sub(log.durable());
+        !self.never.load(Ordering::Relaxed)
+            && store
+                .opened()
+                .any(|one| unsynced(&one.log) >= SYNC_STEP_BYTES)
     }
 
     /// Requests a sync of everything that has been written.
@@ -86,16 +94,18 @@ impl Syncer {
 
     /// Runs the thread. `done` is called with the duration of each sync.
     pub fn run(&self, store: &Store, done: impl Fn(Duration)) {
+        let mut moved = false;
         while !self.stop.load(Ordering::Acquire) {
             let asked = {
                 let mut wanted = self.wanted.lock();
-                if !*wanted {
+                // A sync that has failed is not repeated at once.
+                if !(*wanted || moved && self.has_step(store)) {
                     self.signal.wait_for(&mut wanted, PERIOD);
                 }
                 std::mem::take(&mut *wanted)
             };
             let due = asked || !self.never.load(Ordering::Relaxed);
-            let mut moved = false;
+            moved = false;
             let begun = Instant::now();
             for database in store.opened() {
                 // A failed log is synced in any case, because the kernel may take arbitrarily long.

@@ -1,4 +1,4 @@
-//! What the store counts and schedules for a key. It is read before and after every write, so it is read at once.
+//! The facts about a key that the store counts and schedules by. It needs them before and after every write.
 
 use super::{Form, Object, packed};
 use crate::stamp::{NEVER, Stamp};

@@ -200,7 +200,7 @@ impl Puller {
     pub(super) fn note(&self, progress: Progress) {
         let (shared, dial) = (&self.shared, &self.dial);
         if progress.appended.is_some() || !progress.switched.is_empty() {
-            shared.instance.log_grew();
+            shared.instance.announce_log();
         }
         let counts = &dial.counts;
         counts

@@ -127,7 +127,7 @@ impl Links {
             database.flush(receipt.lsn)?;
             behind.insert(database.number, Place::of(database));
         }
-        instance.log_grew();
+        instance.announce_log();
         Ok(behind)
     }
 

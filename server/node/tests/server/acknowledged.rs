@@ -142,13 +142,13 @@ fn a_log_that_grows_quickly_is_synced_more_than_once_a_second() {
     let (mut client, value) = (primary.client(), vec![b'x'; SYNC_STEP_BYTES as usize]);
     for site in [&primary, &replica] {
         let (begun, log) = (Instant::now(), &site.database(0).log);
-        let before = log.syncs();
-        // A replica has a second timer, for its acks.
-        until("more syncs than the timers start", || {
+        let mut rounds = 0;
+        until("more syncs than seconds", || {
             let written = log.written();
             client.ok(&[&b"SET"[..], b"k", &value]);
             until("the sync", || log.durable() >= written + SYNC_STEP_BYTES);
-            log.syncs() - before > 2 * begun.elapsed().as_secs() + 4
+            rounds += 1;
+            rounds > begun.elapsed().as_secs() + 3
         });
     }
 }

@@ -133,7 +133,7 @@ impl Gateway {
         let result = instance
             .catalog
             .change(&instance.store, instance.clock.now(), change);
-        instance.log_grew();
+        instance.announce_log();
         result
     }
 
