@@ -59,6 +59,15 @@ fn start(settings: &Settings, kind: Kind) -> Result<Server> {
 fn measure(server: &mut Server, count: u64) -> Result<Vec<f64>> {
     load_keys(server, count, VALUE_BYTES)?;
     let values = Values::new(VALUE_BYTES);
+    if server.kind() == Kind::Redis {
+        // During an fsync, Redis acknowledges writes that it has only in memory. The kill would lose them.
+        let mut client = server.client()?;
+        wait_for("Redis has written its log", READABLE_TIMEOUT, || {
+            Ok(client
+                .info("aof_buffer_length")?
+                .filter(|bytes| bytes == "0"))
+        })?;
+    }
     server.kill();
     let start = Instant::now();
     server.start_again()?;
