@@ -215,7 +215,10 @@ async fn a_cloned_volume_stops_writing() {
     a.pair_with(&b);
     b.pair_with(&a);
     until("writing stops", || !a.instance.is_writable()).await;
-    assert_eq!(a.instance.meta().role, StoredRole::Waiting);
+    until("the role is stored", || {
+        a.instance.meta().role == StoredRole::Waiting
+    })
+    .await;
     assert!(b.instance.is_writable(), "the honest one goes on");
 }
 
