@@ -10,6 +10,9 @@ use std::time::Duration;
 const EXCESS_PART: u64 = 4;
 /// Fraction of the budget after whose writing the memory is checked at once.
 const LOOK_PART: u64 = 16;
+/// Fraction of the budget after whose writing the writers wait for that check. On a busy machine they could
+/// otherwise write a whole budget before its thread runs.
+const WAIT_PART: u64 = 8;
 
 /// Write rate in bytes per millisecond at half of the largest excess.
 const HALFWAY_RATE: u64 = 64 << 10;
@@ -35,6 +38,9 @@ pub(crate) struct Pressure {
     /// Bytes written since the last check, and the number that triggers the next one.
     written: AtomicU64,
     look_after: AtomicU64,
+    /// The number from which on writers wait for it.
+    wait_after: AtomicU64,
+    looked: Condvar,
     state: Mutex<State>,
     signal: Condvar,
     lines: LogLimiter,
@@ -55,6 +61,8 @@ impl Default for Pressure {
             rate: AtomicU64::new(u64::MAX),
             written: AtomicU64::new(0),
             look_after: AtomicU64::new(1 << 20),
+            wait_after: AtomicU64::new(u64::MAX),
+            looked: Condvar::new(),
             state: Mutex::default(),
             signal: Condvar::new(),
             lines: LogLimiter::new(),
@@ -96,6 +104,11 @@ impl Pressure {
             self.state.lock().is_due = true;
             self.signal.notify_one();
         }
+        if self.is_unchecked() {
+            let waits = |state: &mut State| !state.is_stopped && self.is_unchecked();
+            let mut state = self.state.lock();
+            self.looked.wait_while_for(&mut state, waits, PAUSE_MAX.0);
+        }
         let rate = self.rate.load(Ordering::Relaxed);
         if rate != u64::MAX {
             let pause = Duration::from_micros(bytes.saturating_mul(1_000) / rate);
@@ -106,6 +119,12 @@ impl Pressure {
             };
             std::thread::sleep(pause.min(pause_max));
         }
+    }
+
+    /// Whether too much was written since the last check.
+    #[inline]
+    fn is_unchecked(&self) -> bool {
+        self.written.load(Ordering::Relaxed) >= self.wait_after.load(Ordering::Relaxed)
     }
 
     /// Ends the thread that checks the memory.
@@ -130,6 +149,11 @@ impl Pressure {
         self.written.store(0, Ordering::Relaxed);
         let look_after = (budget / LOOK_PART).max(1);
         self.look_after.store(look_after, Ordering::Relaxed);
+        let wait_after = (budget / WAIT_PART).max(1);
+        self.wait_after.store(wait_after, Ordering::Relaxed);
+        // Under the lock, so that no writer misses it.
+        let _state = self.state.lock();
+        self.looked.notify_all();
     }
 
     /// Ends a check and sets the write rate. `lag` is how far compactions are behind, and the
@@ -181,5 +205,18 @@ mod tests {
         pressure.found(MIB, 400 * MIB, (24, 48));
         assert_eq!(pressure.rate.load(Ordering::Relaxed), HALFWAY_RATE);
         assert!(pressure.is_short());
+    }
+
+    #[test]
+    fn writers_wait_when_they_are_far_ahead_of_the_check() {
+        let (pressure, budget) = (Pressure::default(), 1 << 20);
+        pressure.begin_look(0, budget);
+        pressure.wrote(budget / WAIT_PART - 1);
+        assert!(!pressure.is_unchecked());
+        let begun = std::time::Instant::now();
+        pressure.wrote(1);
+        assert!(begun.elapsed() >= PAUSE_MAX.0, "no check has run");
+        pressure.begin_look(0, budget);
+        assert!(!pressure.is_unchecked());
     }
 }
