@@ -1,13 +1,13 @@
 # What makes nodes a cluster: images of the parts that run in pods, name resolution, volumes.
 
-# image_archives: where the archives of these parts are, each kept beside its program.
+# image_archives: the archives of these parts.
 image_archives() {
-    printf '%s/image.tar\n' "$(folder_of pause)" "$(folder_of coredns)" "$(folder_of local-path)" "$(folder_of busybox)"
+    printf '%s\n' "$STATE"/images/*.tar
 }
 
 make_images() {
     local name
-    mkdir -p "$(folder_of busybox)"
+    mkdir -p "$STATE/images"
     make_image busybox busybox "$(command -v busybox)"
     for name in pause:pause coredns:coredns local-path:local-path-provisioner; do
         make_image "${name%%:*}" "${name##*:}" "$(folder_of "${name%%:*}")/${name##*:}"
@@ -17,8 +17,7 @@ make_images() {
 # make_image COMPONENT NAME PROGRAM: holds that program; busybox has all the names that it answers to.
 make_image() {
     local name=$2 program=$3 out folder applet
-    out=$(folder_of "$1")/image.tar
-    [ ! -f "$out" ] || return 0
+    out=$STATE/images/$1.tar
     folder=$(mktemp -d)
     mkdir -p "$folder/bin"
     install -m 755 "$program" "$folder/bin/$name"

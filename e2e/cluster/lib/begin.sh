@@ -7,10 +7,12 @@ for part in settings versions say packages build processes wait choice kind iden
 done
 PATH=$PATH:/usr/sbin:/sbin
 
-# use_components: the cluster's own programs come first.
+# use_components: puts the components that were built on PATH.
 use_components() {
     local component
-    for component in "${CLUSTER_COMPONENTS[@]}"; do PATH=$(folder_of "$component"):$PATH; done
+    for component in "${CLUSTER_COMPONENTS[@]}"; do
+        is_installed "$component" || PATH=$(folder_of "$component"):$PATH
+    done
 }
 
 need_root() {

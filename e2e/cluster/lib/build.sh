@@ -1,4 +1,4 @@
-# Builds components from their published Go modules, each once.
+# Builds the components that are not installed from their published Go modules, each once.
 
 # build_missing COMPONENT...: one builder at a time, also across checkouts.
 build_missing() {
@@ -8,7 +8,7 @@ build_missing() {
     done
     [ ${#missing[@]} -gt 0 ] || return 0
     command -v go >/dev/null ||
-        fail "the binaries of Kubernetes have to be built, and there is no \`go\`" \
+        fail "there is no \`go\` to build what is not installed: ${missing[*]}" \
             "install Go 1.26 or newer, or set KUBECONFIG to a cluster that you have"
     [[ " ${missing[*]} " != *" runc "* ]] || need_packages libseccomp-dev pkg-config gcc
     mkdir -p "$CACHE"

@@ -15,7 +15,7 @@ given_up() {
             "unset KUBECONFIG to have a cluster made here"
 }
 
-# given_load ARCHIVE: where the nodes can be told from here.
+# given_load ARCHIVE: loads the image if the context belongs to a known kind of local cluster.
 given_load() {
     local context
     context=$(given_kubectl config current-context)
@@ -26,6 +26,6 @@ given_load() {
             ;;
         k3d-*) k3d image import "$1" --cluster "${context#k3d-}" ;;
         minikube) minikube image load "$1" ;;
-        *) say "nodes of $context cannot be told from here: have them pull the image, or import $1 on each" ;;
+        *) say "cannot load images on the nodes of $context: have them pull the image, or import $1 on each" ;;
     esac
 }

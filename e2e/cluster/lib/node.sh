@@ -30,6 +30,42 @@ runtime() {
     ctr --address "$(node_socket "$node")" --namespace k8s.io "$@"
 }
 
+# containerd 1 reads version 2 of the configuration file.
+containerd_config_version() {
+    if [[ $(containerd --version) =~ \ v?1\.[0-9]+\. ]]; then echo 2; else echo 3; fi
+}
+
+# cri_settings NODE: a process without CAP_SYS_RESOURCE may not lower scores of the OOM killer. Mounts of pods'
+# network namespaces stay below the state, where `down` finds them.
+cri_settings() {
+    if [ "$(containerd_config_version)" = 2 ]; then
+        cat <<TOML
+[plugins.'io.containerd.grpc.v1.cri']
+sandbox_image = "localhost/pause:1"
+restrict_oom_score_adj = true
+netns_mounts_under_state_dir = true
+
+[plugins.'io.containerd.grpc.v1.cri'.cni]
+bin_dir = "$(folder_of cni)"
+conf_dir = "$ETC/$1/cni"
+TOML
+    else
+        cat <<TOML
+[plugins.'io.containerd.cri.v1.images'.pinned_images]
+sandbox = "localhost/pause:1"
+
+[plugins.'io.containerd.cri.v1.runtime']
+restrict_oom_score_adj = true
+netns_mounts_under_state_dir = true
+
+[plugins.'io.containerd.cri.v1.runtime'.cni]
+bin_dirs = ["$(folder_of cni)"]
+conf_dir = "$ETC/$1/cni"
+use_internal_loopback = true
+TOML
+    fi
+}
+
 configure_node() {
     local number=$1 node=node$1
     mkdir -p "$RUN/$node" "$ETC/$node/cni" "$DATA/$node"
@@ -52,10 +88,8 @@ configure_node() {
   ]
 }
 JSON
-    # A process without CAP_SYS_RESOURCE may not lower scores of the OOM killer. Mounts of pods' network
-    # namespaces stay below the state, where `down` finds them.
     cat >"$ETC/$node/containerd.toml" <<TOML
-version = 3
+version = $(containerd_config_version)
 root = "$DATA/$node/containerd"
 state = "$RUN/$node/containerd"
 
@@ -68,20 +102,10 @@ address = "$(node_socket "$node").ttrpc"
 [plugins.'io.containerd.internal.v1.opt']
 path = "$DATA/$node/opt"
 
-[plugins.'io.containerd.cri.v1.images'.pinned_images]
-sandbox = "localhost/pause:1"
-
 [plugins.'io.containerd.nri.v1.nri']
-  disable = true
+disable = true
 
-[plugins.'io.containerd.cri.v1.runtime']
-restrict_oom_score_adj = true
-netns_mounts_under_state_dir = true
-
-[plugins.'io.containerd.cri.v1.runtime'.cni]
-bin_dirs = ["$(folder_of cni)"]
-conf_dir = "$ETC/$node/cni"
-use_internal_loopback = true
+$(cri_settings "$node")
 TOML
     cat >"$ETC/$node/kubelet.yaml" <<YAML
 apiVersion: kubelet.config.k8s.io/v1beta1
@@ -182,10 +206,11 @@ end_node() {
 # remove_leftovers NODE: what runtime and kubelet put outside of the state, wherever they are told to work.
 remove_leftovers() {
     local file socket link
-    for file in "$RUN/$1"/containerd/io.containerd.runtime.v2.task/k8s.io/*/bootstrap.json; do
+    # containerd 1 writes the address of a shim to `address`, containerd 2 to `bootstrap.json`.
+    for file in "$RUN/$1"/containerd/io.containerd.runtime.v2.task/k8s.io/*/{address,bootstrap.json}; do
         [ -f "$file" ] || continue
         rm -rf "/run/containerd/runc/k8s.io/$(basename "$(dirname "$file")")"
-        socket=$(sed -n 's|.*"address":"unix://\(/[^"]*\)".*|\1|p' "$file")
+        socket=$(sed -n 's|.*unix://\(/[^"]*\).*|\1|p' "$file")
         [ -z "$socket" ] || rm -f "$socket"
     done
     for link in /var/log/containers/*; do
