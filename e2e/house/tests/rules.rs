@@ -32,6 +32,7 @@ const NAMES: &[&str] = &["MANAGER"];
 const MAY_USE: &[(&str, &[&str])] = &[
     ("tandem-proto", &[]),
     ("tandem-acl", &["tandem-proto"]),
+    ("tandem-config", &["tandem-proto", "tandem-acl"]),
     ("tandem-merge", &["tandem-proto"]),
     ("tandem-execute", &["tandem-proto", "tandem-merge"]),
     ("tandem-script", &["tandem-proto"]),
@@ -45,6 +46,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         &[
             "tandem-proto",
             "tandem-acl",
+            "tandem-config",
             "tandem-merge",
             "tandem-execute",
             "tandem-link",
@@ -151,12 +153,6 @@ const UPWARD: &[Upward] = &[
         "database/checkpoint",
         "database",
         "`impl Database` in parts, which share `Upkeep`",
-    ),
-    upward(
-        "server/node",
-        "config/value",
-        "config",
-        "`Config` is defined in the parent of its parts",
     ),
 ];
 

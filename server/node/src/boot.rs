@@ -5,12 +5,12 @@
 //! `replicaof` has a new value.
 
 use crate::caller::call;
-use crate::config::BootRole;
 use crate::instance::RoleError;
 use crate::meta::{Meta, Peer, StoredRole, Target};
 use crate::server::Server;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tandem_config::BootRole;
 use tandem_proto::status::{InstanceStatus, LinkState};
 use tandem_store::log::is_want_of_space;
 

@@ -8,10 +8,10 @@ use tandem_proto::value::{Value, decode, encode_command_into};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout_at};
 
-use crate::config::Secret;
 use crate::instance::Instance;
 use crate::meta::Target;
 use crate::socket::{self, Socket};
+use tandem_config::Secret;
 
 /// Largest accepted reply, in bytes.
 const ANSWER_BYTES_MAX: usize = 16 << 20;

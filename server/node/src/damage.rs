@@ -3,11 +3,11 @@
 //! If another instance can supply the missing data, the instance starts and cannot be promoted
 //! until it is repaired. A stand-alone instance does not start, unless the user accepts the loss.
 
-use crate::config::{BootRole, Config};
 use crate::meta::{Meta, MetaFile};
 use anyhow::Context as _;
 use std::io;
 use std::path::{Path, PathBuf};
+use tandem_config::{BootRole, Config};
 use tandem_store::SYSTEM;
 use tandem_store::database::{OpenReport, Repair};
 use tandem_store::disk::Disk;

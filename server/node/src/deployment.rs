@@ -8,36 +8,15 @@
 use crate::meta::{Meta, MetaFile, StoredRole};
 use siphasher::sip::SipHasher;
 use std::io;
+pub use tandem_config::deployment::{
+    LINK_SECRET_VARIABLE, PASSWORD_VARIABLE, VARIABLE, name, password, password_in,
+};
 use tandem_store::log::is_want_of_space;
-
-/// Environment variable with the name of the deployment.
-pub const VARIABLE: &str = "TANDEM_DEPLOYMENT";
-/// Environment variable that a server takes its password from.
-pub const PASSWORD_VARIABLE: &str = "TANDEM_PASSWORD";
-/// Environment variable that a server takes the secret of its links from.
-pub const LINK_SECRET_VARIABLE: &str = "TANDEM_LINK_SECRET";
 
 const FILE: &str = "deployment";
 /// Number of digits of the cluster id that a copy keeps. The other 16 are a hash of its deployment, so all
 /// instances of the copy get the same id, however often a start is interrupted.
 const KEPT_DIGITS: usize = 24;
-
-/// Returns the name of the deployment; `None` for a server without an operator.
-pub fn name() -> Option<String> {
-    std::env::var(VARIABLE).ok().filter(|name| !name.is_empty())
-}
-
-/// Returns the password in the value of a Secret or a variable. A line end is not part of it, because `echo` and
-/// editors add one.
-pub fn password_in(value: &str) -> &str {
-    value.trim_end_matches(['\r', '\n'])
-}
-
-/// Returns the password in [`PASSWORD_VARIABLE`], if that is set.
-pub fn password() -> Option<String> {
-    let value = std::env::var(PASSWORD_VARIABLE).ok()?;
-    Some(password_in(&value).to_string())
-}
 
 /// Moves a data directory into the deployment of this process, unless it is there already. Must be called before the identity is
 /// loaded.

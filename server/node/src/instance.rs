@@ -5,7 +5,6 @@
 use crate::blocked::Blocked;
 use crate::catalog::StoredCatalog;
 use crate::clock::InstanceClock;
-use crate::config::{Config, Secret};
 use crate::failures::Failures;
 use crate::import::state::Import;
 use crate::keyspace_events::Notifier;
@@ -26,6 +25,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Instant;
+use tandem_config::{Config, Secret};
 use tandem_link::duplication::Catalog;
 use tandem_link::routing::Routing;
 use tandem_link::tenure::Tenure;

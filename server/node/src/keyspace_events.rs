@@ -15,11 +15,11 @@ pub use event::{Event, Happened};
 pub use table::{Ran, transfer};
 pub use view::{KeyState, Shown, View};
 
-use crate::config::EventClasses;
 use crate::publication::Topic;
 use crate::pubsub::PubSub;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
+use tandem_config::EventClasses;
 use tandem_proto::command::CommandSpec;
 
 /// Publisher of keyspace events.

@@ -12,7 +12,6 @@ pub mod caller;
 mod catalog;
 pub mod clients;
 pub mod clock;
-pub mod config;
 mod damage;
 pub mod deployment;
 mod descriptors;
@@ -66,6 +65,8 @@ mod transfer;
 pub mod users;
 pub mod write;
 pub mod writes;
+
+pub use tandem_config as config;
 
 /// Runs `tandem server` with these arguments, until the server has stopped.
 pub fn run(args: &[String]) -> anyhow::Result<()> {

@@ -2,17 +2,17 @@
 //! directory that is replaced atomically.
 
 use crate::clock::StoredClock;
-use crate::config::{DoubleMasterPeer, Secret};
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tandem_config::{DoubleMasterPeer, Secret};
 use tandem_merge::Origin;
 use tandem_proto::status::{Role, Route};
 use tandem_store::disk::Disk;
 
-pub const FILE: &str = "instance.json";
+pub const FILE: &str = tandem_config::deployment::IDENTITY_FILE;
 
 /// Last assigned role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

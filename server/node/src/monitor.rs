@@ -10,7 +10,6 @@ mod metrics;
 mod page;
 mod subject;
 
-use crate::config::Config;
 use crate::server::Server;
 use anyhow::Context as _;
 use std::net::SocketAddr;
@@ -18,6 +17,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Instant;
 use subject::Subject;
+use tandem_config::Config;
 use tokio::sync::Notify;
 
 #[derive(Debug)]

@@ -1,7 +1,6 @@
 //! State that all client sessions share.
 
 use crate::clients::Clients;
-use crate::config::{CommandNames, OutputBufferLimit};
 use crate::failover::Failover;
 use crate::functions::Functions;
 use crate::instance::{Instance, RoleError};
@@ -25,6 +24,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
+use tandem_config::{CommandNames, OutputBufferLimit};
 use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
 use tandem_store::disk::{Disk, RealDisk};
 
@@ -369,7 +369,7 @@ impl Server {
     }
 
     /// Applies changed settings.
-    pub fn reconfigured(&self, effect: &crate::config::Effect) {
+    pub fn reconfigured(&self, effect: &tandem_config::Effect) {
         self.retune();
         self.judge_links();
         let (group, pair) = (effect.has("server-id"), effect.has("double-master-"));

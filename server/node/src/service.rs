@@ -1,6 +1,5 @@
 //! Cooperation with init scripts and service managers: `daemonize`, `pidfile` and `supervised`.
 
-use crate::config::{Config, Supervised};
 use anyhow::Context as _;
 use rustix::process::{Signal, getpid, kill_process, setsid};
 use std::ffi::OsStr;
@@ -11,6 +10,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use tandem_config::{Config, Supervised};
 
 /// Set in the background process of `daemonize yes`.
 const DAEMON_VARIABLE: &str = "TANDEM_DAEMON";

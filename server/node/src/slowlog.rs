@@ -1,10 +1,10 @@
 //! The slow log, newest commands first.
 
-use crate::config::is_secret;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tandem_config::is_secret;
 
 #[derive(Debug, Clone)]
 pub struct SlowCommand {

@@ -1,7 +1,6 @@
 //! Start and shutdown of the process.
 
 use crate::boot;
-use crate::config::{BindAddress, Config};
 use crate::damage;
 use crate::descriptors::Descriptors;
 use crate::executor::Executor;
@@ -23,6 +22,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use tandem_config::{BindAddress, Config};
 use tandem_store::database::Repair;
 use tandem_store::disk::Disk;
 use tandem_store::tree::Engine;

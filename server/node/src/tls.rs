@@ -3,7 +3,6 @@
 //! The files are read again while the server runs, so that renewed certificates need no restart.
 //! Invalid files are ignored with a warning.
 
-use crate::config::{AuthClients, Config};
 use parking_lot::{Mutex, RwLock};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -17,6 +16,7 @@ use rustls::{
 };
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tandem_config::{AuthClients, Config};
 
 /// Reason why certificates cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -14,57 +14,17 @@ mod denials;
 pub use account::{Account, Source};
 pub use denials::{Attempt, Denials};
 
-use crate::config::{Config, text};
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use tandem_acl::{DEFAULT_USER, FileError, User, parse_file};
+use tandem_acl::{DEFAULT_USER, User};
+use tandem_config::{Config, acl_file};
 use tandem_merge::{Draft, EffectWriter, Kind, Stamp};
 use tandem_store::{Locked, SYSTEM, Store, StoreError};
 
 /// Key of the hash in the system database.
 pub const KEY: &[u8] = b"users";
-
-/// Reason why the default user cannot be changed.
-const RESERVED: &str = "the 'default' user keeps all permissions while `requirepass` is set or an \
-                        operator manages this instance; change its password with `requirepass`, and \
-                        give applications other users";
-
-/// Reason why `aclfile` was not loaded.
-#[derive(Debug, thiserror::Error)]
-pub enum LoadError {
-    #[error("failed to read aclfile `{0}`: {1}")]
-    Read(PathBuf, std::io::Error),
-    #[error("aclfile `{0}` is invalid: {errors}", errors = listed(.1))]
-    Parse(PathBuf, Vec<FileError>),
-    #[error("remove the line `user default` from aclfile `{0}`: {RESERVED}")]
-    DefaultUser(PathBuf),
-}
-
-fn listed(errors: &[FileError]) -> String {
-    let texts: Vec<String> = errors.iter().map(ToString::to_string).collect();
-    texts.join("; ")
-}
-
-/// Returns the users in a file, without the default user if the configuration defines it.
-pub(crate) fn read_file(path: &Path, config: &Config) -> Result<BTreeMap<String, User>, LoadError> {
-    let text = text::read(path).map_err(|error| LoadError::Read(path.into(), error))?;
-    parse(path, &text, config)
-}
-
-fn parse(path: &Path, text: &[u8], config: &Config) -> Result<BTreeMap<String, User>, LoadError> {
-    let mut users = parse_file(text, config.acl_pubsub_default)
-        .map_err(|errors| LoadError::Parse(path.into(), errors))?;
-    if config.reserves_default_user()
-        && let Some(user) = users.remove(DEFAULT_USER)
-        && !config.implies_default_user(&user)
-    {
-        return Err(LoadError::DefaultUser(path.into()));
-    }
-    Ok(users)
-}
 
 fn accounts(users: &BTreeMap<String, User>) -> Accounts {
     let account = |name: &str, user: &User| Account::new(name, user.clone(), Source::File);
@@ -191,7 +151,7 @@ impl Users {
     pub fn check_changeable(&self, name: &str) -> Result<(), String> {
         let table = self.table.read();
         if name == DEFAULT_USER && table.is_reserved {
-            return Err(format!("ERR {RESERVED}"));
+            return Err(format!("ERR {}", acl_file::DEFAULT_USER_IS_RESERVED));
         }
         if table.lines.contains_key(name) {
             return Err(format!(
@@ -217,16 +177,16 @@ impl Users {
     }
 
     /// Loads `aclfile`, if it is set and has changed. After an error, the users remain unchanged.
-    pub fn load_file(&self, config: &Config) -> Result<(), LoadError> {
+    pub fn load_file(&self, config: &Config) -> Result<(), acl_file::Error> {
         let Some(path) = &config.aclfile else {
             return Ok(());
         };
         let mut loaded = self.loaded.lock();
-        let text = text::read(path).map_err(|error| LoadError::Read(path.clone(), error))?;
+        let text = acl_file::read(path)?;
         if text == *loaded {
             return Ok(());
         }
-        let mut accounts = accounts(&parse(path, &text, config)?);
+        let mut accounts = accounts(&acl_file::parse(path, &text, config)?);
         tracing::info!(users = accounts.len(), "loaded aclfile");
         self.update(|table| {
             // A file that is read while it is being written must not open the server to everyone.

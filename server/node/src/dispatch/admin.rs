@@ -2,12 +2,12 @@
 
 use super::data;
 use super::flow::Flow;
-use crate::config::Effect;
 use crate::info;
 use crate::io::Turn;
 use crate::server::Server;
 use crate::session::{Login, Session};
 use std::sync::Arc;
+use tandem_config::Effect;
 use tandem_proto::command::{CommandId, CommandSpec, Flags, answer_command, write_help};
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::Reply;

@@ -1,7 +1,7 @@
 //! Lookup of commands before they run: the row in the command table and the hash of the key. The
 //! memory of several keys can then be prefetched together.
 
-use crate::config::CommandNames;
+use tandem_config::CommandNames;
 use tandem_merge::{Side, Wanted};
 use tandem_proto::command::{CommandId, CommandSpec, Group};
 use tandem_proto::resp::ArgsView;

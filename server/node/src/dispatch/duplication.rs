@@ -2,13 +2,13 @@
 
 use super::failure::refuse;
 use super::flow::Flow;
-use crate::config::is_host;
 use crate::links::Gateway;
 use crate::server::Server;
 use crate::session::Session;
 use serde_json::json;
 use std::str::FromStr;
 use std::sync::Arc;
+use tandem_config::is_host;
 use tandem_link::duplication::{Command, CommandError, Key, Remote};
 use tandem_proto::command::CommandId;
 use tandem_proto::reply::{Protocol, Reply};

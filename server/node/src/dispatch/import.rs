@@ -1,12 +1,12 @@
 //! `TANDEM IMPORT`.
 
-use crate::config::{Secret, is_host};
 use crate::import::control::Control;
 use crate::import::error::ImportError;
 use crate::import::state::Source;
 use crate::meta::Target;
 use crate::server::Server;
 use std::sync::Arc;
+use tandem_config::{Secret, is_host};
 
 const USAGE: &str = "ERR use TANDEM IMPORT host port [REPLACE] [TLS] [AUTH [username] password], \
                      or TANDEM IMPORT STOP [FORCE]";

@@ -2,7 +2,6 @@
 
 use super::duplication;
 use super::flow::Flow;
-use crate::config::{Secret, is_host};
 use crate::import::control::Control;
 use crate::import::error::ImportError;
 use crate::import::state::Phase;
@@ -16,6 +15,7 @@ use crate::server::Server;
 use crate::switchover::{self, Request};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tandem_config::{Secret, is_host};
 use tandem_proto::command::CommandId;
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::Reply;

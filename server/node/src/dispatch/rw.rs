@@ -1,12 +1,12 @@
 //! `TANDEM RW`: the commands that move the `rw-port` from one master to another.
 
 use super::flow::Flow;
-use crate::config::is_host;
 use crate::machine::uptime_ms;
 use crate::server::Server;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tandem_config::is_host;
 use tandem_link::routing::{DRAIN_MS, Routing};
 use tandem_proto::Address;
 use tandem_proto::reply::Reply;

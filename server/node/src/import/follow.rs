@@ -11,7 +11,6 @@ use super::error::ImportError;
 use super::state::{Marker, Phase, Position, Progress, Source};
 use super::writer::Writer;
 use super::{replay, snapshot};
-use crate::config::Secret;
 use crate::io::Durability;
 use crate::server::Server;
 use bytes::Buf;
@@ -19,6 +18,7 @@ use parking_lot::MutexGuard;
 use std::convert::Infallible;
 use std::io::{self, Read};
 use std::time::Duration;
+use tandem_config::Secret;
 use tandem_execute::{RdbError, RdbFile};
 use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
 

@@ -1,12 +1,12 @@
 //! The state of an import: the marker that all instances of the data set see, and the thread on one of them.
 
-use crate::config::Secret;
 use crate::meta::Target;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::thread::JoinHandle;
 use std::time::Instant;
+use tandem_config::Secret;
 use tandem_merge::Draft;
 use tandem_store::{SYSTEM, Store, StoreError};
 use tokio_util::sync::CancellationToken;

@@ -4,12 +4,12 @@
 use super::connection::{Connection, Hold};
 use super::inbox::Inbox;
 use super::turn::Turn;
-use crate::config::CommandNames;
 use crate::dispatch::{self, Ahead, Flow};
 use crate::log_limiter::LogLimiter;
 use crate::server::Server;
 use std::sync::Arc;
 use std::time::Instant;
+use tandem_config::CommandNames;
 use tandem_proto::ProtocolError;
 use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
 use tandem_store::Database;

@@ -1,6 +1,6 @@
 //! Events on keys.
 
-use crate::config::EventClasses;
+use tandem_config::EventClasses;
 
 /// A kind of event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 //! each key gets the event of the simplest command with the same effect.
 
 use super::event::{Event, Happened};
-use crate::config::EventClasses;
+use tandem_config::EventClasses;
 use tandem_execute::is_entry;
 use tandem_merge::{CellId, Effect, EffectReader, End, Kind, NEVER, RecordHeader};
 

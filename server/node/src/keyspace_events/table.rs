@@ -2,7 +2,7 @@
 
 use super::event::{Event, Happened};
 use super::view::{Shown, View};
-use crate::config::EventClasses;
+use tandem_config::EventClasses;
 use tandem_execute::CopyRequest;
 use tandem_proto::command::{Access, CommandId, CommandSpec, Group};
 use tandem_proto::number::parse_i64;

@@ -1,12 +1,12 @@
 //! The file with the reservations, and their regular update.
 
-use crate::config::Config;
 use crate::instance::Instance;
 use crate::machine::now;
 use crate::meta::StoredRole;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use tandem_config::Config;
 use tandem_link::reservation_table::{Membership, ReservationTable};
 use tandem_link::reservations::{Bounds, End, PRESENCE_MS};
 use tandem_link::source::Receiver;

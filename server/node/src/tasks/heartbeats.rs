@@ -127,9 +127,9 @@ fn closable(commit: &Commit, meta: &Meta, removed: &Removed, database: u32) -> V
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Config;
     use crate::machine::Machine;
     use std::sync::Arc;
+    use tandem_config::Config;
     use tandem_store::tree::Engine;
     use tandem_store::{Options, Store};
 

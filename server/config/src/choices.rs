@@ -1,0 +1,81 @@
+//! The values of keys that offer a choice.
+
+/// Whether TLS clients need a certificate signed by the CA.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AuthClients {
+    /// A certificate is required.
+    Yes,
+    /// Certificates are not requested.
+    No,
+    /// Certificates are optional, but must be valid.
+    Optional,
+}
+
+/// When the log is synced.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AppendFsync {
+    /// Before the reply to a write.
+    Always,
+    /// Once per second.
+    EverySec,
+    /// When the kernel decides.
+    No,
+}
+
+/// Behaviour before the instance is assigned a role.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BootRole {
+    /// Resumes the last role, or becomes a writer: for manual use.
+    Auto,
+    /// Resumes the last role, or waits if there is none. The operator assigns the first role, but a
+    /// restart without the operator does not interrupt service.
+    Resume,
+    /// Waits until the operator assigns a role.
+    Waiting,
+}
+
+/// Reaction of a master when another one has purged log that is needed here.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OnLostPlace {
+    /// Merges the state of the other master.
+    Merge,
+    /// Reports it and waits for `TANDEM RESYNC`.
+    Report,
+}
+
+/// Least severe level that is logged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogLevel {
+    /// Decisions, for debugging.
+    Debug,
+    /// Details that are rarely useful.
+    Verbose,
+    /// Changes of state.
+    Notice,
+    /// Unexpected events that need attention.
+    Warning,
+    /// No log.
+    Nothing,
+}
+
+/// Service manager that is told when the server is ready.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Supervised {
+    No,
+    /// The one that the environment shows, if any.
+    Auto,
+    Systemd,
+    Upstart,
+}
+
+impl LogLevel {
+    /// Returns the corresponding level of `RUST_LOG`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Debug | Self::Verbose => "debug",
+            Self::Notice => "info",
+            Self::Warning => "warn",
+            Self::Nothing => "off",
+        }
+    }
+}

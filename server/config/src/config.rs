@@ -1,0 +1,439 @@
+//! The values of all keys, and their defaults.
+
+use crate::address::{Address, BindAddress};
+use crate::choices::{AppendFsync, AuthClients, BootRole, LogLevel, OnLostPlace, Supervised};
+use crate::events::EventClasses;
+use crate::output::OutputBufferLimits;
+use crate::renames::CommandNames;
+use crate::secret::{LinkSecrets, Secret};
+use crate::throttling::Throttling;
+use crate::value::{GIB, LINK_PORT_OFFSET, MIB};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::path::PathBuf;
+use std::time::Duration;
+use tandem_acl::{DefaultChannels, User};
+
+/// Default of `sync-window-size`.
+pub(crate) const WINDOW_RECORDS: u64 = 9000;
+
+/// The active configuration. Each field is named after its key, with `_` for `-`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "keys whose values are yes and no"
+)]
+pub struct Config {
+    /// Client port; 0 if only `tls_port` or `unixsocket` is used.
+    pub port: u16,
+    /// Client port with TLS; 0 for none.
+    pub tls_port: u16,
+    /// File with the server's certificate and intermediate certificates.
+    pub tls_cert_file: Option<PathBuf>,
+    /// File with the private key.
+    pub tls_key_file: Option<PathBuf>,
+    /// File with the CA certificates for verifying others.
+    pub tls_ca_cert_file: Option<PathBuf>,
+    /// Whether clients need a certificate.
+    pub tls_auth_clients: AuthClients,
+    /// Whether links use TLS.
+    pub tls_replication: bool,
+    /// Addresses to listen on.
+    pub bind: Vec<BindAddress>,
+    /// Path of a Unix socket for clients.
+    pub unixsocket: Option<PathBuf>,
+    /// Permissions of that socket; 0 for access by the own user only.
+    pub unixsocketperm: u32,
+    /// Port for the clients of the Service `-rw`; `Some(0)` lets the system choose one.
+    pub rw_port: Option<u16>,
+    /// Port for metrics and probes over HTTP; 0 for none.
+    pub metrics_port: u16,
+    /// Addresses for metrics and probes; if empty, those of `bind`.
+    pub metrics_bind: Vec<BindAddress>,
+    /// Length of the kernel's queue of connections that were not accepted yet.
+    pub tcp_backlog: u32,
+    /// Interval of TCP keepalive probes; `None` disables them.
+    pub tcp_keepalive: Option<Duration>,
+    /// Number of I/O threads; 0 to derive it from the number of processors.
+    pub io_threads: usize,
+    /// Largest number of client connections.
+    pub maxclients: u32,
+    /// Idle time after which a client is disconnected; `None` for never.
+    pub timeout: Option<Duration>,
+    /// Longest argument of a command, in bytes.
+    pub proto_max_bulk_len: u64,
+    /// Largest size of an incomplete or unanswered request per client, in bytes.
+    pub client_query_buffer_limit: u64,
+    /// Limits of replies that wait for a client.
+    pub client_output_buffer_limit: OutputBufferLimits,
+    /// Largest number of keys that are tracked for clients; 0 for no limit.
+    pub tracking_table_max_keys: usize,
+
+    /// Data directory.
+    pub dir: PathBuf,
+    /// Number of databases.
+    pub databases: u32,
+    /// Memory for caches and buffers in bytes; 0 for the default. Keys are never removed to save
+    /// memory.
+    pub maxmemory: u64,
+    /// When the log is synced.
+    pub appendfsync: AppendFsync,
+    /// Size at which a new log file begins, in bytes.
+    pub binlog_file_size: u64,
+    /// Age in days after which a log file may be purged even if there are fewer than
+    /// `expire_logs_nums`. The 10 newest files are kept.
+    pub expire_logs_days: u32,
+    /// Number of log files above which the oldest are purged.
+    pub expire_logs_nums: u32,
+    /// Hard limit of the log in bytes; 0 for none. Beyond it, files are purged even if a receiver
+    /// needs them.
+    pub binlog_size_max: u64,
+    /// Limit of the logs as a percentage of the space that would be free without them. Beyond it,
+    /// files are purged even if a receiver needs them. 100 disables the limit.
+    pub binlog_space_percent: u32,
+
+    /// Whether a server without a password refuses connections from other machines.
+    pub protected_mode: bool,
+    /// Password of clients; `None` if they need none.
+    pub requirepass: Option<Secret>,
+    /// Previous password, which remains valid while passwords are changed.
+    pub requirepass_previous: Option<Secret>,
+    /// File with `requirepass` and, on a second line, `requirepass-previous`.
+    pub requirepass_file: Option<PathBuf>,
+    /// File with users.
+    pub aclfile: Option<PathBuf>,
+    /// Users of `user` lines, by name.
+    pub users: BTreeMap<String, User>,
+    /// Effect of the `rename-command` lines.
+    pub command_names: CommandNames,
+    /// Number of entries in `ACL LOG`.
+    pub acllog_max_len: u32,
+    pub acl_pubsub_default: DefaultChannels,
+    /// Password for connections to other instances.
+    pub masterauth: Option<Secret>,
+    /// User for `masterauth` if the primary is a Redis.
+    pub masteruser: Option<String>,
+    /// File with `masterauth`.
+    pub masterauth_file: Option<PathBuf>,
+    /// Whether a source that knows only the first link protocol gets `masterauth` in clear text.
+    pub link_allow_cleartext: bool,
+    /// Secret that both sides of a link have to prove. If it is `None`, links use the passwords
+    /// above.
+    pub link_secret: Option<Secret>,
+    /// Previous secret, which remains valid while the secret is changed.
+    pub link_secret_previous: Option<Secret>,
+    /// File with `link-secret` and, on a second line, `link-secret-previous`.
+    pub link_secret_file: Option<PathBuf>,
+
+    /// Server id of the group; 0 if it has none.
+    pub server_id: u32,
+    /// Id of the data set, 40 hex digits; `None` for the stored or a random one.
+    pub cluster_id: Option<String>,
+    /// Behaviour before the instance is assigned a role.
+    pub boot_role: BootRole,
+    /// Primary to follow from the start.
+    pub replicaof: Option<Address>,
+    /// Host of the other master; empty for none.
+    pub double_master_ip: String,
+    /// Client port of the other master; 0 for none.
+    pub double_master_port: u16,
+    /// Server id of the other master; 0 for none.
+    pub double_master_server_id: u32,
+
+    /// Priority in an election. Lower values are preferred; 0 excludes the instance.
+    pub replica_priority: u32,
+    /// Whether a replica that has lost its primary serves reads.
+    pub replica_serve_stale_data: bool,
+    /// Whether a replica rejects writes of clients.
+    pub replica_read_only: bool,
+    /// Host under which others reach this instance; `None` to use the address of the connection.
+    pub replica_announce_ip: Option<String>,
+    /// Port under which others reach this instance; `None` for the port it listens on.
+    pub replica_announce_port: Option<u16>,
+    /// Time without messages after which a link is considered broken.
+    pub repl_timeout: Duration,
+    /// Interval of pings on a link.
+    pub repl_ping_replica_period: Duration,
+    /// Number of timely replicas that are required for accepting writes; 0 disables the check.
+    pub min_replicas_to_write: u32,
+    /// Largest age of a replica's last ack for it to count as timely.
+    pub min_replicas_max_lag: Duration,
+    /// Bandwidth limit of full resyncs in bytes per second; 0 for none.
+    pub throttle_bytes_per_second: u64,
+    /// Largest number of full resyncs served at the same time.
+    pub max_rsync_parallel_num: u32,
+    /// Largest number of unacknowledged bytes per receiver and database.
+    pub sync_window_bytes: u64,
+    /// Deprecated: a number of records; see [`Config::sync_window`].
+    pub sync_window_size: u64,
+    /// Difference to another group's clock above which a warning is logged.
+    pub max_clock_skew: Duration,
+    /// How long data for an absent member is kept.
+    pub member_absence_bound: Duration,
+    /// Whether this is an instance of a hub, which forwards writes and rejects those of clients.
+    pub hub: bool,
+    /// Largest amount of log that is kept for an absent group, in bytes; 0 for no separate limit.
+    pub peer_log_limit: u64,
+    /// How long log is kept for an absent group; `None` for `member_absence_bound`.
+    pub peer_log_max_age: Option<Duration>,
+    /// Reaction when another group has purged log that is needed here.
+    pub on_lost_place: OnLostPlace,
+    /// Port that other clusters connect to; 0 for the client port + 3000.
+    pub duplication_port: u16,
+    /// Whether this instance may be connected with other clusters.
+    pub duplication_enabled: bool,
+    /// Limits for write commands per second.
+    pub write_throttling: Throttling,
+    /// Limits for their bytes per second.
+    pub write_throttling_by_size: Throttling,
+    /// Limits for read commands per second.
+    pub read_throttling: Throttling,
+    /// Whether to continue without the contents of damaged files.
+    pub accept_damaged_data: bool,
+    /// Whether the process does without transparent huge pages.
+    pub disable_thp: bool,
+
+    /// Frequency of background maintenance, per second.
+    pub hz: u32,
+    /// After which time other clients are told that a script runs; zero: never.
+    pub busy_reply_threshold: Duration,
+    /// Microseconds from which a command is logged as slow; 0 for all commands, negative for none.
+    pub slowlog_log_slower_than: i64,
+    /// Number of entries in the slow log.
+    pub slowlog_max_len: u32,
+    /// Milliseconds from which `LATENCY` records an event; 0 disables it.
+    pub latency_monitor_threshold: u64,
+    /// Classes of keyspace events that are published.
+    pub notify_keyspace_events: EventClasses,
+    pub loglevel: LogLevel,
+    /// Log file; `None` for standard output.
+    pub logfile: Option<PathBuf>,
+    /// Whether the process moves to the background.
+    pub daemonize: bool,
+    /// Service manager that waits for the server to become ready.
+    pub supervised: Supervised,
+    /// File for the process id.
+    pub pidfile: Option<PathBuf>,
+
+    /// Largest number of clients that the limit of open files allows.
+    pub clients_possible: u32,
+    /// File that was loaded, and that `CONFIG REWRITE` updates.
+    pub file: Option<PathBuf>,
+    /// Warnings to be logged at start: settings without effect or with a risk.
+    pub warnings: Vec<String>,
+}
+
+impl Default for Config {
+    #[expect(clippy::too_many_lines, reason = "one line for each setting")]
+    fn default() -> Self {
+        Self {
+            port: 6379,
+            tls_port: 0,
+            tls_cert_file: None,
+            tls_key_file: None,
+            tls_ca_cert_file: None,
+            tls_auth_clients: AuthClients::Yes,
+            tls_replication: false,
+            bind: vec![
+                BindAddress {
+                    ip: Ipv4Addr::LOCALHOST.into(),
+                    is_optional: false,
+                },
+                BindAddress {
+                    ip: Ipv6Addr::LOCALHOST.into(),
+                    is_optional: true,
+                },
+            ],
+            unixsocket: None,
+            unixsocketperm: 0,
+            rw_port: None,
+            metrics_port: 0,
+            metrics_bind: Vec::new(),
+            tcp_backlog: 511,
+            tcp_keepalive: Some(Duration::from_mins(5)),
+            io_threads: 0,
+            maxclients: 10_000,
+            timeout: None,
+            proto_max_bulk_len: 512 * MIB,
+            client_query_buffer_limit: GIB,
+            client_output_buffer_limit: OutputBufferLimits::default(),
+            tracking_table_max_keys: 1_000_000,
+            dir: PathBuf::from("./tandem-data"),
+            databases: 16,
+            maxmemory: 0,
+            appendfsync: AppendFsync::EverySec,
+            binlog_file_size: 100 * MIB,
+            expire_logs_days: 7,
+            expire_logs_nums: 10,
+            binlog_size_max: 0,
+            binlog_space_percent: 50,
+            protected_mode: true,
+            requirepass: None,
+            requirepass_previous: None,
+            requirepass_file: None,
+            aclfile: None,
+            users: BTreeMap::new(),
+            command_names: CommandNames::default(),
+            acllog_max_len: 128,
+            acl_pubsub_default: DefaultChannels::None,
+            masterauth: None,
+            masteruser: None,
+            masterauth_file: None,
+            link_allow_cleartext: false,
+            link_secret: None,
+            link_secret_previous: None,
+            link_secret_file: None,
+            server_id: 0,
+            cluster_id: None,
+            boot_role: BootRole::Auto,
+            replicaof: None,
+            double_master_ip: String::new(),
+            double_master_port: 0,
+            double_master_server_id: 0,
+            replica_priority: 100,
+            replica_serve_stale_data: true,
+            replica_read_only: true,
+            replica_announce_ip: None,
+            replica_announce_port: None,
+            repl_timeout: Duration::from_mins(1),
+            repl_ping_replica_period: Duration::from_secs(10),
+            min_replicas_to_write: 0,
+            min_replicas_max_lag: Duration::from_secs(10),
+            throttle_bytes_per_second: 0,
+            max_rsync_parallel_num: 4,
+            sync_window_bytes: 64 * MIB,
+            sync_window_size: WINDOW_RECORDS,
+            max_clock_skew: Duration::from_secs(10),
+            member_absence_bound: Duration::from_hours(24),
+            hub: false,
+            peer_log_limit: 0,
+            peer_log_max_age: None,
+            on_lost_place: OnLostPlace::Report,
+            duplication_port: 0,
+            duplication_enabled: true,
+            write_throttling: Throttling::default(),
+            write_throttling_by_size: Throttling::default(),
+            read_throttling: Throttling::default(),
+            accept_damaged_data: false,
+            disable_thp: true,
+            hz: 10,
+            busy_reply_threshold: Duration::from_secs(5),
+            slowlog_log_slower_than: 10_000,
+            slowlog_max_len: 128,
+            latency_monitor_threshold: 0,
+            notify_keyspace_events: EventClasses::default(),
+            loglevel: LogLevel::Notice,
+            logfile: None,
+            daemonize: false,
+            supervised: Supervised::No,
+            pidfile: None,
+            clients_possible: u32::MAX,
+            file: None,
+            warnings: Vec::new(),
+        }
+    }
+}
+
+impl Config {
+    /// Returns the accepted passwords of clients; none if no password is required.
+    pub fn passwords(&self) -> impl Iterator<Item = &Secret> {
+        let own = self.requirepass.as_ref();
+        let previous = self.requirepass_previous.as_ref();
+        own.into_iter().chain(previous.filter(|_| own.is_some()))
+    }
+
+    /// Returns the secrets of links. Without `link-secret`, the receiver's `masterauth` has to
+    /// match the source's `requirepass`, as in Redis.
+    pub fn link_secrets(&self) -> LinkSecrets {
+        let own = [&self.link_secret, &self.link_secret_previous];
+        let own: Vec<Secret> = own.into_iter().flatten().cloned().collect();
+        if self.link_secret.is_some() {
+            return LinkSecrets {
+                given: own.clone(),
+                taken: own,
+                is_mutual: true,
+            };
+        }
+        LinkSecrets {
+            given: self.masterauth.iter().cloned().collect(),
+            taken: self.passwords().cloned().collect(),
+            is_mutual: false,
+        }
+    }
+
+    /// Whether protected mode rejects a connection from this address. `has_secret` says whether
+    /// authentication is required.
+    pub fn denies(&self, address: IpAddr, has_secret: bool) -> bool {
+        self.protected_mode && !has_secret && !address.to_canonical().is_loopback()
+    }
+
+    /// Whether a client's password is valid; `None` if no password is required.
+    pub fn takes_password(&self, given: &[u8]) -> Option<bool> {
+        self.requirepass.as_ref()?;
+        Some(
+            self.passwords()
+                .any(|password| password.is_matched_by(given)),
+        )
+    }
+
+    /// Whether other machines can reach one of the listen addresses.
+    pub(crate) fn is_exposed(&self) -> bool {
+        self.client_port() != 0 && self.bind.iter().any(|bind| !bind.ip.is_loopback())
+    }
+
+    /// Returns the limit of unacknowledged bytes per receiver and database. A `sync-window-size`
+    /// below its default shrinks `sync-window-bytes` in proportion.
+    pub fn sync_window(&self) -> u64 {
+        let records = self.sync_window_size.min(WINDOW_RECORDS);
+        (self.sync_window_bytes * records / WINDOW_RECORDS).max(1)
+    }
+
+    /// Returns the arguments of `AUTH` for a primary that is a Redis; none without a password.
+    pub fn redis_credentials(&self) -> Vec<Secret> {
+        let user = self.masteruser.as_deref().and_then(Secret::new);
+        let user = user.filter(|_| self.masterauth.is_some());
+        user.into_iter().chain(self.masterauth.clone()).collect()
+    }
+
+    /// Lowers `maxclients` to what the limit of open files allows, as Redis does at start. `CONFIG
+    /// SET` rejects higher values from then on. Returns the previous value if it was higher.
+    pub fn fit_clients(&mut self, possible: u32) -> Option<u32> {
+        self.clients_possible = possible;
+        let wanted = self.maxclients;
+        self.maxclients = wanted.min(possible);
+        (wanted > possible).then_some(wanted)
+    }
+
+    /// Returns the port under which other instances know this one.
+    pub fn client_port(&self) -> u16 {
+        if self.port == 0 {
+            self.tls_port
+        } else {
+            self.port
+        }
+    }
+
+    /// Returns the port for links.
+    pub fn link_port(&self) -> u16 {
+        self.client_port() + LINK_PORT_OFFSET
+    }
+
+    /// Returns the other master of a pair, if one is configured.
+    pub fn double_master(&self) -> Option<DoubleMasterPeer> {
+        (!self.double_master_ip.is_empty()).then(|| DoubleMasterPeer {
+            address: Address {
+                host: self.double_master_ip.clone(),
+                port: self.double_master_port,
+            },
+            server_id: self.double_master_server_id,
+        })
+    }
+}
+
+/// The other master of a pair, from the `double-master-*` keys.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DoubleMasterPeer {
+    /// Address for clients.
+    pub address: Address,
+    pub server_id: u32,
+}

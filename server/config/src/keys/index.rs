@@ -1,0 +1,23 @@
+//! Finds keys in the tables.
+
+use super::{Change, Key, process, table};
+
+/// Returns all keys, in the order of a new configuration file.
+pub(crate) fn all() -> impl Iterator<Item = &'static Key> {
+    table::KEYS.iter().chain(process::KEYS)
+}
+
+/// Returns the primary name of a key with any of its names.
+pub fn primary_name(key: &str) -> Option<&'static str> {
+    find(&key.to_ascii_lowercase()).map(|key| key.name)
+}
+
+/// Whether `CONFIG SET` changes a key at once; false for unknown keys.
+pub fn applies_live(key: &str) -> bool {
+    find(&key.to_ascii_lowercase()).is_some_and(|key| key.change == Change::AtRunTime)
+}
+
+/// Finds a key by any of its names, in lower case.
+pub(crate) fn find(name: &str) -> Option<&'static Key> {
+    all().find(|key| key.spellings().any(|spelling| spelling == name))
+}

@@ -1,0 +1,58 @@
+//! Keys that concern the process: how it is started, reached locally and logged.
+
+use super::Change::AtStart;
+use super::words::{LOG_LEVEL_WORDS, SUPERVISED_WORDS};
+use super::{Key, Read, key, read, show};
+use crate::value;
+
+pub(super) static KEYS: &[Key] = &[
+    key!(
+        "unixsocket",
+        AtStart,
+        One,
+        |c, v| c.unixsocket = read::path(v),
+        |c| show::path(c.unixsocket.as_ref())
+    ),
+    key!(
+        "unixsocketperm",
+        AtStart,
+        One,
+        |c, v| c.unixsocketperm = read::mode(v)?,
+        |c| format!("{:o}", c.unixsocketperm)
+    ),
+    key!(
+        "daemonize",
+        AtStart,
+        One,
+        |c, v| c.daemonize = value::flag(v)?,
+        |c| show::yes_no(c.daemonize)
+    ),
+    key!(
+        "supervised",
+        AtStart,
+        One,
+        |c, v| c.supervised = value::choice(v, SUPERVISED_WORDS)?,
+        |c| show::word(SUPERVISED_WORDS, c.supervised)
+    ),
+    key!(
+        "pidfile",
+        AtStart,
+        One,
+        |c, v| c.pidfile = read::path(v),
+        |c| show::path(c.pidfile.as_ref())
+    ),
+    key!(
+        "loglevel",
+        AtStart,
+        One,
+        |c, v| c.loglevel = value::choice(v, LOG_LEVEL_WORDS)?,
+        |c| show::word(LOG_LEVEL_WORDS, c.loglevel)
+    ),
+    key!(
+        "logfile",
+        AtStart,
+        One,
+        |c, v| c.logfile = read::path(v),
+        |c| show::path(c.logfile.as_ref())
+    ),
+];

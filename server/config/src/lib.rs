@@ -1,0 +1,59 @@
+//! The server's configuration: `tandem server [FILE] [--config FILE] [--KEY VALUE]...`, `CONFIG
+//! GET`, `CONFIG SET` and `CONFIG REWRITE`.
+//!
+//! ```text
+//! file ─ text ─┐                                       ┌─ get, matching   (CONFIG GET)
+//!              ├─ source ─ include ─ load ─▶ Config ───┼─ set + check     (CONFIG SET)
+//! arguments ───┘                     keys, check       └─ rewrite         (CONFIG REWRITE)
+//! ```
+//!
+//! Keys are spelled as in Redis and Pika. The table `keys` defines how each is read and shown.
+//! The table `ignored` lists keys of other servers that have no effect here, with the reason.
+
+#![expect(
+    missing_docs,
+    reason = "part of the `tandem` binary, not a library for others"
+)]
+
+pub mod acl_file;
+mod address;
+mod check;
+mod choices;
+mod config;
+pub mod deployment;
+mod error;
+mod events;
+mod ignored;
+mod include;
+mod keys;
+mod leftovers;
+mod load;
+mod nearest;
+mod output;
+mod renames;
+mod rewrite;
+mod runtime;
+mod secret;
+mod secret_files;
+mod source;
+mod text;
+mod throttling;
+mod value;
+
+pub use address::{Address, BindAddress};
+pub use choices::{AppendFsync, AuthClients, BootRole, LogLevel, OnLostPlace, Supervised};
+pub use config::{Config, DoubleMasterPeer};
+pub use error::{ConfigError, Origin, SetError};
+pub use events::EventClasses;
+pub use keys::{applies_live, primary_name};
+pub use load::{KeyRefusal, TakeKey, is_key};
+pub use output::{OutputBufferLimit, OutputBufferLimits};
+pub use renames::CommandNames;
+pub use runtime::Effect;
+pub use secret::{LinkSecrets, Secret, is_secret};
+pub use tandem_proto::status::SERVER_ID_MAX;
+pub use throttling::{Threshold, Throttling};
+pub use value::{LINK_PORT_OFFSET, PORT_MAX, is_host};
+
+#[cfg(test)]
+mod tests;
