@@ -1,30 +1,31 @@
-//! Simulated instances: what each was told, and what it says of itself. No threads, no sockets.
+//! Simulated instances: state machines that apply `TANDEM` commands and report a status, without threads or sockets.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::time::Instant;
 
 use serde_json::json;
+use tandem_proto::admin::{AdminCommand, Context};
 use tandem_proto::status::{
     DatabaseStatus, InstanceStatus, LinkKind, LinkState, LinkStatus, ReceiverStatus, Role, VvRow,
 };
 
 const PORT: u16 = 6379;
-/// An idle link hears something once in this many milliseconds.
+/// Interval of the heartbeats on an idle link.
 const PING_MS: u64 = 1000;
-/// Records of each life of a writer, before clients write more.
+/// Number of records that each new origin starts with.
 const RECORDS: u64 = 1000;
-/// Bytes of log that a record takes.
+/// Size of a record in the log.
 const RECORD_BYTES: u64 = 130;
 
-/// An answer to a command.
+/// The reply to a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
-    /// Done.
+    /// `+OK`.
     Ok,
-    /// A text.
+    /// A bulk string.
     Text(String),
-    /// Refused.
+    /// An error.
     Error(String),
 }
 
@@ -50,7 +51,7 @@ pub struct Instances {
     by_pod: BTreeMap<String, Instance>,
     by_address: HashMap<IpAddr, String>,
     topologies: HashMap<String, Topology>,
-    lives: u64,
+    promotions: u64,
     is_written: bool,
 }
 
@@ -58,7 +59,7 @@ pub struct Instances {
 #[derive(Debug, Default)]
 struct Topology {
     pods: Vec<String>,
-    lives: Vec<VvRow>,
+    origins: Vec<VvRow>,
     written: u64,
 }
 
@@ -69,14 +70,14 @@ impl Default for Instances {
             by_pod: BTreeMap::new(),
             by_address: HashMap::new(),
             topologies: HashMap::new(),
-            lives: 0,
+            promotions: 0,
             is_written: false,
         }
     }
 }
 
 impl Instances {
-    /// A pod has got an address; its instance boots, with what its volume holds.
+    /// Starts the instance of a pod at `address`. After a restart, it keeps its id and epoch.
     pub fn boot(&mut self, topology: &str, pod: &str, server_id: u32, address: IpAddr) {
         let number = self.by_pod.len() as u64 + 1;
         let instance = self.by_pod.entry(pod.into()).or_insert_with(|| Instance {
@@ -102,33 +103,44 @@ impl Instances {
         }
     }
 
-    /// Whether clients write: positions move from answer to answer.
+    /// Sets whether clients write. If so, the log position advances with each status.
     pub fn write(&mut self, is_written: bool) {
         self.is_written = is_written;
     }
 
-    /// Answers a command that came to `address`.
+    /// Runs a command on the instance at `address`.
     pub fn answer(&mut self, address: IpAddr, words: &[&str]) -> Answer {
         let Some(pod) = self.by_address.get(&address).cloned() else {
             return Answer::Error("ERR no such instance".into());
         };
-        let upper: Vec<String> = words.iter().take(2).map(|w| w.to_uppercase()).collect();
-        let upper: Vec<&str> = upper.iter().map(String::as_str).collect();
-        let done = match upper.as_slice() {
-            ["TANDEM", "STATUS"] => Some(self.status(&pod)),
-            ["TANDEM", "PROMOTE"] => self.promote(&pod, &words[2..]),
-            ["TANDEM", "FOLLOW"] => self.follow(&pod, &words[2..]),
-            ["TANDEM", "PEER"] => self.peer(&pod, &words[2..]),
-            ["TANDEM", "MEMBERS"] => {
-                let members = words[2..].iter().filter_map(|word| word.parse().ok());
-                self.with(&pod, |instance| instance.members = members.collect())
-            }
-            ["TANDEM", "DEMOTE"] => self.demote(&pod, &words[2..]),
-            ["TANDEM", "INSTANCES" | "DISCONNECT"] => Some(Answer::Ok),
-            ["TANDEM", _] => None,
+        let done = match words.split_first() {
+            Some((name, args)) if name.eq_ignore_ascii_case("tandem") => self.run(&pod, args),
             _ => Some(Answer::Ok),
         };
         done.unwrap_or_else(|| Answer::Error(format!("ERR not understood: {words:?}")))
+    }
+
+    /// Runs a subcommand of `TANDEM`; `None` if it is invalid or not simulated.
+    fn run(&mut self, pod: &str, args: &[&str]) -> Option<Answer> {
+        let args: Vec<&[u8]> = args.iter().map(|arg| arg.as_bytes()).collect();
+        let context = Context {
+            server_id: self.by_pod.get(pod)?.server_id,
+            database_count: 1,
+        };
+        match AdminCommand::parse(&args, context).ok()? {
+            AdminCommand::Status | AdminCommand::Probe { .. } => Some(self.status(pod)),
+            AdminCommand::Promote { epoch, .. } => self.promote(pod, epoch),
+            AdminCommand::Follow { epoch, primary } => {
+                self.follow(pod, epoch, primary.host.parse().ok()?)
+            }
+            AdminCommand::Peer { address, server_id } => {
+                self.peer(pod, (address.host.parse().ok()?, server_id))
+            }
+            AdminCommand::Members(members) => self.with(pod, |instance| instance.members = members),
+            AdminCommand::Demote { epoch } => self.demote(pod, epoch),
+            AdminCommand::Instances(_) | AdminCommand::Disconnect => Some(Answer::Ok),
+            _ => None,
+        }
     }
 
     fn with(&mut self, pod: &str, change: impl FnOnce(&mut Instance)) -> Option<Answer> {
@@ -136,10 +148,9 @@ impl Instances {
         Some(Answer::Ok)
     }
 
-    fn promote(&mut self, pod: &str, words: &[&str]) -> Option<Answer> {
-        let epoch: u64 = words.first()?.parse().ok()?;
-        self.lives += 1;
-        let incarnation = format!("{:016x}", self.lives);
+    fn promote(&mut self, pod: &str, epoch: u64) -> Option<Answer> {
+        self.promotions += 1;
+        let incarnation = format!("{:016x}", self.promotions);
         let instance = self.by_pod.get_mut(pod)?;
         if epoch < instance.epoch {
             return Some(Answer::Error("ERR a higher epoch is known".into()));
@@ -152,7 +163,7 @@ impl Instances {
         } else {
             Role::Primary
         };
-        let life = VvRow {
+        let origin = VvRow {
             server_id: instance.server_id,
             epoch,
             incarnation: incarnation.clone(),
@@ -160,14 +171,12 @@ impl Instances {
             holes: Vec::new(),
         };
         let topology = self.topologies.get_mut(&instance.topology)?;
-        topology.lives.push(life);
+        topology.origins.push(origin);
         let answer = json!({"epoch": epoch, "incarnation": incarnation, "collected_records": 0, "elapsed_ms": 1});
         Some(Answer::Text(answer.to_string()))
     }
 
-    fn follow(&mut self, pod: &str, words: &[&str]) -> Option<Answer> {
-        let epoch = words.first()?.parse().ok()?;
-        let source = words.get(1)?.parse().ok()?;
+    fn follow(&mut self, pod: &str, epoch: u64, source: IpAddr) -> Option<Answer> {
         self.with(pod, |instance| {
             instance.epoch = epoch;
             instance.role = Role::Replica;
@@ -176,8 +185,7 @@ impl Instances {
         })
     }
 
-    fn demote(&mut self, pod: &str, words: &[&str]) -> Option<Answer> {
-        let epoch = words.first()?.parse().ok()?;
+    fn demote(&mut self, pod: &str, epoch: u64) -> Option<Answer> {
         self.with(pod, |instance| {
             instance.epoch = instance.epoch.max(epoch);
             instance.role = Role::Waiting;
@@ -185,8 +193,7 @@ impl Instances {
         })
     }
 
-    fn peer(&mut self, pod: &str, words: &[&str]) -> Option<Answer> {
-        let peer = (words.first()?.parse().ok()?, words.get(2)?.parse().ok()?);
+    fn peer(&mut self, pod: &str, peer: (IpAddr, u32)) -> Option<Answer> {
         self.with(pod, |instance| {
             instance.peer = Some(peer);
             if instance.role == Role::Primary {
@@ -317,9 +324,9 @@ impl Instances {
     }
 }
 
-/// One database, which every instance of the resource holds whole.
+/// Returns the only database. Every instance of the resource has all of its records.
 fn databases(topology: &Topology) -> Vec<DatabaseStatus> {
-    let mut rows = topology.lives.clone();
+    let mut rows = topology.origins.clone();
     let Some(newest) = rows.last_mut() else {
         return Vec::new();
     };
@@ -346,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pair_forms_as_it_is_told_to() {
+    fn commands_form_a_pair_with_a_replica() {
         let mut all = Instances::default();
         let at: Vec<IpAddr> = (1..=3)
             .map(|n| format!("10.9.0.{n}").parse().unwrap())

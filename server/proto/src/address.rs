@@ -23,3 +23,19 @@ impl fmt::Display for Address {
         }
     }
 }
+
+/// Returns a host name or an IP address without its brackets, or `None` if the text is neither.
+pub fn parse_host(text: &str) -> Option<&str> {
+    let unbracketed = text
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'));
+    let host = unbracketed.unwrap_or(text);
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte);
+    // RFC 1035 limits a name to 253 characters.
+    ((1..=253).contains(&host.len()) && host.bytes().all(is_allowed)).then_some(host)
+}
+
+/// Whether the text is a host name or an IP address.
+pub fn is_host(text: &str) -> bool {
+    parse_host(text).is_some()
+}

@@ -1,5 +1,5 @@
-//! Redis protocol, command table and status types: bytes to values and back. Pure: no runtime, no
-//! clock, no files.
+//! The Redis protocol, the command table, the `TANDEM` subcommands and the status types. The crate is pure: it uses no
+//! runtime, clock or files.
 //!
 //! ```text
 //! client bytes ─ resp ─▶ Args ─ command::lookup ─▶ CommandSpec ─ (execute) ─▶ reply ─▶ client bytes
@@ -7,19 +7,22 @@
 //! ```
 
 mod address;
+pub mod admin;
 pub mod command;
 pub mod error;
 pub mod glob;
 pub mod number;
 pub mod reply;
 pub mod resp;
+mod secret;
 pub mod status;
 pub mod value;
 pub mod words;
 
-pub use address::Address;
+pub use address::{Address, is_host, parse_host};
 pub use command::{CommandId, CommandSpec, Flags, Group};
 pub use error::ProtocolError;
 pub use reply::{Protocol, Reply};
 pub use resp::{Args, ArgsView, Limits, Parsed, parse_command};
+pub use secret::Secret;
 pub use value::Value;

@@ -1,0 +1,120 @@
+//! The types of the `TANDEM` subcommands, each with its syntax.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::address::Address;
+use crate::secret::Secret;
+use crate::status::Route;
+
+/// A subcommand of `TANDEM`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum AdminCommand {
+    /// `STATUS`: returns the [status](crate::status::InstanceStatus) as JSON, with old origins summarised.
+    Status,
+    /// `STATUS FULL`: returns the status with every row of the version vectors.
+    FullStatus,
+    /// `STATUS PROBE hang-timeout-ms`: returns the status, and confirms to the instance that the operator reaches it.
+    /// The timeout is from 100 ms to one day.
+    Probe { hang_timeout_ms: u64 },
+    /// `PROMOTE epoch [FROM host:port]... [TIMEOUT ms]`: collects the records of the instances in `from`, for at most
+    /// `timeout` (by default one second), and then becomes the primary.
+    Promote {
+        epoch: u64,
+        from: Vec<Address>,
+        timeout: Option<Duration>,
+    },
+    /// `DEMOTE epoch`: stops accepting writes, raises the epoch to at least `epoch`, and waits for a role.
+    Demote { epoch: u64 },
+    /// `FOLLOW epoch host port`: becomes a replica of `primary`.
+    Follow { epoch: u64, primary: Address },
+    /// `PEER host port server-id`: sets a single peer. Unlike `PEERS`, it is understood by every release.
+    Peer { address: Address, server_id: u32 },
+    /// `PEERS [host port server-id [AUTH password]]...`: replaces all peers. `PEER NONE` is the empty list.
+    Peers(Vec<Peer>),
+    /// `MEMBERS [server-id]...`: sets the groups that share the data set.
+    Members(Vec<u32>),
+    /// `REMOVE server-id [FORCE]`: fetches the last writes of a group and removes it from the data set. `FORCE`
+    /// abandons those writes.
+    Remove { server_id: u32, is_forced: bool },
+    /// `RESYNC [server-id]`: starts a full resync on the links that need one, or on the link with one peer.
+    Resync { server_id: Option<u32> },
+    /// `INSTANCES [instance-id]...`: sets the instances of the group. All others count as removed.
+    Instances(Vec<String>),
+    /// `DISCONNECT`: closes the connections of the clients that have written, each between two commands.
+    Disconnect,
+    /// `RW ...`: moves the `rw-port` between masters.
+    Rw(RwCommand),
+    /// `IMPORT ...`: controls an import from Redis.
+    Import(ImportCommand),
+    /// A subcommand that reads or writes a whole database.
+    Bulk(BulkCommand),
+}
+
+/// A master of another group with which an instance exchanges writes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Peer {
+    /// Address of the master.
+    pub target: Address,
+    /// Server id of its group.
+    pub server_id: u32,
+    /// Its password, if it differs from `masterauth`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<Secret>,
+}
+
+/// A subcommand of `TANDEM RW`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum RwCommand {
+    /// `SET term instance-id host port`: names the holder of the `rw-port`.
+    Set(Route),
+    /// `RELEASE term instance-id host port`: like `SET`, but for the previous holder, which replies once no command
+    /// of its clients can run any more.
+    Release(Route),
+    /// `OPEN term`: makes the holder serve the `rw-port`.
+    Open { term: u64 },
+}
+
+/// A subcommand of `TANDEM IMPORT`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ImportCommand {
+    /// `host port [REPLACE] [TLS] [AUTH [username] password]`: starts an import.
+    Start {
+        /// Address of the Redis server.
+        source: Address,
+        /// Whether existing keys may be deleted.
+        replaces: bool,
+        /// Whether to connect with TLS.
+        is_encrypted: bool,
+        /// Arguments of `AUTH`: none, a password, or a user name and a password.
+        credentials: Vec<Secret>,
+    },
+    /// `STOP [FORCE]`: ends the import and accepts writes.
+    Stop {
+        /// Whether to stop even if the data is incomplete.
+        is_forced: bool,
+    },
+}
+
+/// A subcommand of `TANDEM` that reads or writes a whole database.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum BulkCommand {
+    /// `BACKUP db`: returns the next piece of a backup.
+    Backup { database: u32 },
+    /// `RESTORE db saved-db bytes`: loads the next piece of the backup of `saved_database` into `database`.
+    Restore {
+        database: u32,
+        saved_database: u32,
+        piece: Vec<u8>,
+    },
+    /// `DIGEST [db]`: returns the digest of a database, by default of database 0.
+    Digest { database: u32 },
+    /// `SLICEDIGESTS db slice...`: returns the digest of each [slice](crate::status::DIGEST_SLICES).
+    SliceDigests { database: u32, slices: Vec<usize> },
+    /// `KEYDIGESTS db slice`: returns each key of a slice, followed by its digest.
+    KeyDigests { database: u32, slice: usize },
+}

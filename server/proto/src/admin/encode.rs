@@ -1,0 +1,137 @@
+//! Encodes a `TANDEM` subcommand as the arguments of a request.
+
+use std::fmt::Display;
+
+use super::command::{AdminCommand, BulkCommand, ImportCommand, RwCommand};
+use crate::address::Address;
+use crate::secret::Secret;
+use crate::status::Route;
+
+impl AdminCommand {
+    /// Returns the name of the subcommand, for example `PROMOTE`.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Status | Self::FullStatus | Self::Probe { .. } => "STATUS",
+            Self::Promote { .. } => "PROMOTE",
+            Self::Demote { .. } => "DEMOTE",
+            Self::Follow { .. } => "FOLLOW",
+            Self::Peer { .. } => "PEER",
+            Self::Peers(_) => "PEERS",
+            Self::Members(_) => "MEMBERS",
+            Self::Remove { .. } => "REMOVE",
+            Self::Resync { .. } => "RESYNC",
+            Self::Instances(_) => "INSTANCES",
+            Self::Disconnect => "DISCONNECT",
+            Self::Rw(_) => "RW",
+            Self::Import(_) => "IMPORT",
+            Self::Bulk(BulkCommand::Backup { .. }) => "BACKUP",
+            Self::Bulk(BulkCommand::Restore { .. }) => "RESTORE",
+            Self::Bulk(BulkCommand::Digest { .. }) => "DIGEST",
+            Self::Bulk(BulkCommand::SliceDigests { .. }) => "SLICEDIGESTS",
+            Self::Bulk(BulkCommand::KeyDigests { .. }) => "KEYDIGESTS",
+        }
+    }
+
+    /// Returns the arguments of the request, beginning with `TANDEM`. They contain passwords in clear text.
+    pub fn to_args(&self) -> Vec<Vec<u8>> {
+        let mut out = Encoder(Vec::new());
+        out.arg("TANDEM").arg(self.name());
+        match self {
+            Self::Status | Self::Disconnect => &mut out,
+            Self::FullStatus => out.arg("FULL"),
+            Self::Probe { hang_timeout_ms } => out.arg("PROBE").arg(hang_timeout_ms),
+            Self::Promote {
+                epoch,
+                from,
+                timeout,
+            } => {
+                out.arg(epoch);
+                for address in from {
+                    out.arg("FROM").arg(address);
+                }
+                out.option("TIMEOUT", timeout.map(|timeout| timeout.as_millis()))
+            }
+            Self::Demote { epoch } => out.arg(epoch),
+            Self::Follow { epoch, primary } => out.arg(epoch).address(primary),
+            Self::Peer { address, server_id } => out.address(address).arg(server_id),
+            Self::Peers(peers) => peers.iter().fold(&mut out, |out, peer| {
+                let password = peer.password.as_ref().map(Secret::expose);
+                out.address(&peer.target)
+                    .arg(peer.server_id)
+                    .option("AUTH", password)
+            }),
+            Self::Members(server_ids) => out.args(server_ids),
+            Self::Remove {
+                server_id,
+                is_forced,
+            } => out.arg(server_id).flag("FORCE", *is_forced),
+            Self::Resync { server_id } => out.args(server_id),
+            Self::Instances(instance_ids) => out.args(instance_ids),
+            Self::Rw(RwCommand::Set(route)) => out.arg("SET").route(route),
+            Self::Rw(RwCommand::Release(route)) => out.arg("RELEASE").route(route),
+            Self::Rw(RwCommand::Open { term }) => out.arg("OPEN").arg(term),
+            Self::Import(ImportCommand::Start {
+                source,
+                replaces,
+                is_encrypted,
+                credentials,
+            }) => out
+                .address(source)
+                .flag("REPLACE", *replaces)
+                .flag("TLS", *is_encrypted)
+                .flag("AUTH", !credentials.is_empty())
+                .args(credentials.iter().map(Secret::expose)),
+            Self::Import(ImportCommand::Stop { is_forced }) => {
+                out.arg("STOP").flag("FORCE", *is_forced)
+            }
+            Self::Bulk(BulkCommand::Backup { database } | BulkCommand::Digest { database }) => {
+                out.arg(database)
+            }
+            Self::Bulk(BulkCommand::Restore {
+                database,
+                saved_database,
+                piece,
+            }) => out.arg(database).arg(saved_database).bytes(piece.clone()),
+            Self::Bulk(BulkCommand::SliceDigests { database, slices }) => {
+                out.arg(database).args(slices)
+            }
+            Self::Bulk(BulkCommand::KeyDigests { database, slice }) => out.arg(database).arg(slice),
+        };
+        out.0
+    }
+}
+
+/// The arguments of a request so far.
+struct Encoder(Vec<Vec<u8>>);
+
+impl Encoder {
+    fn bytes(&mut self, bytes: Vec<u8>) -> &mut Self {
+        self.0.push(bytes);
+        self
+    }
+
+    fn arg(&mut self, value: impl Display) -> &mut Self {
+        self.bytes(value.to_string().into_bytes())
+    }
+
+    fn args(&mut self, values: impl IntoIterator<Item: Display>) -> &mut Self {
+        values.into_iter().fold(self, |out, value| out.arg(value))
+    }
+
+    fn flag(&mut self, name: &str, is_set: bool) -> &mut Self {
+        self.args(is_set.then_some(name))
+    }
+
+    fn option(&mut self, name: &str, value: Option<impl Display>) -> &mut Self {
+        self.flag(name, value.is_some()).args(value)
+    }
+
+    fn address(&mut self, address: &Address) -> &mut Self {
+        self.arg(&address.host).arg(address.port)
+    }
+
+    fn route(&mut self, route: &Route) -> &mut Self {
+        let address = route.address.clone().unwrap_or_default();
+        self.arg(route.term).arg(&route.holder).address(&address)
+    }
+}

@@ -1,0 +1,305 @@
+//! Parses the arguments of `TANDEM`. Subcommands and options are case-insensitive.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+use super::command::{AdminCommand, BulkCommand, ImportCommand, Peer, RwCommand};
+use crate::address::{Address, is_host};
+use crate::number::parse_i64;
+use crate::secret::Secret;
+use crate::status::{DIGEST_SLICES, Route, SERVER_ID_MAX};
+
+/// Properties of the receiving instance that some arguments are checked against.
+#[derive(Debug, Clone, Copy)]
+pub struct Context {
+    /// Server id of its group, which no peer may have.
+    pub server_id: u32,
+    /// Number of its databases.
+    pub database_count: u32,
+}
+
+/// Invalid arguments of `TANDEM`. The message is the complete error reply.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum ParseError {
+    #[error(
+        "ERR unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, \
+         RESYNC, INSTANCES, DISCONNECT, RW, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, RESTORE, IMPORT"
+    )]
+    Unknown,
+    #[error("ERR use TANDEM STATUS [FULL | PROBE hang-timeout-ms], with at least 100 ms")]
+    StatusUsage,
+    #[error("ERR use TANDEM FOLLOW epoch host port")]
+    FollowUsage,
+    #[error("ERR use TANDEM PEERS [host port server-id [AUTH password]]...")]
+    PeersUsage,
+    #[error("ERR use TANDEM REMOVE server-id [FORCE]")]
+    RemoveUsage,
+    #[error("ERR use TANDEM RW SET|RELEASE term instance-id host port, or TANDEM RW OPEN term")]
+    RwUsage,
+    #[error(
+        "ERR use TANDEM IMPORT host port [REPLACE] [TLS] [AUTH [username] password], or TANDEM IMPORT STOP [FORCE]"
+    )]
+    ImportUsage,
+    #[error(
+        "ERR use TANDEM BACKUP db, RESTORE db saved-db bytes, DIGEST [db], SLICEDIGESTS db slice... or KEYDIGESTS db \
+         slice"
+    )]
+    BulkUsage,
+    #[error("ERR epoch is not a number")]
+    InvalidEpoch,
+    #[error("ERR Invalid master host")]
+    InvalidHost,
+    #[error("ERR Invalid master port")]
+    InvalidPort,
+    #[error("ERR `{}` is not a server id; give a number from 1 to {SERVER_ID_MAX}", .0.escape_default())]
+    InvalidServerId(String),
+    #[error("ERR server id {0} is this group's own; name the other groups only")]
+    LocalServerId(u32),
+    #[error("ERR a database has {DIGEST_SLICES} slices")]
+    NoSuchSlice,
+    #[error("ERR database {0} does not exist")]
+    NoSuchDatabase(u32),
+}
+
+impl AdminCommand {
+    /// Parses the arguments that follow `TANDEM`.
+    ///
+    /// NOTE: some invalid arguments are tolerated, as in every release: `DEMOTE` reads an invalid epoch as 0, and
+    /// `MEMBERS` and `PROMOTE` skip the ids and options that they cannot parse.
+    pub fn parse(args: &[&[u8]], context: Context) -> Result<Self, ParseError> {
+        let (name, args) = args.split_first().ok_or(ParseError::Unknown)?;
+        let name = name.to_ascii_lowercase();
+        Ok(match (name.as_slice(), args) {
+            (b"status", _) => status(args).ok_or(ParseError::StatusUsage)?,
+            (b"promote", [epoch, options @ ..]) => {
+                promote(integer(epoch).ok_or(ParseError::InvalidEpoch)?, options)
+            }
+            (b"demote", [epoch]) => Self::Demote {
+                epoch: integer(epoch).unwrap_or(0),
+            },
+            (b"follow", [epoch, host, port]) => Self::Follow {
+                epoch: integer(epoch).ok_or(ParseError::FollowUsage)?,
+                primary: address(host, port).map_err(|_| ParseError::FollowUsage)?,
+            },
+            (b"peer", [none]) if is(none, "none") => Self::Peers(Vec::new()),
+            (b"peer", [host, port, id]) => Self::Peer {
+                server_id: peer_id(id, context)?,
+                address: address(host, port)?,
+            },
+            (b"peers", _) => Self::Peers(peers(args, context)?),
+            (b"members", ids) => {
+                let ids = ids.iter().filter_map(|id| integer::<u64>(id));
+                Self::Members(ids.map(|id| id as u32).collect())
+            }
+            (b"remove", [id, options @ ..]) => Self::Remove {
+                is_forced: match options {
+                    [] => false,
+                    [option] if is(option, "force") => true,
+                    _ => return Err(ParseError::RemoveUsage),
+                },
+                server_id: server_id(id)?,
+            },
+            (b"resync", [] | [_]) => Self::Resync {
+                server_id: args.first().map(|id| server_id(id)).transpose()?,
+            },
+            (b"instances", ids) => Self::Instances(ids.iter().map(|id| text(id)).collect()),
+            (b"disconnect", []) => Self::Disconnect,
+            (b"rw", _) => Self::Rw(rw(args).ok_or(ParseError::RwUsage)?),
+            (b"import", _) => Self::Import(import(args).ok_or(ParseError::ImportUsage)?),
+            (b"backup" | b"restore" | b"digest" | b"slicedigests" | b"keydigests", _) => {
+                Self::Bulk(bulk(&name, args, context)?)
+            }
+            _ => return Err(ParseError::Unknown),
+        })
+    }
+}
+
+fn status(args: &[&[u8]]) -> Option<AdminCommand> {
+    match args {
+        [] => Some(AdminCommand::Status),
+        [option] if is(option, "full") => Some(AdminCommand::FullStatus),
+        [option, ms] if is(option, "probe") => {
+            let hang_timeout_ms = integer(ms).filter(|ms| (100..=86_400_000).contains(ms))?;
+            Some(AdminCommand::Probe { hang_timeout_ms })
+        }
+        _ => None,
+    }
+}
+
+fn promote(epoch: u64, options: &[&[u8]]) -> AdminCommand {
+    let (mut from, mut timeout) = (Vec::new(), None);
+    for [option, value] in options.as_chunks().0 {
+        if is(option, "from")
+            && let Some((host, port)) = text(value).rsplit_once(':')
+            && let Ok(port) = port.parse()
+        {
+            let host = host.to_owned();
+            from.push(Address { host, port });
+        } else if is(option, "timeout") {
+            timeout = parse_i64(value).map(|ms| Duration::from_millis(ms.max(0) as u64));
+        }
+    }
+    AdminCommand::Promote {
+        epoch,
+        from,
+        timeout,
+    }
+}
+
+fn peers(mut args: &[&[u8]], context: Context) -> Result<Vec<Peer>, ParseError> {
+    let mut peers = Vec::new();
+    while let [host, port, id, rest @ ..] = args {
+        let password;
+        (password, args) = match rest {
+            [option, password, rest @ ..] if is(option, "auth") => {
+                (Secret::new(&text(password)), rest)
+            }
+            _ => (None, rest),
+        };
+        peers.push(Peer {
+            server_id: peer_id(id, context)?,
+            target: address(host, port)?,
+            password,
+        });
+    }
+    args.is_empty()
+        .then_some(peers)
+        .ok_or(ParseError::PeersUsage)
+}
+
+fn rw(args: &[&[u8]]) -> Option<RwCommand> {
+    match args {
+        [verb, term] if is(verb, "open") => Some(RwCommand::Open {
+            term: from_str(term)?,
+        }),
+        [verb, term, holder, host, port] => {
+            let route = Route {
+                term: from_str(term)?,
+                holder: from_str(holder)?,
+                address: Some(Address {
+                    host: Some(text(host)).filter(|host| is_host(host))?,
+                    port: from_str(port)?,
+                }),
+            };
+            match verb.to_ascii_lowercase().as_slice() {
+                b"set" => Some(RwCommand::Set(route)),
+                b"release" => Some(RwCommand::Release(route)),
+                _ => None,
+            }
+        }
+        _ => None,
+    }
+}
+
+fn import(args: &[&[u8]]) -> Option<ImportCommand> {
+    let args = args.iter().map(|arg| str::from_utf8(arg).ok());
+    let args: Vec<&str> = args.collect::<Option<_>>()?;
+    match args.join(" ").to_lowercase().as_str() {
+        "stop" => return Some(ImportCommand::Stop { is_forced: false }),
+        "stop force" => return Some(ImportCommand::Stop { is_forced: true }),
+        _ => {}
+    }
+    let ([host, port], options) = args.split_first_chunk()?;
+    let source = Address {
+        host: is_host(host).then(|| (*host).to_owned())?,
+        port: port.parse().ok().filter(|port| *port > 0)?,
+    };
+    let (mut replaces, mut is_encrypted, mut credentials) = (false, false, Vec::new());
+    let mut options = options.iter().copied();
+    while let Some(option) = options.next() {
+        match option.to_lowercase().as_str() {
+            "replace" => replaces = true,
+            "tls" => is_encrypted = true,
+            "auth" if matches!(options.len(), 1 | 2) => {
+                credentials = options.by_ref().map(Secret::new).collect::<Option<_>>()?;
+            }
+            _ => return None,
+        }
+    }
+    Some(ImportCommand::Start {
+        source,
+        replaces,
+        is_encrypted,
+        credentials,
+    })
+}
+
+fn bulk(name: &[u8], args: &[&[u8]], context: Context) -> Result<BulkCommand, ParseError> {
+    let number = |arg: &[u8]| from_str::<u32>(arg).ok_or(ParseError::BulkUsage);
+    let slice_of = |database: &[u8], slice: &[u8]| {
+        let slice = number(slice)? as usize;
+        if slice >= DIGEST_SLICES {
+            return Err(ParseError::NoSuchSlice);
+        }
+        match number(database)? {
+            database if database < context.database_count => Ok((database, slice)),
+            database => Err(ParseError::NoSuchDatabase(database)),
+        }
+    };
+    Ok(match (name, args) {
+        (b"backup", [database]) => BulkCommand::Backup {
+            database: number(database)?,
+        },
+        (b"restore", [database, saved_database, piece]) => BulkCommand::Restore {
+            database: number(database)?,
+            saved_database: number(saved_database)?,
+            piece: piece.to_vec(),
+        },
+        (b"digest", [] | [_]) => BulkCommand::Digest {
+            database: args.first().map_or(Ok(0), |database| number(database))?,
+        },
+        (b"slicedigests", [database, slices @ ..]) if slices.len() <= DIGEST_SLICES => {
+            let slices = slices.iter().map(|slice| Ok(slice_of(database, slice)?.1));
+            BulkCommand::SliceDigests {
+                slices: slices.collect::<Result<_, ParseError>>()?,
+                // The database is checked with each slice. Without slices, the reply is empty anyway.
+                database: number(database).unwrap_or(0),
+            }
+        }
+        (b"keydigests", [database, slice]) => {
+            let (database, slice) = slice_of(database, slice)?;
+            BulkCommand::KeyDigests { database, slice }
+        }
+        _ => return Err(ParseError::BulkUsage),
+    })
+}
+
+fn address(host: &[u8], port: &[u8]) -> Result<Address, ParseError> {
+    let host = Some(text(host)).filter(|host| is_host(host));
+    let port = integer(port).filter(|port| *port > 0);
+    Ok(Address {
+        host: host.ok_or(ParseError::InvalidHost)?,
+        port: port.ok_or(ParseError::InvalidPort)?,
+    })
+}
+
+fn server_id(arg: &[u8]) -> Result<u32, ParseError> {
+    let id = integer(arg).filter(|id| (1..=SERVER_ID_MAX).contains(id));
+    id.ok_or_else(|| ParseError::InvalidServerId(text(arg)))
+}
+
+fn peer_id(arg: &[u8], context: Context) -> Result<u32, ParseError> {
+    match server_id(arg)? {
+        id if id == context.server_id => Err(ParseError::LocalServerId(id)),
+        id => Ok(id),
+    }
+}
+
+fn is(arg: &[u8], keyword: &str) -> bool {
+    arg.eq_ignore_ascii_case(keyword.as_bytes())
+}
+
+fn text(arg: &[u8]) -> String {
+    String::from_utf8_lossy(arg).into_owned()
+}
+
+/// Parses an integer by the rules of Redis: without `+` and leading zeros, and within the range of `i64`.
+fn integer<T: TryFrom<i64>>(arg: &[u8]) -> Option<T> {
+    parse_i64(arg)?.try_into().ok()
+}
+
+/// Parses a value by the rules of Rust, which allow `+`, leading zeros and the whole range of `u64`.
+fn from_str<T: FromStr>(arg: &[u8]) -> Option<T> {
+    str::from_utf8(arg).ok()?.parse().ok()
+}
