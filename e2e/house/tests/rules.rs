@@ -31,6 +31,7 @@ const NAMES: &[&str] = &["MANAGER"];
 /// For each crate of the workspace, the others that it may use.
 const MAY_USE: &[(&str, &[&str])] = &[
     ("tandem-proto", &[]),
+    ("tandem-client", &["tandem-proto"]),
     ("tandem-acl", &["tandem-proto"]),
     ("tandem-config", &["tandem-proto", "tandem-acl"]),
     ("tandem-merge", &["tandem-proto"]),

@@ -1,0 +1,13 @@
+//! The RESP client that the server, the hub, the operator and the tools use to send commands to an instance.
+//!
+//! ```text
+//! connect ─▶ [tls::handshake] ─▶ Connection::new ─▶ [authenticate] ─▶ call ─▶ call ─▶ ...
+//! ```
+//!
+//! The `redis` crate does not fit here: it has no limit on the size of a reply, and it runs a task with its own
+//! buffers for each connection, of which the operator has thousands.
+
+mod connection;
+pub mod tls;
+
+pub use connection::{Connection, Error, Stream, connect};
