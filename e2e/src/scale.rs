@@ -1,9 +1,9 @@
-//! Many resources at once, without their servers: the API server and the operator are real, the
-//! instances and their kubelet are played by this program.
+//! Runs many resources without their servers. The API server and the operator are real; the instances and their kubelet
+//! are simulated.
 //!
 //! ```text
-//! operator ─▶ API server ◀─ kubelet: places pods on a node that is none, gives each an address
-//!     └─────▶ network ─▶ instances: one state machine per address answers TANDEM STATUS and its like
+//! operator ─▶ API server ◀─ kubelet: binds pods to a simulated node, and gives each an address
+//!     └─────▶ network ─▶ instances: one state machine per address answers the TANDEM commands
 //! ```
 
 mod instances;

@@ -138,18 +138,6 @@ const UPWARD: &[Upward] = &[
         "`AddError` is defined in the parent",
     ),
     upward(
-        "server/proto",
-        "command/table",
-        "command",
-        "the parent defines the row type of its table",
-    ),
-    upward(
-        "server/proto",
-        "resp/inline",
-        "resp",
-        "the parent defines the types of its parsers",
-    ),
-    upward(
         "server/store",
         "database/checkpoint",
         "database",

@@ -1,5 +1,4 @@
-//! A node that is none: pods that are meant for it are placed there, get an address and run, as far
-//! as the API tells.
+//! A simulated node. It binds pods, assigns their addresses and reports them as running, without starting containers.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -27,12 +26,12 @@ pub const STORAGE_CLASS: &str = "simulated";
 const NODE: &str = "simulated";
 const FIELD_OWNER: &str = "tandem-e2e-scale";
 const LEASES: &str = "kube-node-lease";
-/// A kubelet says so often that its node is there.
-const BEAT: Duration = Duration::from_secs(10);
-/// Calls of the API at a time.
-const AT_ONCE: usize = 16;
+/// Interval at which a kubelet renews the lease of its node.
+const LEASE_RENEWAL_PERIOD: Duration = Duration::from_secs(10);
+/// Maximum number of concurrent API requests.
+const CONCURRENCY: usize = 16;
 
-/// The tasks that play it; they end at drop. [`Kubelet::remove`] takes the node away.
+/// The tasks that simulate a kubelet. They end on drop; [`Kubelet::remove`] deletes the node.
 #[derive(Debug)]
 pub struct Kubelet {
     tasks: Vec<JoinHandle<()>>,
@@ -45,22 +44,22 @@ impl Drop for Kubelet {
 }
 
 impl Kubelet {
-    /// Makes the node and the class, and runs the pods of one namespace.
+    /// Creates the node and the storage class, and runs the pods of one namespace.
     pub async fn begin(
         client: &Client,
         namespace: &str,
         instances: Arc<Mutex<Instances>>,
     ) -> Result<Self> {
-        make_node(client).await?;
-        let beating = tokio::spawn(beat(client.clone()));
+        create_node(client).await?;
+        let renewing = tokio::spawn(renew_lease(client.clone()));
         let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
-        let placing = tokio::spawn(run_pods(pods, instances));
+        let running = tokio::spawn(run_pods(pods, instances));
         Ok(Self {
-            tasks: vec![beating, placing],
+            tasks: vec![renewing, running],
         })
     }
 
-    /// Takes the node and the class away.
+    /// Deletes the node and the storage class.
     pub async fn remove(client: &Client) -> Result<()> {
         let now = DeleteParams::default();
         let nodes: Api<Node> = Api::all(client.clone());
@@ -71,7 +70,7 @@ impl Kubelet {
     }
 }
 
-async fn make_node(client: &Client) -> Result<()> {
+async fn create_node(client: &Client) -> Result<()> {
     let apply = PatchParams::apply(FIELD_OWNER).force();
     let classes: Api<StorageClass> = Api::all(client.clone());
     let class = json!({
@@ -83,7 +82,7 @@ async fn make_node(client: &Client) -> Result<()> {
     classes
         .patch(STORAGE_CLASS, &apply, &Patch::Apply(class))
         .await
-        .context("failed to make the storage class")?;
+        .context("failed to create the storage class")?;
     let nodes: Api<Node> = Api::all(client.clone());
     let node = json!({
         "apiVersion": "v1", "kind": "Node",
@@ -93,7 +92,7 @@ async fn make_node(client: &Client) -> Result<()> {
     nodes
         .patch(NODE, &apply, &Patch::Apply(node))
         .await
-        .context("failed to make the node")?;
+        .context("failed to create the node")?;
     let status = json!({"status": {"conditions": [{
         "type": "Ready", "status": "True", "reason": "Simulated", "message": "",
         "lastHeartbeatTime": Timestamp::now(), "lastTransitionTime": Timestamp::now(),
@@ -105,7 +104,7 @@ async fn make_node(client: &Client) -> Result<()> {
     Ok(())
 }
 
-async fn beat(client: Client) {
+async fn renew_lease(client: Client) {
     let leases: Api<Lease> = Api::namespaced(client, LEASES);
     let apply = PatchParams::apply(FIELD_OWNER).force();
     loop {
@@ -115,24 +114,24 @@ async fn beat(client: Client) {
             "metadata": {"name": NODE},
             "spec": {"holderIdentity": NODE, "leaseDurationSeconds": 40, "renewTime": now},
         });
-        // The next beat comes soon.
+        // A failure is harmless, because the next renewal follows soon.
         leases.patch(NODE, &apply, &Patch::Apply(lease)).await.ok();
-        tokio::time::sleep(BEAT).await;
+        tokio::time::sleep(LEASE_RENEWAL_PERIOD).await;
     }
 }
 
 async fn run_pods(pods: Api<Pod>, instances: Arc<Mutex<Instances>>) {
-    let begun = Arc::new(Mutex::new(BTreeSet::new()));
+    let started = Arc::new(Mutex::new(BTreeSet::new()));
     let events = watcher(pods.clone(), watcher::Config::default()).default_backoff();
     events
-        .for_each_concurrent(AT_ONCE, |event| {
-            let (pods, instances, begun) =
-                (pods.clone(), Arc::clone(&instances), Arc::clone(&begun));
+        .for_each_concurrent(CONCURRENCY, |event| {
+            let (pods, instances, started) =
+                (pods.clone(), Arc::clone(&instances), Arc::clone(&started));
             async move {
                 let Ok(Event::Apply(pod) | Event::InitApply(pod)) = event else {
                     return;
                 };
-                if let Err(error) = take(&pods, &pod, &instances, &begun).await {
+                if let Err(error) = reconcile(&pods, &pod, &instances, &started).await {
                     eprintln!("pod {}: {error:#}", pod.name_any());
                 }
             }
@@ -140,14 +139,14 @@ async fn run_pods(pods: Api<Pod>, instances: Arc<Mutex<Instances>>) {
         .await;
 }
 
-async fn take(
+async fn reconcile(
     pods: &Api<Pod>,
     pod: &Pod,
     instances: &Arc<Mutex<Instances>>,
-    begun: &Mutex<BTreeSet<String>>,
+    started: &Mutex<BTreeSet<String>>,
 ) -> Result<()> {
     let name = pod.name_any();
-    let is_placed = pod
+    let is_bound = pod
         .spec
         .as_ref()
         .is_some_and(|spec| spec.node_name.is_some());
@@ -161,14 +160,14 @@ async fn take(
             ..DeleteParams::default()
         };
         pods.delete(&name, &gone).await.ok();
-    } else if !is_placed {
-        place(pods, pod).await?;
+    } else if !is_bound {
+        bind(pods, pod).await?;
     } else if pod.status.as_ref().is_none_or(|s| s.pod_ip.is_none()) {
-        let Some(number) = number(begun, pod) else {
+        let Some(number) = number(started, pod) else {
             return Ok(());
         };
         let address = Network::address(number);
-        let (topology, server_id) = whose(pod).context("not a pod of the operator")?;
+        let (topology, server_id) = owner_of(pod).context("not a pod of the operator")?;
         lock(instances).boot(&topology, &name, server_id, address);
         listen(address, Arc::clone(instances)).await?;
         run(pods, &name, address).await?;
@@ -176,27 +175,27 @@ async fn take(
     Ok(())
 }
 
-/// The number of a pod that is seen for the first time; events may report it again before its address is known.
-fn number(begun: &Mutex<BTreeSet<String>>, pod: &Pod) -> Option<usize> {
-    let mut begun = begun.lock().unwrap_or_else(PoisonError::into_inner);
-    let number = begun.len();
-    begun.insert(pod.uid()?).then_some(number)
+/// Numbers a pod when it is first seen. Returns `None` for the later events that still lack its address.
+fn number(started: &Mutex<BTreeSet<String>>, pod: &Pod) -> Option<usize> {
+    let mut started = started.lock().unwrap_or_else(PoisonError::into_inner);
+    let number = started.len();
+    started.insert(pod.uid()?).then_some(number)
 }
 
-async fn place(pods: &Api<Pod>, pod: &Pod) -> Result<()> {
+async fn bind(pods: &Api<Pod>, pod: &Pod) -> Result<()> {
     let name = pod.name_any();
     let binding = json!({
         "apiVersion": "v1", "kind": "Binding",
         "metadata": {"name": name, "uid": pod.uid()},
         "target": {"apiVersion": "v1", "kind": "Node", "name": NODE},
     });
-    let placed: kube::Result<Value> = pods
+    let bound: kube::Result<Value> = pods
         .create_subresource("binding", &name, &PostParams::default(), &binding)
         .await;
-    match placed {
-        // Twice seen, once placed.
+    match bound {
+        // An earlier event has bound the pod already, or it was deleted.
         Err(kube::Error::Api(status)) if status.is_conflict() || status.is_not_found() => Ok(()),
-        outcome => outcome.map(drop).context("failed to place it"),
+        outcome => outcome.map(drop).context("failed to bind the pod"),
     }
 }
 
@@ -218,12 +217,12 @@ async fn run(pods: &Api<Pod>, name: &str, address: IpAddr) -> Result<()> {
     }});
     pods.patch_status(name, &PatchParams::default(), &Patch::Strategic(status))
         .await
-        .context("failed to run it")?;
+        .context("failed to report the pod as running")?;
     Ok(())
 }
 
-/// The resource of a pod, and the server id it is started with.
-fn whose(pod: &Pod) -> Option<(String, u32)> {
+/// Returns the resource of a pod and the server id in its arguments.
+fn owner_of(pod: &Pod) -> Option<(String, u32)> {
     let topology = pod.labels().get("tandem.dev/resource")?.clone();
     let arguments = pod.spec.as_ref()?.containers.first()?.args.as_ref()?;
     let at = arguments.iter().position(|word| word == "--server-id")?;

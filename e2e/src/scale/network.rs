@@ -23,7 +23,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// Opens it.
+    /// Adds the route.
     pub fn open() -> Result<Self> {
         route("replace")?;
         Ok(Self {
@@ -31,19 +31,19 @@ impl Network {
         })
     }
 
-    /// The instances behind it.
+    /// Returns the instances that the route leads to.
     pub fn instances(&self) -> Arc<Mutex<Instances>> {
         Arc::clone(&self.instances)
     }
 
-    /// The address of the pod of that number.
+    /// Returns the address of the pod with this number.
     pub fn address(number: usize) -> IpAddr {
         let (net, host) = (number / PER_NET, number % PER_NET + 1);
         IpAddr::V4(Ipv4Addr::new(10, 99, net as u8, host as u8))
     }
 }
 
-/// Listens at an address, for as long as the runtime runs in which this is called.
+/// Listens at an address until the current runtime stops.
 pub(super) async fn listen(address: IpAddr, instances: Arc<Mutex<Instances>>) -> Result<()> {
     let address = SocketAddr::new(address, PORT);
     let listener = TcpListener::bind(address)
@@ -79,12 +79,12 @@ fn route(verb: &str) -> Result<()> {
 
 async fn serve(listener: TcpListener, instances: Arc<Mutex<Instances>>) {
     while let Ok((stream, _)) = listener.accept().await {
-        // A connection that breaks is the operator's to notice.
-        tokio::spawn(talk(stream, Arc::clone(&instances)));
+        // Errors are ignored: the operator has to detect a broken connection.
+        tokio::spawn(serve_connection(stream, Arc::clone(&instances)));
     }
 }
 
-async fn talk(mut stream: TcpStream, instances: Arc<Mutex<Instances>>) -> Result<()> {
+async fn serve_connection(mut stream: TcpStream, instances: Arc<Mutex<Instances>>) -> Result<()> {
     stream.set_nodelay(true)?;
     let address = stream.local_addr()?.ip();
     let mut received = Vec::new();
@@ -99,7 +99,7 @@ async fn talk(mut stream: TcpStream, instances: Arc<Mutex<Instances>>) -> Result
                 .filter_map(Value::as_str)
                 .collect();
             let answer = lock(&instances).answer(address, &words);
-            put(&answer, &mut replies);
+            encode(&answer, &mut replies);
         }
         stream.write_all(&replies).await?;
         replies.clear();
@@ -107,7 +107,7 @@ async fn talk(mut stream: TcpStream, instances: Arc<Mutex<Instances>>) -> Result
     Ok(())
 }
 
-fn put(answer: &Answer, out: &mut Vec<u8>) {
+fn encode(answer: &Answer, out: &mut Vec<u8>) {
     let text = match answer {
         Answer::Ok => "+OK\r\n".to_owned(),
         Answer::Text(text) => format!("${}\r\n{text}\r\n", text.len()),

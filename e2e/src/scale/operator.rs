@@ -1,4 +1,4 @@
-//! The operator as a process of this machine, and what it uses.
+//! Runs the operator as a local process, and measures its resource usage.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -13,11 +13,11 @@ use anyhow::{Context as _, Result};
 use crate::process::{ScratchDirectory, ServerProcess};
 use crate::story::{binary, ports};
 
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
-/// Of Linux, for all programs.
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(5);
+/// `USER_HZ`, the unit of processor times in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// A running operator; killed at drop.
+/// A running operator, which is killed on drop.
 #[derive(Debug)]
 pub struct Operator {
     process: ServerProcess,
@@ -30,11 +30,11 @@ pub struct Operator {
 /// Resource usage of an operator since its start.
 #[derive(Debug, Clone, Copy)]
 pub struct Use {
-    /// Calls of the API server, other than watches.
+    /// Number of requests to the API server, except watches.
     pub calls: u64,
-    /// Watches begun.
+    /// Number of watches started.
     pub watches: u64,
-    /// Rounds of all resources.
+    /// Number of reconciles of all resources.
     pub rounds: u64,
     /// Resources that are ready.
     pub ready: u64,
@@ -42,7 +42,7 @@ pub struct Use {
     pub processor: f64,
     /// Resident memory.
     pub memory: Memory,
-    /// When this was.
+    /// Time of the measurement.
     pub at: Instant,
 }
 
@@ -69,8 +69,8 @@ impl std::fmt::Display for Memory {
 }
 
 impl Operator {
-    /// Starts an operator for `namespace`, with the default kubeconfig unless one is given. It leads without an
-    /// election: an API server that is late ends it otherwise.
+    /// Starts an operator for `namespace`, with the default kubeconfig unless one is given. Leader election is off,
+    /// because a slow API server would make the operator lose its lease and exit.
     pub fn start(kubeconfig: Option<&Path>, namespace: &str) -> Result<Self> {
         let directory = ScratchDirectory::new(None)?;
         let port = ports::free()?;
@@ -94,24 +94,24 @@ impl Operator {
         })
     }
 
-    /// When it was started.
+    /// Returns the time at which it was started.
     pub fn begun(&self) -> Instant {
         self.begun
     }
 
-    /// The last lines of its log.
+    /// Returns the last lines of its log.
     pub fn log(&self) -> String {
         self.process.last_output()
     }
 
-    /// Asks it to end in order, so that the next one need not wait for its lease.
+    /// Stops it gracefully, so that the next operator need not wait for its lease.
     pub fn end(mut self) -> Result<()> {
         self.process.signal(rustix::process::Signal::TERM)?;
         self.process.wait()?;
         Ok(())
     }
 
-    /// How it ended, when it has.
+    /// Returns its exit status and last log lines if it has exited.
     pub fn ended(&mut self) -> Option<String> {
         let status = self.process.ended()?;
         Some(format!("{status}: {}", self.log()))
@@ -123,7 +123,7 @@ impl Operator {
         let sums = sums(&text);
         let sum = |name: &str| sums.get(name).copied().unwrap_or(0.0) as u64;
         let watches = sum("tandem_operator_api_requests_total watch");
-        let (processor, memory) = of_process(self.process.id(), self.anonymous_peak.get())?;
+        let (processor, memory) = process_usage(self.process.id(), self.anonymous_peak.get())?;
         self.anonymous_peak.set(memory.anonymous_peak);
         Ok(Use {
             calls: sum("tandem_operator_api_requests_total"),
@@ -137,8 +137,8 @@ impl Operator {
     }
 
     fn scrape(&self) -> Result<String> {
-        let mut stream = TcpStream::connect_timeout(&self.metrics, ANSWER_LIMIT)?;
-        stream.set_read_timeout(Some(ANSWER_LIMIT))?;
+        let mut stream = TcpStream::connect_timeout(&self.metrics, SCRAPE_TIMEOUT)?;
+        stream.set_read_timeout(Some(SCRAPE_TIMEOUT))?;
         stream
             .write_all(b"GET /metrics HTTP/1.1\r\nHost: operator\r\nConnection: close\r\n\r\n")?;
         let mut text = String::new();
@@ -147,7 +147,7 @@ impl Operator {
     }
 }
 
-/// The sum of each metric over its labels; watches of the API apart.
+/// Sums each metric over its labels. Watches are counted separately.
 fn sums(text: &str) -> BTreeMap<String, f64> {
     let mut sums = BTreeMap::new();
     for line in text.lines() {
@@ -166,12 +166,12 @@ fn sums(text: &str) -> BTreeMap<String, f64> {
     sums
 }
 
-/// Processor seconds and resident bytes.
-fn of_process(id: u32, peak_before: u64) -> Result<(f64, Memory)> {
+/// Returns the processor seconds and the resident memory of a process.
+fn process_usage(id: u32, peak_before: u64) -> Result<(f64, Memory)> {
     let stat = std::fs::read_to_string(format!("/proc/{id}/stat"))?;
     let (_, fields) = stat
         .rsplit_once(") ")
-        .context("the process's state has another shape")?;
+        .context("unexpected format of /proc/PID/stat")?;
     let ticks: f64 = fields
         .split(' ')
         .skip(11)
@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn watches_are_counted_apart() {
+    fn watches_are_counted_separately() {
         let text = "# HELP x\n\
             x_total{method=\"GET\",watch=\"true\"} 3\n\
             x_total{method=\"GET\",watch=\"false\"} 4\n\
@@ -211,8 +211,8 @@ mod tests {
     }
 
     #[test]
-    fn this_process_uses_something() {
-        let (_, memory) = of_process(std::process::id(), 0).unwrap();
+    fn the_memory_of_this_process_is_measured() {
+        let (_, memory) = process_usage(std::process::id(), 0).unwrap();
         assert!(memory.anonymous > 0 && memory.file > 1 << 20, "{memory}");
     }
 }

@@ -1,22 +1,21 @@
-//! Glob patterns as Redis has them (`KEYS`, `SCAN MATCH`, `CONFIG GET`): `*`, `?`, `[a-z]`,
-//! `[^a-z]` and `\` before a byte that stands for itself.
+//! Redis glob patterns (`KEYS`, `SCAN MATCH`, `CONFIG GET`): `*`, `?`, `[a-z]`, `[^a-z]`, and `\` to escape a byte.
 //!
-//! Only the last `*` is ever tried again: what earlier ones took can stay as it is, because every
-//! other element takes exactly one byte. So a match costs at most pattern × text steps.
+//! Matching backtracks only to the last `*`. That suffices because every other element consumes exactly one byte, and
+//! it bounds a match at pattern × text steps.
 
 /// Whether the whole of `text` matches `pattern`.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     matches_by(pattern, text, |byte| byte)
 }
 
-/// Whether the whole of `text` matches `pattern`, ASCII letters of either case being equal.
+/// Whether the whole of `text` matches `pattern`, ignoring ASCII case.
 pub fn matches_ignoring_case(pattern: &[u8], text: &[u8]) -> bool {
     matches_by(pattern, text, |byte| byte.to_ascii_lowercase())
 }
 
 fn matches_by(pattern: &[u8], text: &[u8], fold: impl Fn(u8) -> u8) -> bool {
     let (mut p, mut t) = (0, 0);
-    // Where to go on when the present attempt fails: behind the last star, one byte later.
+    // The backtracking point: the pattern after the last star, and the start of the text that was tried for it.
     let mut retry: Option<(usize, usize)> = None;
     loop {
         if pattern.get(p) == Some(&b'*') {
@@ -30,7 +29,7 @@ fn matches_by(pattern: &[u8], text: &[u8], fold: impl Fn(u8) -> u8) -> bool {
         }
         let next = match text.get(t) {
             None if p == pattern.len() => return true,
-            // More stars cannot help: the text is used up, and what is left wants a byte.
+            // Backtracking cannot help: the text is exhausted, and the pattern needs another byte.
             None => return false,
             Some(&byte) => match_one(&pattern[p..], fold(byte), &fold),
         };
@@ -47,8 +46,8 @@ fn matches_by(pattern: &[u8], text: &[u8], fold: impl Fn(u8) -> u8) -> bool {
     }
 }
 
-/// Matches one byte against the element at the start of `pattern` (no star); gives the element's
-/// length if they match.
+/// Matches one byte against the first element of `pattern`, which is not a star. Returns the length of the element if
+/// it matches.
 fn match_one(pattern: &[u8], byte: u8, fold: impl Fn(u8) -> u8) -> Option<usize> {
     match *pattern {
         [] => None,
@@ -59,8 +58,8 @@ fn match_one(pattern: &[u8], byte: u8, fold: impl Fn(u8) -> u8) -> Option<usize>
     }
 }
 
-/// Matches one byte against the inside of a class; gives the class' length, its `]` included. A
-/// class without `]` ends with the pattern.
+/// Matches one byte against a character class, given without its `[`. Returns the length of the class, including `]`,
+/// if it matches. An unclosed class ends with the pattern.
 fn match_class(class: &[u8], byte: u8, fold: impl Fn(u8) -> u8) -> Option<usize> {
     let is_negated = class.first() == Some(&b'^');
     let mut at = usize::from(is_negated);
@@ -151,31 +150,31 @@ mod tests {
     fn many_stars_stay_cheap() {
         let pattern = b"a*".repeat(500);
         let text = vec![b'a'; 20_000];
-        let mut misfit = pattern.clone();
-        misfit.push(b'b');
+        let mut mismatch = pattern.clone();
+        mismatch.push(b'b');
         assert!(matches(&pattern, &text));
-        assert!(!matches(&misfit, &text));
+        assert!(!matches(&mismatch, &text));
     }
 
-    /// The definition, exponential and plain.
-    fn slow(pattern: &[u8], text: &[u8]) -> bool {
+    /// A reference implementation with exponential cost.
+    fn reference(pattern: &[u8], text: &[u8]) -> bool {
         match (pattern, text) {
             ([], _) => text.is_empty(),
-            ([b'*', rest @ ..], _) => (0..=text.len()).any(|n| slow(rest, &text[n..])),
+            ([b'*', rest @ ..], _) => (0..=text.len()).any(|n| reference(rest, &text[n..])),
             (_, []) => false,
             (_, [byte, after @ ..]) => match_one(pattern, *byte, |byte| byte)
-                .is_some_and(|length| slow(&pattern[length..], after)),
+                .is_some_and(|length| reference(&pattern[length..], after)),
         }
     }
 
     proptest! {
         #[test]
-        fn the_quick_way_agrees_with_the_plain_one(
+        fn matching_agrees_with_the_reference(
             pattern in "[ab*?\\[\\]^\\\\-]{0,8}", text in "[ab\\]-]{0,8}"
         ) {
             prop_assert_eq!(
                 matches(pattern.as_bytes(), text.as_bytes()),
-                slow(pattern.as_bytes(), text.as_bytes())
+                reference(pattern.as_bytes(), text.as_bytes())
             );
         }
     }

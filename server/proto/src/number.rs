@@ -1,22 +1,21 @@
-//! Numbers as text, read as strictly and written as plainly as Redis does.
+//! Parses and formats numbers exactly like Redis.
 //!
 //! ```text
 //! form                     read by          written by
 //! integer                  parse_i64        itoa
 //! float, shortest digits   parse_f64        shortest     scores, RESP3 doubles
 //! float, plain decimals    parse_f64        plain        INCRBYFLOAT, HINCRBYFLOAT
-//! float, 17 decimals       parse_f64        decimal      positions
+//! float, 17 decimals       parse_f64        decimal      coordinates
 //! ```
 
-/// Longest float text that is read, as Redis' `MAX_LONG_DOUBLE_CHARS`.
+/// Longest float that is parsed, in bytes (`MAX_LONG_DOUBLE_CHARS` in Redis).
 const FLOAT_BYTES_MAX: usize = 5 * 1024;
 /// Range in which [`shortest`] writes no exponent.
 const WITHOUT_EXPONENT: std::ops::Range<f64> = 1e-17..1e17;
-/// Most decimals that [`plain`] writes, as Redis' `LD_STR_HUMAN`.
+/// Maximum number of decimals that [`plain`] writes (`LD_STR_HUMAN` in Redis).
 pub const DECIMALS: usize = 17;
 
-/// Reads an integer as Redis' `string2ll`: an optional `-`, no `+`, no blank, no leading zero, and
-/// `-0` is none.
+/// Parses an integer like `string2ll` in Redis, which rejects `+`, whitespace, leading zeros and `-0`.
 #[inline]
 pub fn parse_i64(text: &[u8]) -> Option<i64> {
     let (is_negative, digits) = match text {
@@ -43,7 +42,7 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
     }
 }
 
-/// Reads the cursor of a scan as C's `strtoul` does: a sign is allowed, and no text at all is 0.
+/// Parses a scan cursor like `strtoul` in C: a sign is allowed, and the empty text is 0.
 pub fn parse_cursor(text: &[u8]) -> Option<u64> {
     let (is_negative, digits) = match text {
         [] => return Some(0),
@@ -60,10 +59,10 @@ pub fn parse_cursor(text: &[u8]) -> Option<u64> {
     })
 }
 
-/// Reads a float as Redis does (`strtod` with nothing left over): `inf` and `infinity` in any case
-/// and sign are numbers, `nan` is none, and neither is what overflows or vanishes.
+/// Parses a float like Redis (`strtod` without trailing text). Accepts `inf` and `infinity` in any case and with any
+/// sign. Rejects `nan`, overflow and underflow to zero.
 ///
-/// NOTE: hexadecimal floats, which `strtod` knows, are refused.
+/// NOTE: unlike `strtod`, it rejects hexadecimal floats.
 pub fn parse_f64(text: &[u8]) -> Option<f64> {
     if text.len() > FLOAT_BYTES_MAX {
         return None;
@@ -73,20 +72,20 @@ pub fn parse_f64(text: &[u8]) -> Option<f64> {
         .split(|byte| matches!(byte, b'e' | b'E'))
         .next()
         .unwrap_or_default();
-    let vanished = value == 0.0 && mantissa.iter().any(|byte| matches!(byte, b'1'..=b'9'));
+    let underflowed = value == 0.0 && mantissa.iter().any(|byte| matches!(byte, b'1'..=b'9'));
     let overflowed = value.is_infinite() && text.iter().any(u8::is_ascii_digit);
-    (!value.is_nan() && !vanished && !overflowed).then_some(value)
+    (!value.is_nan() && !underflowed && !overflowed).then_some(value)
 }
 
-/// Returns a float that is a whole number as an integer; `None` beyond 64 bits too.
+/// Converts a float to an integer; `None` if it has a fraction or does not fit into 64 bits.
 pub fn whole(value: f64) -> Option<i64> {
     // 2^63 is the first float that does not fit.
     let fits = (i64::MIN as f64..-(i64::MIN as f64)).contains(&value);
     (fits && value.fract() == 0.0).then_some(value as i64)
 }
 
-/// Returns the shortest digits that read back as the same float, with an exponent where it is very
-/// large or very small (`1e+17`). Whole numbers below that are written to the last digit.
+/// Formats a float with the fewest digits that parse back to it, and with an exponent if it is very large or very small
+/// (`1e+17`). Smaller whole numbers are written exactly.
 pub fn shortest(value: f64) -> String {
     let size = value.abs();
     if value.is_finite() && value != 0.0 && !WITHOUT_EXPONENT.contains(&size) {
@@ -100,7 +99,7 @@ pub fn shortest(value: f64) -> String {
     digits(value)
 }
 
-/// Returns a float without an exponent, with at most [`DECIMALS`] decimals and no zeros at their end.
+/// Formats a float without an exponent, with at most [`DECIMALS`] decimals and without trailing zeros.
 pub fn plain(value: f64) -> String {
     let text = digits(value);
     let Some(point) = text.find('.').filter(|at| text.len() - at > DECIMALS + 1) else {
@@ -115,14 +114,14 @@ pub fn plain(value: f64) -> String {
     }
 }
 
-/// Returns a float without an exponent, with [`DECIMALS`] decimals but no zeros at their end.
+/// Rounds a float to [`DECIMALS`] decimals, and formats it without an exponent or trailing zeros.
 pub fn decimal(value: f64) -> String {
     let text = format!("{value:.DECIMALS$}");
     let text = text.trim_end_matches('0').trim_end_matches('.');
     text.to_owned()
 }
 
-/// Returns all digits of a whole number, and the shortest ones of any other float.
+/// Formats a whole number exactly, and any other float with the fewest digits.
 fn digits(value: f64) -> String {
     match whole(value) {
         Some(whole) => whole.to_string(),
@@ -267,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn floats_are_written_as_redis_writes_positions() {
+    fn floats_are_written_as_redis_writes_coordinates() {
         for (value, expected) in [
             (13.361_389_338_970_184, "13.36138933897018433"),
             (-122.5, "-122.5"),

@@ -1,10 +1,10 @@
-//! Replies: values straight into a connection's output buffer, in the protocol it speaks.
+//! Writes replies directly into the output buffer of a connection, in RESP2 or RESP3.
 //!
-//! RESP3 shapes are written for RESP2 as Redis writes them: map → flat array, set and push →
-//! array, double and big number → bulk, boolean → 1 or 0, null → `$-1`.
+//! In RESP2, the RESP3 types are converted as in Redis: map → flat array, set and push → array, double and big number →
+//! bulk, boolean → 1 or 0, null → `$-1`.
 //!
-//! A reply may have a bound. Excess output is dropped, so that an oversized reply is never built; the connection has
-//! to be closed then, as Redis does at its output limit.
+//! A reply may have a size limit. Excess output is dropped, so that an oversized reply is never built. The caller must
+//! then close the connection, as Redis does at its output limit.
 
 use std::fmt;
 
@@ -13,20 +13,20 @@ use crate::number;
 /// The version of RESP that a connection speaks (`HELLO`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Protocol {
-    /// Where every connection starts.
+    /// The protocol of a new connection.
     #[default]
     Resp2,
     /// After `HELLO 3`.
     Resp3,
 }
 
-/// Writes reply values at the end of an output buffer. Aggregates write their head only; their
-/// elements are the values written next.
+/// Appends reply values to an output buffer. The methods for aggregates write only the header; the values that are
+/// written next are the elements.
 #[derive(Debug)]
 pub struct Reply<'a> {
     out: &'a mut Vec<u8>,
     protocol: Protocol,
-    /// Length in bytes that the buffer does not exceed by byte strings.
+    /// Limit for the length of the buffer. Only byte strings and raw replies are checked against it.
     bytes_max: usize,
     is_cut: bool,
 }
@@ -51,49 +51,49 @@ impl<'a> Reply<'a> {
         self
     }
 
-    /// Gives the number of bytes that still fit.
+    /// Returns the number of bytes that still fit.
     #[inline]
     pub fn bytes_left(&self) -> usize {
         self.bytes_max.saturating_sub(self.out.len())
     }
 
-    /// Whether a part was left out for want of room: what the buffer holds is no whole reply.
+    /// Whether output was dropped at the limit, so that the buffer holds an incomplete reply.
     #[inline]
     pub fn is_cut(&self) -> bool {
         self.is_cut
     }
 
-    /// Whether this many more bytes fit; notes it when they do not.
+    /// Whether `count` more bytes fit. Marks the reply as cut if they do not.
     #[inline]
     fn has_room(&mut self, count: usize) -> bool {
         self.is_cut |= count > self.bytes_left();
         !self.is_cut
     }
 
-    /// Writes in another protocol from here on: HELLO answers in the one it has chosen.
+    /// Switches the protocol for the following values, because `HELLO` replies in the protocol that it selects.
     pub fn set_protocol(&mut self, protocol: Protocol) {
         self.protocol = protocol;
     }
 
-    /// Gives the protocol it writes.
+    /// Returns the current protocol.
     #[inline]
     pub fn protocol(&self) -> Protocol {
         self.protocol
     }
 
-    /// Gives the bytes of the buffer so far, those of earlier replies included.
+    /// Returns the contents of the buffer, including earlier replies.
     #[inline]
     pub fn written(&self) -> &[u8] {
         self.out
     }
 
-    /// Takes back what was written beyond the first `length` bytes of the buffer.
+    /// Truncates the buffer to `length` bytes.
     pub fn rewind(&mut self, length: usize) {
         self.out.truncate(length);
         self.is_cut = false;
     }
 
-    /// Appends bytes that are whole replies already.
+    /// Appends replies that are already encoded.
     #[inline]
     pub fn raw(&mut self, encoded: &[u8]) {
         if self.has_room(encoded.len()) {
@@ -107,21 +107,20 @@ impl<'a> Reply<'a> {
         self.out.extend_from_slice(b"+OK\r\n");
     }
 
-    /// Writes `+text`. An end of line inside becomes a blank.
+    /// Writes `+text`, with line breaks replaced by spaces.
     pub fn simple(&mut self, text: &str) {
         self.out.push(b'+');
         self.line(text.as_bytes());
     }
 
-    /// Writes `-text`; `text` begins with the error's code (`ERR`, `WRONGTYPE`, ...). An end of line
-    /// inside becomes a blank.
+    /// Writes `-text`, with line breaks replaced by spaces. `text` begins with the error code (`ERR`, `WRONGTYPE`,
+    /// ...).
     pub fn error(&mut self, text: &str) {
         self.out.push(b'-');
         self.line(text.as_bytes());
     }
 
-    /// Writes an error from format arguments, without a string in between. An end of line inside
-    /// becomes a blank.
+    /// Like [`error`](Self::error), but formats the text directly into the buffer.
     pub fn error_display(&mut self, text: impl fmt::Display) {
         use std::io::Write as _;
         self.out.push(b'-');
@@ -149,13 +148,13 @@ impl<'a> Reply<'a> {
         self.out.extend_from_slice(b"\r\n");
     }
 
-    /// Writes an integer as a byte string, as the value of a counter is read.
+    /// Writes an integer as a byte string, as `GET` returns a counter.
     #[inline]
     pub fn bulk_integer(&mut self, value: i64) {
         self.bulk(itoa::Buffer::new().format(value).as_bytes());
     }
 
-    /// Writes the absence of a value.
+    /// Writes a null.
     #[inline]
     pub fn null(&mut self) {
         self.out.extend_from_slice(match self.protocol {
@@ -164,7 +163,7 @@ impl<'a> Reply<'a> {
         });
     }
 
-    /// Writes the absence of an array, as `EXEC` answers after a touched `WATCH`.
+    /// Writes a null array, as `EXEC` replies after a watched key has changed.
     pub fn null_array(&mut self) {
         self.out.extend_from_slice(match self.protocol {
             Protocol::Resp2 => b"*-1\r\n",
@@ -197,12 +196,12 @@ impl<'a> Reply<'a> {
         self.resp3_or_array(b'>', count);
     }
 
-    /// Writes a float, by its shortest digits.
+    /// Writes a float with the fewest digits that identify it.
     pub fn double(&mut self, value: f64) {
         self.number(&number::shortest(value));
     }
 
-    /// Writes a float with up to 17 decimals and without an exponent, as positions are read.
+    /// Writes a float with up to 17 decimals and without an exponent, the format of coordinates.
     pub fn decimal(&mut self, value: f64) {
         self.number(&number::decimal(value));
     }
@@ -217,7 +216,7 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// Writes a truth value.
+    /// Writes a boolean.
     pub fn boolean(&mut self, value: bool) {
         self.out.extend_from_slice(match (self.protocol, value) {
             (Protocol::Resp2, true) => b":1\r\n",
@@ -238,7 +237,7 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// Writes text meant for a person, as `INFO` does. `format` is its kind: `txt` or `mkd`.
+    /// Writes human-readable text, as `INFO` does. `format` is `txt` or `mkd`.
     pub fn verbatim(&mut self, format: [u8; 3], text: &[u8]) {
         match self.protocol {
             Protocol::Resp2 => self.bulk(text),
@@ -293,7 +292,7 @@ impl<'a> Reply<'a> {
     }
 }
 
-/// A line cannot hold the end of a line; Redis writes blanks there too.
+/// Replaces CR and LF by spaces, as Redis does, because they would end the line.
 fn blank_line_ends(text: &mut [u8]) {
     for byte in text {
         if matches!(byte, b'\r' | b'\n') {
@@ -321,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn shapes_that_both_protocols_share() {
+    fn basic_types_are_equal_in_both_protocols() {
         let same = |write: &dyn Fn(&mut Reply<'_>), bytes: &str| assert_both(write, bytes, bytes);
         same(&|r| r.ok(), "+OK\r\n");
         same(&|r| r.simple("QUEUED"), "+QUEUED\r\n");
@@ -343,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn resp3_shapes_degrade_as_redis_writes_them() {
+    fn resp3_types_are_converted_to_resp2_as_in_redis() {
         let nulls = |r: &mut Reply<'_>| {
             r.null();
             r.null_array();
@@ -366,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bounded_reply_stops_growing_and_says_so() {
+    fn a_bounded_reply_is_cut_at_its_limit() {
         let mut out = b"+OK\r\n".to_vec();
         let mut reply = Reply::new(&mut out, Protocol::Resp2).bounded(1000);
         let before = reply.written().len();

@@ -1,187 +1,27 @@
-//! Requests: RESP arrays of bulk strings and inline commands, from a connection's buffer to
-//! argument ranges, without copying.
+//! Parses requests, both RESP arrays and inline commands, into ranges of the input buffer. Arrays are not copied.
 //!
-//! The parser keeps nothing between calls: an unfinished request is parsed again from its first
-//! byte. [`Parsed::Incomplete`] therefore names a lower bound of the bytes that are needed, so
-//! that a caller who waits for them does linear work in all.
+//! The parser keeps no state between calls: an incomplete request is parsed again from its first byte.
+//! [`Parsed::Incomplete`] therefore gives a lower bound for the size of the request. If the caller waits for that many
+//! bytes, the total work is linear.
 
 mod inline;
+mod request;
+
+pub use request::{Args, ArgsView, Limits, Parsed};
 
 use crate::error::ProtocolError;
+use request::is_http_name;
 
 /// Shortest form of an argument on the wire: `$0\r\n\r\n`.
 const ARGUMENT_BYTES_MIN: usize = 6;
-/// Digits of a length or count that are looked at; the largest limit has fewer.
+/// Maximum number of digits in a length or count. The largest limit has fewer.
 const HEADER_DIGITS_MAX: usize = 18;
-/// Ranges reserved at once on the word of a header alone; more are added as the bytes come.
+/// Maximum number of ranges that a header alone reserves. More are allocated as the arguments arrive.
 const RESERVE_MAX: usize = 1024;
-
-/// Bounds of one request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Limits {
-    /// Longest argument in bytes, inclusive (`proto-max-bulk-len`).
-    pub bulk_bytes_max: usize,
-    /// Most arguments, inclusive.
-    pub args_max: usize,
-    /// Longest inline command in bytes, without its end of line, inclusive.
-    pub inline_bytes_max: usize,
-    /// Whether the limits are those of a client that has yet to authenticate; picks the words of
-    /// the errors.
-    pub unauthenticated: bool,
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        Self {
-            bulk_bytes_max: 512 << 20,
-            args_max: 1 << 20,
-            inline_bytes_max: 64 << 10,
-            unauthenticated: false,
-        }
-    }
-}
-
-impl Limits {
-    /// The limits of a client that has yet to authenticate: 10 arguments of 16 KiB, as in Redis.
-    #[must_use]
-    pub const fn unauthenticated() -> Self {
-        Self {
-            bulk_bytes_max: 16 << 10,
-            args_max: 10,
-            inline_bytes_max: 16 << 10,
-            unauthenticated: true,
-        }
-    }
-}
-
-/// Result of [`parse_command`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Parsed {
-    /// The request goes on beyond the buffer.
-    Incomplete {
-        /// Total bytes, from the start of the request, without which another call is useless; at
-        /// most what the request will have. 0: unknown, try with any new byte.
-        need: usize,
-    },
-    /// One request; the arguments are set. No arguments: an empty line or array, to be ignored.
-    Complete {
-        /// Bytes the request took.
-        consumed: usize,
-    },
-}
-
-/// The arguments of one request: ranges in the buffer it was parsed from. Made once and used
-/// again, so that a warm one allocates nothing.
-#[derive(Debug, Clone, Default)]
-pub struct Args {
-    /// (start, length) of each argument, in the buffer or in `side`.
-    ranges: Vec<(u32, u32)>,
-    /// Arguments of an inline command, unquoted.
-    side: Vec<u8>,
-    /// Whether the ranges speak of `side`.
-    is_inline: bool,
-}
-
-impl Args {
-    /// Makes an empty one.
-    #[must_use]
-    pub const fn new() -> Self {
-        Self {
-            ranges: Vec::new(),
-            side: Vec::new(),
-            is_inline: false,
-        }
-    }
-
-    /// Number of arguments, the command's name included.
-    #[inline]
-    pub fn len(&self) -> usize {
-        self.ranges.len()
-    }
-
-    /// Whether the request was an empty line or array.
-    #[inline]
-    pub fn is_empty(&self) -> bool {
-        self.ranges.is_empty()
-    }
-
-    /// Gives argument `index`; 0 is the command's name. `buf` is the buffer that was parsed.
-    ///
-    /// # Panics
-    /// If there is no such argument, or `buf` is another, shorter buffer.
-    #[inline]
-    pub fn get<'a>(&'a self, buf: &'a [u8], index: usize) -> &'a [u8] {
-        self.view(buf).get(index)
-    }
-
-    /// Binds the ranges to the buffer that was parsed.
-    #[inline]
-    pub fn view<'a>(&'a self, buf: &'a [u8]) -> ArgsView<'a> {
-        ArgsView {
-            bytes: if self.is_inline { &self.side } else { buf },
-            ranges: &self.ranges,
-        }
-    }
-
-    /// Forgets the arguments; the memory stays.
-    #[inline]
-    pub fn clear(&mut self) {
-        self.ranges.clear();
-        self.side.clear();
-        self.is_inline = false;
-    }
-
-    /// Gives memory beyond `args_max` arguments and `side_bytes_max` bytes back, after an
-    /// unusually large request.
-    pub fn shrink(&mut self, args_max: usize, side_bytes_max: usize) {
-        self.ranges.shrink_to(args_max);
-        self.side.shrink_to(side_bytes_max);
-    }
-}
-
-/// The arguments of one request, readable.
-#[derive(Debug, Clone, Copy)]
-pub struct ArgsView<'a> {
-    bytes: &'a [u8],
-    ranges: &'a [(u32, u32)],
-}
-
-impl<'a> ArgsView<'a> {
-    /// Number of arguments, the command's name included.
-    #[inline]
-    pub fn len(&self) -> usize {
-        self.ranges.len()
-    }
-
-    /// Whether there is no argument.
-    #[inline]
-    pub fn is_empty(&self) -> bool {
-        self.ranges.is_empty()
-    }
-
-    /// Gives argument `index`; 0 is the command's name.
-    ///
-    /// # Panics
-    /// If there is no such argument.
-    #[inline]
-    pub fn get(&self, index: usize) -> &'a [u8] {
-        let (start, length) = self.ranges[index];
-        &self.bytes[start as usize..start as usize + length as usize]
-    }
-
-    /// Gives all arguments in order.
-    #[inline]
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = &'a [u8]> + Clone + use<'a> {
-        let bytes = self.bytes;
-        self.ranges
-            .iter()
-            .map(move |&(start, length)| &bytes[start as usize..start as usize + length as usize])
-    }
-}
 
 /// Parses the request at the start of `buf` into `args`.
 ///
-/// After an error `args` is of no use, and neither is the rest of the connection.
+/// After an error, `args` is invalid and the connection must be closed.
 #[inline]
 pub fn parse_command(
     buf: &[u8],
@@ -231,7 +71,7 @@ fn parse_array(buf: &[u8], limits: &Limits, args: &mut Args) -> Result<Parsed, P
                 return Err(ProtocolError::InvalidBulkLength);
             }
         };
-        // NOTE: as in Redis, the two bytes behind an argument are skipped, not compared with \r\n.
+        // NOTE: as in Redis, the two bytes after an argument are skipped, not compared with \r\n.
         let end = start + length + 2;
         if end > buf.len() {
             return incomplete(end + following * ARGUMENT_BYTES_MIN);
@@ -242,16 +82,10 @@ fn parse_array(buf: &[u8], limits: &Limits, args: &mut Args) -> Result<Parsed, P
         args.ranges.push((start as u32, length as u32));
         at = end;
     }
-    if count > 0 && is_http_word(args.get(buf, 0)) {
+    if count > 0 && is_http_name(args.get(buf, 0)) {
         return Err(ProtocolError::HttpRequest);
     }
     Ok(Parsed::Complete { consumed: at })
-}
-
-/// Whether the name of a command is one of the two that end a connection in Redis (`securityWarningCommand`).
-#[inline]
-fn is_http_word(name: &[u8]) -> bool {
-    name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:")
 }
 
 #[cold]
@@ -262,7 +96,7 @@ fn incomplete(need: usize) -> Result<Parsed, ProtocolError> {
     Ok(Parsed::Incomplete { need })
 }
 
-/// A count or length up to its end of line.
+/// The result of parsing a count or length. `next` is the offset after its line ending.
 enum Header {
     Value { value: usize, next: usize },
     Negative { next: usize },
@@ -270,8 +104,7 @@ enum Header {
     Invalid,
 }
 
-/// Reads the number that starts at `at`, as strictly as Redis' `string2ll`: no plus, no blank, no
-/// leading zero.
+/// Parses the number at `at` as strictly as `string2ll` in Redis: without `+`, whitespace or leading zeros.
 #[inline(always)]
 #[expect(
     clippy::inline_always,
@@ -331,7 +164,7 @@ fn negative(buf: &[u8], at: usize) -> Header {
     }
 }
 
-/// Gives the place of the first byte from `at` that is no digit.
+/// Returns the offset of the first byte from `at` that is not a digit.
 fn header_digits(buf: &[u8], at: usize) -> Option<usize> {
     let length = buf[at..]
         .iter()

@@ -1,7 +1,7 @@
-//! The status of an instance: the answer of `TANDEM STATUS`, as JSON.
+//! The status of an instance: the JSON reply of `TANDEM STATUS`.
 //!
-//! The operator and the local runtime decide by these values alone, so they are part of the wire
-//! contract: fields are added, never renamed, and readers ignore what they do not know.
+//! The operator and the local runtime decide by these values alone, so they are a wire format: fields may be added but
+//! never renamed, and readers ignore unknown fields.
 
 pub mod duplication;
 mod folded;
@@ -10,19 +10,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::address::Address;
 
-/// Largest server id: the number of a group fits a signed 32-bit integer everywhere.
+/// Largest server id. Every id fits into a signed 32-bit integer.
 pub const SERVER_ID_MAX: u32 = i32::MAX as u32;
 
 /// Number of the database for functions, users and duplications. Clients cannot select it.
 pub const SYSTEM_DATABASE: u32 = 256;
 
-/// Number of parts of a database that `TANDEM SLICEDIGESTS` tells apart.
+/// Number of slices into which `TANDEM SLICEDIGESTS` divides a database.
 pub const DIGEST_SLICES: usize = 4096;
 
-/// The whole answer of `TANDEM STATUS`.
+/// The reply of `TANDEM STATUS`.
 #[expect(
     clippy::struct_excessive_bools,
-    reason = "each is a fact of its own, under a name that readers know"
+    reason = "the flags are independent, and their names are a wire format"
 )]
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct InstanceStatus {
@@ -30,23 +30,23 @@ pub struct InstanceStatus {
     pub format: u32,
     /// Random id of this data directory, 16 hex digits; survives restarts.
     pub instance_id: String,
-    /// Random id of the data set, 40 hex digits; equal on all that replicate with each other.
+    /// Random id of the data set, 40 hex digits; equal on all instances that replicate with each other.
     pub cluster_id: String,
-    /// The group's server id; 0 while none was given.
+    /// Server id of the group; 0 until one is assigned.
     pub server_id: u32,
     /// Highest epoch of the group this instance has seen or claimed.
     pub epoch: u64,
-    /// Incarnation of the current writer life, 16 hex digits; absent on a replica.
+    /// Incarnation of the origin under which it writes, 16 hex digits; absent on a replica.
     pub incarnation: Option<String>,
-    /// The role it holds now.
+    /// Its current role.
     pub role: Role,
     /// Whether client writes are accepted now.
     pub writable: bool,
-    /// Why writes are refused, when they are.
+    /// The reason if writes are refused.
     pub not_writable_reason: Option<String>,
-    /// Whether it may be promoted: whole data, nothing unfinished, no holes.
+    /// Whether it may be promoted: its data is complete, without an unfinished resync or holes.
     pub eligible: bool,
-    /// Why it may not be promoted, when it may not.
+    /// The reason if it may not be promoted.
     pub not_eligible_reason: Option<String>,
     /// Election priority; lower is preferred, 0 is never (Redis `replica-priority`).
     pub priority: u32,
@@ -56,37 +56,36 @@ pub struct InstanceStatus {
     pub uptime_ms: u64,
     /// Process id.
     pub pid: u32,
-    /// Per database, only those that hold or held data.
+    /// The databases that hold or have held data.
     pub databases: Vec<DatabaseStatus>,
-    /// Links this instance dials: whom it pulls from.
+    /// The links over which this instance receives records.
     pub links: Vec<LinkStatus>,
-    /// Receivers that pull from this instance.
+    /// The instances that receive records from this one.
     pub receivers: Vec<ReceiverStatus>,
-    /// For whom this instance keeps log, linked or not.
+    /// The receivers for which this instance keeps log, connected or not.
     #[serde(default)]
     pub reservations: Vec<ReservationStatus>,
-    /// Groups told by `TANDEM MEMBERS` or by configuration.
+    /// Server ids of the members, from `TANDEM MEMBERS` or the configuration.
     pub members: Vec<u32>,
-    /// Age of the last finished fsync of any log in milliseconds; tells a hung disk.
+    /// Milliseconds since the last completed fsync of any log. Reveals a hung disk.
     pub last_sync_age_ms: u64,
     /// Whether a failed fsync poisoned a database (writes are refused until restart).
     pub poisoned: bool,
-    /// Whether there is no space left for a log: writes are refused until there is some again.
+    /// Whether the volume has no space for a log. Writes are refused until it has.
     #[serde(default)]
     pub volume_full: bool,
-    /// How far the newest stamp of any record is ahead of this instance's clock, in milliseconds.
+    /// How far the newest timestamp of any record is ahead of this instance's clock, in milliseconds.
     #[serde(default)]
     pub clock_skew_ms: u64,
     /// Milliseconds since the last client that had written was disconnected; 0 while one is connected.
     /// Absent in older releases.
     #[serde(default)]
     pub clients_gone_ms: Option<u64>,
-    /// Ids of the other instances of its group that it knows: while one of them is away, nothing is
-    /// forgotten that it might still hold.
+    /// Ids of the other known instances of its group. While one of them is away, no metadata is collected that its
+    /// records might need.
     #[serde(default)]
     pub siblings: Vec<String>,
-    /// Whether it is an instance of a hub. The writer of a hub refuses the writes of clients, although
-    /// `writable` says that it holds the role.
+    /// Whether it belongs to a hub. The primary of a hub refuses the writes of clients even though `writable` is true.
     #[serde(default)]
     pub hub: bool,
     /// Resident memory of the process, measured once a second.
@@ -126,7 +125,7 @@ pub struct RwStatus {
 /// Names the one master that serves the clients of `-rw`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Route {
-    /// Grows with each move.
+    /// Increases with each change of the holder.
     pub term: u64,
     /// Instance id of the holder.
     pub holder: String,
@@ -135,7 +134,7 @@ pub struct Route {
 }
 
 impl Route {
-    /// Returns the order of routes. The holder decides if two operators have chosen the same term.
+    /// Returns the sort key of the route. The holder breaks the tie if two operators have chosen the same term.
     pub fn rank(&self) -> (u64, &str) {
         (self.term, &self.holder)
     }
@@ -145,13 +144,13 @@ impl Route {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// Writes, alone or for replicas.
+    /// A primary without peers.
     Primary,
-    /// Writes, and exchanges with another writing group.
+    /// A primary that exchanges writes with other groups.
     DoubleMaster,
     /// Follows its group's primary, read-only.
     Replica,
-    /// Booted and waiting to be told: reads what it has, writes nothing.
+    /// Has started and waits for a role. Serves reads, but no writes.
     Waiting,
 }
 
@@ -164,7 +163,7 @@ impl Role {
         Self::Waiting,
     ];
 
-    /// Its name, as the JSON has it.
+    /// Returns the name, as in the JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Primary => "primary",
@@ -178,7 +177,7 @@ impl Role {
 /// One database's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseStatus {
-    /// Number as in SELECT.
+    /// Its number, as in `SELECT`.
     pub database: u32,
     /// Rows of the version vector. Old origins are [summarised](VvRow::summary), except by
     /// `TANDEM STATUS FULL`.
@@ -187,14 +186,14 @@ pub struct DatabaseStatus {
     pub segment: u64,
     /// Log head: byte offset in that segment.
     pub offset: u64,
-    /// Visible keys, expired ones that were not swept included.
+    /// Number of keys, including expired ones that have not been swept yet.
     pub keys: u64,
 }
 
 /// One row of a version vector.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VvRow {
-    /// Group id of the origin.
+    /// Server id of the origin.
     pub server_id: u32,
     /// Epoch of the origin.
     pub epoch: u64,
@@ -207,7 +206,7 @@ pub struct VvRow {
 }
 
 impl VvRow {
-    /// Whether a version vector has come at least as far for this origin. Ignores holes.
+    /// Whether `vector` has at least this sequence for this origin. Ignores holes.
     pub fn is_reached_by(&self, vector: &[Self]) -> bool {
         vector
             .iter()
@@ -215,15 +214,15 @@ impl VvRow {
     }
 }
 
-/// Why a link exists.
+/// The purpose of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LinkKind {
     /// A replica pulls from its primary.
     Replica,
-    /// A writer pulls from another writing group.
+    /// A master pulls from the master of another group.
     Peer,
-    /// A writer pulls what another instance of its own group alone holds.
+    /// A primary pulls records that only another instance of its group has.
     Handover,
 }
 
@@ -231,7 +230,7 @@ impl LinkKind {
     /// All kinds.
     pub const ALL: [Self; 3] = [Self::Replica, Self::Peer, Self::Handover];
 
-    /// Its name, as the JSON has it.
+    /// Returns the name, as in the JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Replica => "replica",
@@ -241,18 +240,18 @@ impl LinkKind {
     }
 }
 
-/// State of one pulled link.
+/// State of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LinkState {
-    /// Not connected; it tries again by itself.
+    /// Not connected; the receiver retries.
     Connecting,
-    /// A state is being taken over or merged.
+    /// A full resync is replacing or merging the data.
     FullResync,
     /// Records flow.
     Streaming,
-    /// The place in the source's log is lost, and `on-lost-place` is `report`: the link waits for
-    /// `TANDEM RESYNC`.
+    /// The source has purged log that the receiver needs, and `on-lost-place` is `report`. The link waits for `TANDEM
+    /// RESYNC`.
     LostPlace,
     /// Refused for a reason that a retry does not resolve.
     Refused,
@@ -268,7 +267,7 @@ impl LinkState {
         Self::Refused,
     ];
 
-    /// Its name, as the JSON has it.
+    /// Returns the name, as in the JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Connecting => "connecting",
@@ -280,28 +279,28 @@ impl LinkState {
     }
 }
 
-/// One link this instance dials.
+/// A link over which this instance receives records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkStatus {
-    /// Why it exists.
+    /// Its purpose.
     pub kind: LinkKind,
-    /// Host dialled.
+    /// Host of the source.
     pub host: String,
     /// Client port of the source (the link port is this + 2000).
     pub port: u16,
-    /// Server id the source named; before contact the one that is expected there, 0 when none is.
+    /// Server id that the source reported. Before the first contact, the expected id, or 0 if there is none.
     pub server_id: u32,
-    /// Instance id the source named; empty before contact.
+    /// Instance id that the source reported; empty before the first contact.
     pub instance_id: String,
-    /// State.
+    /// State of the link.
     pub state: LinkState,
     /// Last refusal or failure, empty when none.
     pub reason: String,
     /// Milliseconds since anything was received from the source; `None` before contact.
     pub last_contact_ms: Option<u64>,
-    /// Records the source holds that are not applied here, by its last word.
+    /// Number of the source's records that are not applied here, according to its last report.
     pub lag_records: u64,
-    /// Milliseconds since all that the source held was last known to be applied here; 0 while it is.
+    /// Milliseconds since this instance was last known to be caught up with the source; 0 while it is.
     #[serde(default)]
     pub lag_ms: u64,
     /// Full resyncs finished by this link since start.
@@ -315,7 +314,7 @@ pub struct LinkStatus {
 pub struct ReceiverStatus {
     /// Link kind, from the receiver's side.
     pub kind: LinkKind,
-    /// Address it came from.
+    /// Host from which it connected.
     pub host: String,
     /// Client port it announced.
     pub port: u16,
@@ -323,31 +322,31 @@ pub struct ReceiverStatus {
     pub server_id: u32,
     /// Its instance id.
     pub instance_id: String,
-    /// State.
+    /// State of the link.
     pub state: LinkState,
-    /// Bytes of log between our head and what it has applied.
+    /// Bytes of log between the head and the position that it has applied.
     pub lag_bytes: u64,
     /// Records held here that it has not acknowledged.
     #[serde(default)]
     pub lag_records: u64,
     /// Milliseconds since its last ack of any kind.
     pub last_ack_ms: u64,
-    /// Milliseconds since its acknowledged durable position last reached our head.
+    /// Milliseconds since its acknowledged durable position last reached the head of the log.
     pub last_durable_ms: u64,
-    /// Records sent to it that began in its own group's current life (echoes; must stay 0).
+    /// Number of records that were sent back to the origin that wrote them. Must stay 0.
     pub echoes: u64,
 }
 
-/// A place in this instance's log that is kept for a receiver.
+/// A part of this instance's log that is kept for a receiver.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReservationStatus {
-    /// `member:ID`, another writing group by its server id, or `replica:ID`, an instance of the own group.
+    /// `member:ID` with the server id of another group, or `replica:ID` with the id of an instance of this group.
     pub owner: String,
     /// Milliseconds since an instance of the owner was linked; absent while one is.
     pub away_ms: Option<u64>,
-    /// Bytes of log from its place to the end, in all databases.
+    /// Bytes of log from the reserved position to the head, in all databases.
     pub log_bytes: u64,
-    /// Whether the log is no longer kept for it, or no longer holds all that it lacks.
+    /// Whether the reservation was dropped, or the log no longer has all records that the owner lacks.
     pub needs_full_resync: bool,
 }
 
@@ -355,21 +354,21 @@ pub struct ReservationStatus {
 mod tests {
     use super::*;
 
-    fn told(value: &impl Serialize) -> String {
-        let text = serde_json::to_string(value).expect("is a word");
+    fn json_name(value: &impl Serialize) -> String {
+        let text = serde_json::to_string(value).expect("a unit variant serializes");
         text.trim_matches('"').to_owned()
     }
 
     #[test]
-    fn names_are_those_of_the_json() {
+    fn names_match_the_json() {
         for role in Role::ALL {
-            assert_eq!(role.as_str(), told(&role));
+            assert_eq!(role.as_str(), json_name(&role));
         }
         for kind in LinkKind::ALL {
-            assert_eq!(kind.as_str(), told(&kind));
+            assert_eq!(kind.as_str(), json_name(&kind));
         }
         for state in LinkState::ALL {
-            assert_eq!(state.as_str(), told(&state));
+            assert_eq!(state.as_str(), json_name(&state));
         }
     }
 }

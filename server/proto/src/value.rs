@@ -1,5 +1,5 @@
-//! Replies as a client sees them: bytes to [`Value`], and commands to bytes. For tools, links'
-//! control commands and tests; the server's own hot path never builds a `Value`.
+//! The client side of RESP: decodes replies into [`Value`]s, and encodes commands. The hot path of the server never
+//! builds a `Value`.
 
 mod decode;
 
@@ -28,9 +28,9 @@ pub enum Value {
     Double(f64),
     /// `#t`
     Boolean(bool),
-    /// `(123`: decimal digits, perhaps with a sign.
+    /// `(123`: decimal digits with an optional sign.
     BigNumber(String),
-    /// `=7`: text with its kind.
+    /// `=7`: text with its format.
     Verbatim {
         /// `txt` or `mkd`.
         format: [u8; 3],
@@ -42,7 +42,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// Gives the bytes of any kind of string; `None` for what is none, errors too.
+    /// Returns the bytes of any kind of string; `None` for other values, including errors.
     pub fn as_bytes(&self) -> Option<&[u8]> {
         match self {
             Self::Simple(text) | Self::BigNumber(text) => Some(text.as_bytes()),
@@ -51,12 +51,12 @@ impl Value {
         }
     }
 
-    /// Gives any kind of string as text.
+    /// Returns any kind of string as text.
     pub fn as_str(&self) -> Option<&str> {
         std::str::from_utf8(self.as_bytes()?).ok()
     }
 
-    /// Gives an integer, also one sent as a string.
+    /// Returns an integer, even if it was sent as a string or a boolean.
     pub fn as_integer(&self) -> Option<i64> {
         match self {
             Self::Integer(value) => Some(*value),
@@ -65,7 +65,7 @@ impl Value {
         }
     }
 
-    /// Gives the error's text.
+    /// Returns the text of an error.
     pub fn as_error(&self) -> Option<&str> {
         match self {
             Self::Error(text) => Some(text),
@@ -73,7 +73,7 @@ impl Value {
         }
     }
 
-    /// Gives the elements of an array, set or message.
+    /// Returns the elements of an array, set or message.
     pub fn as_elements(&self) -> Option<&[Self]> {
         match self {
             Self::Array(elements) | Self::Set(elements) | Self::Push(elements) => Some(elements),

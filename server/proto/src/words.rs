@@ -1,12 +1,11 @@
-//! Lines of words, quoted as Redis' `sdssplitargs` has it: inline commands and configuration files.
+//! Splits and quotes words like `sdssplitargs` in Redis, for inline commands and configuration files.
 //!
-//! `"..."` knows `\n \r \t \b \a \xHH` and `\` before any other byte; `'...'` knows `\'` only. A
-//! quote may open inside a word, and what follows a closing quote must be a blank or the end.
+//! `"..."` supports `\n \r \t \b \a \xHH`, and `\` before any other byte; `'...'` supports only `\'`. A quote may open
+//! inside a word. A closing quote must be followed by whitespace or the end of the line.
 
 use crate::error::ProtocolError;
 
-/// Splits a line into words by Redis' quoting rules and gives each, unquoted, to `take`. A NUL
-/// ends the line, as it does in Redis.
+/// Splits a line into words and passes each, unquoted, to `take`. A NUL ends the line, as in Redis.
 pub fn split(line: &[u8], mut take: impl FnMut(&[u8])) -> Result<(), ProtocolError> {
     let line = line.split(|&byte| byte == 0).next().unwrap_or_default();
     let mut rest = line;
@@ -23,7 +22,7 @@ pub fn split(line: &[u8], mut take: impl FnMut(&[u8])) -> Result<(), ProtocolErr
     }
 }
 
-/// C's `isspace`, which knows the vertical tab that Rust's ASCII blanks leave out.
+/// Like `isspace` in C, which includes the vertical tab, unlike [`u8::is_ascii_whitespace`].
 fn is_blank(byte: u8) -> bool {
     byte.is_ascii_whitespace() || byte == 0x0b
 }
@@ -49,7 +48,7 @@ fn take_double_quoted<'a>(
     loop {
         let (byte, after) = match *rest {
             [] => return Err(ProtocolError::UnbalancedQuotes),
-            [b'"', ref after @ ..] => return closed(after),
+            [b'"', ref after @ ..] => return after_closing_quote(after),
             [b'\\', b'x', high, low, ref after @ ..]
                 if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() =>
             {
@@ -71,7 +70,7 @@ fn take_single_quoted<'a>(
         let (byte, after) = match *rest {
             [] => return Err(ProtocolError::UnbalancedQuotes),
             [b'\\', b'\'', ref after @ ..] => (b'\'', after),
-            [b'\'', ref after @ ..] => return closed(after),
+            [b'\'', ref after @ ..] => return after_closing_quote(after),
             [byte, ref after @ ..] => (byte, after),
         };
         word.push(byte);
@@ -79,8 +78,8 @@ fn take_single_quoted<'a>(
     }
 }
 
-/// A closing quote ends its word: a blank or the end must follow.
-fn closed(after: &[u8]) -> Result<&[u8], ProtocolError> {
+/// Checks that whitespace or the end of the line follows a closing quote.
+fn after_closing_quote(after: &[u8]) -> Result<&[u8], ProtocolError> {
     match after.first() {
         Some(&byte) if !is_blank(byte) => Err(ProtocolError::UnbalancedQuotes),
         _ => Ok(after),
@@ -106,13 +105,12 @@ fn hex_digit(byte: u8) -> u8 {
     }
 }
 
-/// Writes a word so that [`split`] gives it back: bare when that is possible, else in double
-/// quotes.
+/// Quotes a word, if necessary, so that [`split`] returns it unchanged.
 #[must_use]
 pub fn quote(word: &str) -> String {
     use std::fmt::Write as _;
     let is_bare = |c: char| !c.is_control() && !c.is_whitespace() && !matches!(c, '"' | '\'' | '#');
-    // A colon at the start could be taken for the one between key and value of a Pika file.
+    // A leading colon could be mistaken for the separator of key and value in a Pika file.
     if !word.is_empty() && !word.starts_with(':') && word.chars().all(is_bare) {
         return word.to_owned();
     }
@@ -167,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn open_and_glued_quotes_are_unbalanced() {
+    fn unclosed_quotes_and_text_after_a_quote_are_errors() {
         for line in ["a \"b", "a 'b", "a \"b\"c", "a 'b'c", "\"a\\", "\"", "'"] {
             assert_eq!(
                 words(line),

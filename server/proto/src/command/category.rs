@@ -51,7 +51,7 @@ impl Category {
     /// Whether the command belongs to the category.
     pub fn contains(self, named: Named) -> bool {
         let spec = named.spec;
-        // A command that needs a subcommand does nothing by itself.
+        // A command that requires a subcommand has no effect of its own.
         if named.sub.is_none() && spec.flags.contains(Flags::CONTAINER) && !spec.accepts(1) {
             return self.name == "slow";
         }

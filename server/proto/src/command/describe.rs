@@ -1,11 +1,11 @@
-//! The answers of `COMMAND` and its subcommands, from the table.
+//! The replies of `COMMAND` and its subcommands, generated from the table.
 
 use super::keys::{KeySpec, Place, legacy_range};
 use super::{Access, Category, Chosen, CommandId, CommandSpec, Flags, Named, all, lookup, syntax};
 use crate::glob;
 use crate::reply::Reply;
 
-/// Bytes of an unknown command's name, and of all its arguments, that an error repeats.
+/// Maximum number of bytes of an unknown command's name, and of its arguments together, that an error quotes.
 const ECHO_BYTES_MAX: usize = 128;
 
 /// Answers `COMMAND ...`; `args[0]` is the name `COMMAND` itself, and its subcommand has been checked.
@@ -48,7 +48,7 @@ pub fn answer_command(args: &[&[u8]], reply: &mut Reply<'_>) {
     }
 }
 
-/// Refuses a subcommand that does not exist or has the wrong number of arguments, in Redis' words.
+/// Refuses a subcommand that does not exist or has the wrong number of arguments, with the error of Redis.
 /// Returns whether it did.
 pub fn refuse_subcommand(spec: &CommandSpec, args: &[&[u8]], reply: &mut Reply<'_>) -> bool {
     match spec.choose(args) {
@@ -81,7 +81,7 @@ pub fn write_help(spec: &CommandSpec, reply: &mut Reply<'_>) {
     }
 }
 
-/// Refuses a command with the wrong number of arguments, in Redis' words.
+/// Refuses a command with the wrong number of arguments, with the error of Redis.
 #[cold]
 pub fn refuse_arity(spec: &CommandSpec, reply: &mut Reply<'_>) {
     // A refused EXEC ends its transaction.
@@ -96,7 +96,7 @@ pub fn refuse_arity(spec: &CommandSpec, reply: &mut Reply<'_>) {
     ));
 }
 
-/// Refuses a command that does not exist, in Redis' words; `args[0]` is its name.
+/// Refuses a command that does not exist, with the error of Redis; `args[0]` is its name.
 #[cold]
 pub fn refuse_unknown<'a>(args: impl IntoIterator<Item = &'a [u8]>, reply: &mut Reply<'_>) {
     use std::fmt::Write as _;
@@ -163,7 +163,7 @@ fn write_key_specifications(keys: &[KeySpec], reply: &mut Reply<'_>) {
         let at = |index: u8| (index, None);
         match *place {
             Place::Range { first, last, step } => {
-                // The last key is told from the first one on; from the end where it is negative.
+                // `lastkey` is relative to the first key, or to the end if it is negative.
                 let last = if last < 0 { last } else { last - first as i8 };
                 let numbers = [("lastkey", last), ("keystep", step as i8), ("limit", 0)];
                 write_key_specification(*access, at(first), "range", numbers, reply);
@@ -188,7 +188,7 @@ fn write_key_specifications(keys: &[KeySpec], reply: &mut Reply<'_>) {
     }
 }
 
-/// Writes a key specification whose search begins at an index, or behind a word from there on.
+/// Writes a key specification whose search begins at an index, or after a keyword that is searched from that index.
 fn write_key_specification(
     access: Access,
     (index, word): (u8, Option<&str>),
@@ -225,7 +225,7 @@ fn write_key_specification(
     }
 }
 
-/// Writes a key specification that says nothing but how the keys are used.
+/// Writes a key specification with the access flags only.
 fn write_unknown_keys(access: Access, reply: &mut Reply<'_>) {
     reply.map(3);
     reply.bulk(b"flags");
@@ -311,10 +311,10 @@ fn list(filter: &[&[u8]], reply: &mut Reply<'_>) {
     write_names(reply, |_| true);
 }
 
-fn write_names(reply: &mut Reply<'_>, takes: impl Fn(Named) -> bool) {
-    let taken: Vec<Named> = Named::all().filter(|named| takes(*named)).collect();
-    reply.array(taken.len());
-    for named in taken {
+fn write_names(reply: &mut Reply<'_>, is_included: impl Fn(Named) -> bool) {
+    let included: Vec<Named> = Named::all().filter(|named| is_included(*named)).collect();
+    reply.array(included.len());
+    for named in included {
         reply.bulk(named.name().as_bytes());
     }
 }

@@ -1,12 +1,11 @@
-//! Finding a command by name: one probe of a table that the compiler has filled.
+//! Looks up a command by name in a hash table that is built at compile time.
 //!
-//! Nearly every name is at most 16 letters and so fits a `u128`; what the client sent, in lower case, is
-//! compared as one number, and a multiplication gives its slot. The few others are looked for one by one.
+//! Nearly every name has at most 16 letters, and so fits into a `u128`. The lookup packs the requested name in lower
+//! case, hashes it with one multiplication, and compares it as one number. The few other names are searched linearly.
 
-use super::CommandSpec;
-use super::table::TABLE;
+use super::table::{CommandSpec, TABLE};
 
-/// Longest name in the table of slots.
+/// Longest name in the hash table.
 const NAME_BYTES_MAX: usize = 16;
 const SLOT_BITS: u32 = 9;
 const SLOT_COUNT: usize = 1 << SLOT_BITS;
@@ -15,8 +14,7 @@ const EMPTY: u8 = u8::MAX;
 /// The bit that makes a lower-case letter, in each byte.
 const CASE_BITS: u128 = u128::from_ne_bytes([0x20; NAME_BYTES_MAX]);
 
-/// Row of the command in each slot, or [`EMPTY`]; a command whose slot is taken stands in the next
-/// free one.
+/// Row of the command in each slot, or [`EMPTY`]. Collisions are resolved by linear probing.
 static SLOTS: [u8; SLOT_COUNT] = fill_slots();
 /// Name of each row, packed.
 static PACKED: [u128; TABLE.len()] = pack_names();
@@ -27,7 +25,7 @@ pub fn lookup(name: &[u8]) -> Option<&'static CommandSpec> {
     find_packed(name).or_else(|| find_unpacked(name))
 }
 
-/// Finds a command whose name is not in the table of slots.
+/// Finds a command whose name is not in the hash table.
 #[cold]
 fn find_unpacked(name: &[u8]) -> Option<&'static CommandSpec> {
     let mut others = TABLE.iter().filter(|spec| !is_packed(spec.name));
@@ -48,10 +46,10 @@ fn find_packed(name: &[u8]) -> Option<&'static CommandSpec> {
     }
 }
 
-/// Packs what a client sent, in lower case if all of it is letters.
+/// Packs a requested name, converting letters to lower case.
 ///
-/// The bit that tells the cases apart is set in every byte. That makes a letter of a letter only,
-/// and names in the slots have nothing but letters; so no other bytes can be mistaken for one.
+/// The case bit is set in every byte. That never turns another byte into a letter, and the names in the hash table
+/// contain only letters, so there are no false matches.
 #[inline]
 fn pack_lower(name: &[u8]) -> Option<u128> {
     let length = name.len();
@@ -94,7 +92,7 @@ const fn is_packed(name: &str) -> bool {
     !name.is_empty() && name.len() <= NAME_BYTES_MAX
 }
 
-/// A name as a number; 0, which is no name, for one that is not packed.
+/// Packs a name of the table; 0 if it cannot be packed.
 const fn pack(name: &str) -> u128 {
     if !is_packed(name) {
         return 0;

@@ -1,12 +1,14 @@
-//! Where the keys of a command stand among its arguments, and how it uses each.
+//! The positions of the keys among the arguments of a command, and how it accesses each key.
 //!
 //! ```text
-//! at(1)                 GET key                       counted(1)    ZUNION 2 key key WITHSCORES
-//! from(1)               DEL key key key               pairs(1)      MSET key value key value
-//! until(1)              BZPOPMIN key key timeout
-//! behind(["STORE"])     GEORADIUS key 15 37 2 km STORE key
-//! by_content()          SORT key BY weight_*
-//! halved("STREAMS", 1)  XREAD STREAMS key key id id
+//! at(1)                     GET key
+//! from(1)                   DEL key key key
+//! until(1)                  BZPOPMIN key key timeout
+//! pairs(1)                  MSET key value key value
+//! counted(1)                ZUNION 2 key key WITHSCORES
+//! after_keyword(["STORE"])  GEORADIUS key 15 37 2 km STORE key
+//! indirect()                SORT key BY weight_*
+//! first_half("STREAMS", 1)   XREAD STREAMS key key id id
 //! ```
 
 use crate::number::parse_i64;
@@ -30,7 +32,7 @@ pub enum Access {
     Delete,
     /// Removes some of the content and returns it.
     Take,
-    /// Writes the key, whatever it held.
+    /// Overwrites the key, whatever its type.
     Replace,
     /// Writes the key if it does not exist.
     Create,
@@ -56,7 +58,7 @@ impl Access {
     }
 }
 
-/// Where keys stand. Indexes count from the command's name, which has 0.
+/// The position of keys among the arguments. The name of the command has index 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
     /// At every `step`-th index from `first` to `last`, both inclusive. A negative `last` counts from
@@ -69,33 +71,33 @@ pub enum Place {
         /// Distance from one key to the next.
         step: u8,
     },
-    /// Behind the argument at `count`, which says how many there are.
+    /// After the argument at `count`, which gives their number.
     Counted {
         /// Index of that argument.
         count: u8,
     },
-    /// Behind the last of these words.
+    /// After the last occurrence of one of these keywords.
     Behind {
-        /// The words.
+        /// The keywords.
         words: &'static [&'static str],
-        /// Index from which on they are looked for.
+        /// Index at which the search starts.
         from: u8,
     },
-    /// The first half of what stands behind this word.
+    /// The first half of the arguments after this keyword.
     Halved {
-        /// The word.
+        /// The keyword.
         word: &'static str,
-        /// Index from which on it is looked for.
+        /// Index at which the search starts.
         from: u8,
     },
-    /// Nowhere: their names follow from what other keys hold.
+    /// Not among the arguments: their names are derived from the contents of other keys.
     Content,
 }
 
-/// Some keys of a command.
+/// A key specification: a group of keys that a command accesses in the same way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeySpec {
-    /// Where they stand.
+    /// Their position among the arguments.
     pub place: Place,
     /// How the command uses them.
     pub access: Access,
@@ -118,7 +120,7 @@ pub(super) const fn from(first: u8, access: Access) -> KeySpec {
     range(first, -1, 1, access)
 }
 
-/// All arguments from `first` on but the last.
+/// All arguments from `first` on, except the last.
 pub(super) const fn until(first: u8, access: Access) -> KeySpec {
     range(first, -2, 1, access)
 }
@@ -128,7 +130,7 @@ pub(super) const fn pairs(first: u8, access: Access) -> KeySpec {
     range(first, -1, 2, access)
 }
 
-/// As many as the argument at `count` says, behind it.
+/// The keys after the argument at `count`, which gives their number.
 pub(super) const fn counted(count: u8, access: Access) -> KeySpec {
     KeySpec {
         place: Place::Counted { count },
@@ -136,42 +138,46 @@ pub(super) const fn counted(count: u8, access: Access) -> KeySpec {
     }
 }
 
-/// One key, behind the last of these words from an index on.
-pub(super) const fn behind(words: &'static [&'static str], from: u8, access: Access) -> KeySpec {
+/// One key after the last of these keywords. The search starts at `from`.
+pub(super) const fn after_keyword(
+    words: &'static [&'static str],
+    from: u8,
+    access: Access,
+) -> KeySpec {
     KeySpec {
         place: Place::Behind { words, from },
         access,
     }
 }
 
-/// The first half of what stands behind a word, which is looked for from an index on.
-pub(super) const fn halved(word: &'static str, from: u8, access: Access) -> KeySpec {
+/// The first half of the arguments after a keyword. The search starts at `from`.
+pub(super) const fn first_half(word: &'static str, from: u8, access: Access) -> KeySpec {
     KeySpec {
         place: Place::Halved { word, from },
         access,
     }
 }
 
-/// Keys whose names follow from what other keys hold.
-pub(super) const fn by_content(access: Access) -> KeySpec {
+/// Keys whose names are derived from the contents of other keys.
+pub(super) const fn indirect(access: Access) -> KeySpec {
     KeySpec {
         place: Place::Content,
         access,
     }
 }
 
-/// Options whose values could be taken for one of the words, with the number of values.
-const VALUED: [(&str, usize); 4] = [("LIMIT", 2), ("GET", 1), ("BY", 1), ("COUNT", 1)];
+/// Options whose values could be mistaken for a keyword, each with its number of values.
+const OPTIONS_WITH_VALUES: [(&str, usize); 4] = [("LIMIT", 2), ("GET", 1), ("BY", 1), ("COUNT", 1)];
 
-/// The index behind the last of `words` among `args`, from an index on; 0 when there is none.
-fn find_behind(words: &[&str], from: usize, args: &[&[u8]]) -> usize {
+/// Returns the index after the last of `words` in `args[from..]`, or 0 if there is none.
+fn find_after_keyword(words: &[&str], from: usize, args: &[&[u8]]) -> usize {
     let (mut at, mut found) = (from, 0);
     while at + 1 < args.len() {
         let is = |word: &str| args[at].eq_ignore_ascii_case(word.as_bytes());
         if words.iter().any(|word| is(word)) {
             at += 1;
             found = at;
-        } else if let Some((_, values)) = VALUED.iter().find(|(word, _)| is(word)) {
+        } else if let Some((_, values)) = OPTIONS_WITH_VALUES.iter().find(|(word, _)| is(word)) {
             at += values;
         }
         at += 1;
@@ -179,8 +185,8 @@ fn find_behind(words: &[&str], from: usize, args: &[&[u8]]) -> usize {
     found
 }
 
-/// Returns the index after `word`, or the number of arguments. A group or consumer of that name is
-/// not the word.
+/// Returns the index after `word`, or the number of arguments if it is missing. Skips a group or consumer with that
+/// name.
 fn find_streams(word: &str, args: &[&[u8]]) -> usize {
     let mut at = 1;
     while at < args.len() && !args[at].eq_ignore_ascii_case(word.as_bytes()) {
@@ -194,8 +200,7 @@ fn find_streams(word: &str, args: &[&[u8]]) -> usize {
 }
 
 impl KeySpec {
-    /// Returns the indexes of these keys among `args`: none where the arguments are not as the command
-    /// takes them.
+    /// Returns the indexes of these keys in `args`. Invalid arguments may yield none.
     #[inline]
     pub fn indexes(&self, args: &[&[u8]]) -> StepBy<Range<usize>> {
         let (first, end, step) = match self.place {
@@ -215,7 +220,7 @@ impl KeySpec {
                 (first, end.filter(|end| *end <= args.len()).unwrap_or(0), 1)
             }
             Place::Behind { words, from } => {
-                let found = find_behind(words, from.into(), args);
+                let found = find_after_keyword(words, from.into(), args);
                 (found, found + usize::from(found > 0), 1)
             }
             Place::Halved { word, .. } => {
@@ -228,10 +233,10 @@ impl KeySpec {
     }
 }
 
-/// Set in what [`only_key`] gives where more keys may follow the first.
+/// Bit that [`only_key`] sets if more keys may follow the first.
 pub(super) const OPEN: u8 = 0x80;
 
-/// The index of the key of a command that has one, or one and maybe more behind it; else 0.
+/// Returns the index of the key if the command has exactly one, or one that more may follow; otherwise 0.
 pub(super) const fn only_key(keys: &[KeySpec]) -> u8 {
     match keys {
         [
@@ -248,8 +253,8 @@ pub(super) const fn only_key(keys: &[KeySpec]) -> u8 {
     }
 }
 
-/// First key, last key and step as clients knew them before there were key specifications, and whether
-/// that leaves out keys (`populateCommandLegacyRangeSpec` in Redis' `server.c`).
+/// Returns first key, last key and step, the format before key specifications, and whether that range omits keys
+/// (`populateCommandLegacyRangeSpec` in Redis' `server.c`).
 pub(super) const fn legacy_range(keys: &[KeySpec]) -> ((u8, i8, u8), bool) {
     if let [
         KeySpec {
@@ -278,7 +283,7 @@ pub(super) const fn legacy_range(keys: &[KeySpec]) -> ((u8, i8, u8), bool) {
     (found, leaves_out)
 }
 
-/// Whether some keys are found only by looking at the arguments.
+/// Whether the positions of some keys depend on the arguments.
 pub(super) const fn has_movable(keys: &[KeySpec]) -> bool {
     legacy_range(keys).1
 }

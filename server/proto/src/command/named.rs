@@ -1,6 +1,9 @@
 //! A command or one of its subcommands: `config` as well as `config|get`.
 
-use super::{Chosen, CommandId, CommandSpec, Flags, Subcommand, all, lookup};
+use super::flags::Flags;
+use super::index::lookup;
+use super::subcommand::{Chosen, Subcommand};
+use super::table::{CommandId, CommandSpec, all};
 use std::borrow::Cow;
 
 /// A command, or one of its subcommands.
@@ -13,8 +16,8 @@ pub struct Named {
 }
 
 impl Named {
-    /// Returns what `args`, which begin with the command's name, ask for. Where they ask for no
-    /// subcommand that exists, that is the command itself.
+    /// Returns the subcommand that `args` select, or the command itself if they select no known one. `args` begin with
+    /// the name of the command.
     #[inline]
     pub fn of(spec: &'static CommandSpec, args: &[&[u8]]) -> Self {
         let sub = match spec.choose(args) {
@@ -51,15 +54,15 @@ impl Named {
         commands.chain(subs)
     }
 
-    /// Returns the place in [`Named::all`].
+    /// Returns the index in [`Named::all`].
     #[inline]
     pub fn number(self) -> usize {
         match self.sub {
             None => self.spec.id as usize,
             Some(sub) => {
-                let place =
+                let index =
                     Self::all().position(|one| one.sub.is_some_and(|one| std::ptr::eq(one, sub)));
-                place.unwrap_or(self.spec.id as usize)
+                index.unwrap_or(self.spec.id as usize)
             }
         }
     }

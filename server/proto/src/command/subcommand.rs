@@ -1,16 +1,17 @@
-//! The subcommands of commands such as CLIENT and CONFIG: which there are, how many arguments each
-//! takes, and what it does. Flags and key positions are those of the command.
+//! The subcommands of commands such as `CLIENT` and `CONFIG`, with their arity and description. Flags and key positions
+//! are those of the command.
 
-use super::{CommandId, CommandSpec, Flags};
+use super::flags::Flags;
+use super::table::{CommandId, CommandSpec, arity_allows};
 
 /// One subcommand.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Subcommand {
     /// Its name in lower case, without that of the command.
     pub name: &'static str,
-    /// Arguments with both names: exactly this many, or, if negative, at least this many.
+    /// Number of arguments including both names: exact if positive, the minimum if negative.
     pub arity: i32,
-    /// The version of Redis that brought it.
+    /// The version of Redis that introduced it.
     pub since: &'static str,
     /// Its arguments; see `syntax.rs`.
     pub syntax: &'static str,
@@ -32,7 +33,7 @@ pub enum Chosen {
 }
 
 impl CommandSpec {
-    /// Returns the subcommands, empty for a command without.
+    /// Returns the subcommands; empty if there are none.
     pub fn subcommands(&self) -> &'static [Subcommand] {
         match self.id {
             CommandId::Acl => ACL,
@@ -54,7 +55,7 @@ impl CommandSpec {
         }
     }
 
-    /// Finds the subcommand that `args`, which begin with the command's name, ask for.
+    /// Finds the subcommand that `args` select. They begin with the name of the command.
     #[inline]
     pub fn choose(&self, args: &[&[u8]]) -> Chosen {
         if !self.flags.contains(Flags::CONTAINER) {
@@ -68,14 +69,14 @@ impl CommandSpec {
             .iter()
             .find(|sub| sub.name.as_bytes().eq_ignore_ascii_case(name));
         match found {
-            Some(sub) if super::takes(sub.arity, args.len()) => Chosen::One(sub),
+            Some(sub) if arity_allows(sub.arity, args.len()) => Chosen::One(sub),
             Some(sub) => Chosen::WrongArity(sub),
             None => Chosen::Unknown,
         }
     }
 }
 
-/// Makes a table from rows of `"name" arity "since" "syntax" "summary"`, with HELP at its end.
+/// Generates a table from rows of the form `"name" arity "since" "syntax" "summary"`, and appends `HELP`.
 macro_rules! subcommands {
     ($table:ident:
         $($name:literal $arity:literal $since:literal $syntax:literal $summary:literal),* $(,)?) => {

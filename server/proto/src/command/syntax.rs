@@ -1,8 +1,8 @@
-//! The syntax of a command's arguments: read from one line of text, told as `COMMAND DOCS` tells it.
+//! Parses the one-line syntax of a command's arguments, and writes it in the format of `COMMAND DOCS`.
 //!
 //! ```text
 //! key value    arguments          (a | b)  one of several    (a b)...    once or more
-//! NX           a word as it is    [a]      may be left out   EX seconds  an argument behind a word
+//! NX           a keyword          [a]      optional          EX seconds  an argument after a keyword
 //! ```
 
 use crate::reply::Reply;
@@ -10,7 +10,7 @@ use crate::reply::Reply;
 /// One argument, or a group of them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Argument<'s> {
-    /// The word that stands before it.
+    /// The keyword that precedes it.
     token: Option<&'s str>,
     shape: Shape<'s>,
     is_optional: bool,
@@ -19,7 +19,7 @@ pub(super) struct Argument<'s> {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Shape<'s> {
-    /// The token is all there is.
+    /// A keyword without a value.
     Token,
     /// A value, by its name.
     Value(&'s str),
@@ -33,7 +33,7 @@ impl Default for Shape<'_> {
     }
 }
 
-/// Reads a syntax line. The lines are part of the program, and a test reads all of them.
+/// Parses a syntax line. It cannot fail: the lines are constants, and a test parses all of them.
 pub(super) fn parse(line: &str) -> Vec<Argument<'_>> {
     let mut rest = Words(line);
     rest.sequence()
@@ -107,7 +107,7 @@ impl<'s> Words<'s> {
         Some(argument)
     }
 
-    /// Reads what is between brackets, up to and with the closing one.
+    /// Parses the contents of brackets, including the closing bracket.
     fn group(&mut self) -> Argument<'s> {
         let mut choices = Vec::new();
         loop {
@@ -143,7 +143,7 @@ fn is_token(word: &str) -> bool {
     is_name(word) && !word.contains(|c: char| c.is_ascii_lowercase())
 }
 
-/// The type of a value, as `COMMAND DOCS` names it.
+/// Returns the type that `COMMAND DOCS` reports for a value with this name.
 fn type_of(name: &str) -> &'static str {
     match name {
         "key" | "newkey" | "source" | "destination" => "key",
@@ -167,7 +167,7 @@ pub(super) fn write(arguments: &[Argument<'_>], reply: &mut Reply<'_>) {
 }
 
 impl Argument<'_> {
-    /// The name of the first value or word in it: groups have none of their own.
+    /// Returns the name of the first value or keyword, because groups have no name of their own.
     fn name(&self) -> String {
         match (&self.shape, self.token) {
             (Shape::Value(name), _) => (*name).to_owned(),

@@ -1,9 +1,8 @@
-//! The table: one row per command, with arity, flags and key positions as Redis 7 has them. Each family
-//! has a file.
+//! The table, with one row for each command. Arity, flags and key positions are those of Redis 7. The rows of each
+//! family are in a file of their own.
 //!
-//! Different from Redis on purpose: `SLAVEOF` and `REPLICAOF` take a third argument (`force`).
-//! Commands with subcommands are one row each, with what holds for all of them; the subcommands are
-//! in `subcommand.rs`.
+//! Unlike in Redis, `SLAVEOF` and `REPLICAOF` take a third argument (`force`). A command with subcommands has one row,
+//! which applies to all of them; `subcommand.rs` lists the subcommands.
 
 mod bitmap;
 mod connection;
@@ -21,13 +20,15 @@ mod string;
 mod transactions;
 mod zset;
 
+use super::flags::Flags;
+use super::group::Group;
 use super::keys::Access::{
     Create, Delete, Insert, Look, Read, ReadUpdate, Remove, Replace, Take, Update,
 };
 use super::keys::{
-    KeySpec, at, behind, by_content, counted, from, halved, has_movable, only_key, pairs, until,
+    Access, KeySpec, OPEN, after_keyword, at, counted, first_half, from, has_movable, indirect,
+    only_key, pairs, until,
 };
-use super::{CommandSpec, Flags, Group};
 use bitmap::bitmap_commands;
 use connection::connection_commands;
 use generic::generic_commands;
@@ -44,19 +45,115 @@ use string::string_commands;
 use transactions::transactions_commands;
 use zset::zset_commands;
 
-/// Makes the enum of ids and the table, in one order, from families of rows of
-/// `Id "name" arity [FLAGS] [keys] "since" "complexity" "syntax" "summary"`.
+/// A row of the command table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CommandSpec {
+    /// Its variant, for matching.
+    pub id: CommandId,
+    /// Its name in lower case.
+    pub name: &'static str,
+    /// Number of arguments including the name: exact if positive, the minimum if negative.
+    pub arity: i32,
+    /// Its effects, and when it is allowed.
+    pub flags: Flags,
+    /// Its keys; empty if it has none.
+    pub keys: &'static [KeySpec],
+    /// Precomputed input of [`CommandSpec::only_key`].
+    only_key: u8,
+    /// Its family.
+    pub group: Group,
+    /// The version of Redis that introduced it, or of Tandem for Tandem's own commands.
+    pub since: &'static str,
+    /// Time complexity in terms of its arguments and the data.
+    pub complexity: &'static str,
+    /// Its arguments, in the notation of `syntax.rs`.
+    pub syntax: &'static str,
+    /// Description in one sentence.
+    pub summary: &'static str,
+}
+
+/// Whether `arity` admits `argc` arguments.
+#[inline]
+pub(super) fn arity_allows(arity: i32, argc: usize) -> bool {
+    if arity >= 0 {
+        argc == arity as usize
+    } else {
+        argc >= arity.unsigned_abs() as usize
+    }
+}
+
+impl CommandSpec {
+    /// Whether the command takes `argc` arguments, its name included.
+    #[inline]
+    pub fn accepts(&self, argc: usize) -> bool {
+        arity_allows(self.arity, argc)
+    }
+
+    /// Whether it changes data.
+    #[inline]
+    pub fn is_write(&self) -> bool {
+        self.flags.contains(Flags::WRITE)
+    }
+
+    /// Returns the index of the key if any request with `argc` arguments has exactly one.
+    #[inline]
+    pub fn only_key(&self, argc: usize) -> Option<usize> {
+        let index = usize::from(self.only_key & !OPEN);
+        let is_one = if self.only_key & OPEN == 0 {
+            index > 0 && argc > index
+        } else {
+            argc == index + 1
+        };
+        is_one.then_some(index)
+    }
+
+    /// Returns the keys among `args`, which begin with the command's name, each with its access. Invalid arguments may
+    /// yield no keys; the command rejects them anyway.
+    #[inline]
+    pub fn keys_with_access<'s, 'k>(
+        &'s self,
+        args: &'s [&'k [u8]],
+    ) -> impl Iterator<Item = (&'k [u8], Access)> + Clone + use<'s, 'k> {
+        let specs = self.keys.iter();
+        specs.flat_map(move |spec| spec.indexes(args).map(move |at| (args[at], spec.access)))
+    }
+
+    /// Returns the keys among `args`, which begin with its name.
+    #[inline]
+    pub fn keys_in<'s, 'k>(
+        &'s self,
+        args: &'s [&'k [u8]],
+    ) -> impl Iterator<Item = &'k [u8]> + Clone + use<'s, 'k> {
+        self.keys_with_access(args).map(|(key, _)| key)
+    }
+}
+
+impl CommandId {
+    /// Returns the command's row.
+    #[inline]
+    pub fn spec(self) -> &'static CommandSpec {
+        &TABLE[self as usize]
+    }
+}
+
+/// Returns all commands, family by family.
+pub fn all() -> &'static [CommandSpec] {
+    &TABLE
+}
+
+/// Generates [`CommandId`] and the table, in the same order, from families of rows of the form `Id "name" arity [FLAGS]
+/// [keys] "since" "complexity" "syntax" "summary"`.
 macro_rules! commands {
     ($($group:ident { $($id:ident $name:literal $arity:literal [$($flag:ident)*] [$($keys:expr),*]
         $since:literal $complexity:literal $syntax:literal $summary:literal),* $(,)? })*) => {
-        /// Names a command of the table.
+        /// Identifies a command of the table.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(u8)]
         pub enum CommandId {
             $($(#[doc = $summary] $id,)*)*
         }
 
-        /// All commands; row `n` is that of the id with number `n`.
+        /// All commands, indexed by their id.
         pub(super) static TABLE: [CommandSpec; [$($(CommandId::$id,)*)*].len()] = [
             $($({
                 const KEYS: &[KeySpec] = &[$($keys),*];
@@ -78,7 +175,7 @@ macro_rules! commands {
     };
 }
 
-// Each family's macro adds its rows and calls the next one named.
+// The macro of each family appends its rows and calls the next macro in this list.
 string_commands! {
     bitmap_commands
     hash_commands

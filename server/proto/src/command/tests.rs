@@ -1,4 +1,4 @@
-//! The table against what Redis 7 says, and the answers of `COMMAND`.
+//! Compares the table with Redis 7, and checks the replies of `COMMAND`.
 
 use super::*;
 use crate::reply::{Protocol, Reply};
@@ -73,7 +73,7 @@ fn other_names_find_nothing() {
 }
 
 #[test]
-fn rows_make_sense() {
+fn rows_are_consistent() {
     let names: BTreeSet<&str> = all().iter().map(|spec| spec.name).collect();
     assert_eq!(names.len(), all().len());
     for spec in all() {
@@ -90,7 +90,7 @@ fn rows_make_sense() {
 }
 
 #[test]
-fn arity_is_exact_or_least() {
+fn arity_is_exact_or_a_minimum() {
     let accepts = |name: &str, argc| lookup(name.as_bytes()).unwrap().accepts(argc);
     assert_eq!(
         [1, 2, 3].map(|argc| accepts("get", argc)),
@@ -103,7 +103,7 @@ fn arity_is_exact_or_least() {
 }
 
 #[test]
-fn keys_stand_where_the_row_says() {
+fn keys_are_found_at_their_positions() {
     for (line, expected) in [
         ("get k", "k"),
         ("mset a 1 b 2", "a b"),
@@ -164,7 +164,7 @@ fn ask(line: &str, protocol: Protocol) -> Value {
 }
 
 #[test]
-fn command_tells_of_all_commands() {
+fn command_lists_all_commands() {
     for protocol in [Protocol::Resp2, Protocol::Resp3] {
         assert_eq!(
             ask("COMMAND", protocol).as_elements().unwrap().len(),
@@ -246,7 +246,7 @@ fn bulk(text: &str) -> Value {
     Value::Bulk(text.as_bytes().to_vec())
 }
 
-/// A map of texts, with more pairs behind them.
+/// Builds a map of texts, followed by the pairs in `more`.
 fn map(texts: &[(&str, &str)], more: Vec<(Value, Value)>) -> Value {
     let pairs = texts.iter().map(|(key, value)| (bulk(key), bulk(value)));
     Value::Map(pairs.chain(more).collect())
@@ -284,17 +284,17 @@ fn command_docs_are_maps_by_name_with_arguments() {
 }
 
 #[test]
-fn a_command_tells_of_its_subcommands() {
+fn a_command_lists_its_subcommands() {
     let docs = ask("COMMAND DOCS SLOWLOG", Protocol::Resp3);
     let names = |value: &Value| match value {
         Value::Map(pairs) => pairs
             .iter()
             .map(|(key, _)| key.as_str().unwrap().to_owned())
             .collect::<Vec<_>>(),
-        other => panic!("{other:?} is no map"),
+        other => panic!("{other:?} is not a map"),
     };
     let Value::Map(pairs) = &docs else {
-        panic!("{docs:?} is no map")
+        panic!("{docs:?} is not a map")
     };
     assert_eq!(
         names(&pairs[0].1),
@@ -313,7 +313,7 @@ fn a_command_tells_of_its_subcommands() {
         ]
     );
     let Value::Array(info) = ask("COMMAND INFO slowlog|get", Protocol::Resp3) else {
-        panic!("no array")
+        panic!("not an array")
     };
     let info = info[0].as_elements().unwrap();
     assert_eq!(info[..2], [bulk("slowlog|get"), Value::Integer(-2)]);
@@ -345,7 +345,7 @@ fn help_lists_every_subcommand_with_its_arguments() {
 }
 
 #[test]
-fn getkeysandflags_tells_how_a_key_is_used() {
+fn getkeysandflags_reports_the_access_to_each_key() {
     let flags = |line: &str| {
         let answer = ask(line, Protocol::Resp3);
         let keys = answer.as_elements().unwrap().iter();
@@ -408,7 +408,7 @@ fn command_getkeys_answers_and_refuses_as_redis() {
 }
 
 #[test]
-fn command_list_filters() {
+fn command_list_applies_its_filters() {
     let list = |line: &str| -> Vec<String> {
         let answer = ask(line, Protocol::Resp2);
         let names = answer.as_elements().unwrap().iter();
@@ -432,7 +432,7 @@ fn command_list_filters() {
 }
 
 #[test]
-fn refusals_are_in_the_words_of_redis() {
+fn errors_have_the_texts_of_redis() {
     let written = |write: &dyn Fn(&mut Reply<'_>)| {
         let mut out = Vec::new();
         write(&mut Reply::new(&mut out, Protocol::Resp2));

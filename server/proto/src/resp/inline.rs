@@ -1,11 +1,11 @@
-//! Inline commands: what a person types into a bare TCP connection, a line of words.
+//! Parses inline commands: lines of words, as a user types them into a plain TCP connection.
 
-use super::{Args, ArgsView, Limits, Parsed, is_http_word};
+use super::request::{Args, ArgsView, Limits, Parsed, is_http_name};
 use crate::error::ProtocolError;
 use crate::words;
 
 pub(super) fn parse(buf: &[u8], limits: &Limits, args: &mut Args) -> Result<Parsed, ProtocolError> {
-    // The line, its \r, its \n: no more than that is looked at.
+    // Scan at most the longest line and its \r\n.
     let seen = &buf[..buf.len().min(limits.inline_bytes_max.saturating_add(2))];
     let Some(newline) = seen.iter().position(|&byte| byte == b'\n') else {
         if seen.len() > limits.inline_bytes_max {
@@ -49,5 +49,5 @@ fn is_http(words: ArgsView<'_>) -> bool {
         && words.get(1).starts_with(b"/")
         && matches!(words.get(2), b"HTTP/1.0" | b"HTTP/1.1");
     // The space after the name of a header is optional.
-    is_request_line || is_http_word(name.get(..b"host:".len()).unwrap_or(name))
+    is_request_line || is_http_name(name.get(..b"host:".len()).unwrap_or(name))
 }

@@ -1,4 +1,4 @@
-//! Golden requests, whole and cut at every byte, and noise.
+//! Golden requests, their truncations, and random input.
 
 use super::*;
 use crate::value::encode_command;
@@ -62,7 +62,7 @@ fn http_is_refused_before_and_after_authentication() {
 }
 
 #[test]
-fn samples_are_read_and_what_follows_is_left() {
+fn samples_are_parsed_without_the_following_bytes() {
     for (bytes, args) in SAMPLES {
         let mut longer = bytes.to_vec();
         longer.extend_from_slice(b"*1\r\n$4\r\nQUIT\r\n");
@@ -99,7 +99,7 @@ fn every_truncation_is_incomplete_and_its_hint_never_too_high() {
 }
 
 #[test]
-fn bad_requests_are_refused_in_the_words_of_redis() {
+fn bad_requests_get_the_errors_of_redis() {
     let cases: &[(&[u8], &str)] = &[
         (b"*a\r\n", "Protocol error: invalid multibulk length"),
         (b"*01\r\n", "Protocol error: invalid multibulk length"),
@@ -146,7 +146,7 @@ fn bad_requests_are_refused_in_the_words_of_redis() {
 }
 
 #[test]
-fn strangers_get_little_room() {
+fn unauthenticated_clients_have_lower_limits() {
     let limits = Limits::unauthenticated();
     let message = |bytes: &[u8]| parse_within(bytes, &limits).map_err(|error| error.to_string());
     assert!(matches!(
@@ -197,13 +197,13 @@ fn inline_commands_end_at_their_limit() {
 }
 
 #[test]
-fn the_hint_names_all_of_a_large_argument_at_once() {
+fn the_hint_covers_a_whole_large_argument() {
     let head = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1000000\r\n";
     let whole = head.len() + 1_000_000 + 2;
     assert_eq!(parse(head).unwrap().0, Parsed::Incomplete { need: whole });
     let half = [&head[..], &vec![b'x'; 500_000]].concat();
     assert_eq!(parse(&half).unwrap().0, Parsed::Incomplete { need: whole });
-    // Arguments that did not begin yet count with their shortest form.
+    // Arguments that have not begun yet count with their minimum size.
     assert_eq!(
         parse(b"*1000\r\n").unwrap().0,
         Parsed::Incomplete { need: 7 + 6 * 1000 }
@@ -228,7 +228,7 @@ fn waiting_for_the_hint_reads_a_long_request_in_few_calls() {
 }
 
 #[test]
-fn arguments_used_again_are_those_of_the_last_request() {
+fn reused_args_hold_only_the_last_request() {
     let mut args = Args::new();
     let limits = Limits::default();
     for bytes in [&b"\"a\" 'b' c\r\n"[..], b"*1\r\n$1\r\nd\r\n", b"\r\n"] {
@@ -244,7 +244,7 @@ fn arguments_used_again_are_those_of_the_last_request() {
 
 proptest! {
     #[test]
-    fn commands_survive_the_wire(
+    fn encoded_commands_parse_back(
         words in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..40), 1..12)
     ) {
         let bytes = encode_command(&words);
@@ -266,7 +266,7 @@ proptest! {
     }
 
     #[test]
-    fn likely_noise_never_panics(text in "[*$0-9\r\n\"'\\\\x a-]{0,60}") {
+    fn resp_like_noise_never_panics(text in "[*$0-9\r\n\"'\\\\x a-]{0,60}") {
         if let Ok((Parsed::Complete { consumed }, _)) = parse(text.as_bytes()) {
             prop_assert!(consumed <= text.len());
         }

@@ -106,10 +106,10 @@ impl Direction {
     }
 }
 
-/// What a duplication does when sessions keep failing at the same record, with the names of Apache Pegasus.
+/// The reaction of a duplication to sessions that keep failing at the same record, with the names of Apache Pegasus.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FailMode {
-    /// It tries again for ever.
+    /// It retries indefinitely.
     #[default]
     #[serde(rename = "FAIL_SLOW")]
     Slow,
@@ -131,11 +131,11 @@ pub struct Terms {
     pub direction: Direction,
     /// Whether the duplication starts although both databases have data.
     pub merges: bool,
-    /// Most bytes of log that are kept for the other cluster; 0 for no limit of its own.
+    /// Maximum bytes of log that are kept for the other cluster; 0 for no separate limit.
     pub keep_bytes: u64,
     /// Longest time without progress for which the log is kept; 0 for no limit.
     pub keep_seconds: u64,
-    /// What happens when the log cannot be delivered.
+    /// The reaction if the log cannot be delivered.
     #[serde(default)]
     pub fail_mode: FailMode,
 }
@@ -175,9 +175,9 @@ pub struct DuplicationStatus {
 pub struct WriterStatus {
     /// Its name; `None` if all clusters accept writes.
     pub cluster: Option<String>,
-    /// Number of changes so far.
+    /// Number of times that the writer has changed.
     pub epoch: u64,
-    /// What a switchover in progress waits for; empty if it is complete.
+    /// The condition that a switchover in progress waits for; empty if it is complete.
     pub waits_for: String,
 }
 

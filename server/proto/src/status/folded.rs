@@ -28,17 +28,18 @@ impl VvRow {
         })
     }
 
-    /// Whether the row stands for several origins.
+    /// Whether the row represents several origins.
     pub fn is_summary(&self) -> bool {
         self.incarnation.starts_with(PREFIX)
     }
 
-    /// Returns those of `rows` that `held` has to list if its instance holds all of them. The two
-    /// vectors may have folded different origins, or none.
+    /// Returns the subset of `rows` that `held` must list to prove that its instance has all of them. The two vectors
+    /// may summarise different origins, or none.
     pub fn to_compare<'r>(rows: &'r [Self], held: &[Self]) -> Vec<&'r Self> {
         let is_listed = |row: &Self| {
-            let is_it = |other: &Self| !other.is_summary() && other.incarnation == row.incarnation;
-            held.iter().any(is_it)
+            let is_same_origin =
+                |other: &Self| !other.is_summary() && other.incarnation == row.incarnation;
+            held.iter().any(is_same_origin)
         };
         let mut left: Vec<&Self> = rows.iter().collect();
         for summary in held.iter().filter(|row| row.is_summary()) {
@@ -59,8 +60,7 @@ impl VvRow {
 }
 
 impl InstanceStatus {
-    /// Iterates over the rows of all databases that `other` has to list if it holds all that this
-    /// instance holds, each with the row that `other` has for the same origin.
+    /// Applies [`VvRow::to_compare`] to all databases, and pairs each row with the row of `other` for the same origin.
     pub fn rows_to_compare<'s>(
         &'s self,
         other: &'s Self,
@@ -71,11 +71,11 @@ impl InstanceStatus {
             let held = theirs.map_or(&[][..], |one| &one.version_vector);
             let rows = VvRow::to_compare(&database.version_vector, held);
             rows.into_iter().map(move |row| {
-                let is_it = |one: &&VvRow| {
+                let is_same_origin = |one: &&VvRow| {
                     (one.server_id, one.epoch) == (row.server_id, row.epoch)
                         && one.incarnation == row.incarnation
                 };
-                (row, held.iter().find(is_it))
+                (row, held.iter().find(is_same_origin))
             })
         })
     }

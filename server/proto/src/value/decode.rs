@@ -1,21 +1,21 @@
-//! The reply decoder. It keeps nothing between calls; an unfinished reply is measured, not built,
-//! so that a call with too few bytes allocates nothing.
+//! The reply decoder. It keeps no state between calls. A reply is measured before it is built, so that no values are
+//! allocated for an incomplete one.
 
 use super::Value;
 use crate::error::ProtocolError;
 use crate::number::{parse_f64, parse_i64};
 
-/// Deepest nesting that is followed.
+/// Maximum depth of nested aggregates.
 pub const DEPTH_MAX: usize = 64;
 /// Longest byte string, inclusive.
 const BULK_BYTES_MAX: usize = 1 << 30;
-/// Most elements of one aggregate, inclusive; a pair of a map counts as two.
+/// Maximum number of elements in an aggregate, inclusive. A pair of a map counts as two.
 const ELEMENTS_MAX: usize = 64 << 20;
-/// Longest line, inclusive: heads, simple strings, errors.
+/// Longest header, simple string or error in bytes, inclusive.
 const LINE_BYTES_MAX: usize = 1 << 20;
 
-/// Decodes the reply at the start of `bytes`; gives it with the bytes it took, or `None` if it goes
-/// on beyond them. Attributes are skipped.
+/// Decodes the reply at the start of `bytes`, and returns it with its length; `None` if it is incomplete. Skips
+/// attributes.
 pub fn decode(bytes: &[u8]) -> Result<Option<(Value, usize)>, ProtocolError> {
     let Some(length) = measure(bytes)? else {
         return Ok(None);
@@ -27,10 +27,10 @@ pub fn decode(bytes: &[u8]) -> Result<Option<(Value, usize)>, ProtocolError> {
     Ok(cursor.value(0)?.map(|value| (value, length)))
 }
 
-/// Gives the length of the reply at the start of `bytes` if all of it is there.
+/// Returns the length of the reply at the start of `bytes`; `None` if it is incomplete.
 fn measure(bytes: &[u8]) -> Result<Option<usize>, ProtocolError> {
     let mut cursor = Cursor { bytes, at: 0 };
-    // Values still to come, per level.
+    // Number of values that remain at each level of nesting.
     let mut open: Vec<usize> = vec![1];
     while let Some(left) = open.last_mut() {
         if *left == 0 {
@@ -69,11 +69,11 @@ fn measure(bytes: &[u8]) -> Result<Option<usize>, ProtocolError> {
 enum Head<'a> {
     /// The whole value.
     Line { kind: u8, text: &'a [u8] },
-    /// This many bytes follow, and an end of line.
+    /// `length` bytes and a line ending follow.
     Bulk { kind: u8, length: usize },
     /// This many values follow.
     Aggregate { kind: u8, values: usize },
-    /// RESP2's `-1` in place of a length or count.
+    /// The length or count `-1` of RESP2.
     Null,
 }
 
@@ -177,7 +177,7 @@ impl<'a> Cursor<'a> {
         count: usize,
         depth: usize,
     ) -> Result<Option<Vec<Value>>, ProtocolError> {
-        // Measured before: this many values are really there, each of three bytes or more.
+        // The reply has been measured, so all these values are present, and each has at least three bytes.
         let mut elements = Vec::with_capacity(count.min(self.bytes.len() / 3));
         for _ in 0..count {
             let Some(value) = self.value(depth)? else {

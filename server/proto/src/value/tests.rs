@@ -1,4 +1,4 @@
-//! Samples of every type, whole, cut at every byte, and noise.
+//! Samples of every type, their truncations, and random input.
 
 use super::*;
 use crate::error::ProtocolError;
@@ -81,7 +81,7 @@ fn every_truncation_is_incomplete() {
 }
 
 #[test]
-fn bad_replies_are_named() {
+fn bad_replies_fail_with_the_matching_error() {
     let malformed = |kind| ProtocolError::MalformedReply { kind };
     let too_big = |size_max| ProtocolError::ReplyTooBig { size_max };
     let cases: &[(&[u8], ProtocolError)] = &[
@@ -105,7 +105,7 @@ fn bad_replies_are_named() {
 }
 
 #[test]
-fn nesting_is_followed_to_its_bound_only() {
+fn nesting_is_limited() {
     let nested = |depth: usize| [b"*1\r\n".repeat(depth), b":1\r\n".to_vec()].concat();
     assert!(decode(&nested(DEPTH_MAX)).unwrap().is_some());
     let error = Err(ProtocolError::ReplyTooDeep {
@@ -116,7 +116,7 @@ fn nesting_is_followed_to_its_bound_only() {
 }
 
 #[test]
-fn a_line_without_end_is_given_up() {
+fn an_endless_line_is_rejected() {
     let endless = vec![b'+'; (1 << 20) + 8];
     assert_eq!(
         decode(&endless),
@@ -212,7 +212,7 @@ fn write(value: &Value, reply: &mut Reply<'_>) {
 
 proptest! {
     #[test]
-    fn what_reply_writes_is_read_back(value in any_value()) {
+    fn written_replies_decode_back(value in any_value()) {
         let mut bytes = Vec::new();
         write(&value, &mut Reply::new(&mut bytes, Protocol::Resp3));
         prop_assert_eq!(decode(&bytes), Ok(Some((value, bytes.len()))));
@@ -226,7 +226,7 @@ proptest! {
     }
 
     #[test]
-    fn likely_noise_never_panics(text in "[-+:$*_%~,#(=>!|0-9a-z\r\n]{0,60}") {
+    fn resp_like_noise_never_panics(text in "[-+:$*_%~,#(=>!|0-9a-z\r\n]{0,60}") {
         if let Ok(Some((_, length))) = decode(text.as_bytes()) {
             prop_assert!(length <= text.len());
         }

@@ -1,4 +1,4 @@
-//! Commands on keys, whatever they hold.
+//! Commands on keys of any type.
 
 macro_rules! generic_commands {
     ($next:ident $($rest:tt)*) => { $next! { $($rest)* Generic {
@@ -70,11 +70,11 @@ macro_rules! generic_commands {
             "1.0.0" "O(N) for N elements"
             "key db"
             "Moves a key to another database, where it must not exist.",
-        Sort "sort" -2 [WRITE DENYOOM] [at(1, Read), by_content(Read), behind(&["STORE"], 2, Replace)]
+        Sort "sort" -2 [WRITE DENYOOM] [at(1, Read), indirect(Read), after_keyword(&["STORE"], 2, Replace)]
             "1.0.0" "O(N * log(N)) for N elements"
             "key [BY by-pattern] [LIMIT offset count] [(GET get-pattern)...] [ASC | DESC] [ALPHA] [STORE destination]"
             "Sorts the elements of a list, set or sorted set, and returns or stores them.",
-        SortRo "sort_ro" -2 [READONLY] [at(1, Read), by_content(Read)]
+        SortRo "sort_ro" -2 [READONLY] [at(1, Read), indirect(Read)]
             "7.0.0" "O(N * log(N)) for N elements"
             "key [BY by-pattern] [LIMIT offset count] [(GET get-pattern)...] [ASC | DESC] [ALPHA]"
             "Returns the elements of a list, set or sorted set in order.",

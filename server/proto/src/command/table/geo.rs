@@ -30,7 +30,7 @@ macro_rules! geo_commands {
              (BYRADIUS (radius (M | KM | FT | MI)) | BYBOX (width height (M | KM | FT | MI))) [ASC | DESC] \
              [COUNT count [ANY]] [STOREDIST]"
             "Stores the members in a circle or a box.",
-        GeoRadius "georadius" -6 [WRITE DENYOOM] [at(1, Read), behind(&["STORE", "STOREDIST"], 6, Replace)]
+        GeoRadius "georadius" -6 [WRITE DENYOOM] [at(1, Read), after_keyword(&["STORE", "STOREDIST"], 6, Replace)]
             "3.2.0" "O(log(N) + M) for M members around the area, an index of N; O(M * log(M)) to sort them"
             "key longitude latitude radius (M | KM | FT | MI) [WITHCOORD] [WITHDIST] [WITHHASH] \
              [COUNT count [ANY]] [ASC | DESC] [STORE key | STOREDIST key]"
@@ -41,7 +41,7 @@ macro_rules! geo_commands {
              [COUNT count [ANY]] [ASC | DESC]"
             "Returns the members around a position; the old form of GEOSEARCH.",
         GeoRadiusByMember "georadiusbymember" -5 [WRITE DENYOOM]
-            [at(1, Read), behind(&["STORE", "STOREDIST"], 5, Replace)]
+            [at(1, Read), after_keyword(&["STORE", "STOREDIST"], 5, Replace)]
             "3.2.0" "O(log(N) + M) for M members around the area, an index of N; O(M * log(M)) to sort them"
             "key member radius (M | KM | FT | MI) [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] \
              [ASC | DESC] [STORE key | STOREDIST key]"

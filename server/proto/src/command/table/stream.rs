@@ -30,11 +30,11 @@ macro_rules! stream_commands {
             "5.0.0" "O(log(N)) for N entries"
             "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]"
             "Sets the last id of a stream.",
-        XRead "xread" -4 [BLOCKING READONLY] [halved("STREAMS", 1, Read)]
+        XRead "xread" -4 [BLOCKING READONLY] [first_half("STREAMS", 1, Read)]
             "5.0.0" "O(log(N) + M) for each stream of N entries, M of them returned"
             "[COUNT count] [BLOCK milliseconds] STREAMS (key)... (id)..."
             "Returns the entries of streams behind an id. Can wait for them.",
-        XReadGroup "xreadgroup" -7 [BLOCKING WRITE] [halved("STREAMS", 4, ReadUpdate)]
+        XReadGroup "xreadgroup" -7 [BLOCKING WRITE] [first_half("STREAMS", 4, ReadUpdate)]
             "5.0.0" "O(M * log(N)) for each stream of N entries, M of them returned"
             "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS (key)... (id)..."
             "Delivers entries to a consumer: new ones of its group, or once more those that it has. Can wait for new ones.",
