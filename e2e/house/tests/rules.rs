@@ -63,8 +63,55 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("tandem-api", &[]),
     ("tandem-plan", &["tandem-api", "tandem-proto"]),
     (
+        "tandem-operator-core",
+        &[
+            "tandem-api",
+            "tandem-plan",
+            "tandem-proto",
+            "tandem-config",
+            "tandem-node",
+        ],
+    ),
+    (
+        "tandem-kubernetes",
+        &[
+            "tandem-api",
+            "tandem-plan",
+            "tandem-proto",
+            "tandem-config",
+            "tandem-operator-core",
+        ],
+    ),
+    (
+        "tandem-local",
+        &[
+            "tandem-api",
+            "tandem-plan",
+            "tandem-proto",
+            "tandem-config",
+            "tandem-operator-core",
+        ],
+    ),
+    (
+        "tandem-plugin",
+        &[
+            "tandem-api",
+            "tandem-plan",
+            "tandem-proto",
+            "tandem-config",
+            "tandem-operator-core",
+            "tandem-kubernetes",
+            "tandem-local",
+        ],
+    ),
+    (
         "tandem",
         &[
+            "tandem-operator-core",
+            "tandem-kubernetes",
+            "tandem-local",
+            "tandem-plugin",
+            "tandem-config",
             "tandem-api",
             "tandem-plan",
             "tandem-proto",
@@ -121,12 +168,12 @@ const IMPURE: &[&str] = &[
 /// and a replacement that survives a crash needs a sync before and after it.
 const MAY_USE_FILES: &[&str] = &[
     "server/store/src/disk.rs",
-    "operator/src/runtime/process/atomic.rs",
+    "operator/local/src/files/atomic.rs",
     // The directory of a tree belongs to the LSM engine.
     "server/store/src/tree.rs",
     "server/store/src/tree/writeback.rs",
     // Rolled text logs are not data, and need no sync after a rename.
-    "operator/src/telemetry/log_file.rs",
+    "cli/src/telemetry/log_file.rs",
 ];
 
 /// Imports from a lower file to an upper one.

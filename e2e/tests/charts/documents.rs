@@ -7,7 +7,7 @@ use std::path::Path;
 use super::files::{read, root};
 
 /// Directories that are searched, with the top level of the workspace.
-const DIRECTORIES: [&str; 5] = ["charts", "docs", "e2e", "operator", "server"];
+const DIRECTORIES: [&str; 6] = ["charts", "cli", "docs", "e2e", "operator", "server"];
 
 /// Texts of all files with this extension, by their path from the root.
 fn texts(extension: &str) -> BTreeMap<String, String> {

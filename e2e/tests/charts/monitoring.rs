@@ -29,7 +29,7 @@ fn known() -> BTreeSet<String> {
         let cell = line.split('|').nth(1).unwrap_or_default();
         known.extend(metrics_in(cell));
     }
-    let source = read("operator/src/operator/metrics.rs");
+    let source = read("operator/kubernetes/src/controller/metrics.rs");
     let (source, _) = source.split_once("#[cfg(test)]").unwrap();
     for (call, suffix) in [("register(", ""), ("register_with_unit(", "_seconds")] {
         for part in source.split(call).skip(1) {

@@ -1,4 +1,4 @@
-//! The commands of a step of the planner, as `operator/src/act` sends them.
+//! The commands of a step of the planner, as `operator/core/src/act` sends them.
 
 use crate::call::{CallId, Command};
 use std::collections::VecDeque;

@@ -1,5 +1,5 @@
 //! The operator's memory: its probes, its steps, and the last answer of each instance. A new operator starts
-//! without it. The rules are those of `operator/src/observe`, in simulated time.
+//! without it. The rules are those of `operator/core/src/observe`, in simulated time.
 
 use crate::call::CallId;
 use crate::task::Task;

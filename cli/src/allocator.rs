@@ -1,0 +1,19 @@
+//! The global allocator and its options.
+
+/// Small short-lived objects of many sizes, freed on other threads than made them: what mimalloc is for.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+#[expect(unsafe_code, reason = "the crate has no functions for options")]
+unsafe extern "C" {
+    safe fn mi_option_set(option: std::ffi::c_int, value: std::ffi::c_long);
+}
+
+/// `mi_option_purge_delay`: milliseconds until unused memory is returned to the system.
+const PURGE_DELAY: (std::ffi::c_int, std::ffi::c_long) = (15, 100);
+
+/// Shortens the purge delay. With the default of one second, a server exceeds its memory budget when the sizes of
+/// the written values change.
+pub(crate) fn configure() {
+    mi_option_set(PURGE_DELAY.0, PURGE_DELAY.1);
+}

@@ -1,0 +1,341 @@
+//! The layout of backups in a store. A backup exists once its manifest does, which is written last and
+//! deleted first.
+//!
+//! ```text
+//! 20261225T030000Z-1f2e3d4c/manifest.json
+//! 20261225T030000Z-1f2e3d4c/<SHA-256>.lz4      one for each part
+//! ```
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::TryStreamExt as _;
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+use tandem_operator_core::view;
+use tandem_proto::status::VvRow;
+
+use super::retry::{Outage, Retry};
+
+const FORMAT: u32 = 1;
+const MANIFEST: &str = "manifest.json";
+/// Field of a manifest with the checksum of all other fields.
+const CHECKSUM: &str = "checksum";
+const ID_TIME: &str = "%Y%m%dT%H%M%SZ";
+/// Time without a new part after which an unfinished backup counts as abandoned.
+const ABANDONED_SECONDS: i64 = 24 * 3600;
+
+/// Description of a complete backup. Parts are named by their checksums.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct Manifest {
+    format: u32,
+    /// Name of its folder.
+    #[serde(skip)]
+    pub(super) id: String,
+    begun_ms: i64,
+    /// Cluster id of the server.
+    pub(super) data_set: String,
+    /// Number of keys at the beginning.
+    pub(super) keys: u64,
+    /// Size of all parts.
+    pub(super) bytes: u64,
+    pub(super) databases: BTreeMap<u32, Vec<String>>,
+    /// Version vector of each database at the beginning.
+    pub(super) vectors: BTreeMap<u32, Vec<VvRow>>,
+    /// Part with the reply to `FUNCTION DUMP`, if there are functions.
+    pub(super) functions: Option<String>,
+}
+
+impl Manifest {
+    pub(super) fn new(data_set: &str, now: Timestamp) -> Result<Self> {
+        let random = getrandom::u32().map_err(anyhow::Error::msg)?;
+        Ok(Self {
+            format: FORMAT,
+            id: format!("{}-{random:08x}", now.strftime(ID_TIME)),
+            begun_ms: now.as_millisecond(),
+            data_set: data_set.to_owned(),
+            ..Self::default()
+        })
+    }
+
+    /// Whether this backup has seen all writes that `other` had at its beginning. A later backup has not if
+    /// its server was behind, or had lost data.
+    pub(super) fn supersedes(&self, other: &Self) -> bool {
+        other.vectors.iter().all(|(number, rows)| {
+            let held = self.vectors.get(number);
+            held.is_some_and(|held| rows.iter().all(|row| row.is_reached_by(held)))
+        })
+    }
+
+    /// Parses a manifest and verifies its checksum. The first release wrote none.
+    fn decode(bytes: &[u8]) -> Result<Self> {
+        let mut fields: Value = serde_json::from_slice(bytes)?;
+        if let Some(stored) = fields.as_object_mut().and_then(|all| all.remove(CHECKSUM)) {
+            ensure!(stored == checksum_of(&mut fields), "wrong checksum");
+        }
+        Ok(serde_json::from_value(fields)?)
+    }
+
+    fn part(&self, checksum: &str) -> Path {
+        Path::from(format!("{}/{checksum}.lz4", self.id))
+    }
+}
+
+/// The contents of a store. Ids ascend with time.
+#[derive(Default)]
+pub(super) struct Listing {
+    /// Oldest first.
+    pub(super) complete: Vec<Manifest>,
+    unfinished: Vec<String>,
+    pub(super) unreadable: Vec<String>,
+    /// Whether the store refused to return a manifest.
+    pub(super) is_partial: bool,
+}
+
+/// The backups in one store.
+pub(super) struct Archive {
+    store: Box<dyn ObjectStore>,
+    /// `None` for a directory.
+    retry: Option<Retry>,
+}
+
+impl Archive {
+    pub(super) fn new(store: impl ObjectStore, retry: Option<Retry>) -> Self {
+        let store = Box::new(store);
+        Self { store, retry }
+    }
+
+    async fn request<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> Result<T> {
+        match &self.retry {
+            Some(retry) => retry.run(request).await,
+            None => Ok(request().await?),
+        }
+    }
+
+    async fn write(&self, path: &Path, bytes: Vec<u8>) -> Result<()> {
+        let payload = PutPayload::from(bytes);
+        self.request(async || self.store.put(path, payload.clone()).await.map(drop))
+            .await
+    }
+
+    /// Returns `None` if the object does not exist.
+    async fn read(&self, path: &Path) -> Result<Option<Vec<u8>>> {
+        self.request(async || match self.store.get(path).await {
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            found => Ok(Some(found?.bytes().await?.into())),
+        })
+        .await
+    }
+
+    /// Succeeds if the object is missing, because an earlier attempt may have deleted it.
+    async fn delete(&self, path: &Path) -> Result<()> {
+        self.request(async || match self.store.delete(path).await {
+            Err(object_store::Error::NotFound { .. }) => Ok(()),
+            deleted => deleted,
+        })
+        .await
+    }
+
+    /// Stores a part and returns its checksum.
+    pub(super) async fn put(&self, backup: &mut Manifest, bytes: &[u8]) -> Result<String> {
+        let packed = lz4_flex::compress_prepend_size(bytes);
+        let checksum = format!("{:x}", Sha256::digest(&packed));
+        backup.bytes += packed.len() as u64;
+        self.write(&backup.part(&checksum), packed).await?;
+        Ok(checksum)
+    }
+
+    pub(super) async fn get(&self, backup: &Manifest, checksum: &str) -> Result<Vec<u8>> {
+        let path = backup.part(checksum);
+        let packed = self.read(&path).await?;
+        let packed = packed.with_context(|| format!("`{path}` is missing; use another backup"))?;
+        ensure!(
+            format!("{:x}", Sha256::digest(&packed)) == checksum,
+            "`{path}` is damaged; use another backup"
+        );
+        lz4_flex::decompress_size_prepended(&packed).map_err(anyhow::Error::msg)
+    }
+
+    pub(super) async fn complete(&self, backup: &Manifest) -> Result<()> {
+        let mut fields = serde_json::to_value(backup)?;
+        fields[CHECKSUM] = checksum_of(&mut fields).into();
+        let text = serde_json::to_vec_pretty(&fields)?;
+        self.write(&manifest_path(&backup.id), text).await
+    }
+
+    /// Returns `None` for a backup that is unfinished or does not exist.
+    pub(super) async fn manifest(&self, id: &str) -> Result<Option<Manifest>> {
+        let path = manifest_path(id);
+        let Some(bytes) = self.read(&path).await? else {
+            return Ok(None);
+        };
+        let read =
+            Manifest::decode(&bytes).with_context(|| format!("`{path}` is damaged; delete it"))?;
+        ensure!(
+            read.format == FORMAT,
+            "backup {id} needs a later release of Tandem"
+        );
+        Ok(Some(Manifest {
+            id: id.to_owned(),
+            ..read
+        }))
+    }
+
+    /// Lists the backups, and warns of those that cannot be read.
+    pub(super) async fn list(&self) -> Result<Listing> {
+        let mut all = Listing::default();
+        let listing = self.request(async || self.store.list_with_delimiter(None).await);
+        let folders = listing.await?.common_prefixes;
+        for id in folders
+            .iter()
+            .filter_map(Path::filename)
+            .filter(|name| is_id(name))
+        {
+            match self.manifest(id).await {
+                Ok(Some(manifest)) => all.complete.push(manifest),
+                Ok(None) => all.unfinished.push(id.to_owned()),
+                Err(error) if error.is::<Outage>() => return Err(error),
+                Err(error) => {
+                    all.is_partial |= error.is::<object_store::Error>();
+                    view::complain(&format!("warning: {error:#}\n"));
+                    all.unreadable.push(id.to_owned());
+                }
+            }
+        }
+        all.complete.sort_by_key(|one| one.begun_ms);
+        Ok(all)
+    }
+
+    /// Keeps `count` backups of the data set of `newest`, and deletes abandoned ones. Backups of other data
+    /// sets stay, so that an empty successor never displaces what it is about to be restored from.
+    pub(super) async fn retain(&self, newest: &Manifest, count: usize) -> Result<()> {
+        let Listing {
+            complete,
+            unfinished,
+            ..
+        } = self.list().await?;
+        let older = complete
+            .iter()
+            .rev()
+            .filter(|one| one.data_set == newest.data_set && one.begun_ms < newest.begun_ms);
+        for old in older.skip(count - 1) {
+            if !newest.supersedes(old) {
+                view::put(&format!(
+                    "backup {} is kept, because it has writes that this server lacks\n",
+                    old.id
+                ));
+                continue;
+            }
+            self.delete(&manifest_path(&old.id)).await?;
+            self.delete_parts(&old.id, i64::MAX).await?;
+        }
+        for id in unfinished {
+            self.delete_parts(&id, newest.begun_ms / 1000 - ABANDONED_SECONDS)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the parts of a backup if all were written before these Unix seconds.
+    async fn delete_parts(&self, id: &str, before: i64) -> Result<()> {
+        let folder = Path::from(id);
+        let listing = self.request(async || self.store.list(Some(&folder)).try_collect().await);
+        let all: Vec<ObjectMeta> = listing.await?;
+        if all.iter().all(|one| one.last_modified.timestamp() < before) {
+            for part in all
+                .iter()
+                .filter(|one| one.location.extension() == Some("lz4"))
+            {
+                self.delete(&part.location).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn checksum_of(fields: &mut Value) -> String {
+    fields.sort_all_objects();
+    format!("{:x}", Sha256::digest(fields.to_string()))
+}
+
+fn manifest_path(id: &str) -> Path {
+    Path::from_iter([id, MANIFEST])
+}
+
+fn is_id(name: &str) -> bool {
+    name.split_once('-').is_some_and(|(time, random)| {
+        random.len() == 8 && DateTime::strptime(ID_TIME, time).is_ok()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jiff::SignedDuration;
+    use object_store::memory::InMemory;
+
+    #[tokio::test]
+    async fn no_flipped_bit_changes_the_meaning_of_a_manifest() {
+        let archive = Archive::new(InMemory::new(), None);
+        let mut backup = Manifest::new("a", Timestamp::now()).unwrap();
+        backup.databases.insert(3, vec!["part".into()]);
+        archive.complete(&backup).await.unwrap();
+        let stored = archive.store.get(&manifest_path(&backup.id)).await.unwrap();
+        let bytes = stored.bytes().await.unwrap();
+        let meaning = |bytes: &[u8]| Manifest::decode(bytes).map(|one| format!("{one:?}"));
+        let original = meaning(&bytes).unwrap();
+        for at in 0..bytes.len() {
+            let mut damaged = bytes.to_vec();
+            damaged[at] ^= 1;
+            assert!(
+                meaning(&damaged).ok().is_none_or(|read| read == original),
+                "byte {at}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn retention_spares_other_data_sets_and_running_backups() {
+        let archive = Archive::new(InMemory::new(), None);
+        let begin = async |data_set, hours| {
+            let now = Timestamp::now() + SignedDuration::from_hours(hours);
+            let mut backup = Manifest::new(data_set, now).unwrap();
+            archive.put(&mut backup, b"data").await.unwrap();
+            backup
+        };
+        let running = begin("a", 0).await;
+        let mut ids = Vec::new();
+        for (data_set, hours) in [("b", 1), ("a", 2), ("a", 3), ("a", 4)] {
+            let backup = begin(data_set, hours).await;
+            archive.complete(&backup).await.unwrap();
+            archive.retain(&backup, 2).await.unwrap();
+            ids.push(backup.id);
+        }
+        ids.remove(1);
+        let damaged = begin("a", 5).await;
+        archive
+            .store
+            .put(&manifest_path(&damaged.id), "{".into())
+            .await
+            .unwrap();
+        let Listing {
+            complete,
+            unfinished,
+            unreadable,
+            ..
+        } = archive.list().await.unwrap();
+        assert_eq!(unreadable, [damaged.id]);
+        assert_eq!(
+            complete.into_iter().map(|one| one.id).collect::<Vec<_>>(),
+            ids
+        );
+        assert_eq!(unfinished, [running.id]);
+        archive.retain(&begin("c", 25).await, 1).await.unwrap();
+        assert!(archive.list().await.unwrap().unfinished.is_empty());
+    }
+}

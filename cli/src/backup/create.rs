@@ -1,0 +1,144 @@
+//! `tandem backup`.
+
+use std::num::NonZeroUsize;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use jiff::Timestamp;
+use tandem_config::deployment::PASSWORD_VARIABLE;
+use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Endpoint, Failure};
+use tandem_operator_core::view;
+use tandem_proto::status::{Role, SYSTEM_DATABASE};
+
+use super::archive::{Archive, Manifest};
+use super::location::Location;
+
+/// Size of a part before compression.
+const PART_BYTES: usize = 16 << 20;
+/// Below the smallest `timeout` of a server.
+const PING_INTERVAL: Duration = Duration::from_millis(400);
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    store: Location,
+    #[command(flatten)]
+    endpoint: Endpoint,
+    /// Delete older backups of the same data set, so that this many remain
+    #[arg(long, value_name = "COUNT")]
+    keep: Option<NonZeroUsize>,
+    /// List the backups instead of taking one
+    #[arg(long, conflicts_with = "keep")]
+    list: bool,
+}
+
+pub(crate) async fn run(options: Options) -> Result<()> {
+    if options.list {
+        let listing = options.store.open()?.list().await?;
+        show(&listing.complete);
+        ensure!(
+            !listing.is_partial,
+            "the list is incomplete; see the warnings above"
+        );
+        return Ok(());
+    }
+    let mut server = options.endpoint.connect(PASSWORD_VARIABLE).await?;
+    options.store.create()?;
+    let archive = options.store.open()?;
+    let status = server.status().await?;
+    let mut backup = Manifest::new(&status.cluster_id, Timestamp::now())?;
+    for database in status
+        .databases
+        .iter()
+        .filter(|one| one.database != SYSTEM_DATABASE && !one.version_vector.is_empty())
+    {
+        let number = database.database;
+        backup.keys += database.keys;
+        backup
+            .vectors
+            .insert(number, database.version_vector.clone());
+        save(&mut server, &archive, &mut backup, number)
+            .await
+            .with_context(|| format!("failed to back up database {number}"))?;
+    }
+    ensure!(
+        !backup.databases.is_empty() || matches!(status.role, Role::Primary | Role::DoubleMaster),
+        "this instance has not received any data yet; back up its primary"
+    );
+    if has_functions(&mut server).await? {
+        let dump = server.bytes(&["FUNCTION", "DUMP"]).await?;
+        backup.functions = Some(archive.put(&mut backup, &dump).await?);
+    }
+    archive.complete(&backup).await?;
+    show(std::slice::from_ref(&backup));
+    match options.keep {
+        Some(count) => archive
+            .retain(&backup, count.get())
+            .await
+            .context("the backup is complete, but older ones were not deleted"),
+        None => Ok(()),
+    }
+}
+
+pub(super) async fn has_functions(server: &mut Connection) -> Result<bool> {
+    let libraries = server.call(&["FUNCTION", "LIST"], BULK_TIMEOUT).await?;
+    Ok(libraries.as_elements().is_some_and(|all| !all.is_empty()))
+}
+
+/// Waits for the store and pings the server meanwhile. The server would close an idle connection, and with it the
+/// transfer.
+pub(super) async fn keep_alive<T>(
+    server: &mut Connection,
+    request: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let mut request = Box::pin(request);
+    loop {
+        if let Ok(result) = tokio::time::timeout(PING_INTERVAL, &mut request).await {
+            return result;
+        }
+        match server.call(&["PING"], BULK_TIMEOUT).await {
+            Ok(_) | Err(Failure::Refused(_)) => {}
+            Err(error) => return Err(error).context("lost the connection to the server"),
+        }
+    }
+}
+
+async fn save(
+    server: &mut Connection,
+    archive: &Archive,
+    backup: &mut Manifest,
+    number: u32,
+) -> Result<()> {
+    let mut part = Vec::new();
+    loop {
+        let piece = server
+            .bytes(&["TANDEM", "BACKUP", &number.to_string()])
+            .await?;
+        if piece.is_empty() || part.len() + piece.len() > PART_BYTES {
+            let checksum = keep_alive(server, archive.put(backup, &part)).await?;
+            backup.databases.entry(number).or_default().push(checksum);
+            part.clear();
+        }
+        if piece.is_empty() {
+            return Ok(());
+        }
+        part.extend_from_slice(&piece);
+    }
+}
+
+fn show(backups: &[Manifest]) {
+    view::put(&format!(
+        "{:<25} {:>12} {:>14}  DATA SET\n",
+        "BACKUP", "KEYS", "BYTES"
+    ));
+    for Manifest {
+        id,
+        keys,
+        bytes,
+        data_set,
+        ..
+    } in backups
+    {
+        view::put(&format!("{id:<25} {keys:>12} {bytes:>14}  {data_set}\n"));
+    }
+}

@@ -1,0 +1,247 @@
+//! The `tandem` binary: the server, the local runtime, and what goes with them.
+
+#![deny(clippy::print_stderr, reason = "panics when it cannot be written")]
+
+mod allocator;
+mod backup;
+mod compare;
+mod crds;
+mod telemetry;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Parser, Subcommand};
+use tandem_config::deployment::{self, LINK_SECRET_VARIABLE, PASSWORD_VARIABLE};
+use tandem_hub::HubConfig;
+use tandem_kubernetes::controller;
+use tandem_kubernetes::objects::RW_PORT_VARIABLE;
+use tandem_local::commands::{run_local, run_status};
+use tandem_local::process::table::enter_own_session;
+use tandem_local::run::Local;
+use tandem_local::status::Format;
+use tandem_node::import;
+use tandem_node::stats::LOG_LINES_DROPPED;
+use tandem_operator_core::tools::compare::EXIT_DIFFERENT;
+use tandem_operator_core::traces::Exporter;
+use tandem_operator_core::view;
+
+/// A replicated key-value server with the Redis protocol, and its Kubernetes operator
+#[derive(Debug, Parser)]
+#[command(name = "tandem", version)]
+struct Cli {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Run a server
+    #[command(
+        override_usage = "tandem server [FILE] [--config FILE] [--KEY VALUE]...",
+        after_help = "Example: tandem server --port 7001 --dir data\n\n\
+                      `redis-cli CONFIG GET '*'` shows the keys; docs/configuration.md describes them."
+    )]
+    Server {
+        /// Configuration file, and configuration keys with their values
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        words: Vec<String>,
+    },
+    /// Run a node of a hub, which relays writes between masters
+    #[command(
+        override_usage = "tandem hub [FILE] [--KEY VALUE]...",
+        after_help = "docs/operations/hub.md describes the keys. Those of pika_hub.conf are understood."
+    )]
+    Hub {
+        /// Configuration file, and configuration keys with their values
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        words: Vec<String>,
+    },
+    /// Import an RDB file of Redis or Valkey into a running server
+    #[command(
+        after_help = "Keys with the same names are replaced. The password is read from TANDEM_PASSWORD."
+    )]
+    Import {
+        /// RDB file
+        file: PathBuf,
+        /// Host of the server
+        #[arg(long, default_value = "127.0.0.1")]
+        host: String,
+        /// Port of the server
+        #[arg(long, default_value_t = 6379)]
+        port: u16,
+        /// Name of the user
+        #[arg(long, default_value = "default")]
+        user: String,
+        /// Print the commands for `redis-cli --pipe` instead of sending them
+        #[arg(long, conflicts_with_all = ["host", "port", "user"])]
+        print: bool,
+    },
+    /// Back up a running server to a directory or an object store
+    Backup(backup::create::Options),
+    /// Restore a backup into a running server that has no data
+    Restore(backup::restore::Options),
+    /// Compare a database of two servers, also while clients write
+    Compare(compare::Options),
+    /// Run the masters and replicas of a resource on this machine, with automatic failover
+    Local {
+        /// Manifest file [default: a built-in example, two masters with one replica each]
+        file: Option<PathBuf>,
+        /// Directory for data, logs and failover reports [default: .tandem/NAME]
+        #[arg(long)]
+        dir: Option<PathBuf>,
+        /// First of the ports for the services and instances [default: 7000, or the previous one]
+        #[arg(long)]
+        base_port: Option<u16>,
+        /// Delete all data in the directory first
+        #[arg(long)]
+        reset: bool,
+        /// Multiply all failure detection timeouts, for a busy machine. The alias is deprecated
+        #[arg(long, visible_alias = "patience", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=100))]
+        timeout_factor: u64,
+    },
+    /// Show the status of the instances that `tandem local` runs
+    Status {
+        /// Directory that `tandem local` uses [default: the only one in .tandem]
+        #[arg(long)]
+        dir: Option<PathBuf>,
+        /// Output format
+        #[arg(short, long, value_enum, default_value_t = Format::Table)]
+        output: Format,
+    },
+    /// Run the Kubernetes operator
+    Operator(controller::Options),
+    /// Write the custom resource definitions to a directory
+    Crds {
+        /// Output directory
+        #[arg(default_value = "crds")]
+        directory: PathBuf,
+    },
+    /// Manage resources on Kubernetes; the same as `kubectl tandem`
+    Kubectl(tandem_plugin::Arguments),
+}
+
+fn main() -> ExitCode {
+    allocator::configure();
+    enter_own_session();
+    // Fails only if a provider is installed already.
+    drop(rustls::crypto::ring::default_provider().install_default());
+    if tandem_plugin::is_named_so(std::env::args_os().next().as_deref()) {
+        return run_plugin(tandem_plugin::parse_arguments());
+    }
+    match run(Cli::parse().command) {
+        Ok(code) => code,
+        Err(error) => {
+            tracing::debug!(?error, "ended with an error");
+            view::complain(&format!("tandem: {error:#}\n"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(command: Command) -> anyhow::Result<ExitCode> {
+    match command {
+        Command::Server { mut words } => {
+            // Never on a command line, where every user of the machine could read it.
+            if let Some(password) = deployment::password() {
+                for key in ["requirepass", "masterauth"] {
+                    words.push(format!("--{key}={password}"));
+                }
+            }
+            if let Ok(secret) = std::env::var(LINK_SECRET_VARIABLE) {
+                words.push(format!("--link-secret={secret}"));
+            }
+            if let Ok(port) = std::env::var(RW_PORT_VARIABLE)
+                && !words.iter().any(|word| word.starts_with("--rw-port"))
+            {
+                words.push(format!("--rw-port={port}"));
+            }
+            let config = tandem_config::Config::load(&words)?;
+            telemetry::for_server(&config)?;
+            tandem_node::start::run(config)?;
+        }
+        Command::Hub { mut words } => {
+            if let Some(password) = deployment::password() {
+                words.push(format!("--requirepass={password}"));
+            }
+            let config = HubConfig::load(&words)?;
+            telemetry::for_hub(&config)?;
+            tandem_hub::run(config)?;
+        }
+        Command::Import { file, print, .. } if print => import::file::print(&file)?,
+        Command::Import {
+            file,
+            host,
+            port,
+            user,
+            ..
+        } => {
+            let credentials = match deployment::password() {
+                Some(password) => vec![user, password],
+                None if user == "default" => Vec::new(),
+                None => anyhow::bail!("--user needs a password; set {PASSWORD_VARIABLE}"),
+            };
+            let keys = import::file::send(&file, (&host, port), &credentials)?;
+            view::put(&format!("imported {keys} keys\n"));
+        }
+        Command::Backup(options) => runtime()?.block_on(backup::create::run(options))?,
+        Command::Restore(options) => runtime()?.block_on(backup::restore::run(options))?,
+        Command::Compare(options) => {
+            if !runtime()?.block_on(compare::run(options))? {
+                return Ok(EXIT_DIFFERENT.into());
+            }
+        }
+        Command::Operator(options) => {
+            telemetry::to_stderr();
+            // Faster with much data only; a page of 2 MiB is resident as soon as a part of it is used.
+            if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+                tracing::debug!(%error, "huge pages not disabled, which takes more memory");
+            }
+            let _traces = Exporter::from_environment()?;
+            runtime()?.block_on(controller::run(options, &LOG_LINES_DROPPED))?;
+        }
+        Command::Local {
+            file,
+            dir,
+            base_port,
+            reset,
+            timeout_factor,
+        } => {
+            let local = Local {
+                file,
+                directory: dir,
+                base_port,
+                reset,
+                timeout_factor,
+                log_to_file: telemetry::to_file,
+            };
+            let _traces = Exporter::from_environment()?;
+            runtime()?.block_on(run_local(local))?;
+        }
+        Command::Status { dir, output } => {
+            telemetry::to_stderr();
+            runtime()?.block_on(run_status(dir, output))?;
+        }
+        Command::Crds { directory } => {
+            for file in crds::write(&directory)? {
+                view::put(&format!("{}\n", directory.join(file).display()));
+            }
+        }
+        Command::Kubectl(arguments) => return Ok(run_plugin(arguments)),
+    }
+    Ok(view::exit_code())
+}
+
+fn run_plugin(arguments: tandem_plugin::Arguments) -> ExitCode {
+    if std::env::var_os("RUST_LOG").is_some() {
+        telemetry::to_stderr();
+    }
+    tandem_plugin::run(arguments)
+}
+
+fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+}

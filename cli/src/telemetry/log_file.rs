@@ -1,0 +1,113 @@
+//! A log file that is rolled by size and by age: `NAME` becomes `NAME.1`, which becomes `NAME.2`, and so on.
+
+use std::fs::{File, OpenOptions};
+use std::io;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use tandem_hub::config::Rolling;
+use tandem_operator_core::system::output::Output;
+
+/// Number of rolled files that are kept.
+const ROLLED_MAX: u32 = 9;
+
+/// An open log file.
+pub(super) struct LogFile {
+    path: PathBuf,
+    rolling: Rolling,
+    output: Output<File>,
+    bytes: u64,
+    begun: SystemTime,
+}
+
+impl LogFile {
+    /// Opens a file for appending.
+    pub(super) fn open(path: &Path, rolling: Rolling) -> io::Result<Self> {
+        let mut options = OpenOptions::new();
+        let file = options.create(true).append(true).mode(0o600).open(path)?;
+        let metadata = file.metadata()?;
+        Ok(Self {
+            path: path.to_owned(),
+            rolling,
+            output: Output::new(file),
+            bytes: metadata.len(),
+            begun: metadata.created().unwrap_or_else(|_| SystemTime::now()),
+        })
+    }
+
+    /// Writes a line, to a new file if this one has reached a limit. Returns whether it was written.
+    pub(super) fn put(&mut self, line: &str, now: SystemTime) -> bool {
+        let Rolling { bytes_max, age_max } = self.rolling;
+        let age = now.duration_since(self.begun).unwrap_or_default();
+        let is_due = bytes_max.is_some_and(|max| self.bytes + line.len() as u64 > max)
+            || age_max.is_some_and(|max| age >= max);
+        // If no new file can be created, the line goes to the old one, and the next line tries again.
+        if is_due
+            && self.bytes > 0
+            && let Ok(next) = self.roll()
+        {
+            *self = Self { begun: now, ..next };
+        }
+        self.bytes += line.len() as u64;
+        self.output.put(line)
+    }
+
+    fn roll(&self) -> io::Result<Self> {
+        let name = |number: u32| {
+            let mut name = self.path.clone().into_os_string();
+            if number > 0 {
+                name.push(format!(".{number}"));
+            }
+            PathBuf::from(name)
+        };
+        // Only the files before the first free name move, so a repeated attempt deletes nothing.
+        let free = (0..ROLLED_MAX).find(|number| !name(*number).is_file());
+        for number in (0..free.unwrap_or(ROLLED_MAX)).rev() {
+            std::fs::rename(name(number), name(number + 1))?;
+        }
+        Self::open(&self.path, self.rolling)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    /// Writes each line this many seconds from now, and returns the contents of the files, newest first.
+    fn files(rolling: Rolling, lines: &[(u64, &str)]) -> Vec<String> {
+        let directory = tempfile::tempdir().unwrap();
+        let mut file = LogFile::open(&directory.path().join("log"), rolling).unwrap();
+        let now = file.begun;
+        for (seconds, line) in lines {
+            assert!(file.put(line, now + Duration::from_secs(*seconds)));
+        }
+        let entries = std::fs::read_dir(directory.path()).unwrap();
+        let mut paths: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
+        paths.sort();
+        let read = |path| std::fs::read_to_string(path).unwrap();
+        paths.iter().map(read).collect()
+    }
+
+    #[test]
+    fn a_full_file_is_rolled_and_the_oldest_is_deleted() {
+        let rolling = Rolling {
+            bytes_max: Some(4),
+            age_max: None,
+        };
+        let lines = [(0, "a\n"), (0, "b\n"), (0, "longer\n"), (0, "c\n")];
+        assert_eq!(files(rolling, &lines), ["c\n", "longer\n", "a\nb\n"]);
+        assert_eq!(files(rolling, &[(0, "full\n"); 20]), ["full\n"; 10]);
+    }
+
+    #[test]
+    fn an_old_file_is_rolled() {
+        let rolling = Rolling {
+            bytes_max: None,
+            age_max: Some(Duration::from_secs(10)),
+        };
+        let lines = [(0, "a\n"), (9, "b\n"), (10, "c\n"), (19, "d\n")];
+        assert_eq!(files(rolling, &lines), ["c\nd\n", "a\nb\n"]);
+    }
+}

@@ -1,0 +1,87 @@
+//! `tandem local` without a manifest file, in a directory outside the repository.
+
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::net::{Ipv4Addr, TcpStream};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+
+const TIMEOUT: Duration = Duration::from_mins(1);
+
+/// A running `tandem local`. Dropping it stops the instances too.
+struct LocalRuntime(Child);
+
+impl LocalRuntime {
+    /// Starts the runtime and waits until its `-rw` port accepts a write.
+    fn start(directory: &Path, arguments: &[&str]) -> Self {
+        let port = tandem_testing::ports::free_base().unwrap();
+        let mut command = tandem(directory, &["local", "--timeout-factor", "10"]);
+        command.args(["--base-port", &port.to_string()]);
+        command.args(arguments).stdout(Stdio::null());
+        let mut runtime = Self(command.spawn().unwrap());
+        let deadline = Instant::now() + TIMEOUT;
+        while !set(port).is_ok_and(|reply| reply == "+OK\r\n") {
+            assert_eq!(runtime.0.try_wait().unwrap(), None, "the runtime exited");
+            assert!(Instant::now() < deadline, "-rw accepts no writes");
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        runtime
+    }
+}
+
+impl Drop for LocalRuntime {
+    fn drop(&mut self) {
+        if matches!(self.0.try_wait(), Ok(None)) {
+            kill_process(Pid::from_child(&self.0), Signal::TERM).ok();
+            self.0.wait().ok();
+        }
+    }
+}
+
+fn tandem(directory: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tandem"));
+    command.args(arguments).current_dir(directory);
+    command
+}
+
+fn set(port: u16) -> io::Result<String> {
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
+    stream.set_read_timeout(Some(Duration::from_secs(5)))?;
+    stream.write_all(b"SET k v\r\n")?;
+    let mut reply = String::new();
+    BufReader::new(stream).read_line(&mut reply)?;
+    Ok(reply)
+}
+
+#[test]
+fn the_example_runs_two_masters_with_one_replica_each_and_can_be_restarted() {
+    let directory = tempfile::tempdir().unwrap();
+    for _ in 0..2 {
+        let _runtime = LocalRuntime::start(directory.path(), &[]);
+        let output = tandem(directory.path(), &["status", "-o", "json"]).output();
+        let status: Value = serde_json::from_slice(&output.unwrap().stdout).unwrap();
+        let members = status["members"].as_array().unwrap();
+        let names: Vec<&Value> = members.iter().map(|member| &member["name"]).collect();
+        assert_eq!(names, ["dm-a-0", "dm-a-1", "dm-b-0", "dm-b-1"]);
+    }
+}
+
+#[test]
+fn the_example_does_not_take_over_the_data_of_another_manifest() {
+    let directory = tempfile::tempdir().unwrap();
+    let manifest = "apiVersion: tandem.dev/v1alpha1\nkind: DoubleMaster\nmetadata: {name: dm}\n\
+                    spec: {replicasPerMaster: 0}\n";
+    std::fs::write(directory.path().join("own.yaml"), manifest).unwrap();
+    drop(LocalRuntime::start(directory.path(), &["own.yaml"]));
+
+    // The invalid port ends the command even if it were to accept the directory.
+    let output = tandem(directory.path(), &["local", "--base-port", "0"]).output();
+    let error = String::from_utf8(output.unwrap().stderr).unwrap();
+    assert!(
+        error.contains("differs from the built-in example"),
+        "{error}"
+    );
+}

@@ -1,0 +1,88 @@
+//! Log output of the server: to a file, and to a pipe without a reader.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{Ipv4Addr, TcpStream};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+const TIMEOUT: Duration = Duration::from_mins(1);
+
+struct Server(Child);
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.0.kill().ok();
+        self.0.wait().ok();
+    }
+}
+
+fn free_port() -> u16 {
+    tandem_testing::ports::free().unwrap()
+}
+
+/// Connects and waits for a reply. A connection alone proves nothing: a child of another test inherits the
+/// listener of [`free_port`] until it executes its program.
+fn connect(port: u16) -> std::io::Result<TcpStream> {
+    let mut socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
+    socket.write_all(b"PING\r\n")?;
+    socket.read_exact(&mut [0; b"+PONG\r\n".len()])?;
+    Ok(socket)
+}
+
+/// Starts a server whose standard error is closed, and connects to it.
+fn start(directory: &Path, options: &[&str]) -> (Server, TcpStream) {
+    let port = free_port();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tandem"));
+    command
+        .args(["server", "--port", &port.to_string(), "--dir"])
+        .arg(directory)
+        .args(options)
+        .stderr(Stdio::piped());
+    let mut server = Server(command.spawn().unwrap());
+    // Close the pipe before the first line.
+    drop(server.0.stderr.take());
+
+    let deadline = Instant::now() + TIMEOUT;
+    let socket = loop {
+        if let Ok(socket) = connect(port) {
+            break socket;
+        }
+        let ended = server.0.try_wait().unwrap();
+        assert!(ended.is_none(), "the server ended: {ended:?}");
+        assert!(Instant::now() < deadline, "the server does not listen");
+        std::thread::sleep(Duration::from_millis(10));
+    };
+    (server, socket)
+}
+
+#[test]
+fn logfile_receives_the_log_in_which_no_script_forges_a_line() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("server.log");
+    let options = ["--logfile", path.to_str().unwrap()];
+    let (mut server, mut socket) = start(&directory.path().join("data"), &options);
+    let script = br#"EVAL 'redis.log(redis.LOG_WARNING, "a\nforged")' 0"#;
+    socket.write_all(script).unwrap();
+    socket.write_all(b"\r\nSHUTDOWN\r\n").unwrap();
+    // Fails after the timeout if the server keeps running.
+    socket.read_to_end(&mut Vec::new()).unwrap();
+    server.0.wait().unwrap();
+    let log = std::fs::read_to_string(path).unwrap();
+    assert!(log.contains("INFO"), "{log}");
+    assert!(log.contains(r"line=a\nforged"), "{log}");
+}
+
+#[test]
+fn a_server_whose_log_has_no_reader_serves_and_counts_the_lines() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_server, mut socket) = start(directory.path(), &[]);
+    socket.write_all(b"INFO stats\r\n").unwrap();
+    let mut lines = BufReader::new(socket).lines().map(Result::unwrap);
+    let dropped = lines.find_map(|line| {
+        let count = line.strip_prefix("log_lines_dropped:")?;
+        Some(count.parse::<u64>().unwrap())
+    });
+    assert!(dropped > Some(0), "{dropped:?}");
+}

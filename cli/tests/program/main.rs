@@ -1,0 +1,8 @@
+//! Tests that run the `tandem` program.
+
+#![expect(clippy::unwrap_used, reason = "a failed setup fails the test")]
+
+mod example;
+mod log_lines;
+mod password;
+mod service;

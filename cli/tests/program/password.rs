@@ -1,0 +1,33 @@
+//! A server reads its password from the environment as the operator reads it from a Secret.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use tandem_operator_core::instance_client::InstanceClient;
+use tandem_plan::Address;
+
+#[tokio::test]
+async fn a_server_ignores_the_line_end_of_its_password_and_nothing_else() {
+    let (directory, port) = (
+        tempfile::tempdir().unwrap(),
+        tandem_testing::ports::free().unwrap(),
+    );
+    let password = r#" :"a\n" #b "#;
+    let _server = tokio::process::Command::new(env!("CARGO_BIN_EXE_tandem"))
+        .args(["server", "--port", &port.to_string(), "--dir"])
+        .arg(directory.path())
+        .env("TANDEM_PASSWORD", format!("{password}\r\n"))
+        .stderr(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    let host = "127.0.0.1".into();
+    let (address, limit) = (Address { host, port }, Duration::from_mins(1));
+    let log_in = async {
+        while let Err(error) = InstanceClient::connect(&address, Some(password), limit).await {
+            assert!(!error.is_wrong_password(), "{error}");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(limit, log_in).await.unwrap();
+}

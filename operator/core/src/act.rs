@@ -1,0 +1,137 @@
+//! Act: carries out a plan. Services first (their targets are usable already), then the claims, side by
+//! side, and behind each claim the steps of its group, each in a task of its own. Only a claim that is not
+//! made stops anything, the steps of its group; whatever else fails is tried again in the next round.
+
+mod rw;
+mod steps;
+
+use std::sync::Arc;
+
+use futures::future::join_all;
+use tandem_plan::outcome::{DesiredInstance, GroupPlan};
+use tandem_plan::{Plan, Step};
+
+use crate::error::chain;
+use crate::journal::Journal;
+use crate::observe::Tracker;
+use crate::runtime::{Arrangement, Claimed, Runtime};
+use crate::traces::Span;
+
+/// Executes plans.
+#[derive(Debug)]
+pub struct Actor<R> {
+    runtime: Arc<R>,
+    tracker: Arc<Tracker>,
+    journal: Arc<Journal>,
+    collect_ms: u64,
+}
+
+impl<R: Runtime> Actor<R> {
+    /// An actor; promotions collect for up to `collect_ms`.
+    pub fn new(
+        runtime: Arc<R>,
+        tracker: Arc<Tracker>,
+        journal: Arc<Journal>,
+        collect_ms: u64,
+    ) -> Self {
+        Self {
+            runtime,
+            tracker,
+            journal,
+            collect_ms,
+        }
+    }
+
+    /// Carries out a plan. Steps go on in the background.
+    ///
+    /// # Errors
+    /// The first of all failures, after everything was tried.
+    pub async fn act<S>(&self, plan: &Plan<S>, now_ms: u64, span: &Span) -> Result<(), R::Error> {
+        let before = self.runtime.services();
+        let switched = self.runtime.switch(&plan.services, &plan.rw_ports).await;
+        let groups = plan.groups.iter().map(|group| async {
+            if self.claim(group, &before, now_ms, span).await? {
+                for step in &group.steps {
+                    self.begin(step, &plan.instances, span.child("step", step.purpose()));
+                }
+            }
+            Ok(())
+        });
+        let claimed = join_all(groups).await;
+        let arrangement = Arrangement {
+            services: &plan.services,
+            rw_ports: &plan.rw_ports,
+            groups: &plan.groups,
+            replies: &plan.replies,
+        };
+        let arranged = self.runtime.arrange(arrangement).await;
+        let all = [switched, arranged].into_iter().chain(claimed);
+        all.collect()
+    }
+
+    /// Makes the claim of a group, when there is one.
+    ///
+    /// Returns whether its steps may go ahead.
+    async fn claim(
+        &self,
+        group: &GroupPlan,
+        before: &crate::journal::Services,
+        now_ms: u64,
+        span: &Span,
+    ) -> Result<bool, R::Error> {
+        let Some(step) = &group.claim else {
+            return Ok(true);
+        };
+        let span = span.child("claim", step.claim.instance.to_string());
+        let claimed = self.runtime.claim(step).await;
+        span.end(&claimed);
+        match claimed? {
+            Claimed::Conflict => {
+                tracing::warn!(group = %group.group, "the claim was changed concurrently, planning again");
+                Ok(false)
+            }
+            Claimed::Yes => {
+                let epoch = step.claim.epoch;
+                tracing::info!(group = %group.group, epoch, instance = %step.claim.instance, "claimed");
+                if let Some(start) = &group.failover {
+                    self.journal.open(start.clone(), before, now_ms);
+                }
+                Ok(true)
+            }
+        }
+    }
+
+    fn begin(&self, step: &Step, instances: &[DesiredInstance], span: Span) {
+        self.tracker.begin(step);
+        let task = steps::StepTask {
+            runtime: Arc::clone(&self.runtime),
+            step: step.clone(),
+            desired: instances
+                .iter()
+                .find(|wanted| wanted.name == *step.instance())
+                .cloned(),
+            collect_ms: self.collect_ms,
+        };
+        let tracker = Arc::clone(&self.tracker);
+        let journal = Arc::clone(&self.journal);
+        let step = step.clone();
+        tokio::spawn(async move {
+            let outcome = task.run().await;
+            span.end(&outcome);
+            match outcome {
+                Ok(done) => {
+                    tracing::debug!(%step, "step done");
+                    if let Some(promotion) = done.promotion {
+                        journal.promoted(step.instance(), &promotion);
+                    }
+                    tracker.finish(&step, None);
+                }
+                Err(error) => {
+                    let error = chain(&error);
+                    tracing::warn!(%step, error, "step failed");
+                    tracker.finish(&step, Some(error));
+                }
+            }
+        });
+    }
+}

@@ -1,0 +1,254 @@
+//! Translates a step to commands. The claim is read again before each step that carries an epoch.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tandem_api::InstanceName;
+use tandem_plan::outcome::DesiredInstance;
+use tandem_plan::{Address, Claim, Peer, Resync, Step};
+use tandem_proto::status::Route;
+
+use super::rw::{self, MoveError};
+use crate::error::{BoxError, chain};
+use crate::instance_client::{self, COMMAND_TIMEOUT, InstanceClient, Promotion};
+use crate::runtime::Runtime;
+
+/// A promotion gets its time to collect and this much more.
+const PROMOTION_MARGIN: Duration = Duration::from_secs(4);
+
+/// Following may hand over first.
+const FOLLOW_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Failure of a step.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StepError {
+    /// The runtime could not do it.
+    #[error(transparent)]
+    Runtime(BoxError),
+    /// The instance could not, or would not.
+    #[error("the instance failed")]
+    Instance(#[from] instance_client::Error),
+    /// The clients of `-rw` could not be moved.
+    #[error(transparent)]
+    Move(#[from] MoveError),
+    /// The claim is another one by now.
+    #[error("the claim moved on, epoch {epoch} is not the present one")]
+    ClaimMoved {
+        /// Epoch of the step.
+        epoch: u64,
+    },
+    /// An instance of the step is not known to the runtime.
+    #[error("instance {0} is not known")]
+    Unknown(InstanceName),
+}
+
+/// Converts the error of a runtime, whose type is generic.
+fn from_runtime<T>(result: Result<T, impl Into<BoxError>>) -> Result<T, StepError> {
+    result.map_err(|error| StepError::Runtime(error.into()))
+}
+
+/// Result of a step.
+#[derive(Debug, Default)]
+pub(super) struct Done {
+    pub(super) promotion: Option<Promotion>,
+}
+
+/// A step to carry out.
+#[derive(Debug)]
+pub(super) struct StepTask<R> {
+    pub(super) runtime: Arc<R>,
+    pub(super) step: Step,
+    pub(super) desired: Option<DesiredInstance>,
+    pub(super) collect_ms: u64,
+}
+
+impl<R: Runtime> StepTask<R> {
+    /// Carries it out, within bounds.
+    pub(super) async fn run(&self) -> Result<Done, StepError> {
+        self.check_claim().await?;
+        let mut done = Done::default();
+        match &self.step {
+            Step::Promote {
+                instance,
+                epoch,
+                collect_from,
+            } => {
+                let collect = Duration::from_millis(self.collect_ms);
+                let from: Vec<Address> = collect_from
+                    .iter()
+                    .filter_map(|name| self.address(name).ok())
+                    .collect();
+                let mut client = self.client(instance, collect + PROMOTION_MARGIN).await?;
+                done.promotion = Some(client.promote(*epoch, &from, collect).await?);
+            }
+            Step::Fence {
+                instance,
+                epoch,
+                primary,
+            }
+            | Step::Follow {
+                instance,
+                epoch,
+                primary,
+            } => self.follow(instance, *epoch, primary).await?,
+            Step::Withdraw { epoch, .. } => {
+                self.own().await?.demote(*epoch).await?;
+            }
+            Step::Peer { peers, .. } => self.set_peers(peers).await?,
+            Step::Remove { server_id, .. } => {
+                self.own().await?.remove(*server_id).await?;
+            }
+            Step::Members {
+                server_ids,
+                instances,
+                ..
+            } => {
+                let mut client = self.own().await?;
+                client.members(server_ids).await?;
+                if !instances.is_empty() {
+                    client.instances(instances).await?;
+                }
+            }
+            Step::FullResync { source, mode, .. } => {
+                let source = self.address(source)?;
+                self.own()
+                    .await?
+                    .full_resync(&source, *mode == Resync::Replace)
+                    .await?;
+            }
+            Step::Start { .. } => from_runtime(self.runtime.start(self.desired()?).await)?,
+            Step::Restart { .. } => from_runtime(self.runtime.restart(self.desired()?).await)?,
+            Step::Replace { .. } => from_runtime(self.runtime.replace(self.desired()?).await)?,
+            Step::Resize { .. } => from_runtime(self.runtime.resize(self.desired()?).await)?,
+            Step::Stop { instance } => from_runtime(self.runtime.stop(instance).await)?,
+            Step::Disconnect { .. } => {
+                self.own().await?.disconnect_clients().await?;
+            }
+            Step::TakeRw {
+                route,
+                from,
+                is_planned,
+                ..
+            } => self.take_rw(route, from, *is_planned).await?,
+            Step::ForwardRw { route, .. } => self.own().await?.set_route(route).await?,
+            Step::Configure { settings, .. } => {
+                self.own().await?.configure(settings).await?;
+                self.runtime.configured(self.step.instance(), settings);
+            }
+        }
+        Ok(done)
+    }
+
+    async fn take_rw(
+        &self,
+        route: &Route,
+        from: &[InstanceName],
+        is_planned: bool,
+    ) -> Result<(), StepError> {
+        let mut former = Vec::new();
+        for name in from {
+            match self.client(name, COMMAND_TIMEOUT).await {
+                Ok(client) => former.push(client),
+                Err(error) if is_planned => return Err(error),
+                // It is told when it answers again.
+                Err(_) => {}
+            }
+        }
+        Ok(rw::take(&mut self.own().await?, &mut former, route, is_planned).await?)
+    }
+
+    async fn set_peers(&self, peers: &[Peer]) -> Result<(), StepError> {
+        let addresses = peers.iter().map(|peer| {
+            let address = self.address(&peer.instance);
+            address.map(|address| (address, peer.server_id))
+        });
+        let addresses: Vec<(Address, u32)> = addresses.collect::<Result<_, _>>()?;
+        let mut client = self.own().await?;
+        Ok(client.set_peers(&addresses).await?)
+    }
+
+    async fn follow(
+        &self,
+        instance: &InstanceName,
+        epoch: u64,
+        primary: &InstanceName,
+    ) -> Result<(), StepError> {
+        let primary = self.address(primary)?;
+        let mut client = self.client(instance, FOLLOW_TIMEOUT).await?;
+        client.follow(epoch, &primary).await?;
+        // A client that stays connected would only get errors. An older release does not know the command.
+        if matches!(self.step, Step::Fence { .. })
+            && let Err(error) = client.disconnect_clients().await
+        {
+            tracing::debug!(%instance, error = %chain(&error), "clients stay connected");
+        }
+        Ok(())
+    }
+
+    async fn check_claim(&self) -> Result<(), StepError> {
+        let Some(epoch) = self.step.epoch() else {
+            return Ok(());
+        };
+        let fits = |claim: &Claim| match &self.step {
+            Step::Promote { instance, .. } => claim.epoch == epoch && claim.instance == *instance,
+            Step::Fence { primary, .. } | Step::Follow { primary, .. } => {
+                claim.epoch == epoch && claim.instance == *primary
+            }
+            Step::FullResync {
+                instance,
+                source,
+                mode,
+                ..
+            } => {
+                let primary = if *mode == Resync::Replace {
+                    source
+                } else {
+                    instance
+                };
+                claim.epoch == epoch && claim.instance == *primary
+            }
+            Step::Withdraw { instance, .. } => {
+                claim.epoch == epoch + 1 && claim.instance != *instance
+            }
+            _ => true,
+        };
+        let claims = if self.step.is_disruptive() {
+            self.runtime.claims_uncached().await
+        } else {
+            self.runtime.claims().await
+        };
+        let claims = from_runtime(claims)?;
+        if claims.values().any(fits) {
+            Ok(())
+        } else {
+            Err(StepError::ClaimMoved { epoch })
+        }
+    }
+
+    fn desired(&self) -> Result<&DesiredInstance, StepError> {
+        self.desired
+            .as_ref()
+            .ok_or_else(|| StepError::Unknown(self.step.instance().clone()))
+    }
+
+    fn address(&self, name: &InstanceName) -> Result<Address, StepError> {
+        let seen = self.runtime.instance(name);
+        seen.map(|seen| seen.address)
+            .filter(|address| !address.host.is_empty())
+            .ok_or_else(|| StepError::Unknown(name.clone()))
+    }
+
+    /// Connects to the instance of the step, for short commands.
+    async fn own(&self) -> Result<InstanceClient, StepError> {
+        self.client(self.step.instance(), COMMAND_TIMEOUT).await
+    }
+
+    async fn client(
+        &self,
+        name: &InstanceName,
+        deadline: Duration,
+    ) -> Result<InstanceClient, StepError> {
+        let address = self.address(name)?;
+        Ok(InstanceClient::connect_with_any(&address, &self.runtime.access(), deadline).await?)
+    }
+}

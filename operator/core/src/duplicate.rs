@@ -1,0 +1,125 @@
+//! The part of a reconcile that concerns other clusters. Its commands run in the background, and
+//! its failures never fail the reconcile.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tandem_api::instances::GatewayStatus;
+use tandem_plan::duplication::{Outcome, Planner, Step};
+use tandem_plan::fleet::Fleet;
+use tandem_plan::outcome::GroupPlan;
+use tandem_plan::{Address, Observed};
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
+use crate::error::chain;
+use crate::instance_client::{Access, COMMAND_TIMEOUT, Error, Failure, InstanceClient};
+use crate::observe::Tracker;
+use crate::runtime::Runtime;
+use crate::system::clock::unix_ms;
+use crate::view::Announcer;
+
+/// Pause after commands, in which a probe fetches their effect. It also limits the rate of retries.
+const SETTLE_DELAY: Duration = Duration::from_millis(300);
+
+/// Maintains the duplications of one resource.
+#[derive(Debug, Default)]
+pub(crate) struct Duplicator {
+    planner: Planner,
+    running: Option<oneshot::Receiver<Vec<Outcome>>>,
+    /// The error of the runtime that was announced last.
+    error: Option<String>,
+}
+
+impl Duplicator {
+    /// Plans, starts the commands and publishes the status of the objects. Returns the addition to
+    /// the status of the resource.
+    pub(crate) async fn reconcile<R: Runtime>(
+        &mut self,
+        runtime: &Arc<R>,
+        tracker: &Tracker,
+        announcer: &Announcer,
+        fleet: &Fleet,
+        groups: &[GroupPlan],
+        observed: &Observed,
+    ) -> Option<GatewayStatus> {
+        match self.running.as_mut().map(oneshot::Receiver::try_recv) {
+            None | Some(Err(TryRecvError::Empty)) => {}
+            Some(outcomes) => {
+                self.planner.record(outcomes.unwrap_or_default());
+                self.running = None;
+            }
+        }
+        let masters: Vec<_> = groups
+            .iter()
+            .filter_map(|group| group.state.serving())
+            .collect();
+        let declared = runtime.duplications();
+        let plan = self
+            .planner
+            .plan(fleet, &declared, &masters, observed, unix_ms());
+        for event in &plan.events {
+            announcer.event(event);
+        }
+        if let Some(gateway) = &plan.gateway
+            && let Some(seen) = observed.instances.get(gateway)
+            && self.running.is_none()
+            && !plan.steps.is_empty()
+        {
+            let (done, running) = oneshot::channel();
+            self.running = Some(running);
+            let sending = send(seen.address.clone(), runtime.access(), plan.steps);
+            let (probe, changed) = (tracker.probe_trigger(gateway), runtime.changed());
+            tokio::spawn(async move {
+                let outcomes = sending.await;
+                probe.notify_one();
+                tokio::time::sleep(SETTLE_DELAY).await;
+                if done.send(outcomes).is_ok() {
+                    changed.notify_one();
+                }
+            });
+        }
+        let reported = runtime.report_duplications(plan.reports, announcer);
+        let exposed = runtime.expose(plan.ingress).await;
+        let error = reported.and(exposed).err().map(|error| chain(&error));
+        if let Some(text) = error.as_ref().filter(|_| error != self.error) {
+            announcer.say(text);
+        }
+        self.error = error;
+        plan.summary
+    }
+}
+
+/// Sends all steps. One that is refused does not hold up the others.
+async fn send(address: Address, access: Access, steps: Vec<Step>) -> Vec<Outcome> {
+    let mut client = InstanceClient::connect_with_any(&address, &access, COMMAND_TIMEOUT).await;
+    let mut outcomes = Vec::new();
+    for step in steps {
+        let answer = match &mut client {
+            Ok(client) => client
+                .dup(&step.arguments())
+                .await
+                .map_err(|error| message(&error)),
+            Err(error) => Err(message(error)),
+        };
+        match &answer {
+            Ok(()) => tracing::info!(%address, ?step, "duplication changed"),
+            Err(error) => tracing::debug!(%address, ?step, error, "step failed"),
+        }
+        outcomes.push((step, answer));
+    }
+    outcomes
+}
+
+/// Returns the text for a condition. For a refusal, that is the message without the error code.
+fn message(error: &Error) -> String {
+    match error {
+        Error::Command {
+            source: Failure::Refused(text),
+            ..
+        } => text
+            .split_once(' ')
+            .map_or(text.as_str(), |(_, rest)| rest)
+            .into(),
+        _ => chain(error),
+    }
+}

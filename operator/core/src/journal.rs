@@ -1,0 +1,227 @@
+//! The failover reports: opened with a claim, marked as phases are reached, written on every change, announced when
+//! clients are served again and when everything is restored.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tandem_api::{FleetStatus, InstanceName, ResourceName, ServiceName};
+use tandem_plan::events::{Event, Reason};
+use tandem_plan::failover_start::{FailoverStart, Kind};
+use tandem_plan::outcome::GroupPlan;
+use tandem_plan::report::{FailoverReport, Phase, phases_that_hold};
+use tandem_plan::suffix::SUFFIX_RW;
+
+use crate::instance_client::Promotion;
+use crate::system::clock::unix_ms;
+use crate::view::Announcer;
+
+/// Targets of the services.
+pub type Services = BTreeMap<ServiceName, Vec<InstanceName>>;
+
+/// Number of reports that are kept in memory, for the live page. The latest failure is always among them.
+const RECENT: usize = 10;
+
+/// The latest reports with their names, oldest first.
+pub type Recent = Vec<(FailoverReport, String)>;
+
+/// Storage for failover reports.
+pub trait ReportStore: std::fmt::Debug + Send + Sync + 'static {
+    /// Creates or replaces a report without blocking.
+    fn save(&self, name: &str, report: &FailoverReport);
+
+    /// Describes the location of a report.
+    fn place(&self, name: &str) -> String;
+}
+
+/// Reports of one resource.
+#[derive(Debug)]
+pub struct Journal {
+    resource: ResourceName,
+    store: Box<dyn ReportStore>,
+    announcer: Announcer,
+    inner: Mutex<Inner>,
+}
+
+#[derive(Debug, Default)]
+struct Inner {
+    number: u32,
+    open: Vec<Entry>,
+    /// In the order of their last change.
+    recent: Recent,
+}
+
+impl Inner {
+    fn remember(&mut self, report: FailoverReport, name: String) {
+        self.recent.retain(|(_, known)| *known != name);
+        self.recent.push((report, name));
+        trim(&mut self.recent, RECENT, |(report, _)| report.is_failure());
+    }
+}
+
+#[derive(Debug)]
+struct Entry {
+    report: FailoverReport,
+    name: String,
+    served: bool,
+}
+
+impl Journal {
+    /// New reports continue the numbers of the `recent` ones.
+    pub fn new(
+        resource: ResourceName,
+        store: Box<dyn ReportStore>,
+        recent: Recent,
+        announcer: Announcer,
+    ) -> Arc<Self> {
+        let inner = Inner {
+            number: recent.last().map_or(0, |(_, name)| number_of(name)),
+            open: Vec::new(),
+            recent,
+        };
+        Arc::new(Self {
+            resource,
+            store,
+            announcer,
+            inner: Mutex::new(inner),
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Opens the report of a claim that was just made; `before` is where services pointed.
+    pub fn open(&self, start: FailoverStart, before: &Services, now_ms: u64) {
+        if start.kind == Kind::First {
+            return;
+        }
+        let rw = before
+            .get(&self.resource.service(SUFFIX_RW))
+            .and_then(|targets| targets.first());
+        let rw_affected = rw.is_some() && rw == start.old.as_ref();
+        let mut report = FailoverReport::open(start, rw_affected, now_ms);
+        report.mark(Phase::Claimed, unix_ms());
+        let mut inner = self.lock();
+        inner.number += 1;
+        let name = format!(
+            "{:04}-{}-epoch-{}.json",
+            inner.number, report.start.group, report.start.epoch
+        );
+        inner
+            .open
+            .retain(|entry| entry.report.start.group != report.start.group);
+        self.store.save(&name, &report);
+        inner.remember(report.clone(), name.clone());
+        inner.open.push(Entry {
+            report,
+            name,
+            served: false,
+        });
+    }
+
+    /// Notes the answer to a promotion.
+    pub fn promoted(&self, instance: &InstanceName, promotion: &Promotion) {
+        let now_ms = unix_ms();
+        self.update(|report| {
+            let is_it = report.start.new == *instance && report.start.epoch == promotion.epoch;
+            if !is_it {
+                return false;
+            }
+            report.collected_records = Some(promotion.collected_records);
+            report.mark(Phase::Promoted, now_ms)
+        });
+    }
+
+    /// Marks what holds by a plan that was carried out.
+    pub fn advance(&self, groups: &[GroupPlan], services: &Services) {
+        let now_ms = unix_ms();
+        let resource = self.resource.clone();
+        self.update(|report| {
+            let holds = phases_that_hold(&report.start, groups, &resource, services);
+            report.advance(&holds, now_ms)
+        });
+    }
+
+    /// Adds the latest report and the latest failure to a status.
+    pub fn summarize(&self, status: &mut FleetStatus) {
+        summarize(&self.lock().recent, |name| self.store.place(name), status);
+    }
+
+    pub fn recent(&self) -> Recent {
+        self.lock().recent.clone()
+    }
+
+    fn update(&self, change: impl Fn(&mut FailoverReport) -> bool) {
+        let mut inner = self.lock();
+        let mut changed = Vec::new();
+        let mut events = Vec::new();
+        for entry in &mut inner.open {
+            if !change(&mut entry.report) {
+                continue;
+            }
+            self.store.save(&entry.name, &entry.report);
+            if entry.report.is_served() && !entry.served {
+                entry.served = true;
+                let served = Event::new(Reason::FailoverServed, entry.report.headline());
+                events.push(served);
+            }
+            if entry.report.closed {
+                let line = format!("restored: {}", entry.report.headline());
+                events.push(Event::new(Reason::FailoverRestored, line));
+            }
+            changed.push((entry.report.clone(), entry.name.clone()));
+        }
+        inner.open.retain(|entry| !entry.report.closed);
+        for (report, name) in changed {
+            inner.remember(report, name);
+        }
+        drop(inner);
+        for event in &events {
+            self.announcer.event(event);
+        }
+    }
+}
+
+/// The number that a report's name begins with.
+pub fn number_of(name: &str) -> u32 {
+    name.split('-')
+        .next()
+        .and_then(|number| number.parse().ok())
+        .unwrap_or(0)
+}
+
+/// Adds the latest of these reports and the latest failure to a status. `place` locates a report by its name.
+pub fn summarize(recent: &Recent, place: impl Fn(&str) -> String, status: &mut FleetStatus) {
+    let summary = |(report, name): &(FailoverReport, String)| report.summary(&place(name));
+    status.last_failover = recent.last().map(summary);
+    let failure = recent.iter().rfind(|(report, _)| report.is_failure());
+    status.last_failure = failure.map(summary);
+}
+
+/// Removes and returns the oldest entries beyond `count`, except the latest failure.
+pub fn trim<T>(entries: &mut Vec<T>, count: usize, is_failure: impl Fn(&T) -> bool) -> Vec<T> {
+    let excess = entries.len().saturating_sub(count);
+    if let Some(failure) = entries
+        .iter()
+        .rposition(is_failure)
+        .filter(|at| *at < excess)
+    {
+        entries.swap(failure, excess);
+    }
+    entries.drain(..excess).collect()
+}
+
+/// Parses the latest of these reports, and the latest failure. Those that cannot be read are left out.
+pub fn latest(mut names: Vec<String>, read: impl Fn(&str) -> Option<String>) -> Recent {
+    names.sort_by_key(|name| number_of(name));
+    let parse = |name: String| Some((serde_json::from_str(&read(&name)?).ok()?, name));
+    let is_failure = |(report, _): &(FailoverReport, String)| report.is_failure();
+    let mut newest_first = names.into_iter().rev().filter_map(parse);
+    let mut recent: Recent = newest_first.by_ref().take(RECENT).collect();
+    if !recent.iter().any(is_failure) {
+        recent.extend(newest_first.find(is_failure));
+    }
+    recent.reverse();
+    trim(&mut recent, RECENT, is_failure);
+    recent
+}

@@ -1,0 +1,39 @@
+//! Collects the observations of a resource without blocking.
+//!
+//! A separate task probes each instance, so a slow instance delays no other. `observe` takes the latest answers and
+//! converts instants to ages.
+
+mod probe;
+mod tracker;
+
+use std::collections::BTreeMap;
+
+use tandem_plan::Observed;
+
+use crate::runtime::Runtime;
+
+pub use probe::{Prober, ask_once};
+pub use tracker::Tracker;
+
+/// Returns the current observations.
+pub async fn observe<R: Runtime>(runtime: &R, tracker: &Tracker) -> Result<Observed, R::Error> {
+    let claims = runtime.claims().await?;
+    let instances: BTreeMap<_, _> = runtime
+        .instances()
+        .into_iter()
+        .map(|(name, seen)| {
+            let observation = tracker.observation(&name, &seen);
+            (name, observation)
+        })
+        .collect();
+    Ok(Observed {
+        instances,
+        claims,
+        services: runtime.services(),
+        attempts: tracker.attempts(),
+        requests: runtime.requests(),
+        retained: runtime.retained(),
+        sent_to: runtime.sent_to(),
+        obstacles: runtime.obstacles(),
+    })
+}

@@ -1,0 +1,192 @@
+//! The reconcile loop: observe, plan, act, publish the status.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tandem_api::Condition;
+use tandem_plan::duplication::add_summary;
+use tandem_plan::{Kind, Observed, Plan};
+use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
+
+use crate::act::Actor;
+use crate::duplicate::Duplicator;
+use crate::error::chain;
+use crate::journal::Journal;
+use crate::observe::{Prober, Tracker, observe};
+use crate::page::Panel;
+use crate::runtime::Runtime;
+use crate::system::clock::unix_ms;
+use crate::traces::Span;
+use crate::view::Announcer;
+
+/// Receiver of the result of each reconcile.
+pub trait Publish<S>: Send + Sync + 'static {
+    /// Completes the status with what only the runtime knows, and publishes it.
+    fn publish(&self, status: &mut S);
+
+    /// Notes how long a round took, and whether it failed.
+    fn round(&self, took: Duration, failed: bool) {
+        tracing::trace!(?took, failed, "round");
+    }
+}
+
+/// Controller of one resource.
+pub struct Controller<K: Kind, R, P> {
+    specification: watch::Receiver<Arc<K::Valid>>,
+    runtime: Arc<R>,
+    tracker: Arc<Tracker>,
+    journal: Arc<Journal>,
+    announcer: Announcer,
+    publisher: P,
+    panel: Arc<Panel>,
+    changed: Arc<Notify>,
+    conditions: Vec<Condition>,
+    prober: Prober,
+    duplicator: Duplicator,
+    pause: Duration,
+}
+
+/// Two rounds are at least this far apart, so that a burst of answers costs one plan.
+const ROUND_PAUSE: Duration = Duration::from_millis(2);
+
+/// Interval at which a controller that was stalled checks for new answers.
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(10);
+
+/// Dependencies of a controller.
+pub struct Parts<K: Kind, R, P> {
+    /// The specification. An update takes effect with the next reconcile.
+    pub specification: watch::Receiver<Arc<K::Valid>>,
+    pub runtime: Arc<R>,
+    /// Failover reports.
+    pub journal: Arc<Journal>,
+    pub announcer: Announcer,
+    pub publisher: P,
+    /// Its place on the live page.
+    pub panel: Arc<Panel>,
+    /// Conditions as they were published last.
+    pub conditions: Vec<Condition>,
+}
+
+impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
+    /// A controller that has seen nothing yet.
+    pub fn new(parts: Parts<K, R, P>) -> Self {
+        let Parts {
+            specification,
+            runtime,
+            journal,
+            announcer,
+            publisher,
+            panel,
+            conditions,
+        } = parts;
+        let changed = runtime.changed();
+        let tracker = Arc::new(Tracker::new(Arc::clone(&changed)));
+        Self {
+            specification,
+            runtime,
+            tracker,
+            journal,
+            announcer,
+            publisher,
+            panel,
+            changed,
+            conditions,
+            prober: Prober::default(),
+            duplicator: Duplicator::default(),
+            pause: ROUND_PAUSE,
+        }
+    }
+
+    /// Keeps rounds at least this far apart, where many controllers share a machine.
+    #[must_use]
+    pub fn with_pause(mut self, pause: Duration) -> Self {
+        self.pause = pause;
+        self
+    }
+
+    /// Reconciles until the future is dropped.
+    pub async fn run(&mut self) {
+        loop {
+            // A plan must not rest on answers from before a stall of the operator.
+            while self.tracker.is_catching_up() {
+                tokio::time::sleep(CATCH_UP_PAUSE).await;
+            }
+            let began = Instant::now();
+            // On the heap while it runs: most of the time a controller only waits.
+            let outcome = Box::pin(self.reconcile()).await;
+            self.publisher.round(began.elapsed(), outcome.is_err());
+            let requeue_after = match outcome {
+                Ok(plan) => Duration::from_millis(plan.requeue_after_ms),
+                Err(error) => {
+                    tracing::error!(error = %chain(&error), "reconcile failed, retrying");
+                    let valid = Arc::clone(&self.specification.borrow());
+                    Duration::from_millis((*valid).as_ref().timing.probe_interval_ms)
+                }
+            };
+            tokio::time::sleep(self.pause.saturating_sub(began.elapsed())).await;
+            // Woken or not: every round looks at everything.
+            if timeout(requeue_after, self.changed.notified())
+                .await
+                .is_err()
+            {
+                tracing::trace!("periodic reconcile");
+            }
+        }
+    }
+
+    pub async fn reconcile(&mut self) -> Result<Plan<K::Status>, R::Error> {
+        let valid = Arc::clone(&self.specification.borrow_and_update());
+        let fleet = (*valid).as_ref();
+        self.prober
+            .cover(&self.runtime, &self.tracker, fleet.timing);
+        self.tracker.set_timing(fleet.timing);
+        let syncs = fleet
+            .config
+            .get("appendfsync")
+            .is_none_or(|when| when != "no");
+        self.tracker.set_syncs(syncs);
+        let now_ms = unix_ms();
+        let observed = observe(self.runtime.as_ref(), &self.tracker).await?;
+        let mut plan = K::plan(&valid, &observed, &self.conditions, now_ms);
+        let violations = || plan.violations(&observed);
+        debug_assert!(violations().is_empty(), "{:?}:\n{plan}", violations());
+        // Announce first, so that a reconcile that fails halfway is visible too.
+        for event in &plan.events {
+            self.announcer.event(event);
+        }
+        let actor = Actor::new(
+            Arc::clone(&self.runtime),
+            Arc::clone(&self.tracker),
+            Arc::clone(&self.journal),
+            fleet.timing.collect_ms,
+        );
+        let span = Span::reconcile(&self.panel.id, now_ms, &plan);
+        let acted = actor.act(&plan, now_ms, &span).await;
+        span.end(&acted);
+        let (runtime, tracker, announcer) = (&self.runtime, &self.tracker, &self.announcer);
+        let summary = self
+            .duplicator
+            .reconcile(runtime, tracker, announcer, fleet, &plan.groups, &observed)
+            .await;
+        add_summary(plan.status.as_mut(), summary, &self.conditions);
+        self.journal
+            .advance(&plan.groups, &self.runtime.services_in_force());
+        // The status of the previous operator stays until this one has heard from the instances.
+        if !observed.is_incomplete(&fleet.timing) {
+            self.status(&plan, &observed);
+        }
+        self.tracker
+            .set_calm(acted.is_ok() && plan.waits_for.is_empty());
+        acted.map(|()| plan)
+    }
+
+    fn status(&mut self, plan: &Plan<K::Status>, observed: &Observed) {
+        let mut status = plan.status.clone();
+        let told = status.as_mut();
+        self.journal.summarize(told);
+        self.conditions.clone_from(&told.conditions);
+        self.publisher.publish(&mut status);
+        self.panel.update(std::mem::take(status.as_mut()), observed);
+    }
+}

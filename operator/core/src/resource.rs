@@ -1,0 +1,6 @@
+//! The custom resources as documents: their kinds, their YAML, and the settings and Secrets that they refer to.
+
+pub mod invitation;
+pub mod kinds;
+pub mod server_config;
+pub mod yaml;

@@ -1,0 +1,196 @@
+//! Compares a database of two servers while clients write to both.
+//!
+//! ```text
+//! digests of slices ─ differ twice ─▶ digests of their keys ─ differ in every round, unchanged ─▶ reported
+//! ```
+//!
+//! Between two rounds, each server receives all that the other had. A key that neither side has changed in
+//! the meantime can then only differ because of damage.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use tandem_proto::status::duplication::Direction;
+use tandem_proto::status::{DIGEST_SLICES, InstanceStatus, VvRow};
+use tandem_proto::value::Value;
+use tokio::time::{Instant, sleep};
+
+use crate::instance_client::{BULK_TIMEOUT, Connection};
+use crate::view;
+
+/// Exit code of a comparison that has found differences.
+pub const EXIT_DIFFERENT: u8 = 3;
+
+const SLICE_ROUNDS: usize = 2;
+/// A key that alternates between two values, such as a lock, may look unchanged in one round.
+const KEY_ROUNDS: usize = 10;
+const SLICES_PER_COMMAND: usize = 64;
+const ROUND_PAUSE: Duration = Duration::from_millis(100);
+/// Number of suspect keys at which the search ends.
+const KEYS_MAX: usize = 100_000;
+const SHOWN_MAX: usize = 100;
+
+/// A server and the number of its database.
+pub struct Side<'c>(pub &'c mut Connection, pub u32);
+
+pub struct Comparison<'c> {
+    pub here: Side<'c>,
+    pub there: Side<'c>,
+    /// Longest wait for a server that is behind.
+    pub timeout: Duration,
+}
+
+/// Keys with their digests here and there.
+type Differences = BTreeMap<Vec<u8>, [Option<Vec<u8>>; 2]>;
+
+impl Comparison<'_> {
+    /// Prints the keys that differ. Returns whether there are none.
+    pub async fn run(mut self) -> Result<bool> {
+        let (here, there) = tokio::try_join!(self.here.0.status(), self.there.0.status())?;
+        ensure!(
+            (here.instance_id, self.here.1) != (there.instance_id, self.there.1),
+            "both addresses lead to the same database of the same instance; check them"
+        );
+        let (mut suspects, mut count) = (Vec::new(), 0);
+        for slice in self.unequal_slices().await? {
+            let keys = self.unequal_keys(slice).await?;
+            count += keys.len();
+            ensure!(
+                count < KEYS_MAX,
+                "more than {KEYS_MAX} keys differ or are being replicated; check the lag"
+            );
+            suspects.push((slice, keys));
+        }
+        let mut changing = Vec::new();
+        for _ in 1..KEY_ROUNDS {
+            suspects.retain(|(_, keys)| !keys.is_empty());
+            if suspects.is_empty() {
+                break;
+            }
+            self.catch_up().await?;
+            for (slice, keys) in &mut suspects {
+                let now = self.unequal_keys(*slice).await?;
+                keys.retain(|key, before| {
+                    changing.extend(
+                        now.get(key)
+                            .filter(|after| *after != before)
+                            .map(|_| key.clone()),
+                    );
+                    now.get(key) == Some(before)
+                });
+            }
+        }
+        let keys: Differences = suspects.into_iter().flat_map(|(_, keys)| keys).collect();
+        for (key, digests) in keys.iter().take(SHOWN_MAX) {
+            let how = match digests {
+                [None, _] => "only there",
+                [_, None] => "only here",
+                _ => "different",
+            };
+            view::put(&format!("{how}: {}\n", key.escape_ascii()));
+        }
+        view::put(&format!(
+            "database {}: {} keys differ, {} changed too often to be compared\n",
+            self.here.1,
+            keys.len(),
+            changing.len()
+        ));
+        for key in changing.iter().take(SHOWN_MAX) {
+            view::put(&format!("not compared: {}\n", key.escape_ascii()));
+        }
+        Ok(keys.is_empty())
+    }
+
+    async fn unequal_slices(&mut self) -> Result<Vec<usize>> {
+        let mut unequal: Vec<usize> = (0..DIGEST_SLICES).collect();
+        for _ in 0..SLICE_ROUNDS {
+            self.catch_up().await?;
+            for slices in std::mem::take(&mut unequal).chunks(SLICES_PER_COMMAND) {
+                let (here, there) = tokio::try_join!(
+                    self.here.ask("SLICEDIGESTS", slices),
+                    self.there.ask("SLICEDIGESTS", slices)
+                )?;
+                unequal.extend(
+                    (0..slices.len())
+                        .filter(|at| here.get(*at) != there.get(*at))
+                        .map(|at| slices[at]),
+                );
+            }
+        }
+        Ok(unequal)
+    }
+
+    async fn unequal_keys(&mut self, slice: usize) -> Result<Differences> {
+        let (slice, mut all) = ([slice], Differences::new());
+        let (here, there) = tokio::try_join!(
+            self.here.ask("KEYDIGESTS", &slice),
+            self.there.ask("KEYDIGESTS", &slice)
+        )?;
+        for (side, words) in [here, there].iter().enumerate() {
+            for [key, digest] in words.as_chunks().0 {
+                all.entry(key.clone()).or_default()[side] = Some(digest.clone());
+            }
+        }
+        all.retain(|_, [here, there]| here != there);
+        Ok(all)
+    }
+
+    /// Waits until each side has the records that the other has now.
+    async fn catch_up(&mut self) -> Result<()> {
+        let (from_here, from_there) =
+            tokio::try_join!(self.here.outgoing(), self.there.outgoing())?;
+        let begun = Instant::now();
+        while begun.elapsed() <= self.timeout {
+            sleep(ROUND_PAUSE).await;
+            if self.here.holds(&from_there).await? && self.there.holds(&from_here).await? {
+                return Ok(());
+            }
+        }
+        bail!(
+            "the servers have not exchanged their writes within {} s; check that they are connected, or raise --timeout",
+            self.timeout.as_secs()
+        )
+    }
+}
+
+impl Side<'_> {
+    async fn ask(&mut self, subcommand: &str, slices: &[usize]) -> Result<Vec<Vec<u8>>> {
+        let mut words = vec!["TANDEM".into(), subcommand.into(), self.1.to_string()];
+        words.extend(slices.iter().map(usize::to_string));
+        let reply = self.0.call(&words, BULK_TIMEOUT).await?;
+        let all = reply.as_elements().context("the reply is not a list")?;
+        Ok(all
+            .iter()
+            .filter_map(Value::as_bytes)
+            .map(<[u8]>::to_vec)
+            .collect())
+    }
+
+    /// Returns the records that the other side has to receive. A read-only copy sends none.
+    async fn outgoing(&mut self) -> Result<Vec<VvRow>> {
+        let status = self.0.status().await?;
+        let mut duplications = status.cluster.iter().flat_map(|one| &one.duplications);
+        let is_copy = duplications
+            .any(|one| (one.terms.database, one.terms.direction) == (self.1, Direction::In));
+        Ok(if is_copy {
+            Vec::new()
+        } else {
+            self.vector(status)
+        })
+    }
+
+    async fn holds(&mut self, rows: &[VvRow]) -> Result<bool> {
+        let status = self.0.status().await?;
+        let held = self.vector(status);
+        Ok(rows.iter().all(|row| row.is_reached_by(&held)))
+    }
+
+    fn vector(&self, status: InstanceStatus) -> Vec<VvRow> {
+        let found = status
+            .databases
+            .into_iter()
+            .find(|one| one.database == self.1);
+        found.map(|one| one.version_vector).unwrap_or_default()
+    }
+}

@@ -1,0 +1,27 @@
+//! Options of `tandem restore` that the plugin passes on to its Job.
+
+/// The data to restore.
+#[derive(Debug, Clone, clap::Args)]
+pub struct Selection {
+    /// Id of the backup [default: the newest one]
+    #[arg(long, value_name = "ID")]
+    pub backup: Option<String>,
+    /// Restore only this database, without the functions
+    #[arg(long, value_name = "NUMBER")]
+    pub database: Option<u32>,
+    /// Its number here, if a duplication renumbers it
+    #[arg(long, value_name = "NUMBER", requires = "database")]
+    pub into: Option<u32>,
+}
+
+impl Selection {
+    /// Returns the same selection as arguments of `tandem restore`.
+    pub fn arguments(&self) -> impl Iterator<Item = String> {
+        let all = [
+            self.backup.as_ref().map(|id| format!("--backup={id}")),
+            self.database.map(|number| format!("--database={number}")),
+            self.into.map(|number| format!("--into={number}")),
+        ];
+        all.into_iter().flatten()
+    }
+}

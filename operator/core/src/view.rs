@@ -1,0 +1,198 @@
+//! Terminal output: event lines, and on a terminal a table that is redrawn in place below them.
+
+mod table;
+
+use std::io::{ErrorKind, IsTerminal as _, Stdout, Write as _};
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use tandem_api::FleetStatus;
+use tandem_api::condition::rfc3339;
+use tandem_plan::events::{Event, Reason};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{MissedTickBehavior, interval};
+
+use crate::system::clock::unix_ms;
+use crate::system::output::Output;
+
+pub use table::align;
+pub use table::render;
+
+/// Capacity of the output queue. Excess lines appear only in the log.
+const LINES_MAX: usize = 1024;
+/// The table is drawn at most this often.
+const DRAW_PAUSE: Duration = Duration::from_millis(250);
+const WIDTH_DEFAULT: usize = 160;
+
+/// Sends announcements to the user and the log.
+#[derive(Debug, Clone)]
+pub struct Announcer {
+    lines: mpsc::Sender<Announcement>,
+}
+
+/// Something that is said.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Announcement {
+    /// Unix time in milliseconds.
+    pub at_ms: u64,
+    /// Event reason, or `None` for an informational line.
+    pub reason: Option<Reason>,
+    pub message: String,
+}
+
+impl std::fmt::Display for Announcement {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let time = rfc3339(self.at_ms);
+        let clock = time.get(11..23).unwrap_or_default();
+        write!(f, "{clock} {}", self.message)
+    }
+}
+
+impl Announcer {
+    /// An announcer and where its lines come out.
+    pub fn channel() -> (Self, mpsc::Receiver<Announcement>) {
+        let (lines, out) = mpsc::channel(LINES_MAX);
+        (Self { lines }, out)
+    }
+
+    /// Says a line.
+    pub fn say(&self, line: impl Into<String>) {
+        self.send(None, line.into());
+    }
+
+    /// Announces an event.
+    pub fn event(&self, event: &Event) {
+        self.send(Some(event.reason), event.message.clone());
+    }
+
+    fn send(&self, reason: Option<Reason>, message: String) {
+        let word = reason.map_or_else(String::new, |reason| reason.to_string());
+        tracing::info!(reason = word, event = %message, "event");
+        let said = Announcement {
+            at_ms: unix_ms(),
+            reason,
+            message,
+        };
+        if self.lines.try_send(said).is_err() {
+            tracing::warn!("event dropped, the queue is full or closed");
+        }
+    }
+}
+
+/// Shows events, and on a terminal the table, until both sources end.
+pub async fn show(
+    mut lines: mpsc::Receiver<Announcement>,
+    mut status: watch::Receiver<FleetStatus>,
+) {
+    let mut screen = Screen::new();
+    let mut ticks = interval(DRAW_PAUSE);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            line = lines.recv() => match line {
+                Some(said) => screen.line(&said.to_string()),
+                None => return,
+            },
+            _ = ticks.tick(), if screen.is_terminal => {
+                if status.has_changed().is_ok() {
+                    let latest = status.borrow_and_update().clone();
+                    screen.table(&latest);
+                }
+            }
+        }
+    }
+}
+
+/// Standard output, with the lines of the table that stand on it. Nothing waits for a terminal that
+/// was stopped: what it misses is in the log.
+struct Screen {
+    output: Output<Stdout>,
+    is_terminal: bool,
+    drawn: Vec<String>,
+}
+
+impl Screen {
+    fn new() -> Self {
+        Self {
+            output: Output::new(std::io::stdout()),
+            is_terminal: std::io::stdout().is_terminal(),
+            drawn: Vec::new(),
+        }
+    }
+
+    fn line(&mut self, line: &str) {
+        let drawn = std::mem::take(&mut self.drawn);
+        let mut text = erase(drawn.len());
+        text.push_str(line);
+        text.push('\n');
+        for row in &drawn {
+            text.push_str(row);
+            text.push('\n');
+        }
+        self.drawn = drawn;
+        self.output.put(&text);
+    }
+
+    fn table(&mut self, status: &FleetStatus) {
+        if status.members.is_empty() {
+            return;
+        }
+        let width = width();
+        let rows: Vec<String> = render(status)
+            .lines()
+            .map(|line| line.chars().take(width.saturating_sub(1)).collect())
+            .collect();
+        if rows == self.drawn {
+            return;
+        }
+        let mut text = erase(self.drawn.len());
+        for row in &rows {
+            text.push_str(row);
+            text.push('\n');
+        }
+        self.drawn = rows;
+        self.output.put(&text);
+    }
+}
+
+/// Moves up over the table and clears what is below.
+fn erase(rows: usize) -> String {
+    if rows == 0 {
+        String::new()
+    } else {
+        format!("\x1b[{rows}A\x1b[J")
+    }
+}
+
+fn width() -> usize {
+    rustix::termios::tcgetwinsize(std::io::stdout())
+        .ok()
+        .map(|size| usize::from(size.ws_col))
+        .filter(|width| *width > 0)
+        .unwrap_or(WIDTH_DEFAULT)
+}
+
+/// Writes to standard error; nothing happens when that cannot be written.
+pub fn complain(text: &str) {
+    drop(std::io::stderr().write_all(text.as_bytes()));
+}
+
+/// Whether output was lost, for example on a full disk.
+static IS_OUTPUT_LOST: AtomicBool = AtomicBool::new(false);
+
+/// Writes to standard output, and waits for a slow reader. A closed pipe is ignored.
+pub fn put(text: &str) {
+    let mut out = std::io::stdout().lock();
+    if let Err(error) = out.write_all(text.as_bytes()).and_then(|()| out.flush())
+        && error.kind() != ErrorKind::BrokenPipe
+        && !IS_OUTPUT_LOST.swap(true, Ordering::Relaxed)
+    {
+        complain(&format!("tandem: failed to write the output: {error}\n"));
+    }
+}
+
+/// Returns the exit code of a command that has done its work: a failure if [`put`] has lost output.
+pub fn exit_code() -> ExitCode {
+    u8::from(IS_OUTPUT_LOST.load(Ordering::Relaxed)).into()
+}

@@ -1,0 +1,234 @@
+//! A status as a table.
+
+use std::fmt::Write as _;
+
+use tandem_api::instances::{GatewayStatus, GroupStatus, LinkSummary, MemberStatus};
+use tandem_api::{ConditionStatus, FleetStatus};
+
+const GROUP_HEAD: [&str; 5] = ["GROUP", "STATE", "MASTER", "LAG", "REASON"];
+const REMOTE_HEAD: [&str; 5] = ["REMOTE", "STATE", "WRITER", "LAG", "REASON"];
+const HEAD: [&str; 10] = [
+    "MEMBER", "SLOT", "ROLE", "ID", "EPOCH", "ADDRESS", "PID", "LAG", "LINKS", "REASON",
+];
+/// Column that only processes on this machine have.
+const PID: usize = 6;
+
+/// Members, services, conditions and what is awaited.
+pub fn render(status: &FleetStatus) -> String {
+    let mut rows = vec![HEAD.map(String::from).to_vec()];
+    rows.extend(status.members.iter().map(|member| row(status, member)));
+    if status.members.iter().all(|member| member.pid.is_none()) {
+        for row in &mut rows {
+            row.remove(PID);
+        }
+    }
+    let mut text = align(&rows);
+    text.push('\n');
+    // The table of members says it all of a pair.
+    if status.groups.len() > 2 {
+        let mut rows = vec![GROUP_HEAD.map(String::from).to_vec()];
+        rows.extend(status.groups.iter().map(group));
+        text.push_str(&align(&rows));
+        text.push('\n');
+    }
+    text.extend(status.duplication.as_ref().map(remotes));
+    for service in &status.services {
+        let targets = if service.targets.is_empty() {
+            "none".into()
+        } else {
+            service.targets.join(" ")
+        };
+        let _ = writeln!(
+            text,
+            "{:<12} {:<16} -> {targets}",
+            service.name, service.address
+        );
+    }
+    if !status.unused_volumes.is_empty() {
+        let _ = writeln!(text, "unused volumes: {}", status.unused_volumes.join(" "));
+    }
+    let conditions: Vec<String> = status
+        .conditions
+        .iter()
+        .map(|condition| {
+            format!(
+                "{}={} ({})",
+                condition.kind,
+                condition.status.as_str(),
+                condition.reason
+            )
+        })
+        .collect();
+    let _ = writeln!(text, "{}", conditions.join("  "));
+    for message in notable(status) {
+        let _ = writeln!(text, "{message}");
+    }
+    for waiting in &status.waits_for {
+        let _ = writeln!(text, "waits for {waiting}");
+    }
+    let (latest, failure) = (status.last_failover.as_ref(), status.last_failure.as_ref());
+    let earlier = failure.filter(|failure| Some(*failure) != latest);
+    for (title, last) in [("last failover", latest), ("last failure", earlier)] {
+        let Some(last) = last else { continue };
+        let _ = write!(
+            text,
+            "{title}: slot {} {} -> {} ({}), epoch {}",
+            last.slot, last.from, last.to, last.cause, last.epoch
+        );
+        if let Some(ms) = last.rw_outage_ms {
+            let _ = write!(text, ", -rw switched after {ms} ms");
+        }
+        let _ = writeln!(text, "\n  {}", last.report);
+        if !last.missing.is_empty() {
+            let _ = writeln!(text, "  {}", last.missing);
+        }
+    }
+    text
+}
+
+/// Returns the distinct messages of abnormal conditions.
+fn notable(status: &FleetStatus) -> Vec<&str> {
+    let mut messages: Vec<&str> = Vec::new();
+    for condition in &status.conditions {
+        let is_good = match condition.kind.as_str() {
+            "Progressing" | "FailoverBlocked" => ConditionStatus::False,
+            _ => ConditionStatus::True,
+        };
+        let message = condition.message.as_str();
+        if condition.status != is_good && !message.is_empty() && !messages.contains(&message) {
+            messages.push(message);
+        }
+    }
+    messages
+}
+
+fn row(status: &FleetStatus, member: &MemberStatus) -> Vec<String> {
+    let serves_rw = status
+        .services
+        .iter()
+        .any(|service| service.name.ends_with("-rw") && service.targets.contains(&member.name));
+    let mark = if serves_rw { "*" } else { "" };
+    let links: Vec<String> = member.links.iter().map(link).collect();
+    vec![
+        format!("{}{mark}", member.name),
+        member.slot.clone(),
+        member.role.clone(),
+        member.server_id.to_string(),
+        member.epoch.to_string(),
+        member.address.clone(),
+        member.pid.map_or_else(String::new, |pid| pid.to_string()),
+        member.lag_records.to_string(),
+        links.join(" "),
+        member.reason.clone(),
+    ]
+}
+
+fn group(group: &GroupStatus) -> Vec<String> {
+    vec![
+        group.name.clone(),
+        group.state.clone(),
+        group.primary.clone().unwrap_or_default(),
+        group.lag_records.to_string(),
+        group.reason.clone(),
+    ]
+}
+
+fn remotes(status: &GatewayStatus) -> String {
+    let mut rows = vec![REMOTE_HEAD.map(String::from).to_vec()];
+    rows.extend(status.remotes.iter().map(|remote| {
+        vec![
+            remote.name.clone(),
+            remote.state.clone(),
+            remote.writer.clone(),
+            remote.lag_records.to_string(),
+            remote.reason.clone(),
+        ]
+    }));
+    let gateway = status.gateway.as_deref().unwrap_or("none");
+    format!(
+        "cluster {}, gateway {gateway}\n{}\n",
+        status.cluster,
+        align(&rows)
+    )
+}
+
+fn link(link: &LinkSummary) -> String {
+    format!("{}<-{}:{}", link.kind, link.source, link.state)
+}
+
+pub fn align(rows: &[Vec<String>]) -> String {
+    let columns = rows.first().map_or(0, Vec::len);
+    let widths: Vec<usize> = (0..columns)
+        .map(|column| {
+            rows.iter()
+                .filter_map(|row| row.get(column))
+                .map(|c| c.chars().count())
+                .max()
+        })
+        .map(|width| width.unwrap_or(0))
+        .collect();
+    let mut text = String::new();
+    for row in rows {
+        let cells: Vec<String> = row
+            .iter()
+            .zip(&widths)
+            .map(|(cell, width)| format!("{cell:<width$}"))
+            .collect();
+        text.push_str(cells.join("  ").trim_end());
+        text.push('\n');
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use tandem_api::instances::ServiceStatus;
+
+    use super::*;
+
+    #[test]
+    fn the_writer_is_marked_and_columns_are_aligned() {
+        let member = |name: &str, role: &str| MemberStatus {
+            name: name.into(),
+            slot: "a".into(),
+            role: role.into(),
+            server_id: 1,
+            epoch: 2,
+            address: "127.0.0.1:7011".into(),
+            ..MemberStatus::default()
+        };
+        let mut status = FleetStatus {
+            members: vec![
+                member("dm-a-0", "double_master"),
+                member("dm-a-1", "replica"),
+            ],
+            services: vec![
+                ServiceStatus {
+                    name: "dm-rw".into(),
+                    address: "127.0.0.1:7000".into(),
+                    targets: vec!["dm-a-0".into()],
+                },
+                ServiceStatus {
+                    name: "dm-b".into(),
+                    ..ServiceStatus::default()
+                },
+            ],
+            waits_for: vec!["dm-b-0 (just started)".into()],
+            ..FleetStatus::default()
+        };
+        let wanted = "\
+MEMBER   SLOT  ROLE           ID  EPOCH  ADDRESS         LAG  LINKS  REASON
+dm-a-0*  a     double_master  1   2      127.0.0.1:7011  0
+dm-a-1   a     replica        1   2      127.0.0.1:7011  0
+
+dm-rw        127.0.0.1:7000   -> dm-a-0
+dm-b                          -> none
+
+waits for dm-b-0 (just started)
+";
+        assert_eq!(render(&status), wanted);
+        status.members[0].pid = Some(4711);
+        let local = "dm-a-0*  a     double_master  1   2      127.0.0.1:7011  4711  0";
+        assert!(render(&status).contains(local), "{}", render(&status));
+    }
+}

@@ -1,0 +1,5 @@
+//! Caches of watched objects.
+
+pub(crate) mod nodes;
+pub(crate) mod slim;
+pub mod store;

@@ -1,0 +1,462 @@
+//! Starts, updates and stops one controller per resource.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _};
+use kube::runtime::events::Reporter;
+use kube::runtime::watcher::Event;
+use kube::{Api, Resource as _, ResourceExt};
+use tandem_api::instances::is_secured;
+use tandem_operator_core::error::chain;
+use tandem_operator_core::journal::Journal;
+use tandem_operator_core::page::Board;
+use tandem_operator_core::reconcile::{Controller, Parts};
+use tandem_operator_core::view::Announcer;
+use tandem_plan::fleet::{DUPLICATION_KEY, Fleet};
+use tandem_plan::{Kind, Request};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
+use tokio::task::JoinSet;
+
+use super::announce::{self, Recorder};
+use super::metrics::Metrics;
+use super::publish::{Publisher, patch, patch_all, refuse};
+use super::secured;
+use crate::cache::store::Key;
+use crate::desired::Wanted;
+use crate::error::{Error, sentence};
+use crate::names;
+use crate::runtime::backend::KubernetesRuntime;
+use crate::runtime::password::Passwords;
+use crate::runtime::repair::Keeper;
+use crate::runtime::reports::ReportMap;
+use crate::watch::decoded::Decoded;
+use crate::watch::stream;
+use crate::watch::world::{Listener, Scope, World};
+
+/// Rounds of one resource are at least this far apart: many share this process.
+const ROUND_PAUSE: Duration = Duration::from_millis(10);
+/// Delay before a controller that failed to start is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// Number of controllers that start concurrently. Each makes a dozen requests, which must not delay a failover.
+const CONCURRENT_STARTS: usize = 8;
+
+/// State that the controllers of all kinds share.
+#[derive(Clone)]
+pub struct Shared {
+    pub(super) world: Arc<World>,
+    is_duplication_enabled: bool,
+    board: Board,
+    image: String,
+    pub(super) metrics: Arc<Metrics>,
+    lease: Option<String>,
+    pub(super) recorder: Recorder,
+    beginning: Arc<Semaphore>,
+}
+
+impl Shared {
+    /// Waits until another controller may start. The semaphore is never closed.
+    async fn start_permit(&self) -> Option<SemaphorePermit<'_>> {
+        self.beginning.acquire().await.ok()
+    }
+
+    /// `lease` is the leader election Lease as `namespace/name`, if there is one.
+    pub fn new(
+        world: Arc<World>,
+        image: String,
+        metrics: Arc<Metrics>,
+        lease: Option<String>,
+    ) -> Self {
+        let reporter = Reporter {
+            controller: "tandem-operator".into(),
+            instance: std::env::var("POD_NAME").ok(),
+        };
+        let recorder = Recorder::new(world.client.clone(), reporter);
+        Self {
+            world,
+            image,
+            metrics,
+            lease,
+            recorder,
+            is_duplication_enabled: true,
+            board: Board::default(),
+            beginning: Arc::new(Semaphore::new(CONCURRENT_STARTS)),
+        }
+    }
+
+    /// Shows the resources on this board of the live page.
+    #[must_use]
+    pub fn with_board(mut self, board: Board) -> Self {
+        self.board = board;
+        self
+    }
+
+    /// Sets the emergency switch for the duplications of all resources.
+    #[must_use]
+    pub fn with_duplication(mut self, is_enabled: bool) -> Self {
+        self.is_duplication_enabled = is_enabled;
+        self
+    }
+
+    /// Validates a resource, with the settings of the operator applied.
+    fn read<K: Kind>(&self, object: &K) -> Result<(K::Valid, Wanted), Error> {
+        let (mut valid, mut wanted) = Wanted::read(object, &self.image)?;
+        if !self.is_duplication_enabled {
+            let fleet: &mut Fleet = valid.as_mut();
+            fleet.derived_config.insert(DUPLICATION_KEY, "no".into());
+            wanted.live.insert(DUPLICATION_KEY.into(), "no".into());
+        }
+        Ok((valid, wanted))
+    }
+}
+
+/// Runs the controllers of one kind in `scope`. Never returns.
+pub async fn dispatch<K: Kind>(shared: Shared, scope: Scope) {
+    let mut dispatcher = Dispatcher::<K> {
+        shared,
+        running: BTreeMap::new(),
+        writing: BTreeMap::new(),
+    };
+    dispatcher.run(&scope).await;
+}
+
+/// Controllers of one kind.
+struct Dispatcher<K: Kind> {
+    shared: Shared,
+    running: BTreeMap<Key, Running<K>>,
+    /// The task that annotates a resource or reports that it is invalid, until the next event of that resource.
+    writing: BTreeMap<Key, JoinSet<()>>,
+}
+
+/// A managed resource. Dropping it aborts its tasks.
+struct Running<K: Kind> {
+    uid: String,
+    generation: i64,
+    requests: Vec<Request>,
+    runtime: Arc<KubernetesRuntime>,
+    specification: watch::Sender<Arc<K::Valid>>,
+    password: Arc<Notify>,
+    _tasks: JoinSet<()>,
+}
+
+/// An operator that returns to standby keeps no listeners and metrics of the resources.
+impl<K: Kind> Drop for Dispatcher<K> {
+    fn drop(&mut self) {
+        while let Some(key) = self.running.keys().next().cloned() {
+            self.end(&key);
+        }
+    }
+}
+
+impl<K: Kind> Dispatcher<K> {
+    /// Manages the resources of `scope` until the future is dropped.
+    async fn run(&mut self, scope: &Scope) {
+        let streams = scope.streams().into_iter().map(|namespace| {
+            stream::watch::<K>(self.shared.world.api(namespace.as_deref()), None)
+                .map_ok(move |event| (namespace.clone(), event))
+                .boxed()
+        });
+        let mut events = futures::stream::select_all(streams);
+        let mut listed: BTreeMap<Option<String>, BTreeSet<Key>> = BTreeMap::new();
+        while let Some(event) = events.next().await {
+            let Ok((namespace, event)) = event else {
+                continue;
+            };
+            match event {
+                Event::Init => {
+                    listed.insert(namespace, BTreeSet::new());
+                }
+                Event::InitApply(object) => {
+                    listed.entry(namespace).or_default().insert(key_of(&object));
+                    self.take(&object);
+                }
+                Event::InitDone => {
+                    let found = listed.remove(&namespace).unwrap_or_default();
+                    let gone: Vec<Key> = self
+                        .running
+                        .keys()
+                        .chain(self.writing.keys())
+                        .filter(|key| namespace.as_ref().is_none_or(|only| *only == key.namespace))
+                        .filter(|key| !found.contains(key))
+                        .cloned()
+                        .collect();
+                    for key in &gone {
+                        self.end(key);
+                    }
+                }
+                Event::Apply(object) => self.take(&object),
+                Event::Delete(object) => self.end(&key_of(&object)),
+            }
+        }
+    }
+
+    fn end(&mut self, key: &Key) {
+        self.writing.remove(key);
+        if self.running.remove(key).is_some() {
+            tracing::info!(resource = %key, "resource released");
+            self.shared.world.forget(key, K::KIND);
+            self.shared.metrics.forget(key);
+        }
+    }
+
+    fn take(&mut self, decoded: &Decoded<K>) {
+        let key = key_of(decoded);
+        if decoded.meta().deletion_timestamp.is_some() {
+            return self.end(&key);
+        }
+        let uid = decoded.uid().unwrap_or_default();
+        self.writing.remove(&key);
+        if self
+            .running
+            .get(&key)
+            .is_some_and(|running| running.uid != uid)
+        {
+            self.end(&key);
+        }
+        let (Ok(object), None) = (&decoded.object, &decoded.problem) else {
+            let problem = decoded.problem.as_deref().unwrap_or_default();
+            return self.refuse(decoded, format!("{problem}; correct it."));
+        };
+        if is_secured(object.meta()).is_none() {
+            let owner = object.controller_owner_ref(&()).unwrap_or_default();
+            let decision = secured::decide::<K>(Arc::clone(&self.shared.world), key.clone(), owner);
+            self.writing.entry(key).or_default().spawn(decision);
+            return;
+        }
+        let (valid, wanted) = match self.shared.read(object) {
+            Ok(read) => read,
+            Err(error) => return self.refuse(decoded, sentence(&error)),
+        };
+        let secrets = secrets_of(&wanted);
+        if let Some(running) = self.running.get_mut(&key) {
+            let is_same = running.generation == wanted.valid.generation
+                && running.requests == wanted.requests;
+            if is_same {
+                return;
+            }
+            tracing::info!(resource = %key, generation = wanted.valid.generation, "specification changed");
+            running.generation = wanted.valid.generation;
+            running.requests.clone_from(&wanted.requests);
+            self.shared.world.name_secrets(&key, K::KIND, secrets);
+            // In this order, so that no status of the new generation calls outdated pods up to date.
+            running.runtime.want(wanted);
+            running.specification.send_replace(Arc::new(valid));
+            self.shared.world.reconcile_now(&key);
+            running.password.notify_one();
+            return;
+        }
+        tracing::info!(resource = %key, "managing resource");
+        let listener = Listener {
+            changed: Arc::default(),
+            kept: Arc::default(),
+            password: Arc::default(),
+            secrets,
+        };
+        self.shared.world.listen(&key, K::KIND, listener.clone());
+        let (specification, _) = watch::channel(Arc::new(valid));
+        let generation = wanted.valid.generation;
+        let requests = wanted.requests.clone();
+        let runtime = Arc::new(KubernetesRuntime::new(
+            Arc::clone(&self.shared.world),
+            wanted,
+            Arc::clone(&listener.changed),
+            Arc::clone(&listener.kept),
+        ));
+        let start = Start::<K> {
+            key: key.clone(),
+            object: object.object_ref(&()),
+            status: object.status().cloned().unwrap_or_default(),
+            runtime: Arc::clone(&runtime),
+            specification: specification.subscribe(),
+            password: Arc::clone(&listener.password),
+            kept: listener.kept,
+            shared: self.shared.clone(),
+        };
+        let mut tasks = JoinSet::new();
+        tasks.spawn(start.run());
+        let running = Running {
+            uid,
+            generation,
+            requests,
+            runtime,
+            specification,
+            password: listener.password,
+            _tasks: tasks,
+        };
+        self.running.insert(key, running);
+    }
+
+    /// Reports an invalid specification. The last valid one stays in effect.
+    fn refuse(&mut self, decoded: &Decoded<K>, message: String) {
+        let (key, generation) = (key_of(decoded), decoded.meta().generation.unwrap_or(1));
+        let status = match &decoded.object {
+            Ok(object) => object.status().cloned(),
+            Err(rest) => serde_json::from_value(rest.data["status"].clone()).ok(),
+        };
+        let mut status: K::Status = status.unwrap_or_default();
+        let said = status.as_ref().condition("Ready").is_some_and(|condition| {
+            condition.observed_generation == generation && condition.message == message
+        });
+        if said {
+            return;
+        }
+        tracing::warn!(resource = %key, error = message, "invalid specification");
+        refuse(status.as_mut(), generation, "InvalidSpecification", message);
+        let api: Api<Decoded<K>> = self.shared.world.api(Some(&key.namespace));
+        let tasks = self.writing.entry(key.clone()).or_default();
+        tasks.spawn(async move {
+            while let Err(error) = patch(&api, &key.name, &status).await {
+                tracing::warn!(resource = %key, error = %chain(&error), "failed to write the status, retrying");
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        });
+    }
+}
+
+/// Returns the names of the Secrets whose changes concern a resource.
+fn secrets_of(wanted: &Wanted) -> Vec<String> {
+    let valid = &wanted.valid;
+    let tls = valid.tls.iter().map(|tls| &tls.secret_name);
+    let used = valid
+        .secret_name
+        .iter()
+        .chain(&valid.link_secret)
+        .chain(tls);
+    used.cloned()
+        .chain([names::connection(&valid.name)])
+        .collect()
+}
+
+fn key_of(object: &impl ResourceExt) -> Key {
+    Key::new(object.namespace().unwrap_or_default(), object.name_any())
+}
+
+/// Initial state of the tasks of a resource.
+struct Start<K: Kind> {
+    key: Key,
+    object: k8s_openapi::api::core::v1::ObjectReference,
+    status: K::Status,
+    runtime: Arc<KubernetesRuntime>,
+    specification: watch::Receiver<Arc<K::Valid>>,
+    kept: Arc<Notify>,
+    password: Arc<Notify>,
+    shared: Shared,
+}
+
+impl<K: Kind> Start<K> {
+    /// Waits for the credentials. Without them all probes fail, which must not trigger a failover.
+    async fn wait_for_secrets(
+        &self,
+        announcer: &Announcer,
+        status: &watch::Sender<K::Status>,
+    ) -> Passwords {
+        let mut passwords = Passwords::default();
+        loop {
+            let turn = self.shared.start_permit().await;
+            let known = Box::pin(passwords.keep(&self.runtime, announcer)).await;
+            drop(turn);
+            let (reason, message) = match known.map(|_| passwords.awaited()) {
+                Ok(None) => return passwords,
+                Ok(Some(problem)) => ("NoPassword", problem.to_string()),
+                Err(error) => {
+                    tracing::warn!(resource = %self.key, error = %chain(&error), "failed to read the secrets, retrying");
+                    let reason = match error {
+                        Error::NoCertificate { .. } | Error::Certificate { .. } => "NoCertificate",
+                        _ => "NoPassword",
+                    };
+                    (reason, sentence(&error))
+                }
+            };
+            let generation = self.runtime.wanted().valid.generation;
+            status.send_modify(|status| {
+                let status = status.as_mut();
+                status.observed_generation = generation;
+                refuse(status, generation, reason, message);
+            });
+            tokio::select! {
+                () = self.password.notified() => {}
+                () = tokio::time::sleep(RETRY_DELAY) => {}
+            }
+        }
+    }
+
+    async fn run(self) {
+        // Objects that are not listed yet would be mistaken for missing.
+        self.runtime.world().listed(&self.key.namespace).await;
+        let mut tasks = JoinSet::new();
+        let (announcer, said) = Announcer::channel();
+        tasks.spawn(announce::publish(
+            self.shared.recorder.clone(),
+            self.object.clone(),
+            said,
+        ));
+        let (store, recent) = loop {
+            let metrics = Arc::clone(&self.shared.metrics);
+            let key = self.key.clone();
+            let told = move |report: &tandem_plan::report::FailoverReport, ended: bool| {
+                if ended {
+                    metrics.failover_ended(report);
+                } else {
+                    metrics.failover_begun(&key, report);
+                }
+            };
+            let turn = self.shared.start_permit().await;
+            let opening = ReportMap::open(Arc::clone(&self.runtime), Arc::new(told));
+            let opened = Box::pin(opening).await;
+            drop(turn);
+            match opened {
+                Ok((store, recent, writing)) => {
+                    tasks.spawn(writing);
+                    break (store, recent);
+                }
+                Err(error) => {
+                    tracing::warn!(resource = %self.key, error = %chain(&error), "failed to manage the resource, retrying");
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+            }
+        };
+        let name = self.runtime.wanted().valid.name.clone();
+        let journal = Journal::new(name, Box::new(store), recent, announcer.clone());
+        let keeper = Keeper::new(
+            Arc::clone(&self.runtime),
+            announcer.clone(),
+            Arc::clone(&self.kept),
+        );
+        tasks.spawn(keeper.run());
+        let (status, latest) = watch::channel(self.status.clone());
+        let api: Api<Decoded<K>> = self.runtime.world().api(Some(&self.key.namespace));
+        let conditions = self.status.as_ref().conditions.clone();
+        tasks.spawn(patch_all(
+            api,
+            self.key.name.clone(),
+            latest,
+            self.status.clone(),
+        ));
+        let passwords = self.wait_for_secrets(&announcer, &status).await;
+        let password = Arc::clone(&self.password);
+        tasks.spawn(passwords.run(Arc::clone(&self.runtime), announcer.clone(), password));
+        let panel = self
+            .shared
+            .board
+            .add(K::KIND, &self.key.to_string(), &journal);
+        let publisher = Publisher {
+            key: self.key,
+            runtime: Arc::clone(&self.runtime),
+            status,
+            metrics: self.shared.metrics,
+            lease: self.shared.lease,
+        };
+        let mut controller = Controller::<K, _, _>::new(Parts {
+            specification: self.specification,
+            runtime: self.runtime,
+            journal,
+            announcer,
+            publisher,
+            panel,
+            conditions,
+        })
+        .with_pause(ROUND_PAUSE);
+        controller.run().await;
+    }
+}

@@ -1,0 +1,397 @@
+//! Metrics of the operator, all beginning with `tandem_operator_`.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::encoding::text::encode;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use prometheus_client::registry::{Registry, Unit};
+use tandem_api::FleetStatus;
+use tandem_plan::report::FailoverReport;
+
+use crate::cache::store::Key;
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct Of {
+    namespace: String,
+    resource: String,
+}
+
+impl From<&Key> for Of {
+    fn from(key: &Key) -> Self {
+        Self {
+            namespace: key.namespace.clone(),
+            resource: key.name.clone(),
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct OfFailover {
+    namespace: String,
+    resource: String,
+    slot: String,
+    cause: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct OfPhase {
+    phase: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct OfCall {
+    method: String,
+    watch: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct OfDuplication {
+    namespace: String,
+    duplication: String,
+    reason: String,
+}
+
+/// The series of one `Duplication`, which ends with this value.
+#[derive(Debug)]
+pub(super) struct DuplicationState {
+    family: Family<OfDuplication, Gauge>,
+    labels: OfDuplication,
+}
+
+impl DuplicationState {
+    /// Replaces the series if the reason of `Ready` has changed.
+    pub(super) fn set(&mut self, reason: &str) {
+        if self.labels.reason != reason {
+            self.family.remove(&self.labels);
+            self.labels.reason = reason.into();
+            self.family.get_or_create(&self.labels).set(1);
+        }
+    }
+}
+
+impl Drop for DuplicationState {
+    fn drop(&mut self) {
+        self.family.remove(&self.labels);
+    }
+}
+
+#[derive(Debug)]
+pub struct Metrics {
+    registry: Registry,
+    failovers: Family<OfFailover, Counter>,
+    phases: Family<OfPhase, Histogram>,
+    rounds: Family<Of, Counter>,
+    round_errors: Family<Of, Counter>,
+    round_time: Histogram,
+    lag: Family<Of, Gauge>,
+    ready: Family<Of, Gauge>,
+    writable: Family<Of, Gauge>,
+    instances: Family<Of, Gauge>,
+    backup_failing: Family<Of, Gauge>,
+    backup_success: Family<Of, Gauge>,
+    duplications: Family<OfDuplication, Gauge>,
+    calls: Family<OfCall, Counter>,
+    leader: Gauge,
+    log_lines_dropped: Counter,
+    /// The logger's own count, which `log_lines_dropped` follows.
+    log_lines_dropped_source: Option<&'static AtomicU64>,
+}
+
+impl Default for Metrics {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl Metrics {
+    /// Creates and registers all metrics.
+    pub fn new() -> Self {
+        let mut metrics = Self {
+            registry: Registry::with_prefix("tandem_operator"),
+            failovers: Family::default(),
+            phases: Family::new_with_constructor(|| {
+                Histogram::new(exponential_buckets(0.05, 2.0, 12))
+            }),
+            rounds: Family::default(),
+            round_errors: Family::default(),
+            round_time: Histogram::new(exponential_buckets(0.0001, 4.0, 10)),
+            lag: Family::default(),
+            ready: Family::default(),
+            writable: Family::default(),
+            instances: Family::default(),
+            backup_failing: Family::default(),
+            backup_success: Family::default(),
+            duplications: Family::default(),
+            calls: Family::default(),
+            leader: Gauge::default(),
+            log_lines_dropped: Counter::default(),
+            log_lines_dropped_source: None,
+        };
+        metrics.register();
+        metrics.register_backups();
+        metrics
+    }
+
+    /// Exports the logger's count of lines that it failed to write.
+    #[must_use]
+    pub fn with_log_lines_dropped(mut self, source: &'static AtomicU64) -> Self {
+        self.log_lines_dropped_source = Some(source);
+        self
+    }
+
+    fn register(&mut self) {
+        let registry = &mut self.registry;
+        registry.register(
+            "failovers",
+            "Failovers and switchovers",
+            self.failovers.clone(),
+        );
+        registry.register_with_unit(
+            "failover_phase",
+            "Time from the last answer of the old primary to each phase of a failover",
+            Unit::Seconds,
+            self.phases.clone(),
+        );
+        registry.register("reconciles", "Reconciles", self.rounds.clone());
+        registry.register(
+            "reconcile_errors",
+            "Failed reconciles",
+            self.round_errors.clone(),
+        );
+        registry.register_with_unit(
+            "reconcile_duration",
+            "Duration of a reconcile",
+            Unit::Seconds,
+            self.round_time.clone(),
+        );
+        registry.register(
+            "topology_lag_records",
+            "Largest replication lag in records",
+            self.lag.clone(),
+        );
+        registry.register(
+            "topology_ready",
+            "Whether the resource is ready",
+            self.ready.clone(),
+        );
+        registry.register(
+            "topology_writable",
+            "Whether clients can write",
+            self.writable.clone(),
+        );
+        registry.register(
+            "topology_instances",
+            "Instances that answer probes",
+            self.instances.clone(),
+        );
+        registry.register(
+            "duplication_state",
+            "Why a Duplication is or is not ready",
+            self.duplications.clone(),
+        );
+        registry.register(
+            "api_requests",
+            "Requests to the API server",
+            self.calls.clone(),
+        );
+        registry.register(
+            "leader",
+            "Whether this operator is the leader",
+            self.leader.clone(),
+        );
+        registry.register(
+            "log_lines_dropped",
+            "Log lines that could not be written",
+            self.log_lines_dropped.clone(),
+        );
+    }
+
+    fn register_backups(&mut self) {
+        self.registry.register(
+            "backup_failing",
+            "Whether no backup has succeeded since the last one that failed or could not start",
+            self.backup_failing.clone(),
+        );
+        self.registry.register_with_unit(
+            "backup_last_success_timestamp",
+            "End of the last successful backup, or 0",
+            Unit::Seconds,
+            self.backup_success.clone(),
+        );
+    }
+
+    /// The text that Prometheus reads.
+    pub fn encode(&self) -> String {
+        let source = self.log_lines_dropped_source;
+        let dropped = source.map_or(0, |count| count.load(Ordering::Relaxed));
+        self.log_lines_dropped
+            .inc_by(dropped.saturating_sub(self.log_lines_dropped.get()));
+        let mut text = String::new();
+        if let Err(error) = encode(&mut text, &self.registry) {
+            tracing::error!(%error, "metrics not encoded");
+        }
+        text
+    }
+
+    /// Whether this operator leads.
+    pub(super) fn set_leader(&self, leads: bool) {
+        self.leader.set(i64::from(leads));
+    }
+
+    /// A call of the API server.
+    pub(super) fn api_request(&self, method: &str, uri: &hyper::Uri) {
+        let is_watch = uri
+            .query()
+            .is_some_and(|query| query.contains("watch=true"));
+        let of = OfCall {
+            method: method.into(),
+            watch: is_watch.to_string(),
+        };
+        self.calls.get_or_create(&of).inc();
+    }
+
+    /// A round of a resource.
+    pub(super) fn round(&self, key: &Key, took: Duration, failed: bool) {
+        self.rounds.get_or_create(&key.into()).inc();
+        self.round_time.observe(took.as_secs_f64());
+        if failed {
+            self.round_errors.get_or_create(&key.into()).inc();
+        }
+    }
+
+    /// Updates the gauges of a resource.
+    pub(super) fn status(&self, key: &Key, status: &FleetStatus) {
+        let answering = status
+            .members
+            .iter()
+            .filter(|member| member.silent_ms.is_none() && member.instance_id.is_some());
+        self.lag
+            .get_or_create(&key.into())
+            .set(status.lag_records as i64);
+        self.ready
+            .get_or_create(&key.into())
+            .set(i64::from(status.holds("Ready")));
+        self.writable
+            .get_or_create(&key.into())
+            .set(i64::from(status.holds("Writable")));
+        self.instances
+            .get_or_create(&key.into())
+            .set(answering.count() as i64);
+        let of = Of::from(key);
+        if let Some(backup) = &status.backup {
+            let at = backup.last_success_at.as_ref();
+            let at = at.and_then(|at| at.parse().ok());
+            self.backup_success
+                .get_or_create(&of)
+                .set(at.map_or(0, jiff::Timestamp::as_second));
+            self.backup_failing
+                .get_or_create(&of)
+                .set(i64::from(backup.is_failing()));
+        } else {
+            self.backup_success.remove(&of);
+            self.backup_failing.remove(&of);
+        }
+    }
+
+    pub(super) fn duplication(&self, namespace: &str, name: &str) -> DuplicationState {
+        DuplicationState {
+            family: self.duplications.clone(),
+            labels: OfDuplication {
+                namespace: namespace.into(),
+                duplication: name.into(),
+                reason: String::new(),
+            },
+        }
+    }
+
+    /// Counts a failover.
+    pub fn failover_begun(&self, key: &Key, report: &FailoverReport) {
+        let of = OfFailover {
+            namespace: key.namespace.clone(),
+            resource: key.name.clone(),
+            slot: report.start.group.to_string(),
+            cause: cause(report),
+        };
+        self.failovers.get_or_create(&of).inc();
+    }
+
+    /// A failover of which everything is restored.
+    pub fn failover_ended(&self, report: &FailoverReport) {
+        for time in &report.phases {
+            let of = OfPhase {
+                phase: time.phase.as_str().into(),
+            };
+            self.phases
+                .get_or_create(&of)
+                .observe(Duration::from_millis(time.ms).as_secs_f64());
+        }
+    }
+
+    /// Forgets a resource.
+    pub(super) fn forget(&self, key: &Key) {
+        let of = Of::from(key);
+        self.rounds.remove(&of);
+        self.round_errors.remove(&of);
+        self.lag.remove(&of);
+        self.ready.remove(&of);
+        self.writable.remove(&of);
+        self.instances.remove(&of);
+        self.backup_success.remove(&of);
+        self.backup_failing.remove(&of);
+    }
+}
+
+/// The kind of a cause, without what is different each time.
+fn cause(report: &FailoverReport) -> String {
+    let value = serde_json::to_value(&report.start.cause).unwrap_or_default();
+    match &value {
+        serde_json::Value::String(word) => word.clone(),
+        serde_json::Value::Object(fields) => fields.keys().next().cloned().unwrap_or_default(),
+        _ => "restarted".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_counted_can_be_read() {
+        let metrics = Metrics::new();
+        let key = Key::new("ns", "dm");
+        metrics.round(&key, Duration::from_millis(3), true);
+        metrics.api_request("GET", &"/api/v1/pods?watch=true".parse().unwrap());
+        metrics.set_leader(true);
+        let text = metrics.encode();
+        for line in [
+            r#"tandem_operator_reconciles_total{namespace="ns",resource="dm"} 1"#,
+            r#"tandem_operator_reconcile_errors_total{namespace="ns",resource="dm"} 1"#,
+            r#"tandem_operator_api_requests_total{method="GET",watch="true"} 1"#,
+            "tandem_operator_leader 1",
+        ] {
+            assert!(text.contains(line), "{line} is not in {text}");
+        }
+        metrics.forget(&key);
+        assert!(!metrics.encode().contains("reconciles_total{"));
+    }
+
+    #[test]
+    fn a_duplication_has_one_series_for_as_long_as_it_exists() {
+        let metrics = Metrics::new();
+        let mut state = metrics.duplication("shop", "d");
+        state.set("Starting");
+        state.set("NoInvitation");
+        let text = metrics.encode();
+        assert!(
+            text.contains(r#"duplication="d",reason="NoInvitation"} 1"#)
+                && !text.contains("Starting")
+        );
+        drop(state);
+        assert!(!metrics.encode().contains("NoInvitation"));
+    }
+}

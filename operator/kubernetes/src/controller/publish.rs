@@ -1,0 +1,309 @@
+//! Status to the API server: at once when something material changes, within seconds when the lag does,
+//! and once a minute with new ages and positions, which also shows that an operator looks.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kube::api::{Patch, PatchParams};
+use kube::{Api, Resource};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tandem_api::condition::rfc3339;
+use tandem_api::{Condition, ConditionStatus, FleetStatus, Object, Status};
+use tandem_operator_core::error::chain;
+use tandem_operator_core::reconcile::Publish;
+use tandem_operator_core::system::clock::unix_ms;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::metrics::Metrics;
+use crate::cache::store::Key;
+use crate::names;
+use crate::runtime::backend::KubernetesRuntime;
+use crate::watch::decoded::Decoded;
+
+/// A status is written this often when it says nothing new but its time.
+const HEARTBEAT: Duration = Duration::from_mins(1);
+/// Least distance of writes for another lag.
+const LAG_PAUSE: Duration = Duration::from_secs(3);
+/// Fewer records than this are no lag while more are being written.
+const ON_THEIR_WAY: u64 = 1000;
+/// Patches are at least this far apart.
+const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Takes the status of each round.
+pub(super) struct Publisher<S> {
+    pub(super) key: Key,
+    pub(super) runtime: Arc<KubernetesRuntime>,
+    pub(super) status: watch::Sender<S>,
+    pub(super) metrics: Arc<Metrics>,
+    /// Lease of the leading operator, `namespace/name`.
+    pub(super) lease: Option<String>,
+}
+
+impl<S: Status> Publish<S> for Publisher<S> {
+    fn publish(&self, status: &mut S) {
+        let told = status.as_mut();
+        for service in &mut told.services {
+            if let Ok(name) = tandem_api::ServiceName::parse(&service.name) {
+                service.address = names::service_address(&name, &self.key.namespace);
+            }
+        }
+        let members = told.members.iter().map(|member| member.name.as_str());
+        told.unused_volumes = self.runtime.unused_volumes(members);
+        told.operator_lease.clone_from(&self.lease);
+        self.runtime
+            .report_backups(self.status.borrow().as_ref(), told);
+        // A resource that was stopped on purpose must not raise alerts.
+        if self.runtime.wanted().valid.maintenance.hibernate {
+            self.metrics.forget(&self.key);
+        } else {
+            self.metrics.status(&self.key, told);
+        }
+        self.status.send_if_modified(|current| {
+            let is_new = current != status;
+            current.clone_from(status);
+            is_new
+        });
+    }
+
+    fn round(&self, took: Duration, failed: bool) {
+        self.metrics.round(&self.key, took, failed);
+    }
+}
+
+/// Patches the status until its sender is gone.
+pub(super) async fn patch_all<K: Object>(
+    api: Api<Decoded<K>>,
+    name: String,
+    mut latest: watch::Receiver<K::Status>,
+    mut published: K::Status,
+) {
+    let mut status = published.clone();
+    // Spread the status updates of all resources after a change of leader.
+    let now = Instant::now();
+    let mut written = now.checked_sub(share_of(&name, HEARTBEAT)).unwrap_or(now);
+    loop {
+        let due = {
+            let before = std::mem::replace(&mut status, latest.borrow_and_update().clone());
+            written + pause(&published, &before, &status)
+        };
+        if status == published {
+            if latest.changed().await.is_err() {
+                return;
+            }
+            continue;
+        }
+        if Instant::now() < due {
+            match timeout_at(due, latest.changed()).await {
+                Ok(Err(_)) => return,
+                Ok(Ok(())) | Err(_) => continue,
+            }
+        }
+        match Box::pin(patch(&api, &name, &status)).await {
+            Ok(_) => {
+                published.clone_from(&status);
+                written = Instant::now();
+            }
+            Err(kube::Error::Api(status)) if status.is_not_found() => return,
+            Err(error) => {
+                tracing::warn!(resource = name, error = %chain(&error), "failed to write the status, retrying");
+                sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+}
+
+/// Writes the status of a resource.
+pub(super) async fn patch<K: Resource<DynamicType = ()> + DeserializeOwned>(
+    api: &Api<K>,
+    name: &str,
+    status: &(impl Serialize + std::fmt::Debug),
+) -> Result<K, kube::Error> {
+    // Not a `serde_json::Value`, which takes ten times the memory while the request is queued.
+    #[derive(Debug, Serialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Body<'a, S> {
+        api_version: &'a str,
+        kind: &'a str,
+        status: &'a S,
+    }
+    let patch = Body {
+        api_version: &K::api_version(&()),
+        kind: &K::kind(&()),
+        status,
+    };
+    let params = PatchParams::apply(names::FIELD_OWNER).force();
+    api.patch_status(name, &params, &Patch::Apply(&patch)).await
+}
+
+/// A part of `whole` that differs from name to name.
+fn share_of(name: &str, whole: Duration) -> Duration {
+    let mut hasher = DefaultHasher::new();
+    name.hash(&mut hasher);
+    whole.mul_f64((hasher.finish() % 1000) as f64 / 1000.0)
+}
+
+/// The least time between two writes of which the second says `status`. `before` is what was seen in the
+/// round before it.
+fn pause<S: Status>(published: &S, before: &S, status: &S) -> Duration {
+    if material(status) != material(published) {
+        return PAUSE;
+    }
+    // While a resource is written to, some records are always on their way.
+    let positions = |status: &S| -> Vec<String> {
+        let members = status.as_ref().members.iter();
+        members.map(|member| member.position.clone()).collect()
+    };
+    let is_still = positions(before) == positions(status);
+    let told = |records: u64| match leading_digit(records) {
+        small if small < ON_THEIR_WAY && !is_still => 0,
+        rounded => rounded,
+    };
+    if told(status.as_ref().lag_records) == told(published.as_ref().lag_records) {
+        HEARTBEAT
+    } else {
+        LAG_PAUSE
+    }
+}
+
+/// A number with all but its first digit zeroed.
+fn leading_digit(number: u64) -> u64 {
+    let unit = 10_u64.pow(number.checked_ilog10().unwrap_or(0));
+    number / unit * unit
+}
+
+/// Says in a status that the resource is not ready, before or instead of any plan.
+pub(super) fn refuse(status: &mut FleetStatus, generation: i64, reason: &str, message: String) {
+    let condition = Condition {
+        kind: "Ready".into(),
+        status: ConditionStatus::False,
+        reason: reason.into(),
+        message,
+        observed_generation: generation,
+        last_transition_time: rfc3339(unix_ms()),
+    }
+    .keep_transition(&status.conditions);
+    status.conditions.retain(|old| old.kind != condition.kind);
+    status.conditions.push(condition);
+    status.observed_at = rfc3339(unix_ms());
+}
+
+/// Returns the status without values that change constantly. Fields that a kind adds are always compared.
+fn material<S: Status>(status: &S) -> S {
+    let mut all = status.clone();
+    let status = all.as_mut();
+    status.lag_records = 0;
+    status.observed_at.clear();
+    for text in &mut status.waits_for {
+        *text = without_numbers(text);
+    }
+    for condition in &mut status.conditions {
+        condition.message = without_numbers(&condition.message);
+    }
+    for group in &mut status.groups {
+        (group.lag_records, group.lag_seconds) = (0, 0);
+        group.reason = without_numbers(&group.reason);
+    }
+    for remote in status
+        .duplication
+        .iter_mut()
+        .flat_map(|all| &mut all.remotes)
+    {
+        (remote.lag_records, remote.lag_seconds) = (0, 0);
+        remote.reason = without_numbers(&remote.reason);
+    }
+    for member in &mut status.members {
+        member.position.clear();
+        member.lag_records = 0;
+        member.silent_ms = member.silent_ms.map(|_| 0);
+        member.reason = without_numbers(&member.reason);
+        for link in &mut member.links {
+            link.lag_records = 0;
+            link.last_contact_ms = None;
+            link.reason = without_numbers(&link.reason);
+        }
+    }
+    all
+}
+
+/// Masks ages and counts in a text, but keeps digits that are part of a name.
+pub(super) fn without_numbers(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for c in text.chars() {
+        let is_in_name =
+            out.ends_with(|last: char| last.is_alphanumeric() || "-_.:".contains(last));
+        if !c.is_ascii_digit() || is_in_name {
+            out.push(c);
+        } else if !out.ends_with('#') {
+            out.push('#');
+        }
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn status(lag_records: u64, position: &str, waits_for: &str) -> FleetStatus {
+        FleetStatus {
+            observed_at: format!("seen with {position}"),
+            lag_records,
+            waits_for: vec![waits_for.into()],
+            members: vec![tandem_api::instances::MemberStatus {
+                position: position.into(),
+                silent_ms: Some(lag_records),
+                ..Default::default()
+            }],
+            ..FleetStatus::default()
+        }
+    }
+
+    #[test]
+    fn changes_are_published_at_once_and_ages_once_a_minute() {
+        let old = status(0, "0=3:77", "dm-a-0 to answer, 1200 ms");
+        let later = status(0, "0=3:99", "dm-a-0 to answer, 90 ms");
+        assert_eq!(pause(&old, &old, &later), HEARTBEAT);
+        let other = status(0, "0=3:77", "dm-a-1 to answer, 1200 ms");
+        assert_eq!(pause(&old, &old, &other), PAUSE, "another instance");
+    }
+
+    #[test]
+    fn the_lag_is_published_within_seconds_and_not_what_is_always_on_its_way() {
+        let at = |lag, position| status(lag, position, "");
+        let cases = [
+            // (published, round before, now)
+            (
+                (0, "1"),
+                "1",
+                (500, "2"),
+                HEARTBEAT,
+                "under load some are on their way",
+            ),
+            (
+                (0, "1"),
+                "2",
+                (500, "2"),
+                LAG_PAUSE,
+                "nothing is written, and they do not arrive",
+            ),
+            ((37, "1"), "2", (0, "2"), LAG_PAUSE, "the load has ended"),
+            ((0, "1"), "1", (1000, "2"), LAG_PAUSE, "too many"),
+            (
+                (21_000, "1"),
+                "1",
+                (29_000, "2"),
+                HEARTBEAT,
+                "about the same",
+            ),
+            ((21_000, "1"), "1", (31_000, "2"), LAG_PAUSE, "more"),
+        ];
+        for ((lag, position), before, (now, place), wanted, why) in cases {
+            let paused = pause(&at(lag, position), &at(lag, before), &at(now, place));
+            assert_eq!(paused, wanted, "{why}");
+        }
+    }
+}

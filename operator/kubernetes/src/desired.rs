@@ -1,0 +1,177 @@
+//! The desired state of a resource, computed once per version.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use tandem_api::instances::{Extras, live_key};
+use tandem_api::{GroupName, InstanceName};
+use tandem_operator_core::error::chain;
+use tandem_operator_core::resource::server_config;
+use tandem_plan::fleet::{Fleet, InvalidSpec, Template};
+use tandem_plan::outcome::DesiredInstance;
+use tandem_plan::{Kind, Request, RequestKind};
+
+use crate::cache::store::Key;
+use crate::error::{Error, as_sentence};
+
+/// Desired state of one resource of any kind.
+#[derive(Debug, Clone)]
+pub struct Wanted {
+    pub key: Key,
+    pub kind: &'static str,
+    pub valid: Fleet,
+    /// Makes what is built the resource's own.
+    pub owner: OwnerReference,
+    /// Default server image.
+    pub image: String,
+    /// Configuration that takes effect at once.
+    pub live: BTreeMap<String, String>,
+    /// Configuration that a server takes at its start.
+    pub at_start: BTreeMap<String, String>,
+    /// Errors in `spec.config` and `spec.extras`. While there are any, instances keep their configuration, so that a
+    /// typo does not disable failover.
+    pub refused_config: Option<String>,
+    pub requests: Vec<Request>,
+}
+
+impl Wanted {
+    /// Validates a resource. `image` is the default image. Also returns the specification of the kind.
+    pub fn read<K: Kind>(object: &K, image: &str) -> Result<(K::Valid, Self), Error> {
+        let mut usable = object.clone();
+        let config = usable.config_mut();
+        config.retain(|key, value| !had_no_effect(key, value));
+        let (taken, refused) = server_config::separate(config);
+        let refused = refused.iter().map(|error| as_sentence(chain(error)));
+        let mut refused: Vec<String> = refused.collect();
+        *config = taken;
+        if let Err(problem) = usable.extras_mut().parse() {
+            refused.push(format!("{}.", InvalidSpec::Extras(problem)));
+            *usable.extras_mut() = Extras::default();
+        }
+        let valid = usable.validate()?;
+        let fleet = valid.as_ref().clone();
+        let (live, at_start) = split_config(&fleet);
+        let namespace = object.meta().namespace.clone().unwrap_or_default();
+        let owner = object.controller_owner_ref(&()).ok_or(Error::NotStored)?;
+        let wanted = Self {
+            key: Key::new(namespace, fleet.name.to_string()),
+            kind: K::KIND,
+            owner,
+            image: image.to_string(),
+            live,
+            at_start,
+            refused_config: (!refused.is_empty()).then(|| refused.join(" ")),
+            requests: requests(object.meta()),
+            valid: fleet,
+        };
+        Ok((valid, wanted))
+    }
+
+    /// The instance of that name, if its group is one of ours.
+    pub fn instance(&self, name: &InstanceName) -> Option<DesiredInstance> {
+        let group = self.valid.group_of(name)?;
+        Some(DesiredInstance {
+            name: name.clone(),
+            group: group.name.clone(),
+            server_id: group.server_id,
+        })
+    }
+
+    /// Returns the pod and volume settings of a group. A group that was removed has those of the first one.
+    pub fn template(&self, group: &GroupName) -> Arc<Template> {
+        let groups = &self.valid.groups;
+        let found = groups.iter().find(|found| found.name == *group);
+        let found = found.or(groups.first());
+        found.map_or_else(Arc::default, |group| Arc::clone(&group.template))
+    }
+}
+
+/// Settings that former releases took and ignored. Objects that have them must go on being served, and
+/// now they would be refused.
+fn had_no_effect(key: &str, value: &str) -> bool {
+    let is_read_only = ["replica-read-only", "slave-read-only"].contains(&key);
+    key == "protected-mode" || (is_read_only && value == "no")
+}
+
+/// Reads the user requests from the annotations.
+fn requests(meta: &ObjectMeta) -> Vec<Request> {
+    let annotations = meta.annotations.as_ref();
+    RequestKind::ALL
+        .into_iter()
+        .filter_map(|kind| {
+            let text = annotations?.get(&request_annotation(kind))?.clone();
+            Some(Request { kind, text })
+        })
+        .collect()
+}
+
+/// The annotation that carries a request.
+pub fn request_annotation(kind: RequestKind) -> String {
+    format!("{}/{}", tandem_api::labels::PREFIX, kind.as_str())
+}
+
+type Settings = BTreeMap<String, String>;
+
+/// Keys that a running server takes, and those that need a start.
+fn split_config(valid: &Fleet) -> (Settings, Settings) {
+    let config = valid.config.clone().into_iter();
+    let (mut live, at_start): (Settings, Settings) =
+        config.partition(|(key, _)| live_key(key).is_some());
+    let derived = valid.derived_config.iter();
+    live.extend(derived.map(|(key, value)| ((*key).to_string(), value.clone())));
+    (live, at_start)
+}
+
+#[cfg(test)]
+mod tests {
+    use tandem_api::DoubleMaster;
+
+    use super::*;
+
+    fn object(spec: &serde_json::Value) -> DoubleMaster {
+        let mut object = DoubleMaster::new("dm", serde_json::from_value(spec.clone()).unwrap());
+        object.metadata.namespace = Some("ns".into());
+        object.metadata.uid = Some("u".into());
+        object
+    }
+
+    #[test]
+    fn keys_are_told_apart_by_whether_a_running_server_takes_them() {
+        let spec = serde_json::json!({"config": {"maxmemory": "1gb", "databases": "4"}, "sync": {"durableAcks": 1}});
+        let (_, wanted) = Wanted::read(&object(&spec), "tandem:1").unwrap();
+        let live: Vec<&str> = wanted.live.keys().map(String::as_str).collect();
+        assert_eq!(live, ["maxmemory", "min-replicas-to-write"]);
+        assert!(wanted.at_start.contains_key("databases"));
+        assert_eq!(wanted.image, "tandem:1");
+    }
+
+    #[test]
+    fn a_key_that_no_server_has_is_refused_in_its_words_and_the_rest_is_wanted() {
+        let spec =
+            serde_json::json!({"config": {"maxmemry": "1gb", "port": "1", "databases": "4"}});
+        let (_, wanted) = Wanted::read(&object(&spec), "tandem:1").unwrap();
+        assert_eq!(wanted.at_start.len(), 1);
+        let text = wanted.refused_config.unwrap();
+        assert!(text.contains("did you mean `maxmemory`? "), "{text}");
+        assert!(
+            text.contains("`port`, which is set by the operator"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn requests_are_annotations() {
+        let mut object = object(&serde_json::json!({}));
+        let asked = ("tandem.dev/switchover".to_string(), "a=dm-a-1".to_string());
+        object.metadata.annotations = Some([asked].into());
+        let (_, wanted) = Wanted::read(&object, "tandem:1").unwrap();
+        assert_eq!(
+            wanted.requests,
+            [Request {
+                kind: RequestKind::Switchover,
+                text: "a=dm-a-1".into()
+            }]
+        );
+    }
+}

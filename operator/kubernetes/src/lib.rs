@@ -1,0 +1,35 @@
+//! `tandem operator`: runs instances as pods, keeps claims in Leases, and routes clients with Services.
+//!
+//! Each module uses only those above it:
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `error`, `names` | Errors; names, labels and ports |
+//! | `cache` | Watched objects, reduced to the fields that the operator reads |
+//! | `desired`, `patch`, `ownership` | The validated resource; merge patches; owner references |
+//! | `objects` | Builders of the desired objects |
+//! | `observe` | Observations of pods, volumes and Services for the planner |
+//! | `watch` | The watches that fill the caches, and their health |
+//! | `write`, `backups` | Writes with backoff; the status of backups |
+//! | `runtime` | The implementation of `Runtime` |
+//! | `controller` | Leader election, one controller per resource, status, events and metrics |
+
+#![expect(
+    missing_docs,
+    reason = "part of the `tandem` binary, not a library for others"
+)]
+#![deny(clippy::print_stderr, reason = "panics when it cannot be written")]
+
+pub mod backups;
+pub mod cache;
+pub mod controller;
+pub mod desired;
+pub mod error;
+pub mod names;
+pub mod objects;
+pub mod observe;
+pub mod ownership;
+mod patch;
+pub mod runtime;
+pub mod watch;
+pub mod write;

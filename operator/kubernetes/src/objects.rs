@@ -1,0 +1,19 @@
+//! The desired Kubernetes objects: pure builders, one file per concern.
+
+mod admission;
+mod backup;
+pub mod children;
+mod connection;
+mod meta;
+mod network;
+pub mod pod;
+mod resources;
+mod security;
+mod service;
+pub mod volume;
+
+pub(crate) use connection::connection;
+pub use meta::{meta, missing_meta, retained_meta};
+pub use pod::{LINK_SECRET_KEY, PASSWORD_KEY, RW_PORT_VARIABLE, pod, revision, revision_parts};
+pub use resources::resources;
+pub use volume::volume;

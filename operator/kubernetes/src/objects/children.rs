@@ -1,0 +1,247 @@
+//! The objects beside pods and volumes, which are written when they differ from what is wanted and left
+//! alone otherwise.
+
+use std::fmt::Write as _;
+
+use k8s_openapi::Resource as _;
+use k8s_openapi::api::batch::v1::CronJob;
+use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::api::DynamicObject;
+use serde::Serialize;
+use serde_json::{Map, Value};
+use tandem_api::labels;
+use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RW};
+
+use super::admission::{WRITTEN, is_as_written, only_adds, written};
+use super::meta::meta;
+use super::{backup, network, service};
+use crate::cache::slim;
+use crate::desired::Wanted;
+use crate::names::{self, POD, PORT_RW, ROLE_PRIMARY, ROLE_REPLICA, TARGET_PORT, selector};
+use crate::patch::{Tie, content, entries, metadata};
+
+/// A desired object.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Child {
+    pub kind: &'static str,
+    pub metadata: ObjectMeta,
+    pub value: Value,
+}
+
+impl Child {
+    pub fn name(&self) -> &str {
+        self.metadata.name.as_deref().unwrap_or_default()
+    }
+
+    /// Returns what has to be merged into `live` so that it is as it is wanted; `None` when it is.
+    pub fn difference(&self, live: &DynamicObject, owner: &OwnerReference) -> Option<Value> {
+        let (labels, mut annotations) = entries(&self.metadata, &live.metadata);
+        let mut change = Map::new();
+        for (field, value) in self.value.as_object()? {
+            let stored = slim::field(live, field);
+            let missing = match field.as_str() {
+                "apiVersion" | "kind" | "metadata" => None,
+                "spec" if self.kind == Service::KIND => {
+                    self.of_service(value.clone(), stored.as_ref())
+                }
+                "spec" => {
+                    let missing = self.unless_admitted(value, stored.as_ref(), &live.metadata);
+                    if let Some(generation) = live.metadata.generation {
+                        let next = generation + i64::from(missing.is_some());
+                        annotations.insert(WRITTEN.into(), Some(written(value, next)));
+                    }
+                    missing
+                }
+                _ => content(value, stored.as_ref(), false),
+            };
+            change.extend(missing.map(|missing| (field.clone(), missing)));
+        }
+        let missing = metadata(&live.metadata, &labels, annotations, (owner, Tie::Owned));
+        if !missing.is_empty() {
+            change.insert("metadata".into(), missing.into());
+        }
+        (!change.is_empty()).then_some(Value::Object(change))
+    }
+
+    /// Returns the difference in the specification of a Service.
+    fn of_service(&self, mut spec: Value, stored: Option<&Value>) -> Option<Value> {
+        // The selector follows the roles and is written separately.
+        if spec["selector"].get(POD).is_some() {
+            spec.as_object_mut()?.remove("selector");
+        }
+        // So does the target port of `-rw`.
+        let port = stored.and_then(|stored| stored.pointer(TARGET_PORT));
+        if let Some(port) = port.filter(|port| **port == PORT_RW)
+            && self.name().ends_with(&format!("-{SUFFIX_RW}"))
+            && let Some(wanted) = spec.pointer_mut(TARGET_PORT)
+        {
+            wanted.clone_from(port);
+        }
+        // Policies for service meshes name the protocol of each port.
+        let stored_ports = stored.and_then(|stored| stored["ports"].as_array());
+        let ports = spec["ports"].as_array_mut().into_iter().flatten();
+        for (port, stored) in ports.zip(stored_ports.into_iter().flatten()) {
+            if let Some(protocol) = stored.get("appProtocol") {
+                port["appProtocol"] = protocol.clone();
+            }
+        }
+        content(&spec, stored, false)
+    }
+
+    /// Returns the difference in the specification of a budget, a policy or a `CronJob`. Admission may add to the
+    /// first two, and rewrite the last, for example to name another registry.
+    fn unless_admitted(
+        &self,
+        spec: &Value,
+        stored: Option<&Value>,
+        live: &ObjectMeta,
+    ) -> Option<Value> {
+        let is_cron_job = self.kind == CronJob::KIND;
+        if is_as_written(spec, live) && (is_cron_job || only_adds(spec, stored)) {
+            return None;
+        }
+        content(spec, stored, !is_cron_job)
+    }
+}
+
+/// The kinds of the objects below.
+pub const KINDS: [&str; 6] = [
+    ServiceAccount::KIND,
+    ConfigMap::KIND,
+    Service::KIND,
+    PodDisruptionBudget::KIND,
+    NetworkPolicy::KIND,
+    CronJob::KIND,
+];
+
+/// Returns all desired objects in the order of creation.
+pub fn children(wanted: &Wanted) -> Vec<Child> {
+    let mut all = vec![
+        child(&account(wanted)),
+        child(&config(wanted)),
+        // Each failover updates the contents.
+        child(&ConfigMap {
+            metadata: meta(wanted, &names::failovers(&wanted.valid.name)),
+            ..ConfigMap::default()
+        }),
+        child(&service::headless(wanted)),
+    ];
+    for suffix in wanted.valid.service_suffixes() {
+        all.push(child(&service::pointed(wanted, suffix)));
+    }
+    all.extend(backup::schedule(wanted).iter().map(child));
+    if wanted.valid.budgets.enabled {
+        all.extend(budgets(wanted).iter().map(child));
+    }
+    if wanted.valid.network_policy.enabled {
+        all.push(child(&network::policy(wanted)));
+        all.extend(network::for_backups(wanted).iter().map(child));
+    }
+    all.into_iter().flatten().collect()
+}
+
+/// Returns the objects that a pod needs to start.
+pub fn needed_by_pods(wanted: &Wanted) -> Vec<Child> {
+    let all = [child(&account(wanted)), child(&config(wanted))];
+    all.into_iter().flatten().collect()
+}
+
+/// Returns the objects through which other clusters reach the gateway.
+pub fn for_remotes(wanted: &Wanted) -> Vec<Child> {
+    let service = child(&service::pointed(wanted, SUFFIX_DUPLICATION));
+    let policy =
+        child(&network::for_remotes(wanted)).filter(|_| wanted.valid.network_policy.enabled);
+    service.into_iter().chain(policy).collect()
+}
+
+fn account(wanted: &Wanted) -> ServiceAccount {
+    ServiceAccount {
+        metadata: meta(wanted, wanted.valid.name.as_str()),
+        automount_service_account_token: Some(false),
+        ..ServiceAccount::default()
+    }
+}
+
+fn child<K>(object: &K) -> Option<Child>
+where
+    K: kube::Resource<DynamicType = ()> + k8s_openapi::Resource + Serialize,
+{
+    let mut metadata = object.meta().clone();
+    let mut value = serde_json::to_value(object).ok()?;
+    // Services have no generation.
+    if let Some(spec) = value.get("spec").filter(|_| K::KIND != Service::KIND) {
+        let annotations = metadata.annotations.get_or_insert_default();
+        annotations.insert(WRITTEN.into(), written(spec, 1));
+        value["metadata"] = serde_json::to_value(&metadata).ok()?;
+    }
+    Some(Child {
+        kind: K::KIND,
+        metadata,
+        value,
+    })
+}
+
+/// The file that a server reads at its start. What is in it can be changed while it runs, so it is no
+/// part of a pod's revision.
+fn config(wanted: &Wanted) -> ConfigMap {
+    let mut text =
+        String::from("# Settings that take effect at once; the operator keeps this file.\n");
+    for (key, value) in &wanted.live {
+        let value = value.replace('\\', "\\\\").replace('"', "\\\"");
+        let _ = writeln!(text, "{key} \"{value}\"");
+    }
+    ConfigMap {
+        metadata: meta(wanted, &names::config(&wanted.valid.name)),
+        data: Some([("server.conf".to_string(), text)].into()),
+        ..ConfigMap::default()
+    }
+}
+
+/// One budget per role. A primary may be evicted once its role has moved, which takes its label away;
+/// where there is no replica to move to, one of them may go while the others serve. One replica of
+/// each group may go: two may be on one node, and what is evicted from it may have no other place.
+fn budgets(wanted: &Wanted) -> Vec<PodDisruptionBudget> {
+    let groups = &wanted.valid.groups;
+    if wanted.valid.budgets.allow_consolidation {
+        // Autoscalers skip a node with a pod whose budget allows no eviction, so they never taint that of a primary.
+        let instances: i32 = groups
+            .iter()
+            .map(|group| i32::from(group.replicas) + 1)
+            .sum();
+        return vec![budget(wanted, None, instances - 1)];
+    }
+    let may_go = groups.iter().any(|group| group.replicas == 0);
+    let primaries = groups.len() as i32 - i32::from(may_go);
+    let replicas = groups.iter().map(|group| i32::from(group.replicas));
+    let others: i32 = replicas.map(|count| (count - 1).max(0)).sum();
+    let mut budgets = vec![budget(wanted, Some(ROLE_PRIMARY), primaries)];
+    if others > 0 {
+        budgets.push(budget(wanted, Some(ROLE_REPLICA), others));
+    }
+    budgets
+}
+
+/// Builds the budget of the pods with a role, or of all pods.
+fn budget(wanted: &Wanted, role: Option<&str>, min_available: i32) -> PodDisruptionBudget {
+    let mut selected = selector(&wanted.valid.name);
+    selected.extend(role.map(|role| (labels::ROLE.into(), role.into())));
+    let role = role.unwrap_or("instances");
+    PodDisruptionBudget {
+        metadata: meta(wanted, &format!("{}-{role}", wanted.valid.name)),
+        spec: Some(PodDisruptionBudgetSpec {
+            min_available: Some(IntOrString::Int(min_available)),
+            selector: Some(LabelSelector {
+                match_labels: Some(selected),
+                ..LabelSelector::default()
+            }),
+            // Keeping an unhealthy pod does not help availability.
+            unhealthy_pod_eviction_policy: Some("AlwaysAllow".into()),
+            ..PodDisruptionBudgetSpec::default()
+        }),
+        ..PodDisruptionBudget::default()
+    }
+}

@@ -1,0 +1,49 @@
+//! The Secret with everything a client needs to connect. Its keys follow the Service Binding specification.
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use tandem_operator_core::instance_client::AUTHORITIES_KEY;
+use tandem_plan::suffix::SUFFIX_RW;
+
+use super::meta::meta;
+use crate::desired::Wanted;
+use crate::names::{self, PORT_REDIS};
+
+/// Builds the Secret. `authorities` are the certificates that clients trust, if the resource uses TLS.
+pub(crate) fn connection(
+    wanted: &Wanted,
+    password: Option<&str>,
+    authorities: Option<&ByteString>,
+) -> Secret {
+    let name = &wanted.valid.name;
+    let host = format!("{}.{}.svc", name.service(SUFFIX_RW), wanted.key.namespace);
+    let scheme = authorities.map_or("redis", |_| "rediss");
+    let login = password.map(|password| {
+        format!(
+            "default:{}@",
+            utf8_percent_encode(password, NON_ALPHANUMERIC)
+        )
+    });
+    let texts = [
+        ("type", "redis".to_string()),
+        (
+            "uri",
+            format!(
+                "{scheme}://{}{host}:{PORT_REDIS}",
+                login.unwrap_or_default()
+            ),
+        ),
+        ("host", host),
+        ("port", PORT_REDIS.to_string()),
+        ("username", "default".into()),
+        ("password", password.unwrap_or_default().into()),
+    ];
+    let texts = texts.map(|(key, text)| (key.to_string(), ByteString(text.into_bytes())));
+    let authorities = authorities.map(|bytes| (AUTHORITIES_KEY.to_string(), bytes.clone()));
+    Secret {
+        metadata: meta(wanted, &names::connection(name)),
+        data: Some(texts.into_iter().chain(authorities).collect()),
+        ..Secret::default()
+    }
+}

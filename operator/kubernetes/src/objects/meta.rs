@@ -1,0 +1,74 @@
+//! Metadata of the objects of a resource: that of the operator, and what the specification adds.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde_json::{Value, json};
+use tandem_api::instances::{Metadata, ReclaimPolicy};
+use tandem_api::labels::{KIND, OWNER};
+
+use crate::desired::Wanted;
+use crate::names::resource_labels;
+use crate::patch::{STATED, entries, missing, stated};
+
+/// With label tracking, Argo CD takes an object with `app.kubernetes.io/instance` and without an owner for part of
+/// the application of that name. Source: "Sync Options" and "Compare Options" in its user guide.
+const NEVER_PRUNED: [(&str, &str); 2] = [
+    (
+        "argocd.argoproj.io/sync-options",
+        "Prune=false,Delete=false",
+    ),
+    ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),
+];
+
+/// Name, labels, annotations and owner of an object of a resource.
+pub fn meta(wanted: &Wanted, name: &str) -> ObjectMeta {
+    meta_with(wanted, name, &Metadata::default())
+}
+
+/// Like [`meta`], with entries for this object that take precedence over `spec.commonMetadata`.
+pub(super) fn meta_with(wanted: &Wanted, name: &str, own: &Metadata) -> ObjectMeta {
+    let Metadata {
+        mut labels,
+        mut annotations,
+    } = wanted.valid.common_metadata.clone();
+    labels.extend(own.labels.clone());
+    annotations.extend(own.annotations.clone());
+    let stated = stated(labels.keys(), annotations.keys());
+    annotations.extend(stated.map(|stated| (STATED.to_string(), stated)));
+    annotations.insert(KIND.into(), wanted.kind.into());
+    annotations.insert(OWNER.into(), wanted.owner.uid.clone());
+    labels.extend(resource_labels(&wanted.valid.name));
+    ObjectMeta {
+        name: Some(name.into()),
+        namespace: Some(wanted.key.namespace.clone()),
+        labels: Some(labels),
+        annotations: Some(annotations),
+        owner_references: Some(vec![wanted.owner.clone()]),
+        ..ObjectMeta::default()
+    }
+}
+
+/// Metadata of an object that outlives the resource, unless `spec.reclaimPolicy` is `Delete`.
+pub fn retained_meta(wanted: &Wanted, name: &str) -> ObjectMeta {
+    retained(wanted, meta(wanted, name))
+}
+
+/// Applies `spec.reclaimPolicy`, and protects the object from pruning.
+pub(super) fn retained(wanted: &Wanted, mut meta: ObjectMeta) -> ObjectMeta {
+    if wanted.valid.reclaim_policy == ReclaimPolicy::Retain {
+        meta.owner_references = None;
+    }
+    let annotations = meta.annotations.get_or_insert_default();
+    for (key, value) in NEVER_PRUNED {
+        // The specification may have other options for Argo CD. These stay, and come last.
+        let all = annotations.entry(key.into()).or_default();
+        *all = [value, all.as_str()].join(",").trim_end_matches(',').into();
+    }
+    meta
+}
+
+/// Returns the merge patch that gives `live` the labels and annotations of `desired`, if it needs one.
+pub fn missing_meta(desired: &ObjectMeta, live: &ObjectMeta) -> Option<Value> {
+    let (labels, annotations) = entries(desired, live);
+    let change = missing(live, &labels, &annotations);
+    (!change.is_empty()).then(|| json!({ "metadata": change }))
+}

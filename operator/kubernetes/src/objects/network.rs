@@ -1,0 +1,154 @@
+//! The network policies: clients may reach the client ports, and the pods of the resource the link port. Egress
+//! rules are optional, because they cut off everything else that a pod reaches.
+
+use k8s_openapi::api::networking::v1::{
+    NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyIngressRule, NetworkPolicyPeer,
+    NetworkPolicyPort, NetworkPolicySpec,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use tandem_plan::suffix::SUFFIX_DUPLICATION;
+
+use super::meta::meta;
+use crate::desired::Wanted;
+use crate::names::{PORT_DUPLICATION, PORT_LINK, PORT_REDIS, PORT_RW, backup_selector, selector};
+
+/// Ports of DNS servers. Policies see the port of the pod, which is 5353 on `OpenShift`.
+const PORTS_DNS: [u16; 2] = [53, 5353];
+
+fn ports(names: &[&str]) -> Vec<NetworkPolicyPort> {
+    names
+        .iter()
+        .map(|name| NetworkPolicyPort {
+            port: Some(IntOrString::String((*name).into())),
+            protocol: Some("TCP".into()),
+            ..NetworkPolicyPort::default()
+        })
+        .collect()
+}
+
+/// Returns a port that pods do not declare.
+fn numbered(port: u16) -> NetworkPolicyPort {
+    NetworkPolicyPort {
+        port: Some(IntOrString::Int(port.into())),
+        protocol: Some("TCP".into()),
+        ..NetworkPolicyPort::default()
+    }
+}
+
+fn instances(wanted: &Wanted) -> LabelSelector {
+    LabelSelector {
+        match_labels: Some(selector(&wanted.valid.name)),
+        ..LabelSelector::default()
+    }
+}
+
+/// Returns rules that allow DNS, the `internal` ports of the instances, and the `external` ports of any address.
+fn egress(wanted: &Wanted, internal: &[u16], external: &[u16]) -> Vec<NetworkPolicyEgressRule> {
+    let tcp = |ports: &[u16]| ports.iter().copied().map(numbered).collect::<Vec<_>>();
+    let udp = PORTS_DNS.map(|port| NetworkPolicyPort {
+        protocol: Some("UDP".into()),
+        ..numbered(port)
+    });
+    let own = NetworkPolicyPeer {
+        pod_selector: Some(instances(wanted)),
+        ..NetworkPolicyPeer::default()
+    };
+    vec![
+        NetworkPolicyEgressRule {
+            ports: Some(tcp(internal)),
+            to: Some(vec![own]),
+        },
+        NetworkPolicyEgressRule {
+            ports: Some([udp.to_vec(), tcp(&PORTS_DNS), tcp(external)].concat()),
+            to: None,
+        },
+    ]
+}
+
+/// Returns the policy of the backup Jobs, if they need one.
+pub(super) fn for_backups(wanted: &Wanted) -> Option<NetworkPolicy> {
+    let valid = &wanted.valid;
+    let (backup, allowed) = (
+        valid.backup.as_ref()?,
+        valid.network_policy.egress.as_ref()?,
+    );
+    let store: &[u16] = if backup.url.is_some() {
+        &allowed.backup_ports
+    } else {
+        &[]
+    };
+    Some(NetworkPolicy {
+        // No resource has a dot in its name.
+        metadata: meta(wanted, &format!("{}.backup", valid.name)),
+        spec: Some(NetworkPolicySpec {
+            pod_selector: Some(LabelSelector {
+                match_labels: Some(backup_selector(&valid.name)),
+                ..LabelSelector::default()
+            }),
+            policy_types: Some(vec!["Egress".into()]),
+            egress: Some(egress(wanted, &[PORT_REDIS, PORT_RW], store)),
+            ingress: None,
+        }),
+    })
+}
+
+/// The policy of a resource's pods.
+pub(super) fn policy(wanted: &Wanted) -> NetworkPolicy {
+    let own = instances(wanted);
+    let allowed = wanted.valid.network_policy.egress.as_ref();
+    let internal = [PORT_REDIS, PORT_RW, PORT_LINK];
+    let mut types = vec!["Ingress".to_string()];
+    types.extend(allowed.map(|_| "Egress".into()));
+    let sidecars = wanted.valid.extras.sidecars.iter();
+    let declared = sidecars.flat_map(|sidecar| sidecar.ports.iter().flatten());
+    let mut open = ports(&["redis", "metrics"]);
+    open.push(numbered(PORT_RW));
+    open.extend(declared.map(|port| NetworkPolicyPort {
+        port: Some(IntOrString::Int(port.container_port)),
+        protocol: port.protocol.clone().or(Some("TCP".into())),
+        ..NetworkPolicyPort::default()
+    }));
+    NetworkPolicy {
+        metadata: meta(wanted, wanted.valid.name.as_str()),
+        spec: Some(NetworkPolicySpec {
+            pod_selector: Some(own.clone()),
+            policy_types: Some(types),
+            ingress: Some(vec![
+                NetworkPolicyIngressRule {
+                    ports: Some(open),
+                    ..NetworkPolicyIngressRule::default()
+                },
+                NetworkPolicyIngressRule {
+                    ports: Some(ports(&["link"])),
+                    from: Some(vec![NetworkPolicyPeer {
+                        pod_selector: Some(own),
+                        ..NetworkPolicyPeer::default()
+                    }]),
+                },
+            ]),
+            egress: allowed.map(|allowed| egress(wanted, &internal, &allowed.duplication_ports)),
+        }),
+    }
+}
+
+/// Returns the policy that opens the port for other clusters. Their addresses are not known; mutual
+/// TLS authenticates them.
+pub(super) fn for_remotes(wanted: &Wanted) -> NetworkPolicy {
+    let rule = NetworkPolicyIngressRule {
+        ports: Some(vec![numbered(PORT_DUPLICATION)]),
+        from: None,
+    };
+    NetworkPolicy {
+        metadata: meta(
+            wanted,
+            wanted.valid.name.service(SUFFIX_DUPLICATION).as_str(),
+        ),
+        spec: Some(NetworkPolicySpec {
+            pod_selector: Some(instances(wanted)),
+            policy_types: Some(vec!["Ingress".into()]),
+            ingress: Some(vec![rule]),
+            egress: None,
+        }),
+    }
+}

@@ -1,0 +1,497 @@
+//! The pod of an instance, and the hash by which it is known to be what is wanted.
+//!
+//! The hash is over what a person can write, not over the pod: another release of the operator that
+//! builds pods otherwise finds the old ones as they should be, and restarts nothing.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use k8s_openapi::api::core::v1::{
+    Affinity, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction,
+    Lifecycle, LifecycleHandler, PersistentVolumeClaimVolumeSource, Pod, PodAffinityTerm,
+    PodAntiAffinity, PodSpec, Probe, SecretKeySelector, SecretVolumeSource, SleepAction,
+    TopologySpreadConstraint, Volume, VolumeMount, WeightedPodAffinityTerm,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use serde::Serialize;
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+use tandem_api::instances::{Auth, ImagePullPolicy, Metadata, Scheduling, Tls};
+use tandem_api::{GroupName, InstanceName, labels};
+use tandem_config::deployment::{self, LINK_SECRET_VARIABLE, PASSWORD_VARIABLE};
+use tandem_operator_core::instance_client::{AUTHORITIES_KEY, CERTIFICATE_KEY, PRIVATE_KEY_KEY};
+use tandem_plan::fleet::{HUB_KEY, Part, Template};
+use tandem_plan::outcome::DesiredInstance;
+
+use super::meta::meta_with;
+use super::resources::resources;
+use super::security::{container_security, pod_security};
+use crate::desired::Wanted;
+use crate::names::{
+    self, CONTAINER, POD, PORT_LINK, PORT_METRICS, PORT_REDIS, PORT_RW, REVISION, REVISION_PARTS,
+    ROLE_REPLICA, selector, slot_labels,
+};
+
+/// Without it, the Cluster Autoscaler keeps the node of a pod whose controller it does not know.
+const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
+const DATA: &str = "/data";
+const CONFIG: &str = "/etc/tandem";
+/// Mount path of the Secret of `spec.tls`. The kubelet renews the files, and the server reads them again.
+pub(super) const CERTIFICATE: &str = "/etc/tandem-tls";
+/// Mount point of the Secret of `spec.auth.usersSecretName`, which is renewed in the same way.
+const USERS: &str = "/etc/tandem-users";
+const USERS_KEY: &str = "users.acl";
+/// Permissions of these files: the group is that of the server.
+const SECRET_MODE: i32 = 0o440;
+const HOST: &str = "kubernetes.io/hostname";
+const ZONE: &str = "topology.kubernetes.io/zone";
+const HEX_DIGITS: usize = 16;
+/// Link timeouts in seconds. Reconnecting uses a restored network sooner than TCP retransmission would.
+const LINK_TIMEOUTS: [(&str, &str); 2] =
+    [("repl-timeout", "10"), ("repl-ping-replica-period", "3")];
+/// Seconds for which a pod that was deleted goes on serving, so that its clients and its role can go.
+const LEAVE_SECONDS: i64 = 2;
+/// A container that does not even answer that it lives is given this many seconds.
+const STARTUP_FAILURES: i32 = 600;
+
+/// Default key of the password in its Secret.
+pub const PASSWORD_KEY: &str = Auth::DEFAULT_KEY;
+/// Environment variable with the default of `rw-port`. Unlike an argument, it does not stop an earlier release.
+pub const RW_PORT_VARIABLE: &str = "TANDEM_RW_PORT";
+/// Key of the link secret in its Secret.
+pub const LINK_SECRET_KEY: &str = "link-secret";
+
+/// Returns the hash of each part of the pod specification. Unset parts are omitted, so that adding a field does not
+/// replace existing pods.
+pub fn revision_parts(wanted: &Wanted, template: &Template) -> BTreeMap<&'static str, String> {
+    let extras = &wanted.valid.extras;
+    // In a list, because an empty context differs from none.
+    let security: Vec<_> = wanted.valid.security_context.iter().collect();
+    let key = Some(wanted.valid.auth.key()).filter(|key| *key != PASSWORD_KEY);
+    let parts = [
+        // Without an image of its own a resource takes the operator's for new pods, and keeps old ones.
+        ("image", json!(template.image)),
+        ("resources", value(&template.resources)),
+        ("config", value(&wanted.at_start)),
+        ("auth", value(&wanted.valid.secret_name)),
+        ("secretKey", value(&key)),
+        ("users", value(&wanted.valid.users_secret)),
+        ("tls", value(&wanted.valid.tls)),
+        ("scheduling", value(&template.scheduling)),
+        ("securityContext", value(&security)),
+        ("env", value(&extras.env)),
+        ("sidecars", value(&extras.sidecars)),
+        ("volumes", value(&extras.volumes)),
+        ("restartedAt", value(&wanted.valid.maintenance.restarted_at)),
+    ];
+    parts
+        .into_iter()
+        .filter(|(_, value)| !is_nothing(value))
+        .map(|(part, value)| (part, hash(&value)))
+        .collect()
+}
+
+/// The hash over all parts.
+pub fn revision(wanted: &Wanted, template: &Template) -> String {
+    hash(&value(&revision_parts(wanted, template)))
+}
+
+fn value<T: Serialize>(from: &T) -> Value {
+    serde_json::to_value(from).unwrap_or_default()
+}
+
+fn is_nothing(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.is_empty(),
+        _ => false,
+    }
+}
+
+/// Hashes the canonical form: keys in order, no blanks.
+pub(super) fn hash(value: &Value) -> String {
+    let digest = Sha256::digest(value.to_string().as_bytes());
+    let mut text = String::with_capacity(HEX_DIGITS);
+    for byte in digest.iter().take(HEX_DIGITS / 2) {
+        let _ = write!(text, "{byte:02x}");
+    }
+    text
+}
+
+/// Returns the metadata of a pod that changes without a replacement.
+pub fn live_meta(wanted: &Wanted, name: &InstanceName, group: &GroupName) -> ObjectMeta {
+    let mut own = Metadata::default();
+    if wanted.valid.budgets.allow_consolidation {
+        own.annotations.insert(SAFE_TO_EVICT.into(), "true".into());
+    }
+    let mut meta = meta_with(wanted, name.as_str(), &own);
+    let labels = meta.labels.get_or_insert_default();
+    labels.extend(slot_labels(&wanted.valid.name, group));
+    meta
+}
+
+pub fn pod(wanted: &Wanted, instance: &DesiredInstance) -> Pod {
+    let template = &*wanted.template(&instance.group);
+    let scheduling = &template.scheduling;
+    let affinity = scheduling.affinity.clone();
+    let mut metadata = live_meta(wanted, &instance.name, &instance.group);
+    let entries = metadata.labels.get_or_insert_default();
+    entries.extend(scheduling.pod_labels.clone());
+    entries.extend(slot_labels(&wanted.valid.name, &instance.group));
+    entries.insert(labels::ROLE.into(), ROLE_REPLICA.into());
+    entries.insert(POD.into(), instance.name.to_string());
+    let parts = value(&revision_parts(wanted, template)).to_string();
+    let annotations = metadata.annotations.get_or_insert_default();
+    annotations.extend(scheduling.pod_annotations.clone());
+    annotations.insert(REVISION.into(), revision(wanted, template));
+    annotations.insert(REVISION_PARTS.into(), parts);
+    if wanted.valid.link_secret.is_some() {
+        annotations.insert(labels::SECURED.into(), "true".into());
+    }
+    let sidecars = wanted
+        .valid
+        .extras
+        .sidecars
+        .iter()
+        .map(|sidecar| Container {
+            security_context: Some(container_security()),
+            ..sidecar.clone()
+        });
+    Pod {
+        metadata,
+        spec: Some(PodSpec {
+            containers: std::iter::once(container(wanted, template, instance))
+                .chain(sidecars)
+                .collect(),
+            volumes: Some(volumes(wanted, instance)),
+            affinity: Some(affinity.unwrap_or_else(|| away(wanted, instance))),
+            topology_spread_constraints: Some(spread(wanted, scheduling)),
+            tolerations: (!scheduling.tolerations.is_empty())
+                .then(|| scheduling.tolerations.clone()),
+            node_selector: (!scheduling.node_selector.is_empty())
+                .then(|| scheduling.node_selector.clone()),
+            priority_class_name: scheduling.priority_class_name.clone(),
+            image_pull_secrets: (!scheduling.image_pull_secrets.is_empty())
+                .then(|| scheduling.image_pull_secrets.clone()),
+            hostname: Some(instance.name.to_string()),
+            subdomain: Some(wanted.valid.name.to_string()),
+            service_account_name: Some(wanted.valid.name.to_string()),
+            automount_service_account_token: Some(false),
+            enable_service_links: Some(false),
+            restart_policy: Some("Always".into()),
+            termination_grace_period_seconds: Some(template.termination_grace_seconds.into()),
+            security_context: Some(pod_security(wanted)),
+            ..PodSpec::default()
+        }),
+        ..Pod::default()
+    }
+}
+
+fn container(wanted: &Wanted, template: &Template, instance: &DesiredInstance) -> Container {
+    let mount = |name: &str, path: &str, read_only: bool| VolumeMount {
+        name: name.into(),
+        mount_path: path.into(),
+        read_only: read_only.then_some(true),
+        ..VolumeMount::default()
+    };
+    let port = |name: &str, number: u16| ContainerPort {
+        name: Some(name.into()),
+        container_port: i32::from(number),
+        ..ContainerPort::default()
+    };
+    let mut mounts = vec![mount("data", DATA, false), mount("config", CONFIG, true)];
+    if wanted.valid.tls.is_some() {
+        mounts.push(mount("tls", CERTIFICATE, true));
+    }
+    if wanted.valid.users_secret.is_some() {
+        mounts.push(mount("users", USERS, true));
+    }
+    let env = [
+        secrets(wanted),
+        settings(wanted),
+        wanted.valid.extras.env.clone(),
+    ]
+    .concat();
+    Container {
+        name: CONTAINER.into(),
+        image: Some(template.image.as_ref().unwrap_or(&wanted.image).clone()),
+        image_pull_policy: Some(
+            template
+                .image_pull_policy
+                .map_or("IfNotPresent", ImagePullPolicy::as_str)
+                .into(),
+        ),
+        args: Some(arguments(wanted, instance)),
+        env: Some(env),
+        ports: Some(vec![
+            port("redis", PORT_REDIS),
+            port("link", PORT_LINK),
+            port("metrics", PORT_METRICS),
+        ]),
+        resources: Some(resources(template)),
+        volume_mounts: Some(mounts),
+        readiness_probe: Some(Probe {
+            period_seconds: Some(2),
+            failure_threshold: Some(3),
+            ..probe("/readyz")
+        }),
+        // The server answers during recovery too. The long timeout allows for a busy machine.
+        startup_probe: Some(Probe {
+            period_seconds: Some(1),
+            failure_threshold: Some(STARTUP_FAILURES),
+            ..probe("/livez")
+        }),
+        liveness_probe: Some(Probe {
+            period_seconds: Some(10),
+            failure_threshold: Some(6),
+            ..probe("/livez")
+        }),
+        // A deleted primary keeps serving until the switchover is complete.
+        lifecycle: Some(Lifecycle {
+            pre_stop: Some(LifecycleHandler {
+                sleep: Some(SleepAction {
+                    seconds: LEAVE_SECONDS,
+                }),
+                ..LifecycleHandler::default()
+            }),
+            ..Lifecycle::default()
+        }),
+        security_context: Some(container_security()),
+        ..Container::default()
+    }
+}
+
+fn probe(path: &str) -> Probe {
+    Probe {
+        http_get: Some(HTTPGetAction {
+            path: Some(path.into()),
+            port: IntOrString::String("metrics".into()),
+            ..HTTPGetAction::default()
+        }),
+        timeout_seconds: Some(5),
+        ..Probe::default()
+    }
+}
+
+/// Returns the address that stands for all of a pod's in this cluster: pods have the family of the
+/// operator's own.
+fn every_address(own_ip: Option<&str>) -> &'static str {
+    if own_ip.is_some_and(|ip| ip.contains(':')) {
+        "::"
+    } else {
+        "0.0.0.0"
+    }
+}
+
+/// Arguments of an instance. It boots without a new role: the operator gives it one.
+fn arguments(wanted: &Wanted, instance: &DesiredInstance) -> Vec<String> {
+    let own_ip = std::env::var("POD_IP").ok();
+    let mut arguments = vec![
+        "server".to_string(),
+        "--config".to_string(),
+        format!("{CONFIG}/server.conf"),
+    ];
+    let tls = wanted.valid.tls.as_ref().map(encryption);
+    let plain_port = if tls.is_some() { 0 } else { PORT_REDIS };
+    let fixed = [
+        ("port", plain_port.to_string()),
+        ("bind", every_address(own_ip.as_deref()).to_string()),
+        ("dir", DATA.to_string()),
+        ("server-id", instance.server_id.to_string()),
+        ("boot-role", "resume".to_string()),
+        ("metrics-port", PORT_METRICS.to_string()),
+    ];
+    // Without a password the server would refuse all clients outside of its pod.
+    let open = wanted.valid.secret_name.is_none();
+    let open = open.then(|| ("protected-mode", "no".to_string()));
+    let group = wanted.valid.group_of(&instance.name);
+    let is_hub = group.is_some_and(|group| group.part == Part::Hub);
+    let hub = is_hub.then(|| (HUB_KEY, "yes".to_string()));
+    let at_start = wanted
+        .at_start
+        .iter()
+        .map(|(key, value)| (key.as_str(), value.clone()));
+    let is_said = |key: &str| wanted.at_start.contains_key(key) || wanted.live.contains_key(key);
+    let silence = LINK_TIMEOUTS
+        .into_iter()
+        .filter(|(key, _)| !is_said(key))
+        .map(|(key, value)| (key, value.to_string()));
+    let given = fixed.into_iter().chain(tls.into_iter().flatten());
+    let users = wanted.valid.users_secret.as_ref();
+    let users = users.map(|_| ("aclfile", format!("{USERS}/{USERS_KEY}")));
+    let given = given.chain(hub).chain(open).chain(users);
+    let all = given.chain(silence).chain(at_start);
+    for (key, value) in all {
+        arguments.extend([format!("--{key}"), value]);
+    }
+    arguments
+}
+
+/// Settings of an instance that encrypts all connections.
+fn encryption(tls: &Tls) -> [(&'static str, String); 6] {
+    let file = |key: &str| format!("{CERTIFICATE}/{key}");
+    [
+        ("tls-port", PORT_REDIS.to_string()),
+        ("tls-replication", "yes".to_string()),
+        ("tls-cert-file", file(CERTIFICATE_KEY)),
+        ("tls-key-file", file(PRIVATE_KEY_KEY)),
+        ("tls-ca-cert-file", file(AUTHORITIES_KEY)),
+        (
+            "tls-auth-clients",
+            tls.client_certificates.as_setting().to_string(),
+        ),
+    ]
+}
+
+/// Settings that are variables, because servers of earlier releases would refuse them as arguments.
+fn settings(wanted: &Wanted) -> Vec<EnvVar> {
+    let name = format!("{}/{}", wanted.key.namespace, wanted.key.name);
+    let all = [
+        (RW_PORT_VARIABLE, PORT_RW.to_string()),
+        (deployment::VARIABLE, name),
+    ];
+    let variable = |(name, value): (&str, String)| EnvVar {
+        name: name.into(),
+        value: Some(value),
+        ..EnvVar::default()
+    };
+    all.map(variable).into()
+}
+
+/// The secrets of an instance, as variables.
+pub(super) fn secrets(wanted: &Wanted) -> Vec<EnvVar> {
+    let (password, link) = (&wanted.valid.secret_name, &wanted.valid.link_secret);
+    [
+        (PASSWORD_VARIABLE, password, wanted.valid.auth.key()),
+        (LINK_SECRET_VARIABLE, link, LINK_SECRET_KEY),
+    ]
+    .into_iter()
+    .filter_map(|(variable, secret, key)| {
+        let reference = SecretKeySelector {
+            name: secret.clone()?,
+            key: key.into(),
+            ..SecretKeySelector::default()
+        };
+        Some(EnvVar {
+            name: variable.into(),
+            value_from: Some(EnvVarSource {
+                secret_key_ref: Some(reference),
+                ..EnvVarSource::default()
+            }),
+            ..EnvVar::default()
+        })
+    })
+    .collect()
+}
+
+pub(super) fn secret_volume(name: &str, secret: &str) -> Volume {
+    Volume {
+        name: name.into(),
+        secret: Some(SecretVolumeSource {
+            secret_name: Some(secret.into()),
+            default_mode: Some(SECRET_MODE),
+            ..SecretVolumeSource::default()
+        }),
+        ..Volume::default()
+    }
+}
+
+fn volumes(wanted: &Wanted, instance: &DesiredInstance) -> Vec<Volume> {
+    let valid = &wanted.valid;
+    let tls = valid
+        .tls
+        .iter()
+        .map(|tls| secret_volume("tls", &tls.secret_name));
+    let users = valid
+        .users_secret
+        .iter()
+        .map(|name| secret_volume("users", name));
+    let volumes = [
+        Volume {
+            name: "data".into(),
+            persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
+                claim_name: names::volume(&instance.name),
+                ..PersistentVolumeClaimVolumeSource::default()
+            }),
+            ..Volume::default()
+        },
+        Volume {
+            name: "config".into(),
+            config_map: Some(ConfigMapVolumeSource {
+                name: names::config(&wanted.valid.name),
+                ..ConfigMapVolumeSource::default()
+            }),
+            ..Volume::default()
+        },
+    ];
+    volumes
+        .into_iter()
+        .chain(tls)
+        .chain(users)
+        .chain(valid.extras.volumes.clone())
+        .collect()
+}
+
+/// Away from the others of its group first, from the other groups next; on a small cluster together
+/// rather than not at all.
+fn away(wanted: &Wanted, instance: &DesiredInstance) -> Affinity {
+    let all = selector(&wanted.valid.name);
+    let mut slot = all.clone();
+    slot.insert(labels::SLOT.into(), instance.group.to_string());
+    let away = |weight: i32, selected: &BTreeMap<String, String>, topology: &str| {
+        WeightedPodAffinityTerm {
+            weight,
+            pod_affinity_term: PodAffinityTerm {
+                label_selector: Some(matching(selected)),
+                topology_key: topology.into(),
+                ..PodAffinityTerm::default()
+            },
+        }
+    };
+    Affinity {
+        pod_anti_affinity: Some(PodAntiAffinity {
+            preferred_during_scheduling_ignored_during_execution: Some(vec![
+                away(100, &slot, HOST),
+                away(50, &all, HOST),
+                away(20, &slot, ZONE),
+            ]),
+            ..PodAntiAffinity::default()
+        }),
+        ..Affinity::default()
+    }
+}
+
+fn matching(labels: &BTreeMap<String, String>) -> LabelSelector {
+    LabelSelector {
+        match_labels: Some(labels.clone()),
+        ..LabelSelector::default()
+    }
+}
+
+fn spread(wanted: &Wanted, scheduling: &Scheduling) -> Vec<TopologySpreadConstraint> {
+    let over = |topology: &str| TopologySpreadConstraint {
+        label_selector: Some(matching(&selector(&wanted.valid.name))),
+        max_skew: 1,
+        topology_key: topology.into(),
+        when_unsatisfiable: "ScheduleAnyway".into(),
+        ..TopologySpreadConstraint::default()
+    };
+    match &scheduling.topology_spread {
+        Some(constraints) => constraints.clone(),
+        None => vec![over(HOST), over(ZONE)],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn instances_listen_in_the_family_of_the_cluster() {
+        assert_eq!(every_address(Some("10.88.1.7")), "0.0.0.0");
+        assert_eq!(every_address(Some("fd00:88::7")), "::");
+        assert_eq!(every_address(None), "0.0.0.0");
+    }
+}

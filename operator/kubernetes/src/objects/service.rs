@@ -1,0 +1,83 @@
+//! The services: those that follow the roles, and one for identity.
+
+use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use tandem_api::instances::Metadata;
+use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RO};
+
+use super::meta::{meta, meta_with};
+use crate::desired::Wanted;
+use crate::names::{
+    PORT_DUPLICATION, PORT_LINK, PORT_METRICS, PORT_REDIS, READER, pod_selector, selector,
+};
+
+fn port(name: &str, number: u16) -> ServicePort {
+    ServicePort {
+        name: Some(name.into()),
+        protocol: Some("TCP".into()),
+        port: i32::from(number),
+        target_port: Some(IntOrString::String(name.into())),
+        ..ServicePort::default()
+    }
+}
+
+/// Builds the Service with this suffix. `-ro` selects ready pods by a label that the operator sets. The others
+/// select one pod, initially none, and do not wait for its readiness probe.
+pub(super) fn pointed(wanted: &Wanted, suffix: &str) -> Service {
+    let selected = if suffix == SUFFIX_RO {
+        let mut selected = selector(&wanted.valid.name);
+        selected.insert(READER.into(), "true".into());
+        selected
+    } else {
+        pod_selector(&wanted.valid.name, None)
+    };
+    let offered = wanted.valid.services.get(suffix);
+    let offered = offered.cloned().unwrap_or_default();
+    let own = Metadata {
+        labels: offered.labels,
+        annotations: offered.annotations,
+    };
+    let metadata = meta_with(wanted, wanted.valid.name.service(suffix).as_str(), &own);
+    let port = match suffix {
+        // Pods do not declare this port, so that a duplication does not replace them.
+        SUFFIX_DUPLICATION => ServicePort {
+            target_port: Some(IntOrString::Int(PORT_DUPLICATION.into())),
+            ..port(suffix, PORT_DUPLICATION)
+        },
+        _ => port("redis", PORT_REDIS),
+    };
+    Service {
+        metadata,
+        spec: Some(ServiceSpec {
+            selector: Some(selected),
+            ports: Some(vec![port]),
+            publish_not_ready_addresses: Some(suffix != SUFFIX_RO),
+            type_: Some(offered.kind.as_str().into()),
+            // Any other value would keep clients from a writer on another node, or at one that it left.
+            internal_traffic_policy: Some("Cluster".into()),
+            session_affinity: Some("None".into()),
+            ..ServiceSpec::default()
+        }),
+        ..Service::default()
+    }
+}
+
+/// The service that gives each pod a name of its own.
+pub(super) fn headless(wanted: &Wanted) -> Service {
+    Service {
+        metadata: meta(wanted, wanted.valid.name.as_str()),
+        spec: Some(ServiceSpec {
+            cluster_ip: Some("None".into()),
+            selector: Some(selector(&wanted.valid.name)),
+            ports: Some(vec![
+                port("redis", PORT_REDIS),
+                port("link", PORT_LINK),
+                port("metrics", PORT_METRICS),
+            ]),
+            publish_not_ready_addresses: Some(true),
+            type_: Some("ClusterIP".into()),
+            ..ServiceSpec::default()
+        }),
+        ..Service::default()
+    }
+}

@@ -1,0 +1,45 @@
+//! The volume claim of an instance. Annotations identify its data, so that a recreated resource adopts it.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{
+    PersistentVolumeClaim, PersistentVolumeClaimSpec, VolumeResourceRequirements,
+};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use tandem_api::{GroupName, labels};
+use tandem_plan::outcome::DesiredInstance;
+
+use super::meta::{meta_with, retained};
+use crate::desired::Wanted;
+use crate::names::{self, slot_labels};
+
+/// Returns the metadata of a claim that does not depend on its data.
+pub fn volume_meta(wanted: &Wanted, name: &str, group: &GroupName) -> ObjectMeta {
+    let mut meta = meta_with(wanted, name, &wanted.template(group).storage.metadata);
+    let labels = meta.labels.get_or_insert_default();
+    labels.extend(slot_labels(&wanted.valid.name, group));
+    retained(wanted, meta)
+}
+
+/// The claim, for a volume of this size.
+pub fn volume(wanted: &Wanted, instance: &DesiredInstance, size: String) -> PersistentVolumeClaim {
+    let class = &wanted.template(&instance.group).storage.class_name;
+    let mut metadata = volume_meta(wanted, &names::volume(&instance.name), &instance.group);
+    let annotations = metadata.annotations.get_or_insert_default();
+    annotations.insert(labels::SERVER_ID.into(), instance.server_id.to_string());
+    let request = BTreeMap::from([("storage".to_string(), Quantity(size))]);
+    PersistentVolumeClaim {
+        metadata,
+        spec: Some(PersistentVolumeClaimSpec {
+            access_modes: Some(vec!["ReadWriteOnce".into()]),
+            storage_class_name: class.clone(),
+            resources: Some(VolumeResourceRequirements {
+                requests: Some(request),
+                ..VolumeResourceRequirements::default()
+            }),
+            ..PersistentVolumeClaimSpec::default()
+        }),
+        ..PersistentVolumeClaim::default()
+    }
+}

@@ -1,0 +1,208 @@
+//! Diagnoses a pod that does not run from its status. Pure.
+
+use k8s_openapi::api::core::v1::{ContainerState, ContainerStatus, PersistentVolumeClaim, Pod};
+use tandem_plan::Trouble;
+
+/// Reason of a container's end that the kubelet gives when it was killed at its memory limit.
+const OUT_OF_MEMORY: &str = "OOMKilled";
+/// Annotation of a volume claim: the node that its volume was made on.
+const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+/// Reasons of the scheduler for a volume that is on another node, by older and newer releases of Kubernetes.
+const ELSEWHERE: [&str; 2] = ["volume node affinity", "PersistentVolume's node affinity"];
+
+/// Whether the pod is over: nothing starts its container again.
+pub(crate) fn has_ended(pod: &Pod) -> bool {
+    let status = pod.status.as_ref();
+    let phase = status.and_then(|status| status.phase.as_deref());
+    matches!(phase, Some("Failed" | "Succeeded"))
+}
+
+/// Describes the exit of a container, if it has exited.
+pub(crate) fn ended(state: &ContainerState) -> Option<String> {
+    let end = state.terminated.as_ref()?;
+    let by = match (end.signal, end.exit_code) {
+        (Some(signal), _) if signal != 0 => format!("signal {signal}"),
+        (_, code) if code > 128 => format!("signal {}", code - 128),
+        (_, code) => format!("exit code {code}"),
+    };
+    match end.reason.as_deref() {
+        Some(OUT_OF_MEMORY) => Some(format!("killed at its memory limit, {by}")),
+        _ => Some(by),
+    }
+}
+
+/// Whether a condition holds, and its message.
+pub(crate) fn condition(pod: &Pod, kind: &str) -> Option<(bool, String)> {
+    let conditions = pod.status.as_ref()?.conditions.as_ref()?;
+    let found = conditions
+        .iter()
+        .find(|condition| condition.type_ == kind)?;
+    Some((
+        found.status == "True",
+        found.message.clone().unwrap_or_default(),
+    ))
+}
+
+/// Returns the persistent problem that keeps a pod from running.
+pub(crate) fn trouble(
+    pod: &Pod,
+    container: Option<&ContainerStatus>,
+    volume: Option<&PersistentVolumeClaim>,
+) -> Option<Trouble> {
+    if let Some((false, message)) = condition(pod, "PodScheduled") {
+        let why = unschedulable(&message, volume);
+        return Some(Trouble::Unschedulable { why });
+    }
+    let container = container?;
+    let waiting = container.state.as_ref()?.waiting.as_ref()?;
+    let message = waiting.message.clone().unwrap_or_default();
+    let times = container.restart_count.unsigned_abs();
+    match waiting.reason.as_deref()? {
+        "ContainerCreating" | "PodInitializing" => None,
+        "ErrImagePull" | "ImagePullBackOff" | "InvalidImageName" | "ErrImageNeverPull" => {
+            let is_denied = ["unauthorized", "denied", "forbidden"]
+                .iter()
+                .any(|word| message.to_lowercase().contains(word));
+            let image = container.image.clone();
+            Some(Trouble::Image { image, is_denied })
+        }
+        "CrashLoopBackOff" => {
+            let last = container.last_state.as_ref()?;
+            let end = last.terminated.as_ref();
+            if end.and_then(|end| end.reason.as_deref()) == Some(OUT_OF_MEMORY) {
+                let limit = memory_limit(pod);
+                return Some(Trouble::OutOfMemory { times, limit });
+            }
+            let how = ended(last).unwrap_or_default();
+            Some(Trouble::CrashLoop { times, how })
+        }
+        reason => Some(Trouble::Other {
+            reason: reason.into(),
+            message,
+        }),
+    }
+}
+
+/// Explains why a pod cannot be scheduled.
+fn unschedulable(message: &str, volume: Option<&PersistentVolumeClaim>) -> String {
+    let name = volume.and_then(|volume| volume.metadata.name.as_deref());
+    let annotations = volume.and_then(|volume| volume.metadata.annotations.as_ref());
+    let node = annotations.and_then(|all| all.get(SELECTED_NODE));
+    let is_bound_elsewhere = ELSEWHERE.iter().any(|words| message.contains(words));
+    if is_bound_elsewhere {
+        return match node {
+            Some(node) => format!("its volume is bound to {node}"),
+            None => "its volume is bound to a node that cannot take it".into(),
+        };
+    }
+    if message.contains("unbound") {
+        let name = name.unwrap_or("its volume");
+        return format!("{name} is not bound to a volume; check spec.storage.className");
+    }
+    // Behind the first sentence stands what preemption could not do.
+    let (reason, _) = message.split_once(". ").unwrap_or((message, ""));
+    reason.trim_end_matches('.').into()
+}
+
+pub(crate) fn memory_limit(pod: &Pod) -> Option<String> {
+    let containers = &pod.spec.as_ref()?.containers;
+    let limits = containers.first()?.resources.as_ref()?.limits.as_ref()?;
+    limits.get("memory").map(|limit| limit.0.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cache::slim::Cached as _;
+
+    /// The trouble of a pod whose container waits, with how it ended last.
+    fn trouble_of(waiting: &serde_json::Value, last: &serde_json::Value) -> String {
+        let mut pod = json!({"spec": {"containers": [
+            {"name": "tandem", "resources": {"limits": {"memory": "160Mi"}}}]}});
+        let container = json!({
+            "name": "tandem", "image": "i", "imageID": "", "ready": false, "restartCount": 5,
+            "state": {"waiting": waiting}, "lastState": {"terminated": last}});
+        pod["status"] = json!({"containerStatuses": [container]});
+        let mut pod: Pod = serde_json::from_value(pod).unwrap();
+        pod.slim();
+        let containers = pod.status.clone().unwrap().container_statuses.unwrap();
+        let trouble = trouble(&pod, containers.first(), None);
+        trouble.map_or_else(String::new, |trouble| trouble.of(&["dm-a-0"]))
+    }
+
+    #[test]
+    fn what_keeps_a_container_from_running_is_told_by_its_cause() {
+        let looping = json!({"reason": "CrashLoopBackOff", "message": "back-off 5m0s restarting"});
+        let oom = json!({"exitCode": 137, "reason": "OOMKilled"});
+        let failed = json!({"exitCode": 1, "reason": "Error"});
+        let denied = "failed to authorize: 401 Unauthorized";
+        for (waiting, last, wanted) in [
+            (json!({"reason": "ContainerCreating"}), &failed, ""),
+            (
+                json!({"reason": "ImagePullBackOff"}),
+                &failed,
+                "image i cannot be pulled (dm-a-0)",
+            ),
+            (
+                json!({"reason": "ErrImagePull", "message": denied}),
+                &failed,
+                "image i cannot be pulled: the registry denies access (dm-a-0)",
+            ),
+            (
+                looping.clone(),
+                &oom,
+                "dm-a-0 was killed at its memory limit of 160Mi (5 restarts so far)",
+            ),
+            (
+                looping,
+                &failed,
+                "dm-a-0 ends soon after each start: exit code 1 (5 restarts so far)",
+            ),
+            (
+                json!({"reason": "CreateContainerConfigError", "message": "secret \"x\" not found"}),
+                &failed,
+                "dm-a-0 does not start: CreateContainerConfigError: secret \"x\" not found",
+            ),
+        ] {
+            assert_eq!(trouble_of(&waiting, last), wanted);
+        }
+    }
+
+    #[test]
+    fn a_pod_that_no_node_takes_says_why() {
+        let why = |message: &str, volume: Option<&PersistentVolumeClaim>| {
+            let refusal = json!({"type": "PodScheduled", "status": "False", "message": message});
+            let pod = json!({"status": {"conditions": [refusal]}});
+            let pod = serde_json::from_value(pod).unwrap();
+            trouble(&pod, None, volume).unwrap().to_string()
+        };
+        let volume: PersistentVolumeClaim = serde_json::from_value(json!({"metadata": {
+            "name": "data-dm-a-0", "annotations": {SELECTED_NODE: "node1"}}}))
+        .unwrap();
+        let taints = "0/3 nodes are available: 3 node(s) had untolerated taint {gpu: true}. preemption: 0/3 \
+                      nodes are available: 3 Preemption is not helpful for scheduling.";
+        assert_eq!(
+            why(taints, Some(&volume)),
+            "cannot be scheduled: 0/3 nodes are available: 3 node(s) had untolerated taint {gpu: true}"
+        );
+        for words in [
+            "had volume node affinity conflict.",
+            "didn't match PersistentVolume's node affinity. no new claims to deallocate, preemption: 0/3 nodes \
+             are available: 3 Preemption is not helpful for scheduling.",
+        ] {
+            let elsewhere =
+                format!("0/3 nodes are available: 1 node(s) were unschedulable, 2 node(s) {words}");
+            assert_eq!(
+                why(&elsewhere, Some(&volume)),
+                "cannot be scheduled: its volume is bound to node1"
+            );
+        }
+        let unbound = "0/3 nodes are available: pod has unbound immediate PersistentVolumeClaims.";
+        assert_eq!(
+            why(unbound, Some(&volume)),
+            "cannot be scheduled: data-dm-a-0 is not bound to a volume; check spec.storage.className"
+        );
+    }
+}

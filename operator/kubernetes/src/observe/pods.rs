@@ -1,0 +1,334 @@
+//! Converts the status of a pod and its node to observations for the planner. Pure.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
+use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
+use tandem_api::instances::bytes;
+use tandem_plan::{Address, Placement};
+
+use super::diagnosis::{condition, ended, has_ended, memory_limit, trouble};
+use crate::cache::nodes::NodeView;
+use crate::names::{CONTAINER, PORT_REDIS, RESIZE_REFUSED, REVISION, REVISION_PARTS};
+
+/// State of the container of a pod.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum RunState {
+    /// It was not started yet.
+    Pending,
+    Running,
+    /// It ended, and the kubelet starts it again.
+    Ended {
+        how: String,
+    },
+    /// Its node does not report.
+    Unknown,
+}
+
+/// A pod, seen.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SeenPod {
+    pub doing: RunState,
+    /// Number of the container's life.
+    pub life: u64,
+    pub restarts: u32,
+    /// Client address. The host is empty until one is assigned.
+    pub address: Address,
+    pub placement: Placement,
+}
+
+/// Looks at a pod. `node` is `None` when nodes cannot be seen, or the pod has none yet; `volume` is the
+/// claim of its data.
+pub fn look(
+    pod: &Pod,
+    node: Option<Option<NodeView>>,
+    volume: Option<&PersistentVolumeClaim>,
+    wanted: &Revision,
+) -> SeenPod {
+    let status = pod.status.as_ref();
+    let container = status
+        .and_then(|status| status.container_statuses.as_ref())
+        .and_then(|all| all.iter().find(|one| one.name == CONTAINER));
+    let node_reports = node.is_none_or(|node| node.is_some_and(|node| node.reports));
+    let doing = if node_reports {
+        doing(pod, container)
+    } else {
+        RunState::Unknown
+    };
+    SeenPod {
+        life: life(pod, container),
+        restarts: container.map_or(0, |container| container.restart_count as u32),
+        address: Address {
+            host: status
+                .and_then(|status| status.pod_ip.clone())
+                .unwrap_or_default(),
+            port: PORT_REDIS,
+        },
+        placement: Placement {
+            trouble: trouble(pod, container, volume),
+            // A pod that has ended as a whole is not started again by its kubelet.
+            restarts_itself: container.is_some() && !has_ended(pod),
+            ..placement(pod, node, volume, wanted)
+        },
+        doing,
+    }
+}
+
+fn doing(pod: &Pod, container: Option<&ContainerStatus>) -> RunState {
+    if has_ended(pod) {
+        let reason = pod.status.as_ref().and_then(|status| status.reason.clone());
+        let how = reason.unwrap_or_else(|| "the pod ended".into());
+        return RunState::Ended { how };
+    }
+    let Some(container) = container else {
+        return RunState::Pending;
+    };
+    let state = container.state.as_ref();
+    if state.is_some_and(|state| state.running.is_some()) {
+        return RunState::Running;
+    }
+    let last = container.last_state.as_ref();
+    match state.and_then(ended).or_else(|| last.and_then(ended)) {
+        Some(how) => RunState::Ended { how },
+        None => RunState::Pending,
+    }
+}
+
+fn life(pod: &Pod, container: Option<&ContainerStatus>) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    pod.metadata.uid.hash(&mut hasher);
+    if let Some(container) = container {
+        container.restart_count.hash(&mut hasher);
+        let is_running = container
+            .state
+            .as_ref()
+            .is_some_and(|state| state.running.is_some());
+        if is_running {
+            container.container_id.hash(&mut hasher);
+        }
+    }
+    hasher.finish()
+}
+
+/// Hashes of the desired pod specification.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Revision {
+    pub whole: String,
+    pub parts: serde_json::Map<String, serde_json::Value>,
+    /// The desired memory limit.
+    pub memory_limit: Option<String>,
+}
+
+impl Revision {
+    /// Whether the resources of a pod may be changed in place. A lower memory limit could kill the server.
+    fn may_resize(&self, pod: &Pod) -> bool {
+        let refused = pod
+            .metadata
+            .annotations
+            .as_ref()
+            .and_then(|all| all.get(RESIZE_REFUSED));
+        let limit = |quantity: Option<&str>| quantity.map_or(Some(f64::INFINITY), bytes);
+        let limits = limit(memory_limit(pod).as_deref()).zip(limit(self.memory_limit.as_deref()));
+        refused != Some(&self.whole) && limits.is_some_and(|(old, new)| old <= new)
+    }
+
+    /// Returns the outdated parts of a pod, if any.
+    fn differs(&self, pod: &Pod) -> Option<String> {
+        let annotations = pod.metadata.annotations.as_ref();
+        let found = |key: &str| annotations.and_then(|all| all.get(key));
+        if self.whole.is_empty() || found(REVISION) == Some(&self.whole) {
+            return None;
+        }
+        let old: serde_json::Map<String, serde_json::Value> = found(REVISION_PARTS)
+            .and_then(|text| serde_json::from_str(text).ok())
+            .unwrap_or_default();
+        let mut names: Vec<&str> = self
+            .parts
+            .keys()
+            .chain(old.keys())
+            .filter(|part| self.parts.get(*part) != old.get(*part))
+            .map(String::as_str)
+            .collect();
+        names.sort_unstable();
+        names.dedup();
+        Some(if names.is_empty() {
+            "its shape".into()
+        } else {
+            names.join(", ")
+        })
+    }
+}
+
+#[expect(clippy::option_option, reason = "as the world says it")]
+fn placement(
+    pod: &Pod,
+    node: Option<Option<NodeView>>,
+    volume: Option<&PersistentVolumeClaim>,
+    wanted: &Revision,
+) -> Placement {
+    let name = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
+    let node_word = name.as_deref().unwrap_or("its node");
+    let leaving = match node.flatten() {
+        Some(node) if node.out_of_service => Some(format!("node {node_word} is out of service")),
+        Some(node) if node.cordoned => Some(format!("node {node_word} is cordoned")),
+        _ => disruption(pod),
+    };
+    let volume_deleted = volume.is_some_and(|claim| claim.metadata.deletion_timestamp.is_some());
+    // Kubernetes does not keep the claim of a pod that has no node.
+    let lacks_volume = volume.is_none() && name.is_none();
+    let outdated = (volume_deleted || lacks_volume)
+        .then(|| "volume".into())
+        .or_else(|| wanted.differs(pod));
+    let pending = condition(pod, "PodResizePending").filter(|(is_true, _)| *is_true);
+    Placement {
+        leaving,
+        volume_deleted,
+        terminating: pod.metadata.deletion_timestamp.is_some(),
+        resizable: outdated.as_deref() == Some("resources") && wanted.may_resize(pod),
+        outdated: outdated.or(pending.map(|_| "resources, for which its node has no room".into())),
+        ready: condition(pod, "Ready").map(|(is_true, _)| is_true),
+        node: name,
+        ..Placement::default()
+    }
+}
+
+/// The control plane is about to end the pod.
+fn disruption(pod: &Pod) -> Option<String> {
+    match condition(pod, "DisruptionTarget")? {
+        (true, message) => Some(message),
+        (false, _) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cache::slim::Cached as _;
+
+    fn pod(value: serde_json::Value) -> Pod {
+        let mut pod: Pod = serde_json::from_value(value).unwrap();
+        pod.slim();
+        pod
+    }
+
+    fn running() -> Pod {
+        pod(json!({
+            "metadata": {"name": "dm-a-0", "uid": "u"},
+            "spec": {"nodeName": "n1", "containers": []},
+            "status": {"phase": "Running", "podIP": "10.0.0.1", "containerStatuses": [{
+                "name": "tandem", "image": "i", "imageID": "", "ready": true, "restartCount": 0,
+                "containerID": "c1", "state": {"running": {}}}]}}))
+    }
+
+    const WELL: NodeView = NodeView {
+        reports: true,
+        cordoned: false,
+        out_of_service: false,
+    };
+
+    #[test]
+    fn a_restart_of_the_container_is_another_life() {
+        let before = look(&running(), Some(Some(WELL)), None, &Revision::default());
+        assert_eq!(before.doing, RunState::Running);
+        assert_eq!(before.address.to_string(), "10.0.0.1:6379");
+        let mut after = running();
+        let status = after
+            .status
+            .as_mut()
+            .unwrap()
+            .container_statuses
+            .as_mut()
+            .unwrap();
+        status[0].container_id = Some("c2".into());
+        status[0].restart_count = 1;
+        assert_ne!(
+            look(&after, Some(Some(WELL)), None, &Revision::default()).life,
+            before.life
+        );
+    }
+
+    #[test]
+    fn an_end_tells_how() {
+        let mut ended = running();
+        let status = ended
+            .status
+            .as_mut()
+            .unwrap()
+            .container_statuses
+            .as_mut()
+            .unwrap();
+        status[0].state =
+            serde_json::from_value(json!({"terminated": {"exitCode": 137, "reason": "OOMKilled"}}))
+                .unwrap();
+        let seen = look(&ended, Some(Some(WELL)), None, &Revision::default());
+        assert_eq!(
+            seen.doing,
+            RunState::Ended {
+                how: "killed at its memory limit, signal 9".into()
+            }
+        );
+    }
+
+    #[test]
+    fn nothing_is_known_of_a_pod_whose_node_does_not_report() {
+        let lost = NodeView {
+            reports: false,
+            ..WELL
+        };
+        let pod = running();
+        assert_eq!(
+            look(&pod, Some(Some(lost)), None, &Revision::default()).doing,
+            RunState::Unknown
+        );
+        assert_eq!(
+            look(&pod, Some(None), None, &Revision::default()).doing,
+            RunState::Unknown
+        );
+        assert_eq!(
+            look(&pod, None, None, &Revision::default()).doing,
+            RunState::Running,
+            "nodes not seen"
+        );
+    }
+
+    #[test]
+    fn a_cordon_and_a_deletion_are_told_apart() {
+        let cordoned = NodeView {
+            cordoned: true,
+            ..WELL
+        };
+        let placement =
+            look(&running(), Some(Some(cordoned)), None, &Revision::default()).placement;
+        assert_eq!(placement.leaving.as_deref(), Some("node n1 is cordoned"));
+        assert!(!placement.terminating);
+    }
+
+    #[test]
+    fn what_differs_is_named() {
+        let mut pod = running();
+        pod.metadata.annotations = Some(
+            [
+                (REVISION.to_string(), "old".to_string()),
+                (
+                    REVISION_PARTS.to_string(),
+                    r#"{"image":"1","config":"2"}"#.to_string(),
+                ),
+            ]
+            .into(),
+        );
+        let parts = json!({"image": "1", "config": "3"});
+        let wanted = Revision {
+            memory_limit: None,
+            whole: "new".into(),
+            parts: parts.as_object().unwrap().clone(),
+        };
+        let placement = look(&pod, None, None, &wanted).placement;
+        assert_eq!(placement.outdated.as_deref(), Some("config"));
+        let same = Revision {
+            whole: "old".into(),
+            ..Revision::default()
+        };
+        assert_eq!(look(&pod, None, None, &same).placement.outdated, None);
+    }
+}

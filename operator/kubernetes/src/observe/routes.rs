@@ -1,0 +1,35 @@
+//! Tracks the instances to which nodes may route clients: current and recent targets of Services.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use tandem_api::InstanceName;
+
+/// A node that lost the API server asks it again after at most 30 s, or twice that with its share of
+/// chance (the reflector's back-off in client-go), and sends clients to old targets until then.
+const NODES_LATE_MAX: Duration = Duration::from_mins(1);
+
+/// The last time that each instance was the target of a Service.
+#[derive(Debug, Default)]
+pub(crate) struct Routes {
+    seen: Mutex<BTreeMap<InstanceName, Instant>>,
+}
+
+impl Routes {
+    /// Notes the present targets. Returns all that clients may be sent to, with the milliseconds since each
+    /// was a target.
+    pub(crate) fn note(
+        &self,
+        targets: impl Iterator<Item = InstanceName>,
+    ) -> BTreeMap<InstanceName, u64> {
+        let now = Instant::now();
+        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        seen.extend(targets.map(|target| (target, now)));
+        seen.retain(|_, at| now.duration_since(*at) < NODES_LATE_MAX);
+        let since = |at: &Instant| now.duration_since(*at).as_millis() as u64;
+        seen.iter()
+            .map(|(name, at)| (name.clone(), since(at)))
+            .collect()
+    }
+}

@@ -1,0 +1,78 @@
+//! Evaluates the volumes of a resource: sizes, unused volumes, and the ids noted on them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use tandem_api::instances::Storage;
+use tandem_api::{GroupName, InstanceName, labels};
+use tandem_plan::Obstacle;
+use tandem_plan::observed::Retained;
+
+use super::sizes;
+use crate::desired::Wanted;
+use crate::names;
+
+/// Volume claims by name.
+pub(crate) type Volumes = BTreeMap<String, Arc<PersistentVolumeClaim>>;
+
+/// Returns the volumes that no instance in `members` uses.
+pub(crate) fn unused<'a>(volumes: Volumes, members: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let members = members.filter_map(|member| InstanceName::parse(member).ok());
+    let used: Vec<String> = members.map(|member| names::volume(&member)).collect();
+    let volumes = volumes.into_keys();
+    volumes.filter(|name| !used.contains(name)).collect()
+}
+
+/// Returns the server id and epoch noted on each volume.
+pub(crate) fn retained(volumes: &Volumes) -> BTreeMap<InstanceName, Retained> {
+    let noted = |(name, volume): (&String, &Arc<PersistentVolumeClaim>)| {
+        let annotations = volume.metadata.annotations.as_ref()?;
+        let number = |key: &str| annotations.get(key)?.parse::<u64>().ok();
+        let retained = Retained {
+            server_id: number(labels::SERVER_ID)? as u32,
+            epoch: number(labels::EPOCH).unwrap_or(0),
+        };
+        Some((names::instance_of_volume(name)?, retained))
+    };
+    volumes.iter().filter_map(noted).collect()
+}
+
+/// Returns the size of a new volume for this group.
+pub(crate) fn size_of_new(volumes: &Volumes, wanted: &Wanted, group: &GroupName) -> String {
+    let storage = &wanted.template(group).storage;
+    sizes::of_new(alike(volumes, wanted, storage), storage)
+}
+
+/// Whether all volumes have the requested size.
+pub(crate) fn are_resized(volumes: &Volumes, wanted: &Wanted) -> bool {
+    let due = |(name, volume): (&String, &Arc<PersistentVolumeClaim>)| {
+        sizes::change(volume, storage_of(name, wanted)?)
+    };
+    volumes.iter().find_map(due).is_none()
+}
+
+/// Reports requested sizes that are smaller than the existing volumes.
+pub(crate) fn obstacles(volumes: &Volumes, wanted: &Wanted) -> Vec<Obstacle> {
+    let storages = wanted.valid.storages().into_iter();
+    storages
+        .filter_map(|storage| sizes::obstacle(alike(volumes, wanted, storage), storage))
+        .collect()
+}
+
+/// Returns the volumes of the groups with these volume settings.
+fn alike<'a>(
+    volumes: &'a Volumes,
+    wanted: &'a Wanted,
+    storage: &'a Storage,
+) -> impl Iterator<Item = &'a PersistentVolumeClaim> {
+    volumes
+        .iter()
+        .filter(move |(name, _)| storage_of(name, wanted) == Some(storage))
+        .map(|(_, volume)| volume.as_ref())
+}
+
+fn storage_of<'a>(volume: &str, wanted: &'a Wanted) -> Option<&'a Storage> {
+    let group = wanted.valid.group_of(&names::instance_of_volume(volume)?)?;
+    Some(&group.template.storage)
+}

@@ -1,0 +1,15 @@
+//! Carries out plans with Kubernetes objects.
+
+mod answered;
+mod arrange;
+pub mod backend;
+mod certificate;
+pub mod claims;
+mod invitations;
+mod owned;
+pub mod password;
+mod pod_actions;
+pub mod repair;
+pub mod reports;
+mod secret;
+mod specification;

@@ -1,0 +1,233 @@
+//! Computes the patches that make pods, volumes, claims and Service selectors match the latest plan. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::DynamicObject;
+use serde_json::{Map, Value, json};
+use tandem_api::instances::ReclaimPolicy;
+use tandem_api::{GroupName, InstanceName, ServiceName, labels};
+use tandem_operator_core::runtime::RwPorts;
+use tandem_plan::Request;
+use tandem_plan::outcome::GroupPlan;
+use tandem_plan::suffix::{SUFFIX_RO, SUFFIX_RW};
+
+use super::specification::Specification;
+use crate::cache::slim;
+use crate::desired::{Wanted, request_annotation};
+use crate::names::{
+    self, POD, READER, REVISION, ROLE_PRIMARY, ROLE_REPLICA, TARGET_PORT, instance_of_volume,
+    pod_selector, slot_labels,
+};
+use crate::objects::pod::live_meta;
+use crate::objects::volume::volume_meta;
+use crate::objects::{meta, missing_meta};
+use crate::observe::sizes;
+use crate::patch::{Tie, content, entries, metadata, present};
+use crate::write::failures::{Part, Target};
+
+/// Targets of the services.
+pub(crate) type Services = BTreeMap<ServiceName, Vec<InstanceName>>;
+
+/// A change that is due.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Repair {
+    pub(crate) target: Target,
+    /// The object as it was seen.
+    pub(crate) live: ObjectMeta,
+    /// A JSON merge patch.
+    pub(crate) change: Value,
+}
+
+impl Repair {
+    /// Whether clients or a drain may wait for it.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.target.part == Part::Selector || self.change.pointer("/metadata/labels").is_some()
+    }
+
+    fn new(kind: &'static str, part: Part, live: &ObjectMeta, change: Value) -> Self {
+        let name = live.name.clone().unwrap_or_default();
+        Self {
+            target: Target { kind, name, part },
+            live: live.clone(),
+            change,
+        }
+    }
+
+    /// A repair of labels, annotations and owner; none when nothing is missing.
+    fn of_metadata(
+        kind: &'static str,
+        live: &ObjectMeta,
+        change: &Map<String, Value>,
+    ) -> Option<Self> {
+        let change = (!change.is_empty()).then(|| json!({ "metadata": change }))?;
+        Some(Self::new(kind, Part::Metadata, live, change))
+    }
+}
+
+/// Returns patches for Services with a wrong selector. `-ro` is skipped, because it selects by a label. The port of
+/// `-rw` changes in the same patch, because a pod of an earlier release has only the ordinary one.
+pub(crate) fn services(
+    wanted: &Wanted,
+    targets: &Services,
+    rw_ports: &RwPorts,
+    live: impl Fn(&str) -> Option<Arc<DynamicObject>>,
+) -> Vec<Repair> {
+    let repair = |(service, targets): (&ServiceName, &Vec<InstanceName>)| {
+        let live = live(service.as_str())?;
+        let spec = slim::field(&live, "spec");
+        let mut selected = json!({"selector": pod_selector(&wanted.valid.name, targets.first())});
+        if service.suffix() == SUFFIX_RW
+            && let Some(port) = targets.first().and_then(|target| rw_ports.get(target))
+            && let Some(ports) = spec.as_ref().and_then(|spec| spec.get("ports"))
+        {
+            selected["ports"] = ports.clone();
+            if let Some(target) = selected.pointer_mut(TARGET_PORT) {
+                *target = port.map_or(json!("redis"), |port| json!(port));
+            }
+        }
+        let change = content(&selected, spec.as_ref(), false)?;
+        let change = json!({ "spec": change });
+        Some(Repair::new(
+            "Service",
+            Part::Selector,
+            &live.metadata,
+            change,
+        ))
+    };
+    let pointed = targets
+        .iter()
+        .filter(|(service, _)| service.suffix() != SUFFIX_RO);
+    pointed.filter_map(repair).collect()
+}
+
+/// Pods without their labels: those that never change, their role, and whether they serve readers.
+pub(crate) fn pods(
+    specification: &Specification,
+    pods: &BTreeMap<InstanceName, Arc<Pod>>,
+    readers: &[InstanceName],
+    groups: &[GroupPlan],
+) -> Vec<Repair> {
+    let wanted = &specification.wanted;
+    let repair = |(name, pod): (&InstanceName, &Arc<Pod>)| {
+        let group = wanted.instance(name)?.group;
+        let live = &pod.metadata;
+        let (mut entries, mut annotations) = entries(&live_meta(wanted, name, &group), live);
+        let made_as = live.annotations.as_ref().and_then(|all| all.get(REVISION));
+        let revision = specification.revision(name);
+        if made_as.is_some_and(|made_as| revision.is_some_and(|is| is.whole == *made_as)) {
+            let scheduling = &wanted.template(&group).scheduling;
+            entries.extend(present(scheduling.pod_labels.clone()));
+            annotations.extend(present(scheduling.pod_annotations.clone()));
+        }
+        entries.insert(POD.into(), Some(name.to_string()));
+        entries.insert(READER.into(), readers.contains(name).then(|| "true".into()));
+        if let Some(role) = role(name, groups.iter().find(|plan| plan.group == group)) {
+            entries.insert(labels::ROLE.into(), Some(role.into()));
+        }
+        let owner = (&wanted.owner, Tie::Owned);
+        Repair::of_metadata("Pod", live, &metadata(live, &entries, annotations, owner))
+    };
+    pods.iter().filter_map(repair).collect()
+}
+
+/// The role of an instance; `None` while its group is not certain of it.
+fn role(name: &InstanceName, group: Option<&GroupPlan>) -> Option<&'static str> {
+    let group = group?;
+    let is_primary = group.state.primary()? == name && !group.released.contains(name);
+    Some(if is_primary {
+        ROLE_PRIMARY
+    } else {
+        ROLE_REPLICA
+    })
+}
+
+/// Volumes that do not say whose data they hold and under which epoch it was last written, that do not stay
+/// or go with the resource as it is wanted, or that have another size.
+pub(crate) fn volumes(
+    wanted: &Wanted,
+    volumes: &BTreeMap<String, Arc<PersistentVolumeClaim>>,
+    groups: &[GroupPlan],
+) -> Vec<Repair> {
+    let repairs = |(name, volume): (&String, &Arc<PersistentVolumeClaim>)| {
+        let (instance, live) = (instance_of_volume(name)?, &volume.metadata);
+        let kind = "PersistentVolumeClaim";
+        let Some(instance) = wanted.instance(&instance) else {
+            // The volume of a removed member needs protection from pruning, too.
+            let group = GroupName::parse(instance.group()).ok()?;
+            let change = missing_meta(&volume_meta(wanted, name, &group), live)?;
+            return Some(vec![Repair::new(kind, Part::Metadata, live, change)]);
+        };
+        let group = groups.iter().find(|plan| plan.group == instance.group);
+        let found = live.annotations.as_ref();
+        let found = found.and_then(|all| all.get(labels::SERVER_ID));
+        let (entries, mut annotations) = entries(&volume_meta(wanted, name, &instance.group), live);
+        // A patch would conflict with the scheduler while that binds the claim.
+        let phase = volume.status.as_ref().and_then(|it| it.phase.as_deref());
+        if let Some(group) =
+            group.filter(|group| group.state.serving().is_some() && phase != Some("Pending"))
+        {
+            let server_id = group.server_id.to_string();
+            // Keep the annotation of a volume that holds the data of another group.
+            if found.is_none_or(|found| *found == server_id) {
+                let epoch = group.state.epoch().map(|epoch| epoch.to_string());
+                annotations.insert(labels::SERVER_ID.into(), Some(server_id));
+                annotations.extend(epoch.map(|epoch| (labels::EPOCH.into(), Some(epoch))));
+            }
+        }
+        let tie = match wanted.valid.reclaim_policy {
+            ReclaimPolicy::Delete => Tie::Owned,
+            ReclaimPolicy::Retain => Tie::Free,
+        };
+        let change = metadata(live, &entries, annotations, (&wanted.owner, tie));
+        let storage = &wanted.template(&instance.group).storage;
+        let resize = sizes::change(volume, storage).map(|size| {
+            let change = json!({"spec": {"resources": {"requests": {"storage": size}}}});
+            Repair::new(kind, Part::Size, live, change)
+        });
+        Some(
+            Repair::of_metadata(kind, live, &change)
+                .into_iter()
+                .chain(resize)
+                .collect::<Vec<_>>(),
+        )
+    };
+    volumes.iter().filter_map(repairs).flatten().collect()
+}
+
+/// Claims without their labels or owner.
+pub(crate) fn leases(wanted: &Wanted, leases: &BTreeMap<String, Arc<Lease>>) -> Vec<Repair> {
+    let repair = |lease: &Arc<Lease>| {
+        let name = lease.metadata.name.as_deref()?;
+        let mut groups = wanted.valid.groups.iter();
+        let group = groups.find(|group| names::claim(&wanted.valid.name, &group.name) == name)?;
+        let live = &lease.metadata;
+        let (mut entries, annotations) = entries(&meta(wanted, name), live);
+        entries.extend(present(slot_labels(&wanted.valid.name, &group.name)));
+        let change = metadata(live, &entries, annotations, (&wanted.owner, Tie::Owned));
+        Repair::of_metadata("Lease", live, &change)
+    };
+    leases.values().filter_map(repair).collect()
+}
+
+/// Requests that were answered and still stand on the resource.
+pub(crate) fn answered(wanted: &Wanted, answered: &BTreeSet<Request>) -> Option<Repair> {
+    let requests = wanted.requests.iter();
+    let answered = requests.filter(|request| answered.contains(request));
+    let annotations: Map<String, Value> = answered
+        .map(|request| (request_annotation(request.kind), Value::Null))
+        .collect();
+    let live = ObjectMeta {
+        name: Some(wanted.key.name.clone()),
+        uid: Some(wanted.owner.uid.clone()),
+        ..ObjectMeta::default()
+    };
+    let change = json!({"metadata": {"annotations": annotations}});
+    (!annotations.is_empty()).then(|| Repair::new(wanted.kind, Part::Metadata, &live, change))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,213 @@
+//! Whatever is changed of an object shows as one repair that undoes exactly that.
+
+use tandem_api::DoubleMaster;
+use tandem_plan::RequestKind;
+use tandem_plan::state::State;
+
+use super::*;
+use crate::objects;
+
+fn wanted(spec: Value) -> Wanted {
+    let mut object = DoubleMaster::new("dm", serde_json::from_value(spec).unwrap());
+    object.spec.server_ids = Some(serde_json::from_value(json!({"a": 1, "b": 2})).unwrap());
+    object.metadata.namespace = Some("ns".into());
+    object.metadata.uid = Some("u".into());
+    let asked = ("tandem.dev/switchover".to_string(), "a".to_string());
+    object.metadata.annotations = Some([asked].into());
+    Wanted::read(&object, "tandem:1").unwrap().1
+}
+
+fn name(name: &str) -> InstanceName {
+    InstanceName::parse(name).unwrap()
+}
+
+fn group(primary: &str, released: &[&str]) -> GroupPlan {
+    GroupPlan {
+        group: GroupName::a(),
+        server_id: 1,
+        state: State::Serving {
+            primary: name(primary),
+            epoch: 3,
+        },
+        claim: None,
+        failover: None,
+        steps: Vec::new(),
+        followers: Vec::new(),
+        merged: BTreeMap::new(),
+        not_following: Vec::new(),
+        paired: true,
+        released: released.iter().map(|released| name(released)).collect(),
+    }
+}
+
+/// The two pods of slot a as they are made, of which the second one has the role.
+fn made(wanted: &Wanted) -> BTreeMap<InstanceName, Arc<Pod>> {
+    let pod = |instance: &str| {
+        let instance = wanted.instance(&name(instance)).unwrap();
+        let mut pod = objects::pod(wanted, &instance);
+        if instance.name.ordinal() == 1 {
+            let labels = pod.metadata.labels.as_mut().unwrap();
+            labels.insert(labels::ROLE.into(), ROLE_PRIMARY.into());
+        }
+        (instance.name, Arc::new(pod))
+    };
+    [pod("dm-a-0"), pod("dm-a-1")].into()
+}
+
+fn changes(repairs: Vec<Repair>) -> Vec<(String, Value)> {
+    let pair = |repair: Repair| (repair.target.name, repair.change);
+    repairs.into_iter().map(pair).collect()
+}
+
+#[test]
+fn pods_are_left_alone_when_they_are_as_the_plan_has_them() {
+    let wanted = wanted(json!({"scheduling": {"podLabels": {"team": "x"}}}));
+    let (pods, groups) = (made(&wanted), [group("dm-a-1", &[])]);
+    let specification = Specification::of(wanted);
+    assert_eq!(super::pods(&specification, &pods, &[], &groups), []);
+    assert_eq!(super::pods(&specification, &pods, &[], &[]), []);
+}
+
+#[test]
+fn whatever_label_of_a_pod_is_changed_comes_back() {
+    let wanted = wanted(json!({"scheduling": {"podLabels": {"team": "x"}}}));
+    let all = made(&wanted);
+    let specification = Specification::of(wanted);
+    let labels = all[&name("dm-a-1")].metadata.labels.clone().unwrap();
+    assert!(labels.len() >= 7, "{labels:?}");
+    for (key, value) in labels {
+        for other in [None, Some("other".to_string())] {
+            let mut pods = all.clone();
+            let pod = Arc::make_mut(pods.get_mut(&name("dm-a-1")).unwrap());
+            let labels = pod.metadata.labels.as_mut().unwrap();
+            match other {
+                Some(other) => labels.insert(key.clone(), other),
+                None => labels.remove(&key),
+            };
+            let groups = [group("dm-a-1", &[])];
+            let repairs = super::pods(&specification, &pods, &[], &groups);
+            let undone = json!({"metadata": {"labels": {key.clone(): value}}});
+            assert_eq!(changes(repairs), [("dm-a-1".into(), undone)], "{key}");
+        }
+    }
+}
+
+#[test]
+fn a_pod_of_another_revision_keeps_the_labels_it_was_made_with() {
+    let pods = made(&wanted(json!({"scheduling": {"podLabels": {"team": "x"}}})));
+    let wanted = wanted(json!({"scheduling": {"podLabels": {"team": "y"}}}));
+    assert_eq!(super::pods(&Specification::of(wanted), &pods, &[], &[]), []);
+}
+
+#[test]
+fn roles_and_readers_follow_the_plan_and_a_released_primary_has_none_to_protect() {
+    let wanted = wanted(json!({}));
+    let pods = made(&wanted);
+    let specification = Specification::of(wanted);
+    let names = |readers: &[InstanceName], group: GroupPlan| -> Vec<String> {
+        let repairs = super::pods(&specification, &pods, readers, &[group]);
+        repairs
+            .into_iter()
+            .map(|repair| repair.target.name)
+            .collect()
+    };
+    assert_eq!(names(&[], group("dm-a-0", &[])), ["dm-a-0", "dm-a-1"]);
+    assert_eq!(names(&[], group("dm-a-1", &["dm-a-1"])), ["dm-a-1"]);
+    assert_eq!(names(&[name("dm-a-0")], group("dm-a-1", &[])), ["dm-a-0"]);
+}
+
+#[test]
+fn a_service_that_selects_anything_but_its_target_is_pointed_again() {
+    let wanted = wanted(json!({}));
+    let service = |suffix: &str| wanted.valid.name.service(suffix);
+    let targets: Services = [
+        (service("rw"), vec![name("dm-a-0")]),
+        (service("ro"), vec![name("dm-a-1")]),
+    ]
+    .into();
+    let pointed = json!(pod_selector(&wanted.valid.name, Some(&name("dm-a-0"))));
+    let repairs = |selector: &Value| {
+        let live = json!({"metadata": {"name": "dm-rw"}, "spec": {"selector": selector}});
+        let live: DynamicObject = serde_json::from_value(live).unwrap();
+        let live = Arc::new(live);
+        changes(super::services(&wanted, &targets, &RwPorts::new(), |_| {
+            Some(Arc::clone(&live))
+        }))
+    };
+    assert_eq!(repairs(&pointed), []);
+    let undone = |key: &str, value: Value| {
+        let change = json!({"spec": {"selector": {key: value}}});
+        [("dm-rw".to_string(), change)]
+    };
+    let mut more = pointed.clone();
+    more["mine"] = json!("x");
+    assert_eq!(repairs(&more), undone("mine", Value::Null));
+    let mut other = pointed.clone();
+    other[POD] = json!("dm-b-0");
+    assert_eq!(repairs(&other), undone(POD, json!("dm-a-0")));
+    let gone = repairs(&Value::Null);
+    assert_eq!(
+        gone,
+        [("dm-rw".into(), json!({"spec": {"selector": pointed}}))]
+    );
+}
+
+/// A volume as it is made, with another annotation or label.
+fn volume(wanted: &Wanted, change: impl FnOnce(&mut ObjectMeta)) -> Vec<(String, Value)> {
+    let instance = wanted.instance(&name("dm-a-1")).unwrap();
+    let mut volume = objects::volume(wanted, &instance, "10Gi".into());
+    let annotations = volume.metadata.annotations.as_mut().unwrap();
+    annotations.insert(labels::EPOCH.into(), "3".into());
+    change(&mut volume.metadata);
+    let volumes = [("data-dm-a-1".to_string(), Arc::new(volume))].into();
+    changes(super::volumes(wanted, &volumes, &[group("dm-a-0", &[])]))
+}
+
+#[test]
+fn a_volume_says_whose_data_it_holds_and_those_of_another_group_are_not_taken_over() {
+    let plain = wanted(json!({}));
+    assert_eq!(volume(&plain, |_| {}), []);
+    let unlabelled = volume(&plain, |meta| meta.labels = None);
+    assert_eq!(unlabelled.len(), 1);
+    let older = volume(&plain, |meta| {
+        let annotations = meta.annotations.as_mut().unwrap();
+        annotations.insert(labels::EPOCH.into(), "2".into());
+    });
+    let change = json!({"metadata": {"annotations": {labels::EPOCH: "3"}}});
+    assert_eq!(older, [("data-dm-a-1".into(), change)]);
+    let foreign = volume(&plain, |meta| {
+        let annotations = meta.annotations.as_mut().unwrap();
+        annotations.insert(labels::SERVER_ID.into(), "7".into());
+        annotations.insert(labels::EPOCH.into(), "9".into());
+    });
+    assert_eq!(foreign, []);
+}
+
+#[test]
+fn a_volume_is_freed_when_it_shall_outlive_the_resource() {
+    let deleted = wanted(json!({"reclaimPolicy": "Delete"}));
+    let retained = wanted(json!({}));
+    assert_eq!(volume(&deleted, |_| {}), []);
+    let tied = volume(&deleted, |meta| meta.owner_references = None);
+    assert_eq!(tied[0].1["metadata"]["ownerReferences"][0]["uid"], "u");
+    let freed = volume(&retained, |meta| {
+        meta.owner_references = Some(vec![retained.owner.clone()]);
+    });
+    assert_eq!(freed[0].1, json!({"metadata": {"ownerReferences": []}}));
+}
+
+#[test]
+fn the_annotation_of_an_answered_request_is_taken_off() {
+    let wanted = wanted(json!({}));
+    assert_eq!(super::answered(&wanted, &BTreeSet::new()), None);
+    let request = Request {
+        kind: RequestKind::Switchover,
+        text: "a".into(),
+    };
+    let repair = super::answered(&wanted, &[request].into()).unwrap();
+    let change = json!({"metadata": {"annotations": {"tandem.dev/switchover": null}}});
+    assert_eq!(
+        (repair.target.kind, repair.change),
+        ("DoubleMaster", change)
+    );
+}

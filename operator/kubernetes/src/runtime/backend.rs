@@ -1,0 +1,448 @@
+//! The runtime itself: what the caches show, as the planner wants it, and steps as calls. What a plan says of
+//! services, roles and volumes is only taken down here; [`super::repair::Keeper`] writes it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::time::Instant;
+
+use k8s_openapi::api::core::v1::Pod;
+use tandem_api::{FleetStatus, GroupName, InstanceName};
+use tandem_operator_core::instance_client::{Access, Identity};
+use tandem_operator_core::runtime::{Arrangement, Claimed, Runtime, RwPorts, Seen};
+use tandem_operator_core::view::Announcer;
+use tandem_plan::duplication::{Declared, Ingress, Report};
+use tandem_plan::observed::Retained;
+use tandem_plan::outcome::{ClaimStep, DesiredInstance};
+use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RO, SUFFIX_RW};
+use tandem_plan::{Claim, Obstacle, ObstacleKind, Request};
+use tokio::sync::Notify;
+
+use super::answered::Answered;
+use super::arrange::{self, Repair, Services};
+use super::claims::Claims;
+use super::invitations::Invitations;
+use super::owned::Owned;
+use super::pod_actions::PodActions;
+use super::specification::Specification;
+use crate::backups::Backups;
+use crate::desired::Wanted;
+use crate::error::Error;
+use crate::names;
+use crate::observe::endpoints::Endpoints;
+use crate::observe::history::Lives;
+use crate::observe::pods::{Revision, look};
+use crate::observe::routes::Routes;
+use crate::observe::volumes;
+use crate::watch::world::World;
+use crate::write::failures::{Part, Target};
+use crate::write::writer::Writes;
+
+/// Instances as pods.
+#[derive(Debug)]
+pub struct KubernetesRuntime {
+    world: Arc<World>,
+    writes: Writes,
+    specification: RwLock<Specification>,
+    access: RwLock<Access>,
+    /// What is wrong with the Secrets that pods need.
+    secret_problems: Mutex<Vec<String>>,
+    lives: Lives,
+    answered: Answered,
+    /// Service targets of the latest plan.
+    targets: Mutex<Option<Services>>,
+    routes: Routes,
+    invitations: Invitations,
+    backups: Backups,
+    ingress: Mutex<Ingress>,
+    endpoints: Mutex<Endpoints>,
+    /// Pending patches of the latest reconcile.
+    due: Mutex<Vec<Repair>>,
+    changed: Arc<Notify>,
+    /// Wakes who writes what is due.
+    kept: Arc<Notify>,
+}
+
+impl KubernetesRuntime {
+    /// The runtime of one resource.
+    pub fn new(world: Arc<World>, wanted: Wanted, changed: Arc<Notify>, kept: Arc<Notify>) -> Self {
+        Self {
+            writes: Writes::new(Arc::clone(&world)),
+            world,
+            specification: RwLock::new(Specification::of(wanted)),
+            access: RwLock::default(),
+            secret_problems: Mutex::default(),
+            lives: Lives::default(),
+            answered: Answered::default(),
+            targets: Mutex::default(),
+            routes: Routes::default(),
+            invitations: Invitations::default(),
+            backups: Backups::default(),
+            ingress: Mutex::default(),
+            endpoints: Mutex::default(),
+            due: Mutex::default(),
+            changed,
+            kept,
+        }
+    }
+
+    /// Takes a newer specification.
+    pub fn want(&self, wanted: Wanted) {
+        self.answered.keep(&wanted.requests);
+        let mut specification = self
+            .specification
+            .write()
+            .unwrap_or_else(PoisonError::into_inner);
+        *specification = Specification::of(wanted);
+        drop(specification);
+        self.changed.notify_one();
+        self.kept.notify_one();
+    }
+
+    fn specification(&self) -> Specification {
+        let specification = self.specification.read();
+        specification
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    /// Returns the desired state.
+    pub fn wanted(&self) -> Arc<Wanted> {
+        self.specification().wanted
+    }
+
+    pub fn world(&self) -> &Arc<World> {
+        &self.world
+    }
+
+    /// The way to write objects of the resource.
+    pub(crate) fn writes(&self) -> &Writes {
+        &self.writes
+    }
+
+    /// Takes the present password, and those that an instance may still have.
+    pub fn take_passwords(&self, passwords: Vec<String>) {
+        let mut access = self.access.write().unwrap_or_else(PoisonError::into_inner);
+        access.passwords = passwords;
+    }
+
+    /// Reports what is wrong with the Secrets in the next status.
+    pub(crate) fn report_secrets(&self, problems: Vec<String>) {
+        *lock(&self.secret_problems) = problems;
+    }
+
+    /// Takes the certificate for connections from now on.
+    pub(crate) fn take_identity(&self, identity: Identity) {
+        let mut access = self.access.write().unwrap_or_else(PoisonError::into_inner);
+        access.identity = Some(identity);
+    }
+
+    pub(crate) fn own<'a>(&'a self, wanted: &'a Wanted) -> Owned<'a> {
+        let world = &self.world;
+        Owned { world, wanted }
+    }
+
+    fn pod_actions<'a>(&'a self, wanted: &'a Wanted) -> PodActions<'a> {
+        PodActions {
+            own: self.own(wanted),
+            writes: &self.writes,
+        }
+    }
+
+    /// Volume claims that no instance uses and none is wanted for: those of `members` are.
+    pub fn unused_volumes<'a>(&self, members: impl Iterator<Item = &'a str>) -> Vec<String> {
+        volumes::unused(self.own(&self.wanted()).volumes(), members)
+    }
+
+    /// Adds the outcome of the latest backups to `status`. `previous` is the status that was published last.
+    pub fn report_backups(&self, previous: &FleetStatus, status: &mut FleetStatus) {
+        self.backups
+            .report(&self.world, &self.wanted(), previous, status);
+    }
+
+    fn seen(&self, name: &InstanceName, pod: &Pod, specification: &Specification) -> Seen {
+        let wanted = &specification.wanted;
+        let volume = self.world.volumes.get(&wanted.key, &names::volume(name));
+        let none = Revision::default();
+        let revision = specification.revision(name).unwrap_or(&none);
+        let node = self.own(wanted).node_of(pod);
+        let found = look(pod, node, volume.as_deref(), revision);
+        let mut seen = self.lives.note(name, found);
+        if wanted.refused_config.is_some() {
+            // An invalid configuration is not applied.
+            seen.settings = None;
+        }
+        seen
+    }
+
+    /// Takes what has to be written after the latest round.
+    pub(crate) fn take_due(&self) -> Vec<Repair> {
+        std::mem::take(&mut *lock(&self.due))
+    }
+
+    /// Returns whether other clusters connect to this one, by the latest plan.
+    pub(crate) fn ingress(&self) -> Ingress {
+        lock(&self.ingress).clone()
+    }
+
+    /// Returns the change that points the Service for other clusters at the gateway, if it is due.
+    pub(crate) fn route_to_gateway(&self, wanted: &Wanted) -> Option<Repair> {
+        let Ingress::Open(Some(gateway)) = self.ingress() else {
+            return None;
+        };
+        let targets = [(wanted.valid.name.service(SUFFIX_DUPLICATION), vec![gateway])];
+        arrange::services(wanted, &targets.into(), &RwPorts::new(), |name| {
+            self.own(wanted).service(name)
+        })
+        .pop()
+    }
+
+    fn set_due(&self, repairs: Vec<Repair>) {
+        let is_anything_due = !repairs.is_empty();
+        *lock(&self.due) = repairs;
+        if is_anything_due {
+            self.kept.notify_one();
+        }
+    }
+
+    /// Notes that answered requests were taken off the resource.
+    pub(crate) fn note_taken_off(&self) {
+        let mut specification = self
+            .specification
+            .write()
+            .unwrap_or_else(PoisonError::into_inner);
+        let mut wanted = (*specification.wanted).clone();
+        wanted.requests = self.answered.open(&wanted.requests);
+        specification.wanted = Arc::new(wanted);
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Runtime for KubernetesRuntime {
+    type Error = Error;
+
+    fn instances(&self) -> BTreeMap<InstanceName, Seen> {
+        let specification = self.specification();
+        let pods = self.own(&specification.wanted).pods().into_iter();
+        pods.map(|(name, pod)| {
+            let seen = self.seen(&name, &pod, &specification);
+            (name, seen)
+        })
+        .collect()
+    }
+
+    fn instance(&self, name: &InstanceName) -> Option<Seen> {
+        let specification = self.specification();
+        let pod = self.own(&specification.wanted).pod(name)?;
+        Some(self.seen(name, &pod, &specification))
+    }
+
+    async fn claims(&self) -> Result<BTreeMap<GroupName, Claim>, Error> {
+        let (world, wanted) = (&self.world, &*self.wanted());
+        Ok(Claims { world, wanted }.seen())
+    }
+
+    async fn claims_uncached(&self) -> Result<BTreeMap<GroupName, Claim>, Error> {
+        let (world, wanted) = (&self.world, &*self.wanted());
+        Claims { world, wanted }.fresh().await
+    }
+
+    async fn claim(&self, step: &ClaimStep) -> Result<Claimed, Error> {
+        let (world, wanted) = (&self.world, &*self.wanted());
+        let target = Target {
+            kind: "Lease",
+            name: names::claim(&wanted.valid.name, &step.group),
+            part: Part::Whole,
+        };
+        let outcome = Claims { world, wanted }.compare_and_swap(step).await;
+        self.writes.noted(&target, outcome)
+    }
+
+    fn services(&self) -> Services {
+        let targets = lock(&self.targets).clone();
+        targets.unwrap_or_else(|| self.services_in_force())
+    }
+
+    fn services_in_force(&self) -> Services {
+        self.own(&self.wanted()).services()
+    }
+
+    async fn switch(&self, services: &Services, rw_ports: &RwPorts) -> Result<(), Error> {
+        let wanted = self.wanted();
+        if wanted.valid.pause {
+            return Ok(());
+        }
+        *lock(&self.targets) = Some(services.clone());
+        let own = self.own(&wanted);
+        self.set_due(arrange::services(&wanted, services, rw_ports, |name| {
+            own.service(name)
+        }));
+        Ok(())
+    }
+
+    fn sent_to(&self) -> BTreeMap<InstanceName, u64> {
+        let wanted = self.wanted();
+        let (own, valid) = (self.own(&wanted), &wanted.valid);
+        let pointed = valid.service_suffixes();
+        let targets = pointed
+            .filter(|suffix| *suffix != SUFFIX_RO)
+            .filter_map(|suffix| own.selected(&valid.name.service(suffix)));
+        self.routes.note(targets)
+    }
+
+    async fn start(&self, instance: &DesiredInstance) -> Result<(), Error> {
+        let _permit = self.world.pod_starts.acquire().await.ok();
+        // Boxed, because the future holds a whole pod and would enlarge the task of every step.
+        Box::pin(self.pod_actions(&self.wanted()).start(instance)).await
+    }
+
+    async fn restart(&self, instance: &DesiredInstance) -> Result<(), Error> {
+        Box::pin(self.pod_actions(&self.wanted()).restart(instance)).await
+    }
+
+    async fn replace(&self, instance: &DesiredInstance) -> Result<(), Error> {
+        Box::pin(self.pod_actions(&self.wanted()).replace(instance)).await
+    }
+
+    async fn resize(&self, instance: &DesiredInstance) -> Result<(), Error> {
+        let specification = self.specification();
+        let pod = self.own(&specification.wanted).pod(&instance.name);
+        // The specification may have changed since the plan.
+        match pod.filter(|pod| {
+            self.seen(&instance.name, pod, &specification)
+                .placement
+                .resizable
+        }) {
+            Some(pod) => {
+                Box::pin(
+                    self.pod_actions(&specification.wanted)
+                        .resize(instance, &pod),
+                )
+                .await
+            }
+            None => Ok(()),
+        }
+    }
+
+    async fn stop(&self, instance: &InstanceName) -> Result<(), Error> {
+        self.pod_actions(&self.wanted()).stop(instance).await
+    }
+
+    fn access(&self) -> Access {
+        let access = self.access.read();
+        access.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn duplications(&self) -> Declared {
+        let wanted = self.wanted();
+        let declared = self.world.duplications.of(&wanted.key, wanted.kind);
+        let specs = declared.objects.iter().map(|object| &object.spec);
+        let specs = specs.chain(&wanted.valid.external);
+        let names: Vec<&String> = specs.map(|spec| &spec.remote.secret_name).collect();
+        let invitations =
+            self.invitations
+                .get(&self.world, &wanted.key.namespace, &names, &self.changed);
+        let is_read = invitations.values().all(Option::is_some);
+        let pending = || Err("it is being read".to_string());
+        let invitations = invitations.into_iter();
+        Declared {
+            invitations: invitations
+                .map(|(name, found)| (name, found.unwrap_or_else(pending)))
+                .collect(),
+            // Until then the objects keep their status, so that a new operator causes no false alarm.
+            ..if is_read {
+                declared
+            } else {
+                Declared::default()
+            }
+        }
+    }
+
+    fn report_duplications(&self, reports: Vec<Report>, _: &Announcer) -> Result<(), Error> {
+        for report in reports {
+            self.world
+                .duplications
+                .report(&self.wanted().key.namespace, report);
+        }
+        Ok(())
+    }
+
+    async fn expose(&self, ingress: Ingress) -> Result<(), Error> {
+        if std::mem::replace(&mut *lock(&self.ingress), ingress.clone()) != ingress {
+            self.kept.notify_one();
+        }
+        Ok(())
+    }
+
+    fn requests(&self) -> Vec<Request> {
+        self.answered.open(&self.wanted().requests)
+    }
+
+    fn retained(&self) -> BTreeMap<InstanceName, Retained> {
+        volumes::retained(&self.own(&self.wanted()).volumes())
+    }
+
+    fn configured(&self, instance: &InstanceName, settings: &BTreeMap<String, String>) {
+        self.lives.configured(instance, settings);
+    }
+
+    fn obstacles(&self) -> Vec<Obstacle> {
+        let wanted = self.wanted();
+        let own = self.own(&wanted);
+        let mut obstacles = self.writes.obstacles();
+        obstacles.extend(wanted.refused_config.as_ref().map(|refused| Obstacle {
+            kind: ObstacleKind::ConfigRefused,
+            message: format!("{refused} Until then instances keep the configuration they have."),
+            cuts_off: false,
+        }));
+        obstacles.extend(lock(&self.secret_problems).iter().map(|problem| Obstacle {
+            kind: ObstacleKind::SecretMissing,
+            message: problem.clone(),
+            cuts_off: false,
+        }));
+        let volumes = own.volumes();
+        // A size that was set back is no longer refused.
+        if volumes::are_resized(&volumes, &wanted) {
+            obstacles.retain(|one| one.kind != ObstacleKind::VolumeNotResized);
+        }
+        obstacles.extend(volumes::obstacles(&volumes, &wanted));
+        let rw = wanted.valid.name.service(SUFFIX_RW);
+        let slices = self.world.slices.of(&wanted.key);
+        let target = own.selected(&rw);
+        let mut endpoints = lock(&self.endpoints);
+        obstacles.extend(endpoints.obstacle(&rw, target.as_ref(), &slices, Instant::now()));
+        obstacles
+    }
+
+    async fn arrange(&self, arrangement: Arrangement<'_>) -> Result<(), Error> {
+        let specification = self.specification();
+        let wanted = &specification.wanted;
+        if wanted.valid.pause {
+            return Ok(());
+        }
+        let Arrangement {
+            services,
+            rw_ports,
+            groups,
+            replies,
+        } = arrangement;
+        let answered = replies.iter().map(|reply| reply.request.clone());
+        self.answered.note(answered);
+        let readers = services.get(&wanted.valid.name.service(SUFFIX_RO));
+        let readers = readers.map(Vec::as_slice).unwrap_or_default();
+        let own = self.own(wanted);
+        let mut due = arrange::services(wanted, services, rw_ports, |name| own.service(name));
+        due.extend(arrange::pods(&specification, &own.pods(), readers, groups));
+        due.extend(arrange::volumes(wanted, &own.volumes(), groups));
+        due.extend(arrange::leases(wanted, &self.world.leases.of(&wanted.key)));
+        due.extend(arrange::answered(wanted, &self.answered.all()));
+        self.set_due(due);
+        Ok(())
+    }
+
+    fn changed(&self) -> Arc<Notify> {
+        Arc::clone(&self.changed)
+    }
+}

@@ -1,0 +1,50 @@
+//! The certificate for connections to the instances, read from the Secret that is mounted into their pods.
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use kube::Api;
+use tandem_operator_core::instance_client::{AUTHORITIES_KEY, Identity};
+
+use super::backend::KubernetesRuntime;
+use crate::cache::store::Key;
+use crate::error::Error;
+
+/// The certificate of one resource, as it was read last.
+#[derive(Debug, Default)]
+pub(crate) struct Certificate {
+    version: Option<String>,
+    /// The certificates that clients trust.
+    pub(crate) authorities: Option<ByteString>,
+}
+
+impl Certificate {
+    /// Reads the Secret if it has changed. A renewed certificate is used for new connections.
+    pub(crate) async fn keep(&mut self, runtime: &KubernetesRuntime) -> Result<(), Error> {
+        let wanted = runtime.wanted();
+        let Some(tls) = &wanted.valid.tls else {
+            return Ok(());
+        };
+        let (name, namespace) = (&tls.secret_name, &wanted.key.namespace);
+        let key = Key::new(namespace.clone(), name.clone());
+        let version = runtime.world().secret_version(&key);
+        if version.is_some() && version == self.version {
+            return Ok(());
+        }
+        let api: Api<Secret> = runtime.world().api(Some(namespace));
+        let found = api.get_opt(name).await;
+        let secret = found.map_err(Error::api("get secret", name))?;
+        let secret = secret.ok_or_else(|| Error::NoCertificate {
+            secret: name.clone(),
+        })?;
+        let mut files = secret.data.unwrap_or_default();
+        let identity = Identity::read(&files);
+        let identity = identity.map_err(|source| Error::Certificate {
+            secret: name.clone(),
+            source,
+        })?;
+        runtime.take_identity(identity);
+        self.authorities = files.remove(AUTHORITIES_KEY);
+        self.version = secret.metadata.resource_version;
+        Ok(())
+    }
+}

@@ -1,0 +1,100 @@
+//! Cached objects that a resource owns.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::DynamicObject;
+use tandem_api::{InstanceName, ServiceName};
+use tandem_plan::suffix::SUFFIX_RO;
+
+use super::arrange::Services;
+use crate::cache::nodes::NodeView;
+use crate::cache::slim;
+use crate::desired::Wanted;
+use crate::names::{self, READER};
+use crate::observe::volumes::Volumes;
+use crate::ownership;
+use crate::watch::world::World;
+
+/// Cached objects that a resource owns.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Owned<'a> {
+    pub(crate) world: &'a World,
+    pub(crate) wanted: &'a Wanted,
+}
+
+impl Owned<'_> {
+    /// Returns the pods.
+    pub(crate) fn pods(self) -> BTreeMap<InstanceName, Arc<Pod>> {
+        let pods = self.world.pods.of(&self.wanted.key).into_iter();
+        pods.filter(|(_, pod)| self.is_instance(pod))
+            .filter_map(|(name, pod)| Some((InstanceName::parse(&name).ok()?, pod)))
+            .collect()
+    }
+
+    /// Returns the pod of an instance.
+    pub(crate) fn pod(self, name: &InstanceName) -> Option<Arc<Pod>> {
+        let pod = self.world.pods.get(&self.wanted.key, name.as_str())?;
+        self.is_instance(&pod).then_some(pod)
+    }
+
+    /// Returns the pod of an instance if it was restored from another namespace, and has to be replaced.
+    pub(crate) fn misplaced_pod(self, name: &InstanceName) -> Option<Arc<Pod>> {
+        let pod = self.world.pods.get(&self.wanted.key, name.as_str());
+        pod.filter(|pod| slim::is_misplaced(pod))
+    }
+
+    fn is_instance(self, pod: &Pod) -> bool {
+        ownership::check("Pod", &pod.metadata, self.wanted).is_ok() && !slim::is_misplaced(pod)
+    }
+
+    /// Returns the state of the node of a pod.
+    #[expect(clippy::option_option, reason = "as the world says it")]
+    pub(crate) fn node_of(self, pod: &Pod) -> Option<Option<NodeView>> {
+        let name = pod.spec.as_ref()?.node_name.as_deref()?;
+        self.world.node(name)
+    }
+
+    /// Returns the volumes.
+    pub(crate) fn volumes(self) -> Volumes {
+        let mut volumes = self.world.volumes.of(&self.wanted.key);
+        let kind = "PersistentVolumeClaim";
+        volumes.retain(|_, volume| ownership::check(kind, &volume.metadata, self.wanted).is_ok());
+        volumes
+    }
+
+    /// Returns a Service.
+    pub(crate) fn service(self, name: &str) -> Option<Arc<DynamicObject>> {
+        let services = self.world.children.get("Service")?;
+        services.get(&self.wanted.key, name)
+    }
+
+    /// Returns the instance that a Service selects.
+    pub(crate) fn selected(self, service: &ServiceName) -> Option<InstanceName> {
+        let object = self.service(service.as_str())?;
+        let spec = slim::field(&object, "spec")?;
+        let selector = spec.get("selector")?;
+        InstanceName::parse(selector.get(names::POD)?.as_str()?).ok()
+    }
+
+    /// Returns the targets of all Services.
+    pub(crate) fn services(self) -> Services {
+        let reads = |pod: &Pod| {
+            let labels = pod.metadata.labels.as_ref();
+            labels.is_some_and(|labels| labels.contains_key(READER))
+        };
+        let targets = |service: &ServiceName| -> Vec<InstanceName> {
+            if service.suffix() != SUFFIX_RO {
+                return self.selected(service).into_iter().collect();
+            }
+            let readers = self.pods().into_iter().filter(|(_, pod)| reads(pod));
+            readers.map(|(name, _)| name).collect()
+        };
+        let suffixes = self.wanted.valid.service_suffixes();
+        suffixes
+            .map(|suffix| self.wanted.valid.name.service(suffix))
+            .map(|name| (name.clone(), targets(&name)))
+            .collect()
+    }
+}

@@ -1,0 +1,383 @@
+//! The secrets of the instances. The operator generates and restores its own, and waits for those of the user. A
+//! changed Secret is applied to the running instances.
+//!
+//! First every instance takes the new password as well as the old one, then it gives the new one to the
+//! others, and only later it takes the new one alone: no link is refused at any moment, and clients have
+//! some time to follow.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::Secret;
+use serde_json::json;
+use tandem_config::deployment::password_in;
+use tandem_operator_core::error::chain;
+use tandem_operator_core::instance_client::InstanceClient;
+use tandem_operator_core::runtime::Runtime as _;
+use tandem_operator_core::system::random::random_password;
+use tandem_operator_core::view::Announcer;
+use tandem_plan::Process;
+use tandem_plan::events::{Event, Reason};
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use super::backend::KubernetesRuntime;
+use super::certificate::Certificate;
+use super::secret::{self, Replacement, SecretValue};
+use crate::cache::store::Key;
+use crate::desired::Wanted;
+use crate::error::Error;
+use crate::objects::{self, LINK_SECRET_KEY};
+use crate::patch::is_merged;
+use crate::{names, ownership};
+
+/// Annotation of a link Secret whose value the running instances may not have yet.
+const UNDISTRIBUTED: &str = "tandem.dev/undistributed";
+
+/// Looked at again after this long when nothing woke it.
+const IDLE: Duration = Duration::from_mins(5);
+/// After a failure, or while an instance still has an old password.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
+/// Older passwords that are still tried.
+const KEPT_MAX: usize = 3;
+
+/// Time for which the old password stays valid after all instances have the new one.
+const BOTH: Duration = Duration::from_mins(1);
+
+/// Progress of a password rotation.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum Change {
+    /// All instances have the present one.
+    #[default]
+    None,
+    /// The instances are receiving the new password.
+    Distributing,
+    /// All have it, and still take the old one.
+    Both { since: Instant },
+}
+
+/// The passwords of one resource.
+#[derive(Debug, Default)]
+pub struct Passwords {
+    certificate: Certificate,
+    password: SecretValue,
+    link: SecretValue,
+    /// The present one first, older ones behind it.
+    known: Vec<String>,
+    change: Change,
+    /// Whether all instances give the present one to each other. Those that were started without a
+    /// password do not, and would be refused by the first one that is replaced.
+    is_given: bool,
+    /// Whether the link secret has changed, and some instances may still have the old one.
+    is_link_changed: bool,
+    /// Version and desired contents of the connection Secret when it was last found correct.
+    published: Option<(String, String)>,
+}
+
+impl Passwords {
+    /// Keeps the instances at what the Secret says until the future is dropped.
+    pub async fn run(
+        mut self,
+        runtime: Arc<KubernetesRuntime>,
+        announcer: Announcer,
+        changed: Arc<Notify>,
+    ) {
+        loop {
+            let round = async {
+                let is_settled = self.keep(&runtime, &announcer).await?;
+                self.publish(&runtime).await.map(|()| is_settled)
+            };
+            let pause = match Box::pin(round).await {
+                Ok(true) => IDLE,
+                Ok(false) => RETRY_DELAY,
+                Err(error) => {
+                    let resource = &runtime.wanted().key;
+                    tracing::warn!(%resource, error = %chain(&error), "failed to update the secrets, retrying");
+                    RETRY_DELAY
+                }
+            };
+            if timeout(pause, changed.notified()).await.is_err() {
+                tracing::trace!("periodic check of the password");
+            }
+        }
+    }
+
+    /// Brings the instances to what the Secret says. Returns whether all of them are there.
+    pub async fn keep(
+        &mut self,
+        runtime: &KubernetesRuntime,
+        announcer: &Announcer,
+    ) -> Result<bool, Error> {
+        // First: instances with a certificate take no password without one.
+        self.certificate.keep(runtime).await?;
+        let wanted = &*runtime.wanted();
+        // Neither is a Secret made meanwhile nor a password changed.
+        if wanted.valid.pause && !self.known.is_empty() {
+            return Ok(true);
+        }
+        let link = self.read_link(runtime, wanted).await;
+        self.read_password(runtime, wanted, announcer).await?;
+        let problems = [&self.password.problem, &self.link.problem];
+        let problems: Vec<String> = problems.into_iter().flatten().cloned().collect();
+        let is_complete = problems.is_empty();
+        runtime.report_secrets(problems);
+        if wanted.valid.pause {
+            return Ok(true);
+        }
+        self.advance(runtime, announcer).await;
+        link?;
+        let is_linked = self.distribute_link(runtime, wanted).await?;
+        let is_given = self.is_given || self.known.is_empty();
+        Ok(is_complete && is_linked && is_given && self.change == Change::None)
+    }
+
+    /// Returns why there is no password yet, if the instances need one.
+    pub fn awaited(&self) -> Option<&str> {
+        let problem = self.password.problem.as_deref();
+        problem.filter(|_| self.known.is_empty())
+    }
+
+    async fn read_password(
+        &mut self,
+        runtime: &KubernetesRuntime,
+        wanted: &Wanted,
+        announcer: &Announcer,
+    ) -> Result<(), Error> {
+        let Some(name) = &wanted.valid.secret_name else {
+            self.password.problem = None;
+            return Ok(());
+        };
+        // The Secret may have been deleted or changed while no operator was running.
+        if self.known.is_empty()
+            && let Some(password) = published_password(runtime, wanted).await?
+        {
+            self.take(password);
+        }
+        let auth = &wanted.valid.auth;
+        let is_users = auth.secret_name.is_some() || self.password.is_foreign(name, wanted);
+        let replacement = if is_users || wanted.valid.pause {
+            None
+        } else {
+            Some(Replacement {
+                value: self.known.first().cloned().map_or_else(random, Ok)?,
+                annotations: BTreeMap::new(),
+            })
+        };
+        self.password
+            .refresh(
+                runtime.own(wanted),
+                runtime.writes(),
+                (name, auth.key()),
+                replacement,
+            )
+            .await?;
+        let value = self.password.value.clone();
+        if let Some(password) = value.as_deref().map(password_in)
+            && self.known.first().is_none_or(|known| known != password)
+        {
+            self.take(password.into());
+            if self.change == Change::Distributing {
+                let line = format!(
+                    "The password of {name} changed and is being applied to the instances."
+                );
+                announcer.event(&Event::new(Reason::PasswordChanging, line));
+            }
+        }
+        // Servers of earlier releases take a line end for a part of the password.
+        let verbatim = value.filter(|value| !self.known.contains(value));
+        runtime.take_passwords(self.known.iter().cloned().chain(verbatim).collect());
+        Ok(())
+    }
+
+    /// Makes a password the present one.
+    fn take(&mut self, password: String) {
+        self.change = if self.known.is_empty() {
+            // An operator before this one may have ended while both were good.
+            let since = Instant::now();
+            Change::Both { since }
+        } else {
+            Change::Distributing
+        };
+        self.known.retain(|known| *known != password);
+        self.known.insert(0, password);
+        self.known.truncate(KEPT_MAX);
+    }
+
+    async fn read_link(
+        &mut self,
+        runtime: &KubernetesRuntime,
+        wanted: &Wanted,
+    ) -> Result<(), Error> {
+        let Some(name) = wanted
+            .valid
+            .link_secret
+            .as_ref()
+            .filter(|_| !wanted.valid.pause)
+        else {
+            return Ok(());
+        };
+        let in_use = self.link.value.clone();
+        // Instances do not reveal their secret. If it is lost, all of them get the new one, even after a crash.
+        let is_new = in_use.is_none() && !runtime.instances().is_empty();
+        let mark = (is_new || self.is_link_changed).then(|| (UNDISTRIBUTED.into(), "true".into()));
+        let replacement = Replacement {
+            value: in_use.clone().map_or_else(random, Ok)?,
+            annotations: mark.into_iter().collect(),
+        };
+        self.link
+            .refresh(
+                runtime.own(wanted),
+                runtime.writes(),
+                (name, LINK_SECRET_KEY),
+                Some(replacement),
+            )
+            .await?;
+        let annotations = self.link.meta.annotations.as_ref();
+        self.is_link_changed |= (in_use.is_some() && in_use != self.link.value)
+            || annotations.is_some_and(|all| all.contains_key(UNDISTRIBUTED));
+        Ok(())
+    }
+
+    /// Gives a changed link secret to the running instances. Returns whether all of them have it.
+    async fn distribute_link(
+        &mut self,
+        runtime: &KubernetesRuntime,
+        wanted: &Wanted,
+    ) -> Result<bool, Error> {
+        let Some(value) = self.link.value.clone().filter(|_| self.is_link_changed) else {
+            return Ok(true);
+        };
+        if !configure_all(runtime, &[("link-secret".into(), value)]).await {
+            return Ok(false);
+        }
+        tracing::info!(resource = %wanted.key, "all instances use the new link secret");
+        let meta = &mut self.link.meta;
+        let annotations = meta.annotations.get_or_insert_default();
+        if annotations.remove(UNDISTRIBUTED).is_some() {
+            let target = secret::target(meta.name.as_deref().unwrap_or_default());
+            let change = json!({"metadata": {"annotations": {UNDISTRIBUTED: null}}});
+            // Without a version, the next round reads the Secret again, and repeats a write that has failed.
+            meta.resource_version = None;
+            runtime
+                .writes()
+                .merge(wanted, &target, meta, change)
+                .await?;
+        }
+        self.is_link_changed = false;
+        Ok(true)
+    }
+
+    /// Creates or corrects the connection Secret.
+    async fn publish(&mut self, runtime: &KubernetesRuntime) -> Result<(), Error> {
+        let (wanted, writes) = (&*runtime.wanted(), runtime.writes());
+        let password = self.known.first().map(String::as_str);
+        let desired = objects::connection(wanted, password, self.certificate.authorities.as_ref());
+        let (name, object) = (names::connection(&wanted.valid.name), json!(desired));
+        let version = runtime
+            .world()
+            .secret_version(&Key::new(wanted.key.namespace.clone(), name.clone()));
+        let current = version.map(|version| (version, object.to_string()));
+        if wanted.valid.pause || (current.is_some() && current == self.published) {
+            return Ok(());
+        }
+        let _permit = runtime.world().quiet_writes.acquire().await.ok();
+        let target = secret::target(&name);
+        let Some(live) = writes.noted(&target, writes.read(wanted, &target).await)? else {
+            return writes.create(wanted, &target, object).await;
+        };
+        let mut change = secret::metadata_change(wanted, &desired.metadata, &live.metadata);
+        if !is_merged(&object["data"], live.data.get("data")) {
+            change["data"] = object["data"].clone();
+        }
+        if !change.is_null() {
+            return writes.merge(wanted, &target, &live.metadata, change).await;
+        }
+        let version = live.metadata.resource_version;
+        self.published = version.map(|version| (version, object.to_string()));
+        Ok(())
+    }
+
+    async fn advance(&mut self, runtime: &KubernetesRuntime, announcer: &Announcer) {
+        let Some(present) = self.known.first() else {
+            return;
+        };
+        let setting = |key: &str, value: &str| (key.to_string(), value.to_string());
+        if !self.is_given && self.change != Change::Distributing {
+            let give = [setting("masterauth", present)];
+            self.is_given = configure_all(runtime, &give).await;
+        }
+        match self.change {
+            Change::Distributing => {
+                let old = self.known.get(1).map_or("", String::as_str);
+                let take = [
+                    setting("requirepass", present),
+                    setting("requirepass-previous", old),
+                ];
+                let give = [setting("masterauth", present)];
+                if configure_all(runtime, &take).await && configure_all(runtime, &give).await {
+                    let line = "all instances use the new password";
+                    announcer.event(&Event::new(Reason::PasswordChanged, line));
+                    self.change = Change::Both {
+                        since: Instant::now(),
+                    };
+                }
+            }
+            Change::Both { since } if since.elapsed() >= BOTH => {
+                let forget = [setting("requirepass-previous", "")];
+                if configure_all(runtime, &forget).await {
+                    self.change = Change::None;
+                }
+            }
+            Change::None | Change::Both { .. } => {}
+        }
+    }
+}
+
+fn random() -> Result<String, Error> {
+    random_password().map_err(|source| Error::Random { source })
+}
+
+/// Returns the password in the connection Secret, which the instances had when an operator last wrote it.
+async fn published_password(
+    runtime: &KubernetesRuntime,
+    wanted: &Wanted,
+) -> Result<Option<String>, Error> {
+    let name = names::connection(&wanted.valid.name);
+    let api = runtime.world().api::<Secret>(Some(&wanted.key.namespace));
+    let found = api.get_opt(&name).await;
+    let found = found.map_err(Error::api("get secret", &name))?;
+    let own = found.filter(|found| ownership::check("Secret", &found.metadata, wanted).is_ok());
+    Ok(own.and_then(|own| secret::text(&own, "password")))
+}
+
+/// Sets something on every running instance. Returns whether all have it.
+async fn configure_all(runtime: &KubernetesRuntime, settings: &[(String, String)]) -> bool {
+    let access = runtime.access();
+    let addresses = runtime
+        .instances()
+        .into_values()
+        .filter(|seen| matches!(seen.process, Process::Running { .. } | Process::Unknown))
+        .map(|seen| seen.address)
+        .filter(|address| !address.host.is_empty());
+    let settings: BTreeMap<String, String> = settings.iter().cloned().collect();
+    let updates = addresses.map(|address| {
+        let (settings, access) = (&settings, &access);
+        async move {
+            InstanceClient::connect_with_any(&address, access, COMMAND_TIMEOUT)
+                .await?
+                .configure(settings)
+                .await
+        }
+    });
+    let mut is_complete = true;
+    for outcome in join_all(updates).await {
+        if let Err(error) = outcome {
+            tracing::warn!(error = %chain(&error), "failed to change a secret of the instance, retrying");
+            is_complete = false;
+        }
+    }
+    is_complete
+}

@@ -1,0 +1,247 @@
+//! Creates and deletes pods and the objects that they need.
+
+use k8s_openapi::api::core::v1::{Pod, Secret};
+use kube::Api;
+use kube::api::{Patch, PatchParams};
+use serde_json::json;
+use tandem_api::InstanceName;
+use tandem_plan::outcome::DesiredInstance;
+
+use super::owned::Owned;
+use super::secret;
+use crate::cache::slim::is_misplaced;
+use crate::error::Error;
+use crate::names::{self, CONTAINER, RESIZE_REFUSED, REVISION, REVISION_PARTS};
+use crate::objects::{self, children};
+use crate::observe::diagnosis::has_ended;
+use crate::observe::volumes::size_of_new;
+use crate::ownership;
+use crate::watch::world::World;
+use crate::write::failures::{Part, Target};
+use crate::write::writer::Writes;
+
+/// Grace period of a pod that is killed. With 0 its object could disappear before its container.
+const KILL_SECONDS: u32 = 1;
+
+/// Actions on the pods of one resource.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PodActions<'a> {
+    pub(crate) own: Owned<'a>,
+    pub(crate) writes: &'a Writes,
+}
+
+impl PodActions<'_> {
+    /// Creates the pod of an instance if it does not exist.
+    pub(crate) async fn start(self, instance: &DesiredInstance) -> Result<(), Error> {
+        let (own, name) = (self.own, &instance.name);
+        if let Some(pod) = own.pod(name).or_else(|| own.misplaced_pod(name)) {
+            if pod.metadata.deletion_timestamp.is_some() {
+                if !self.is_node_gone(&pod) {
+                    let (kind, name) = ("Pod", instance.name.to_string());
+                    return Err(Error::Goes { kind, name });
+                }
+                tracing::warn!(instance = %instance.name, "its node is gone: the old pod is given up");
+                self.delete(&pod, Some(0)).await?;
+            } else if has_ended(&pod) {
+                self.delete(&pod, Some(0)).await?;
+            } else if is_misplaced(&pod) {
+                tracing::warn!(instance = %name, "replacing a pod that was restored from another namespace");
+                return self.delete(&pod, None).await;
+            } else {
+                // The kubelet starts the container.
+                return Ok(());
+            }
+        }
+        self.ensure_surroundings().await?;
+        self.ensure_volume(instance).await?;
+        let pod = objects::pod(self.own.wanted, instance);
+        self.create("Pod", instance.name.to_string(), &pod).await
+    }
+
+    /// Kills the pod of an instance, which the next plan creates again.
+    pub(crate) async fn restart(self, instance: &DesiredInstance) -> Result<(), Error> {
+        let Some(pod) = self.own.pod(&instance.name) else {
+            return self.start(instance).await;
+        };
+        let node = self.own.node_of(&pod);
+        if node.is_some_and(|node| node.is_none_or(|node| !node.reports)) {
+            return Err(Error::NodeSilent {
+                name: instance.name.to_string(),
+            });
+        }
+        self.delete(&pod, Some(KILL_SECONDS)).await
+    }
+
+    /// Shuts down an instance, so that the next plan creates it from the current specification.
+    pub(crate) async fn replace(self, instance: &DesiredInstance) -> Result<(), Error> {
+        match self.own.pod(&instance.name) {
+            Some(pod) => {
+                self.check_successor(instance).await?;
+                self.delete(&pod, None).await
+            }
+            None => self.start(instance).await,
+        }
+    }
+
+    /// Has Kubernetes validate the next pod of an instance, so that a mistake does not cost the running one.
+    async fn check_successor(self, instance: &DesiredInstance) -> Result<(), Error> {
+        let Owned { world, wanted } = self.own;
+        if let Some(name) = &wanted.valid.secret_name {
+            let secrets: Api<Secret> = world.api(Some(&wanted.key.namespace));
+            let found = secrets.get_opt(name).await;
+            let found = found.map_err(Error::api("get secret", name))?;
+            let key = wanted.valid.auth.key();
+            if found.is_none_or(|found| secret::text(&found, key).is_none()) {
+                let (secret, key) = (name.clone(), key.into());
+                return Err(Error::NoPassword { key, secret });
+            }
+        }
+        let pods: Api<Pod> = world.api(Some(&wanted.key.namespace));
+        let mut params = names::created_by_us();
+        params.dry_run = true;
+        match pods.create(&params, &objects::pod(wanted, instance)).await {
+            // The running pod still takes up the quota and the name. Both are checked after the policies.
+            Err(kube::Error::Api(status))
+                if status.code == 409 || status.message.contains("exceeded quota") =>
+            {
+                Ok(())
+            }
+            made => made
+                .map(drop)
+                .map_err(Error::api("create", instance.name.as_str())),
+        }
+    }
+
+    /// Resizes a pod in place. If Kubernetes refuses, that is noted on the pod, and the next plan replaces it.
+    pub(crate) async fn resize(self, instance: &DesiredInstance, pod: &Pod) -> Result<(), Error> {
+        let Owned { world, wanted } = self.own;
+        let (template, name) = (wanted.template(&instance.group), instance.name.to_string());
+        let mut resources = json!(objects::resources(&template));
+        resources["$patch"] = json!("replace");
+        let change = Patch::Strategic(json!({
+            "metadata": {"uid": pod.metadata.uid},
+            "spec": {"containers": [{"name": CONTAINER, "resources": resources}]},
+        }));
+        let pods: Api<Pod> = world.api(Some(&wanted.key.namespace));
+        let revision = objects::revision(wanted, &template);
+        let annotations = match pods
+            .patch_subresource("resize", &name, &PatchParams::default(), &change)
+            .await
+        {
+            Ok(_) => {
+                let parts = json!(objects::revision_parts(wanted, &template)).to_string();
+                json!({REVISION: revision, REVISION_PARTS: parts})
+            }
+            // Forbidden, not offered by this cluster, or not possible for this change.
+            Err(kube::Error::Api(status)) if [403, 404, 422].contains(&status.code) => {
+                tracing::info!(
+                    instance = name,
+                    reason = status.message,
+                    "not resized in place"
+                );
+                json!({RESIZE_REFUSED: revision})
+            }
+            Err(error) => return Err(Error::api("resize", &name)(error)),
+        };
+        let target = Target {
+            kind: "Pod",
+            name,
+            part: Part::Metadata,
+        };
+        let change = json!({"metadata": {"annotations": annotations}});
+        self.writes
+            .merge(wanted, &target, &pod.metadata, change)
+            .await
+    }
+
+    /// Shuts down an instance.
+    pub(crate) async fn stop(self, instance: &InstanceName) -> Result<(), Error> {
+        match self.own.pod(instance) {
+            Some(pod) => self.delete(&pod, None).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Creates the volume of an instance. Volumes outlive the resource, so the resource must still exist.
+    async fn ensure_volume(self, instance: &DesiredInstance) -> Result<(), Error> {
+        let Owned { world, wanted } = self.own;
+        let kind = "PersistentVolumeClaim";
+        let name = names::volume(&instance.name);
+        let volumes = self.own.volumes();
+        if let Some(found) = volumes.get(&name) {
+            return if found.metadata.deletion_timestamp.is_some() {
+                Err(Error::Goes { kind, name })
+            } else {
+                Ok(())
+            };
+        }
+        let resources = World::resource(wanted.kind);
+        let resources = world.api_of(&resources, Some(&wanted.key.namespace));
+        let resource = resources.get_metadata_opt(&wanted.key.name).await;
+        let resource = resource.map_err(Error::api("get resource", &wanted.key.name))?;
+        let uid = resource.and_then(|resource| resource.metadata.uid);
+        if uid.as_ref() != Some(&wanted.owner.uid) {
+            return Err(Error::ResourceGone);
+        }
+        let size = size_of_new(&volumes, wanted, &instance.group);
+        let volume = objects::volume(wanted, instance, size);
+        self.create(kind, name, &volume).await
+    }
+
+    /// Creates the objects that a pod needs to start.
+    async fn ensure_surroundings(self) -> Result<(), Error> {
+        let Owned { world, wanted } = self.own;
+        for child in children::needed_by_pods(wanted) {
+            let (kind, name) = (child.kind, child.name().to_string());
+            let live = world.children.get(kind);
+            let live = live.and_then(|cache| cache.get(&wanted.key, &name));
+            if live.is_some_and(|live| ownership::check(kind, &live.metadata, wanted).is_ok()) {
+                continue;
+            }
+            if kind == "ConfigMap" && wanted.refused_config.is_some() {
+                return Err(Error::NoConfig);
+            }
+            match self.create(kind, name, &child.value).await {
+                // The account has no permissions and no token, so a foreign one works as well.
+                Err(Error::NameTaken { .. }) if kind == "ServiceAccount" => {}
+                made => made?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn create(
+        self,
+        kind: &'static str,
+        name: String,
+        object: &impl serde::Serialize,
+    ) -> Result<(), Error> {
+        let part = Part::Whole;
+        let object =
+            serde_json::to_value(object).map_err(|source| Error::Encode { what: kind, source })?;
+        let target = Target { kind, name, part };
+        self.writes.create(self.own.wanted, &target, object).await
+    }
+
+    async fn delete(self, pod: &Pod, grace_seconds: Option<u32>) -> Result<(), Error> {
+        let target = Target {
+            kind: "Pod",
+            name: pod.metadata.name.clone().unwrap_or_default(),
+            part: Part::Whole,
+        };
+        let deleted = self
+            .writes
+            .delete(self.own.wanted, &target, &pod.metadata, grace_seconds);
+        deleted.await
+    }
+
+    /// Whether the node of a pod was deleted or tainted as out of service. Only then is it safe to assume that
+    /// the pod has exited.
+    fn is_node_gone(self, pod: &Pod) -> bool {
+        match self.own.node_of(pod) {
+            Some(None) => true,
+            Some(Some(node)) => node.out_of_service,
+            None => false,
+        }
+    }
+}

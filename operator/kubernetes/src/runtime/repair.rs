@@ -1,0 +1,289 @@
+//! Brings the objects of a resource back to what is wanted, whatever changed them: level based, woken by
+//! changes. Writes run side by side, and each is repeated by itself; at rest nothing is written.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use kube::api::{DynamicObject, ObjectMeta};
+use tandem_operator_core::error::chain;
+use tandem_operator_core::view::Announcer;
+use tandem_plan::duplication::Ingress;
+use tandem_plan::events::{Event, Reason};
+use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RW};
+use tokio::sync::Notify;
+use tokio::task::{Id, JoinSet};
+use tokio::time::{sleep_until, timeout};
+
+use super::arrange::Repair;
+use super::backend::KubernetesRuntime;
+use crate::desired::Wanted;
+use crate::error::Error;
+use crate::objects::children::{Child, KINDS, children, for_remotes};
+use crate::ownership;
+use crate::write::failures::{Part, Target};
+
+/// Looked at again after this long when nothing woke it.
+const IDLE: Duration = Duration::from_mins(5);
+/// A write that takes longer is given up, and tried again.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The other services follow `-rw` after this: nodes take changes of services into their rules at once, but
+/// not more often than once a second, and the first one shall be that which clients wait for.
+const HEAD_START: Duration = Duration::from_millis(100);
+
+/// Name suffixes of the objects that only some specifications have.
+const OPTIONAL_SUFFIXES: [&str; 7] = [
+    "",
+    "-primary",
+    "-replica",
+    "-instances",
+    "-backup",
+    ".backup",
+    "-duplication",
+];
+
+/// Keeps the objects of one resource.
+#[derive(Debug)]
+pub struct Keeper {
+    runtime: Arc<KubernetesRuntime>,
+    announcer: Announcer,
+    changed: Arc<Notify>,
+    writes: JoinSet<()>,
+    running: BTreeMap<Id, Target>,
+}
+
+#[derive(Debug)]
+enum Write {
+    Merge(Box<Repair>),
+    /// The object is built when the write has its permit, since thousands can be queued.
+    Create,
+    Delete(Arc<DynamicObject>),
+}
+
+impl Keeper {
+    /// A keeper that is woken by `changed`.
+    pub fn new(
+        runtime: Arc<KubernetesRuntime>,
+        announcer: Announcer,
+        changed: Arc<Notify>,
+    ) -> Self {
+        Self {
+            runtime,
+            announcer,
+            changed,
+            writes: JoinSet::new(),
+            running: BTreeMap::new(),
+        }
+    }
+
+    /// Keeps them until the future is dropped.
+    pub async fn run(mut self) {
+        loop {
+            let next = self.begin_due();
+            tokio::select! {
+                () = self.changed.notified() => {}
+                ended = self.writes.join_next_with_id(), if !self.running.is_empty() => {
+                    let id = match ended {
+                        Some(Ok((id, ()))) => Some(id),
+                        Some(Err(error)) => Some(error.id()),
+                        None => None,
+                    };
+                    self.running.retain(|running, _| Some(*running) != id);
+                }
+                () = sleep_until(next.into()) => {}
+            }
+        }
+    }
+
+    /// Begins every write that is due and does not rest after the one before. Returns when to look again.
+    fn begin_due(&mut self) -> Instant {
+        let mut next = Instant::now() + IDLE;
+        let wanted = self.runtime.wanted();
+        if wanted.valid.pause {
+            return next;
+        }
+        // Start the writes of the latest plan first, because clients wait for them.
+        let planned = self.runtime.take_due().into_iter();
+        for repair in planned.chain(self.runtime.route_to_gateway(&wanted)) {
+            self.begin(
+                &wanted,
+                repair.target.clone(),
+                Write::Merge(Box::new(repair)),
+                &mut next,
+            );
+        }
+        for (target, write) in self.differences(&wanted) {
+            self.begin(&wanted, target, write, &mut next);
+        }
+        next
+    }
+
+    fn begin(&mut self, wanted: &Arc<Wanted>, target: Target, write: Write, next: &mut Instant) {
+        if self.running.values().any(|running| *running == target) {
+            return;
+        }
+        if let Some(until) = self.runtime.writes().backoff_until(&target) {
+            *next = until.min(*next);
+            return;
+        }
+        let rw = wanted.valid.name.service(SUFFIX_RW);
+        let is_behind_rw = target.part == Part::Selector
+            && self
+                .running
+                .values()
+                .any(|running| running.part == Part::Selector && running.name == rw.as_str());
+        let task = Task {
+            runtime: Arc::clone(&self.runtime),
+            announcer: self.announcer.clone(),
+            wanted: Arc::clone(wanted),
+            target: target.clone(),
+            delay: if is_behind_rw {
+                HEAD_START
+            } else {
+                Duration::ZERO
+            },
+        };
+        let id = self.writes.spawn(task.run(write)).id();
+        self.running.insert(id, target);
+    }
+
+    /// Returns the writes that objects other than pods, volumes and claims need.
+    fn differences(&self, wanted: &Wanted) -> Vec<(Target, Write)> {
+        let world = self.runtime.world();
+        let mut all = children(wanted);
+        let mut undecided = None;
+        match self.runtime.ingress() {
+            Ingress::Open(_) => all.extend(for_remotes(wanted)),
+            Ingress::Unknown => undecided = Some(wanted.valid.name.service(SUFFIX_DUPLICATION)),
+            Ingress::Closed => {}
+        }
+        let part = Part::Whole;
+        let mut found = Vec::new();
+        for child in &all {
+            let (kind, name) = (child.kind, child.name().to_string());
+            let live = world.children.get(kind);
+            let live = live.and_then(|cache| cache.get(&wanted.key, &name));
+            let is_config = name == crate::names::config(&wanted.valid.name);
+            if is_config && wanted.refused_config.is_some() {
+                continue;
+            }
+            let target = Target { kind, name, part };
+            match live {
+                None => found.push((target, Write::Create)),
+                Some(live) => {
+                    if let Some(change) = child.difference(&live, &wanted.owner) {
+                        let live = live.metadata.clone();
+                        let repair = Repair {
+                            target: target.clone(),
+                            live,
+                            change,
+                        };
+                        found.push((target, Write::Merge(Box::new(repair))));
+                    }
+                }
+            }
+        }
+        for kind in KINDS {
+            let Some(cache) = world.children.get(kind) else {
+                continue;
+            };
+            let unwanted = cache.of(&wanted.key).into_iter().filter(|(name, live)| {
+                !all.iter()
+                    .any(|child| child.kind == kind && child.name() == name)
+                    && undecided.as_ref().is_none_or(|kept| kept.as_str() != name)
+                    && self.is_deletable(kind, &live.metadata, wanted)
+                    && live.metadata.deletion_timestamp.is_none()
+            });
+            found.extend(unwanted.map(|(name, live)| {
+                let target = Target { kind, name, part };
+                (target, Write::Delete(live))
+            }));
+        }
+        found
+    }
+
+    /// Whether an object that is not wanted may be deleted. Without an owner reference it could be a user's copy of
+    /// one of ours, so it also needs a name that the operator gives.
+    fn is_deletable(&self, kind: &str, live: &ObjectMeta, wanted: &Wanted) -> bool {
+        let name = live.name.as_deref().unwrap_or_default();
+        let has_own_name = || {
+            let suffix = name.strip_prefix(wanted.key.name.as_str());
+            suffix.is_some_and(|suffix| OPTIONAL_SUFFIXES.contains(&suffix))
+                // The Service of a group has the name of its Lease, which outlives the group.
+                || self.runtime.world().leases.get(&wanted.key, name).is_some()
+        };
+        ownership::is_controlled(live, wanted)
+            || (ownership::check(kind, live, wanted).is_ok() && has_own_name())
+    }
+}
+
+/// A write under way.
+struct Task {
+    runtime: Arc<KubernetesRuntime>,
+    announcer: Announcer,
+    wanted: Arc<Wanted>,
+    target: Target,
+    delay: Duration,
+}
+
+impl Task {
+    async fn run(self, write: Write) {
+        tokio::time::sleep(self.delay).await;
+        let is_awaited = matches!(&write, Write::Merge(repair) if repair.is_awaited());
+        let world = Arc::clone(self.runtime.world());
+        let _permit = if is_awaited {
+            None
+        } else {
+            world.quiet_writes.acquire().await.ok()
+        };
+        let writes = self.runtime.writes();
+        let written = timeout(WRITE_TIMEOUT, Box::pin(self.write(write))).await;
+        let Err(error) = written.unwrap_or_else(|_| {
+            let (kind, name) = (self.target.kind, self.target.name.clone());
+            writes.noted(&self.target, Err(Error::NoAnswer { kind, name }))
+        }) else {
+            return;
+        };
+        let resource = &self.wanted.key;
+        tracing::warn!(%resource, target = %self.target, error = %chain(&error), "failed to write the object, retrying");
+        if self.target.part == Part::Size {
+            let event = Event::new(Reason::VolumeNotExpanded, chain(&error));
+            self.announcer.event(&event);
+        }
+    }
+
+    async fn write(&self, write: Write) -> Result<(), Error> {
+        let (wanted, target) = (&self.wanted, &self.target);
+        let writes = self.runtime.writes();
+        let resource = &wanted.key;
+        match write {
+            Write::Create => {
+                let is_target =
+                    |child: &Child| child.kind == target.kind && child.name() == target.name;
+                let Some(child) = children(wanted)
+                    .into_iter()
+                    .chain(for_remotes(wanted))
+                    .find(is_target)
+                else {
+                    return Ok(());
+                };
+                writes.create(wanted, target, child.value).await?;
+                tracing::info!(%resource, %target, "object created");
+            }
+            Write::Merge(repair) => {
+                writes
+                    .merge(wanted, target, &repair.live, repair.change)
+                    .await?;
+                if target.kind == wanted.kind {
+                    self.runtime.note_taken_off();
+                }
+                tracing::info!(%resource, %target, part = ?target.part, "object updated");
+            }
+            Write::Delete(live) => {
+                writes.delete(wanted, target, &live.metadata, None).await?;
+                tracing::info!(%resource, %target, "object deleted");
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,9 @@
+//! Watches of the API server, and the view of the cluster that they maintain.
+
+pub mod decoded;
+pub mod duplications;
+pub mod health;
+mod listing;
+pub mod stream;
+pub mod tasks;
+pub mod world;

@@ -1,0 +1,236 @@
+//! Every write of an object that belongs to a resource passes here: what is not the resource's own is left
+//! alone, whatever its name, and the outcome is noted for back-off and status.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::Api;
+use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
+use serde_json::{Value, json};
+use tandem_plan::Obstacle;
+
+use super::failures::{Failures, Part, Target};
+use crate::cache::store::Key;
+use crate::desired::Wanted;
+use crate::error::Error;
+use crate::names::{FIELD_OWNER, created_by_us};
+use crate::ownership;
+use crate::patch::is_merged;
+use crate::watch::world::World;
+
+/// The writes of one resource.
+#[derive(Debug)]
+pub struct Writes {
+    world: Arc<World>,
+    failures: Mutex<Failures>,
+}
+
+impl Writes {
+    pub fn new(world: Arc<World>) -> Self {
+        Self {
+            world,
+            failures: Mutex::default(),
+        }
+    }
+
+    fn failures(&self) -> MutexGuard<'_, Failures> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the end of the backoff for a target, if any.
+    pub fn backoff_until(&self, target: &Target) -> Option<Instant> {
+        self.failures().backoff_until(target, Instant::now())
+    }
+
+    /// Returns the persistent failures.
+    pub fn obstacles(&self) -> Vec<Obstacle> {
+        self.failures().obstacles(Instant::now())
+    }
+
+    /// Notes an outcome, and passes it on.
+    pub fn noted<T>(&self, target: &Target, outcome: Result<T, Error>) -> Result<T, Error> {
+        let told = outcome.as_ref().map(drop);
+        self.failures().note(target.clone(), told, Instant::now());
+        outcome
+    }
+
+    fn api(&self, wanted: &Wanted, target: &Target) -> Api<DynamicObject> {
+        let kind = World::resource(target.kind);
+        self.world.api_of(&kind, Some(&wanted.key.namespace))
+    }
+
+    /// Reads an object as it is now. `None` when there is none.
+    ///
+    /// # Errors
+    /// Fails if the request fails or the object has another owner.
+    pub async fn read(
+        &self,
+        wanted: &Wanted,
+        target: &Target,
+    ) -> Result<Option<DynamicObject>, Error> {
+        let found = self
+            .api(wanted, target)
+            .get_opt(&target.name)
+            .await
+            .map_err(Error::api("get", &target.name))?;
+        if let Some(object) = &found {
+            ownership::check(target.kind, &object.metadata, wanted)?;
+            self.world.learn(&wanted.key, target.kind, object.clone());
+        }
+        Ok(found)
+    }
+
+    /// Makes an object, unless the resource has it already.
+    pub async fn create(
+        &self,
+        wanted: &Wanted,
+        target: &Target,
+        object: Value,
+    ) -> Result<(), Error> {
+        let outcome = self.try_create(wanted, target, object).await;
+        self.noted(target, outcome)
+    }
+
+    async fn try_create(
+        &self,
+        wanted: &Wanted,
+        target: &Target,
+        object: Value,
+    ) -> Result<(), Error> {
+        let object: DynamicObject =
+            serde_json::from_value(object).map_err(|source| Error::Encode {
+                what: target.kind,
+                source,
+            })?;
+        let api = self.api(wanted, target);
+        match api.create(&created_by_us(), &object).await {
+            Ok(object) => {
+                self.world.learn(&wanted.key, target.kind, object);
+                Ok(())
+            }
+            Err(kube::Error::Api(status)) if status.is_already_exists() => {
+                self.read(wanted, target).await.map(drop)
+            }
+            Err(error) => Err(Error::api("create", &target.name)(error)),
+        }
+    }
+
+    /// Merges a change into the object that was seen as `live`, and into no later one of its name.
+    pub async fn merge(
+        &self,
+        wanted: &Wanted,
+        target: &Target,
+        live: &ObjectMeta,
+        change: Value,
+    ) -> Result<(), Error> {
+        let outcome = self.try_merge(wanted, target, live, change).await;
+        self.noted(target, outcome)
+    }
+
+    async fn try_merge(
+        &self,
+        wanted: &Wanted,
+        target: &Target,
+        live: &ObjectMeta,
+        mut change: Value,
+    ) -> Result<(), Error> {
+        ownership::check(target.kind, live, wanted)?;
+        let owners = change["metadata"]["ownerReferences"].as_array();
+        if owners.is_some_and(|all| all.iter().any(|one| one["uid"] == *wanted.owner.uid)) {
+            self.check_resource(wanted).await?;
+        }
+        change["metadata"]["uid"] = json!(live.uid);
+        let parameters = PatchParams {
+            field_manager: Some(FIELD_OWNER.into()),
+            ..PatchParams::default()
+        };
+        let api = self.api(wanted, target);
+        match api
+            .patch(&target.name, &parameters, &Patch::Merge(&change))
+            .await
+        {
+            Ok(object) => {
+                let stored = serde_json::to_value(&object).unwrap_or_default();
+                self.world.learn(&wanted.key, target.kind, object);
+                // The API server writes sizes in another way.
+                if target.part != Part::Size && !is_merged(&change, Some(&stored)) {
+                    let (kind, name) = (target.kind, target.name.clone());
+                    return Err(Error::ChangedBack { kind, name });
+                }
+                Ok(())
+            }
+            Err(kube::Error::Api(status)) if status.is_not_found() => {
+                self.world.unlearn(&wanted.key, target.kind, live);
+                Ok(())
+            }
+            Err(error) => Err(Error::api("patch", &target.name)(error)),
+        }
+    }
+
+    /// Checks with the API server that the resource exists and is not being deleted. The cache can be behind, and
+    /// an object that is adopted during an orphaning delete would be garbage collected.
+    async fn check_resource(&self, wanted: &Wanted) -> Result<(), Error> {
+        let Key { namespace, name } = &wanted.key;
+        let kind = World::resource(wanted.kind);
+        let api = self.world.api_of(&kind, Some(namespace));
+        let found = api.get_metadata_opt(name).await;
+        let found = found.map_err(Error::api("get resource", name))?;
+        let is_there = found.is_some_and(|found| {
+            found.metadata.uid.as_ref() == Some(&wanted.owner.uid)
+                && found.metadata.deletion_timestamp.is_none()
+        });
+        is_there.then_some(()).ok_or(Error::ResourceGone)
+    }
+
+    /// Deletes the object that was seen as `live`, and no later one of its name. A pod ends within
+    /// `grace_seconds`, by default within those of its specification.
+    pub async fn delete(
+        &self,
+        wanted: &Wanted,
+        target: &Target,
+        live: &ObjectMeta,
+        grace_seconds: Option<u32>,
+    ) -> Result<(), Error> {
+        let outcome = self.try_delete(wanted, target, live, grace_seconds).await;
+        self.noted(target, outcome)
+    }
+
+    async fn try_delete(
+        &self,
+        wanted: &Wanted,
+        target: &Target,
+        live: &ObjectMeta,
+        grace_seconds: Option<u32>,
+    ) -> Result<(), Error> {
+        ownership::check(target.kind, live, wanted)?;
+        let parameters = DeleteParams {
+            grace_period_seconds: grace_seconds,
+            preconditions: Some(Preconditions {
+                uid: live.uid.clone(),
+                resource_version: None,
+            }),
+            ..DeleteParams::default()
+        };
+        let api = self.api(wanted, target);
+        match api.delete(&target.name, &parameters).await {
+            Ok(answer) => {
+                match answer.left() {
+                    Some(left) if left.metadata.deletion_timestamp.is_some() => {
+                        self.world.learn(&wanted.key, target.kind, left);
+                    }
+                    _ if grace_seconds == Some(0) => {
+                        self.world.unlearn(&wanted.key, target.kind, live);
+                    }
+                    _ => {}
+                }
+                Ok(())
+            }
+            // Gone, or another one by now.
+            Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => {
+                Ok(())
+            }
+            Err(error) => Err(Error::api("delete", &target.name)(error)),
+        }
+    }
+}

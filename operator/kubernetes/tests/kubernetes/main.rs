@@ -1,0 +1,43 @@
+//! The Kubernetes runtime without a cluster: what is built from a specification, and what becomes of it on
+//! an API server in memory.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::panic,
+    reason = "helpers of a test fail the test"
+)]
+
+mod adoption;
+mod backups;
+mod claims;
+mod hub_cluster;
+mod objects;
+mod operating;
+mod policies;
+mod repair;
+mod reports;
+mod secrets;
+mod server;
+mod validation;
+mod watches;
+
+use tandem_api::DoubleMaster;
+use tandem_api::double_master::ServerIds;
+use tandem_kubernetes::desired::Wanted;
+
+/// A resource `dm` in namespace `ns` with this specification.
+fn object(spec: &serde_json::Value) -> DoubleMaster {
+    let mut object = DoubleMaster::new("dm", serde_json::from_value(spec.clone()).unwrap());
+    object.metadata.namespace = Some("ns".into());
+    object
+        .spec
+        .server_ids
+        .get_or_insert(ServerIds { a: 1, b: 2 });
+    object.metadata.uid = Some("00000000-0000-0000-0000-000000000001".into());
+    object
+}
+
+/// Reads the wanted state from a specification.
+fn wanted(spec: &serde_json::Value) -> Wanted {
+    Wanted::read(&object(spec), "tandem:operator").unwrap().1
+}

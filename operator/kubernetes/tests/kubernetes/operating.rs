@@ -1,0 +1,135 @@
+//! The whole operator on the API server in memory: secrets of resources, and the loss of the leader Lease.
+
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use tandem_api::{DoubleMaster, InstanceName, labels};
+use tandem_kubernetes::controller::{
+    Candidate, Dispatch, Metrics, Shared, dispatch, manage, watch_duplications,
+};
+use tandem_kubernetes::desired::Wanted;
+use tandem_kubernetes::objects::pod;
+use tandem_kubernetes::watch::world::{Scope, World};
+use tandem_operator_core::resource::kinds;
+
+use super::object;
+use super::server::Server;
+
+/// Runs an operator until `story` is over.
+pub(crate) async fn with_operator<T>(server: &Server, story: impl AsyncFnOnce(&Metrics) -> T) -> T {
+    let namespaces = vec!["ns".into()];
+    let (world, scope) = (World::new(server.client()), Scope { namespaces });
+    let mut watching = world.watch(&scope);
+    for kind in kinds::resources() {
+        watching.check_resources(&world, &scope, &kind);
+    }
+    let metrics = Arc::new(Metrics::new());
+    let shared = Shared::new(world, "image".into(), Arc::clone(&metrics), None);
+    let candidate = Candidate::new(server.client(), "ns", "leader".into(), None, None);
+    let kinds: [Dispatch; 2] = [
+        |shared, scope| Box::pin(dispatch::<DoubleMaster>(shared, scope)),
+        |shared, scope| Box::pin(watch_duplications(shared, scope)),
+    ];
+    let outcome = tokio::select! {
+        () = Box::pin(manage(Some(&candidate), &shared, &scope, &kinds)) => panic!("the operator has ended"),
+        outcome = story(&metrics) => outcome,
+    };
+    // The next operator need not wait for it to expire.
+    server.delete("leases", "leader");
+    outcome
+}
+
+/// Returns a resource with secrets, as JSON that need not be valid.
+pub(crate) fn resource(spec: &Value) -> Value {
+    json!({"apiVersion": "tandem.dev/v1alpha1", "kind": "DoubleMaster", "spec": spec,
+        "metadata": {"generation": 1, "annotations": {labels::SECURED: "true"}}})
+}
+
+/// Returns the reason and message of the condition `Ready` of an object, or `""`.
+pub(crate) fn readiness(server: &Server, plural: &str, name: &str) -> String {
+    let object = server.get(plural, name).unwrap();
+    let mut conditions = object["status"]["conditions"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    let ready = conditions.find(|condition| condition["type"] == "Ready");
+    let text = |ready: &Value, field: &str| ready[field].as_str().unwrap().to_string();
+    let both = |ready| format!("{}: {}", text(ready, "reason"), text(ready, "message"));
+    ready.map(both).unwrap_or_default()
+}
+
+/// Returns a pod of the resource `dm`, with or without secrets.
+fn pod_of(is_secured: bool) -> Value {
+    let mut resource = object(&json!({}));
+    resource.metadata.annotations = Some([(labels::SECURED.into(), is_secured.to_string())].into());
+    let (_, wanted) = Wanted::read(&resource, "image").unwrap();
+    let instance = wanted.instance(&InstanceName::parse("dm-a-0").unwrap());
+    json!(pod(&wanted, &instance.unwrap()))
+}
+
+/// Returns the decision about a resource without the annotation, of which this object is left.
+async fn decision(plural: &str, name: &str, left: Value) -> Value {
+    let server = Server::new();
+    server.put(plural, name, left);
+    server.put("doublemasters", "dm", json!(object(&json!({}))));
+    let annotation = |server: &Server| {
+        let resource = server.get("doublemasters", "dm").unwrap();
+        resource["metadata"]["annotations"][labels::SECURED].clone()
+    };
+    let is_decided = |server: &Server| !annotation(server).is_null();
+    with_operator(&server, async |_| {
+        server.wait("a decision", is_decided).await;
+    })
+    .await;
+    annotation(&server)
+}
+
+#[tokio::test]
+async fn only_its_own_pods_without_secrets_keep_a_resource_open() {
+    assert_eq!(decision("pods", "dm-a-0", pod_of(false)).await, "false");
+
+    let mut orphan = pod_of(false);
+    orphan["metadata"]["ownerReferences"] = json!([]);
+    orphan["metadata"]["annotations"][labels::OWNER] = json!("deleted");
+    assert_eq!(decision("pods", "dm-a-0", orphan).await, "false");
+
+    let lease = json!({"metadata": pod_of(true)["metadata"], "spec": {}});
+    let hibernated = decision("leases", "dm-a", lease).await;
+    assert_eq!(hibernated, "true", "hibernated and replaced");
+
+    let mut stripped = pod_of(true);
+    stripped["metadata"]["annotations"] = json!({});
+    let stripped = decision("pods", "dm-a-0", stripped).await;
+    assert_eq!(stripped, "true", "the pod has lost its annotations, too");
+
+    let mut former = pod_of(false);
+    former["metadata"]["annotations"] = json!({});
+    former["metadata"]["ownerReferences"][0]["uid"] = json!("deleted");
+    let former = decision("pods", "dm-a-0", former).await;
+    assert_eq!(former, "true", "the pod of a deleted resource");
+}
+
+#[tokio::test]
+async fn an_operator_that_loses_the_lease_stands_by_and_leads_again() {
+    let server = Server::new();
+    server.put("doublemasters", "dm", json!(object(&json!({}))));
+    let has_service = |server: &Server| server.get("services", "dm-rw").is_some();
+    let give_lease = |holder: Value| {
+        let change = json!({"spec": {"holderIdentity": holder}});
+        server.change("leases", "leader", &change);
+    };
+    with_operator(&server, async |metrics| {
+        server.wait("it manages the resource", has_service).await;
+        give_lease(json!("another"));
+        let stands_by = |_: &Server| metrics.encode().contains("leader 0");
+        server.wait("it stands by", stands_by).await;
+        assert!(
+            !metrics.encode().contains("\"dm\""),
+            "metrics of the resource"
+        );
+        server.delete("services", "dm-rw");
+        give_lease(Value::Null);
+        server.wait("it manages it again", has_service).await;
+    })
+    .await;
+}

@@ -1,0 +1,227 @@
+//! Objects can meet the policies of a cluster, and keep what its admission adds.
+
+use kube::api::DynamicObject;
+use serde_json::{Value, json};
+use tandem_api::InstanceName;
+use tandem_kubernetes::desired::Wanted;
+use tandem_kubernetes::objects;
+use tandem_kubernetes::objects::children::{Child, children};
+
+use super::wanted;
+
+fn pod_and_volume(wanted: &Wanted) -> [Value; 2] {
+    let name = InstanceName::parse("dm-a-0").unwrap();
+    let instance = wanted.instance(&name).unwrap();
+    let volume = objects::volume(wanted, &instance, "1Gi".into());
+    [json!(objects::pod(wanted, &instance)), json!(volume)]
+}
+
+fn child(wanted: &Wanted, kind: &str, name: &str) -> Child {
+    let mut all = children(wanted).into_iter();
+    all.find(|one| (one.kind, one.name()) == (kind, name))
+        .unwrap()
+}
+
+fn backup_pod(wanted: &Wanted) -> Value {
+    child(wanted, "CronJob", "dm-backup").value["spec"]["jobTemplate"]["spec"]["template"].clone()
+}
+
+fn revision(spec: &Value) -> String {
+    let wanted = wanted(spec);
+    objects::revision(&wanted, &wanted.valid.groups[0].template)
+}
+
+/// Returns the patch for an object that is stored with this generation.
+fn difference(wanted: &Wanted, child: &Child, stored: &Value, generation: i64) -> Option<Value> {
+    let mut live: DynamicObject = serde_json::from_value(stored.clone()).unwrap();
+    live.metadata.generation = Some(generation);
+    child.difference(&live, &wanted.owner)
+}
+
+#[test]
+fn every_object_has_the_common_metadata_and_no_pod_is_replaced_for_it() {
+    let spec = json!({
+        "commonMetadata": {"labels": {"team": "shop"}, "annotations": {"owner": "ann"}},
+        "storage": {"metadata": {"labels": {"snapshots": "daily"}}},
+        "backup": {"claimName": "backups"},
+        "networkPolicy": {"egress": {}},
+    });
+    let wanted = wanted(&spec);
+    let mut all: Vec<Value> = children(&wanted).into_iter().map(|one| one.value).collect();
+    let [pod, volume] = pod_and_volume(&wanted);
+    assert_eq!(volume["metadata"]["labels"]["snapshots"], "daily");
+    let job = child(&wanted, "CronJob", "dm-backup").value["spec"]["jobTemplate"].clone();
+    let secret = json!({"metadata": objects::retained_meta(&wanted, "dm-auth")});
+    all.extend([pod, volume, job, backup_pod(&wanted), secret]);
+    for meta in all.iter().map(|object| &object["metadata"]) {
+        assert_eq!(meta["labels"]["team"], "shop", "{meta}");
+        assert_eq!(meta["annotations"]["owner"], "ann", "{meta}");
+    }
+    assert_eq!(revision(&spec), revision(&json!({})));
+}
+
+#[test]
+fn a_label_that_leaves_the_specification_leaves_the_objects() {
+    let before = wanted(&json!({"commonMetadata": {"labels": {"team": "shop"}}}));
+    let mut live = objects::meta(&before, "dm");
+    let labels = live.labels.as_mut().unwrap();
+    labels.insert("added-by-admission".into(), "yes".into());
+    let change = objects::missing_meta(&objects::meta(&wanted(&json!({})), "dm"), &live);
+    let removal = json!({"labels": {"team": null}, "annotations": {"tandem.dev/stated": null}});
+    assert_eq!(change, Some(json!({"metadata": removal})));
+}
+
+#[test]
+fn volumes_are_never_pruned_whatever_other_options_they_have() {
+    let options = "argocd.argoproj.io/sync-options";
+    let spec = json!({"commonMetadata": {"annotations": {options: "Validate=false"}}});
+    let [_, volume] = pod_and_volume(&wanted(&spec));
+    assert_eq!(
+        volume["metadata"]["annotations"][options],
+        "Prune=false,Delete=false,Validate=false"
+    );
+}
+
+#[test]
+fn the_ids_of_all_pods_can_be_chosen_or_left_to_the_cluster() {
+    for ids in [json!({}), json!({"runAsUser": 1000, "fsGroup": 2000})] {
+        let spec = json!({"securityContext": ids, "backup": {"claimName": "backups"}});
+        let wanted = wanted(&spec);
+        let [server, _] = pod_and_volume(&wanted);
+        for pod in [server, backup_pod(&wanted)] {
+            let context = &pod["spec"]["securityContext"];
+            assert_eq!(context["runAsNonRoot"], true);
+            for id in ["runAsUser", "runAsGroup", "fsGroup"] {
+                assert_eq!(context[id], ids[id], "{id}");
+            }
+        }
+        assert_ne!(revision(&spec), revision(&json!({})));
+    }
+}
+
+#[test]
+fn backup_pods_have_their_own_settings() {
+    let resources = json!({"limits": {"cpu": "2", "memory": "1Gi"}});
+    let pod = backup_pod(&wanted(&json!({
+        "scheduling": {"imagePullSecrets": [{"name": "registry"}], "nodeSelector": {"pool": "data"}},
+        "backup": {
+            "url": "s3://b", "resources": resources, "serviceAccountName": "uploader",
+            "scheduling": {"nodeSelector": {"pool": "batch"}, "podLabels": {"mesh": "off"}},
+        },
+    })));
+    let spec = &pod["spec"];
+    assert_eq!(spec["containers"][0]["resources"], resources);
+    assert_eq!(spec["serviceAccountName"], "uploader");
+    assert_eq!(spec["nodeSelector"], json!({"pool": "batch"}));
+    assert_eq!(spec["imagePullSecrets"], json!([{"name": "registry"}]));
+    assert_eq!(pod["metadata"]["labels"]["mesh"], "off");
+}
+
+#[test]
+fn backups_have_a_cpu_limit_if_the_servers_have_one() {
+    for (servers, request, limit) in [
+        ("4", "100m", "500m"),
+        ("0.2", "100m", "200m"),
+        ("50m", "50m", "50m"),
+    ] {
+        let spec = json!({"resources": {"limits": {"cpu": servers}}, "backup": {"url": "s3://b"}});
+        let pod = backup_pod(&wanted(&spec));
+        let resources = &pod["spec"]["containers"][0]["resources"];
+        assert_eq!(resources["requests"]["cpu"], request);
+        assert_eq!(resources["limits"]["cpu"], limit);
+    }
+}
+
+#[test]
+fn admission_may_rewrite_the_cron_job_but_a_later_edit_is_reverted() {
+    let wanted = wanted(&json!({"backup": {"url": "s3://b"}}));
+    let schedule = child(&wanted, "CronJob", "dm-backup");
+    let mut stored = schedule.value.clone();
+    let pod = &mut stored["spec"]["jobTemplate"]["spec"]["template"]["spec"];
+    pod["containers"][0]["image"] = json!("mirror.example/tandem:operator");
+    pod["tolerations"] = json!([{"key": "added"}]);
+    assert_eq!(difference(&wanted, &schedule, &stored, 1), None);
+
+    let revert = difference(&wanted, &schedule, &stored, 2).unwrap();
+    assert!(revert["spec"]["jobTemplate"].is_object(), "{revert}");
+    // Admission undoes the whole patch, so the generation stays.
+    let written = "/metadata/annotations/tandem.dev~1written";
+    *stored.pointer_mut(written).unwrap() = revert.pointer(written).unwrap().clone();
+    let correction = difference(&wanted, &schedule, &stored, 2).unwrap();
+    assert!(correction["spec"].is_null(), "{correction}");
+    *stored.pointer_mut(written).unwrap() = correction.pointer(written).unwrap().clone();
+    assert_eq!(difference(&wanted, &schedule, &stored, 2), None);
+}
+
+#[test]
+fn a_setting_that_leaves_the_specification_leaves_the_cron_job() {
+    let backup = json!({"url": "s3://b", "scheduling": {"nodeSelector": {"pool": "batch"}}});
+    let stored = child(&wanted(&json!({"backup": backup})), "CronJob", "dm-backup").value;
+    let wanted = wanted(&json!({"backup": {"url": "s3://b"}}));
+    let change = difference(&wanted, &child(&wanted, "CronJob", "dm-backup"), &stored, 1).unwrap();
+    let pod = &change["spec"]["jobTemplate"]["spec"]["template"]["spec"];
+    assert_eq!(pod, &json!({"nodeSelector": {"pool": null}}));
+}
+
+#[test]
+fn admission_may_add_to_policies_and_services_but_not_weaken_a_budget() {
+    let wanted = wanted(&json!({}));
+    let is_kept = |kind: &str, name: &str, admit: fn(&mut Value)| {
+        let child = child(&wanted, kind, name);
+        let mut stored = child.value.clone();
+        admit(&mut stored["spec"]);
+        difference(&wanted, &child, &stored, 1).is_none()
+    };
+    assert!(is_kept("NetworkPolicy", "dm", |spec| {
+        let rules = spec["ingress"].as_array_mut().unwrap();
+        rules.insert(0, json!({"ports": [{"port": 15008}]}));
+    }));
+    assert!(is_kept("Service", "dm-rw", |spec| {
+        spec["ports"][0]["appProtocol"] = json!("tcp");
+    }));
+    assert!(!is_kept("PodDisruptionBudget", "dm-primary", |spec| {
+        spec["minAvailable"] = json!(0);
+    }));
+    assert!(!is_kept("PodDisruptionBudget", "dm-primary", |spec| {
+        spec["selector"]["matchLabels"]["other"] = json!("x");
+    }));
+}
+
+#[test]
+fn egress_rules_cover_replication_dns_other_clusters_and_the_store() {
+    let spec =
+        json!({"networkPolicy": {"egress": {"backupPorts": [9000]}}, "backup": {"url": "s3://b"}});
+    let wanted = wanted(&spec);
+    let ports = |name: &str, rule: usize| {
+        let policy = child(&wanted, "NetworkPolicy", name).value;
+        let ports = policy["spec"]["egress"][rule]["ports"].as_array().unwrap();
+        ports
+            .iter()
+            .map(|one| one["port"].as_u64().unwrap())
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(ports("dm", 0), [6379, 5379, 8379]);
+    assert_eq!(ports("dm", 1), [53, 5353, 53, 5353, 9379]);
+    assert_eq!(ports("dm.backup", 0), [6379, 5379]);
+    assert_eq!(ports("dm.backup", 1), [53, 5353, 53, 5353, 9000]);
+    let policy = child(&wanted, "NetworkPolicy", "dm.backup").value;
+    let selected = &policy["spec"]["podSelector"]["matchLabels"];
+    assert_eq!(selected, &backup_pod(&wanted)["metadata"]["labels"]);
+}
+
+#[test]
+fn with_consolidation_any_one_pod_can_be_evicted() {
+    let spec = json!({"replicasPerMaster": 2, "pdb": {"allowConsolidation": true}});
+    let wanted = wanted(&spec);
+    let mut budgets = children(&wanted);
+    budgets.retain(|one| one.kind == "PodDisruptionBudget");
+    assert_eq!(budgets.len(), 1);
+    assert_eq!(budgets[0].value["spec"]["minAvailable"], 5);
+    let [pod, _] = pod_and_volume(&wanted);
+    let annotations = &pod["metadata"]["annotations"];
+    assert_eq!(
+        annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"],
+        "true"
+    );
+    assert_eq!(revision(&spec), revision(&json!({})));
+}

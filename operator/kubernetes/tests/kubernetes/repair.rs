@@ -1,0 +1,512 @@
+//! Objects of a resource come back to what is wanted, whatever is done to them; those of others are never
+//! touched.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use serde_json::{Value, json};
+use tandem_api::{GroupName, InstanceName, ServiceName};
+use tandem_kubernetes::cache::store::Key;
+use tandem_kubernetes::desired::Wanted;
+use tandem_kubernetes::runtime::backend::KubernetesRuntime;
+use tandem_kubernetes::runtime::repair::Keeper;
+use tandem_kubernetes::watch::tasks::Watching;
+use tandem_kubernetes::watch::world::{Listener, Scope, World};
+use tandem_operator_core::runtime::{Arrangement, Runtime as _, RwPorts};
+use tandem_operator_core::view::Announcer;
+use tandem_plan::ObstacleKind;
+use tandem_plan::outcome::GroupPlan;
+use tandem_plan::state::State;
+use tokio::task::JoinHandle;
+
+use super::server::Server;
+use super::wanted;
+
+/// A resource whose objects are kept on a server.
+struct Kept {
+    runtime: Arc<KubernetesRuntime>,
+    keeper: JoinHandle<()>,
+    _watching: Watching,
+}
+
+impl Drop for Kept {
+    fn drop(&mut self) {
+        self.keeper.abort();
+    }
+}
+
+impl Kept {
+    async fn on(server: &Server, wanted: Wanted) -> Self {
+        server.put(
+            "doublemasters",
+            "dm",
+            json!({"metadata": {"uid": wanted.owner.uid}}),
+        );
+        let world = World::new(server.client());
+        let namespaces = vec!["ns".into()];
+        let watching = world.watch(&Scope { namespaces });
+        world.listed("ns").await;
+        let listener = Listener {
+            changed: Arc::default(),
+            kept: Arc::default(),
+            password: Arc::default(),
+            secrets: Vec::new(),
+        };
+        world.listen(&Key::new("ns", "dm"), "DoubleMaster", listener.clone());
+        let (changed, kept) = (listener.changed, listener.kept);
+        let runtime = KubernetesRuntime::new(world, wanted, changed, Arc::clone(&kept));
+        let runtime = Arc::new(runtime);
+        let (announcer, _) = Announcer::channel();
+        let keeper = Keeper::new(Arc::clone(&runtime), announcer, kept);
+        Self {
+            keeper: tokio::spawn(keeper.run()),
+            runtime,
+            _watching: watching,
+        }
+    }
+
+    /// A round whose plan has dm-a-0 as the writer.
+    async fn round(&self) {
+        let primary = name("dm-a-0");
+        let services = ["rw", "ro", "a"].map(|suffix| {
+            let service = ServiceName::parse(&format!("dm-{suffix}")).unwrap();
+            (service, vec![primary.clone()])
+        });
+        let nobody = (ServiceName::parse("dm-b").unwrap(), Vec::new());
+        let services = services.into_iter().chain([nobody]).collect();
+        let group = GroupPlan {
+            group: GroupName::a(),
+            server_id: self.runtime.wanted().valid.groups[0].server_id,
+            state: State::Serving { primary, epoch: 1 },
+            claim: None,
+            failover: None,
+            steps: Vec::new(),
+            followers: Vec::new(),
+            merged: BTreeMap::new(),
+            not_following: Vec::new(),
+            paired: true,
+            released: Vec::new(),
+        };
+        self.runtime
+            .switch(&services, &RwPorts::new())
+            .await
+            .unwrap();
+        let arrangement = Arrangement {
+            services: &services,
+            rw_ports: &RwPorts::new(),
+            groups: &[group],
+            replies: &[],
+        };
+        self.runtime.arrange(arrangement).await.unwrap();
+    }
+
+    /// Makes rounds until something holds.
+    async fn wait(&self, server: &Server, what: &str, holds: impl Fn(&Server) -> bool) {
+        let holds = |server: &Server| {
+            self.round().now_or_never().unwrap();
+            holds(server)
+        };
+        server.wait(what, holds).await;
+    }
+
+    async fn start(&self, instance: &str) -> Result<(), String> {
+        let instance = self.runtime.wanted().instance(&name(instance)).unwrap();
+        let started = self.runtime.start(&instance).await;
+        started.map_err(|error| error.to_string())
+    }
+
+    fn told(&self, kind: ObstacleKind) -> Vec<String> {
+        let obstacles = self.runtime.obstacles().into_iter();
+        let of_kind = obstacles.filter(|obstacle| obstacle.kind == kind);
+        of_kind.map(|obstacle| obstacle.message).collect()
+    }
+}
+
+fn name(name: &str) -> InstanceName {
+    InstanceName::parse(name).unwrap()
+}
+
+const CHILDREN: [(&str, &str); 11] = [
+    ("serviceaccounts", "dm"),
+    ("configmaps", "dm-config"),
+    ("configmaps", "dm-failovers"),
+    ("services", "dm"),
+    ("services", "dm-rw"),
+    ("services", "dm-ro"),
+    ("services", "dm-a"),
+    ("services", "dm-b"),
+    ("poddisruptionbudgets", "dm-primary"),
+    ("networkpolicies", "dm"),
+    ("pods", "dm-a-0"),
+];
+
+/// A resource with one pod, everything in place.
+async fn settled(server: &Server) -> Kept {
+    let kept = Kept::on(
+        server,
+        wanted(&json!({"services": {"rw": {"annotations": {"lb": "x"}}}})),
+    )
+    .await;
+    kept.start("dm-a-0").await.unwrap();
+    kept.round().await;
+    let is_pointed = |server: &Server| {
+        let all = CHILDREN
+            .iter()
+            .all(|(plural, name)| server.get(plural, name).is_some());
+        let pointed = |service| {
+            let service = server.get("services", service);
+            service.is_some_and(|it| it["spec"]["selector"]["tandem.dev/pod"] == "dm-a-0")
+        };
+        let role = server.get("pods", "dm-a-0");
+        let has_role =
+            role.is_some_and(|it| it["metadata"]["labels"]["tandem.dev/role"] == "primary");
+        all && pointed("dm-rw") && pointed("dm-a") && has_role
+    };
+    kept.wait(server, "all is in place", is_pointed).await;
+    kept
+}
+
+/// Every change of one field of an object: taken away, and another value in its place.
+fn disturbances(object: &Value) -> Vec<Value> {
+    let mut changes = Vec::new();
+    for part in ["labels", "annotations"] {
+        for key in object["metadata"][part]
+            .as_object()
+            .into_iter()
+            .flatten()
+            .map(|(key, _)| key)
+        {
+            changes.push(json!({"metadata": {part: {key: null}}}));
+            changes.push(json!({"metadata": {part: {key: "other"}}}));
+        }
+    }
+    changes.push(json!({"metadata": {"labels": null}}));
+    changes.push(json!({"metadata": {"ownerReferences": null}}));
+    for part in ["spec", "data"] {
+        for (key, value) in object[part].as_object().into_iter().flatten() {
+            // A missing field means false.
+            if *value != false {
+                changes.push(json!({part: {key: null}}));
+            }
+        }
+    }
+    if !object["spec"]["selector"].is_null() {
+        changes.push(json!({"spec": {"selector": {"mine": "1"}}}));
+        changes.push(json!({"spec": {"selector": {"matchLabels": {"mine": "1"}}}}));
+    }
+    changes
+}
+
+#[tokio::test]
+async fn whatever_is_changed_of_an_owned_object_comes_back() {
+    let server = Server::new();
+    let kept = settled(&server).await;
+    for (plural, name) in CHILDREN {
+        let before = server.get(plural, name).unwrap();
+        let mut changes = disturbances(&before);
+        if plural == "pods" {
+            // Another revision replaces the pod; its specification cannot change.
+            changes.retain(|change| {
+                change["spec"].is_null() && !change.to_string().contains("revision")
+            });
+        }
+        assert!(changes.len() > 5, "{before}");
+        for change in changes {
+            server.change(plural, name, &change);
+            let what = format!("{plural}/{name} after {change}");
+            let is_back = |server: &Server| server.get(plural, name).as_ref() == Some(&before);
+            kept.wait(&server, &what, is_back).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_owned_object_that_is_deleted_is_made_again() {
+    let server = Server::new();
+    let kept = settled(&server).await;
+    for (plural, name) in CHILDREN.into_iter().filter(|(plural, _)| *plural != "pods") {
+        server.delete(plural, name);
+        let is_back = |server: &Server| {
+            let back = server.get(plural, name);
+            back.is_some_and(|back| {
+                name != "dm-rw" || back["spec"]["selector"]["tandem.dev/pod"] == "dm-a-0"
+            })
+        };
+        kept.wait(&server, &format!("{plural}/{name} is back"), is_back)
+            .await;
+    }
+}
+
+/// Objects of a program `dm` that has nothing to do with the resource `dm`.
+fn strangers() -> Vec<(&'static str, &'static str, Value)> {
+    let owner = json!([{"apiVersion": "apps/v1", "kind": "Deployment", "name": "dm", "uid": "w",
+        "controller": true}]);
+    vec![
+        ("serviceaccounts", "dm", json!({"metadata": {}})),
+        (
+            "services",
+            "dm",
+            json!({"metadata": {}, "spec": {"selector": {"app": "dm"}}}),
+        ),
+        (
+            "services",
+            "dm-a",
+            json!({"metadata": {"ownerReferences": owner}, "spec": {"ports": []}}),
+        ),
+        (
+            "poddisruptionbudgets",
+            "dm-primary",
+            json!({"metadata": {}, "spec": {"minAvailable": 1}}),
+        ),
+        (
+            "networkpolicies",
+            "dm",
+            json!({"metadata": {"labels": {"tandem.dev/resource": "dm",
+            "app.kubernetes.io/managed-by": "tandem"}}, "spec": {}}),
+        ),
+        (
+            "leases",
+            "dm-a",
+            json!({"metadata": {}, "spec": {"holderIdentity": "dm-5d-x"}}),
+        ),
+    ]
+}
+
+#[tokio::test]
+async fn foreign_objects_are_reported_and_never_touched() {
+    let server = Server::new();
+    for (plural, name, object) in strangers() {
+        server.put(plural, name, object);
+    }
+    let stand = |server: &Server| -> Vec<Option<Value>> {
+        let all = strangers().into_iter();
+        all.map(|(plural, name, _)| server.get(plural, name))
+            .collect()
+    };
+    let before = stand(&server);
+    let kept = Kept::on(&server, wanted(&json!({}))).await;
+    // The rest works: the pod is made, and `-rw` leads to it.
+    kept.start("dm-a-0").await.unwrap();
+    let leads = |server: &Server| {
+        let rw = server.get("services", "dm-rw");
+        rw.is_some_and(|rw| rw["spec"]["selector"]["tandem.dev/pod"] == "dm-a-0")
+            && kept.told(ObstacleKind::NameTaken).len() >= 5
+    };
+    kept.wait(&server, "-rw leads to the pod", leads).await;
+    let told = kept.told(ObstacleKind::NameTaken).join("\n");
+    for wanted in [
+        "Service `dm` was not made by the operator, and is left alone. Delete or rename it",
+        "Service `dm-a` belongs to Deployment dm",
+        "ServiceAccount `dm` was",
+        "PodDisruptionBudget `dm-primary` was",
+        "NetworkPolicy `dm` was",
+    ] {
+        assert!(told.contains(wanted), "no {wanted} in {told}");
+    }
+    assert_eq!(stand(&server), before);
+
+    server.delete("services", "dm-a");
+    let is_ours = |server: &Server| {
+        let service = server.get("services", "dm-a");
+        service.is_some_and(|it| it["spec"]["selector"]["tandem.dev/pod"] == "dm-a-0")
+    };
+    kept.wait(&server, "the name is free and taken", is_ours)
+        .await;
+    assert!(
+        !kept
+            .told(ObstacleKind::NameTaken)
+            .join(" ")
+            .contains("`dm-a`")
+    );
+}
+
+#[tokio::test]
+async fn a_pod_is_not_made_with_what_belongs_to_others() {
+    for (plural, name) in [
+        ("configmaps", "dm-config"),
+        ("persistentvolumeclaims", "data-dm-a-0"),
+        ("pods", "dm-a-0"),
+    ] {
+        let server = Server::new();
+        server.put(
+            plural,
+            name,
+            json!({"metadata": {}, "data": {"theirs": "1"}}),
+        );
+        let before = server.get(plural, name);
+        let kept = Kept::on(&server, wanted(&json!({}))).await;
+        let refused = kept.start("dm-a-0").await.unwrap_err();
+        assert!(
+            refused.contains("was not made by the operator"),
+            "{refused}"
+        );
+        assert_eq!(kept.told(ObstacleKind::NameTaken).len(), 1);
+        assert_eq!(server.get(plural, name), before);
+        let pods = server.names("pods");
+        assert!(plural == "pods" || pods.is_empty(), "{plural}: {pods:?}");
+        server.delete(plural, name);
+        kept.start("dm-a-0").await.unwrap();
+        assert!(kept.told(ObstacleKind::NameTaken).is_empty());
+        assert_eq!(server.names("pods"), ["dm-a-0"]);
+    }
+}
+
+#[tokio::test]
+async fn a_pod_that_lost_its_labels_is_not_taken_for_gone() {
+    let server = Server::new();
+    let kept = settled(&server).await;
+    let before = server.get("pods", "dm-a-0").unwrap();
+    server.change("pods", "dm-a-0", &json!({"metadata": {"labels": null}}));
+    let is_back = |server: &Server| {
+        assert!(kept.runtime.instance(&name("dm-a-0")).is_some());
+        server.get("pods", "dm-a-0").as_ref() == Some(&before)
+    };
+    kept.wait(&server, "its labels are back", is_back).await;
+}
+
+#[tokio::test]
+async fn a_service_that_cannot_be_written_is_reported_and_holds_up_nothing() {
+    let server = Server::new();
+    let kept = settled(&server).await;
+    server.refuse(|call| (call.verb == "PATCH" && call.name == "dm-rw").then_some(500));
+    server.change(
+        "services",
+        "dm-rw",
+        &json!({"spec": {"selector": {"mine": "1"}}}),
+    );
+    server.change(
+        "services",
+        "dm-a",
+        &json!({"spec": {"selector": {"mine": "1"}}}),
+    );
+    let is_reported = |server: &Server| {
+        let other = server.get("services", "dm-a").unwrap();
+        other["spec"]["selector"]["mine"].is_null() && !kept.runtime.obstacles().is_empty()
+    };
+    kept.wait(&server, "the other service is mended", is_reported)
+        .await;
+    let [told] = &kept.runtime.obstacles()[..] else {
+        panic!("{:?}", kept.runtime.obstacles());
+    };
+    assert_eq!(
+        (told.kind, told.cuts_off),
+        (ObstacleKind::WriteFailed, true)
+    );
+    assert!(
+        told.message
+            .starts_with("Service dm-rw could not be updated"),
+        "{}",
+        told.message
+    );
+    server.refuse(|_| None);
+    let is_mended = |server: &Server| {
+        let service = server.get("services", "dm-rw").unwrap();
+        service["spec"]["selector"]["mine"].is_null() && kept.runtime.obstacles().is_empty()
+    };
+    kept.wait(&server, "it is mended, too", is_mended).await;
+}
+
+#[tokio::test]
+async fn a_namespace_that_is_gone_ends_nothing_in_the_others() {
+    let server = Server::new();
+    server.refuse(|call| (call.namespace == "gone").then_some(403));
+    let world = World::new(server.client());
+    let namespaces = vec!["gone".into(), "ns".into()];
+    let _watching = world.watch(&Scope { namespaces });
+    world.settled().await;
+    world.listed("ns").await;
+    let gone = world.listed("gone");
+    tokio::pin!(gone);
+    assert!(futures::poll!(&mut gone).is_pending());
+    server.refuse(|_| None);
+    gone.await;
+}
+
+#[tokio::test]
+async fn nothing_is_made_for_a_configuration_that_no_server_takes_and_what_runs_stays() {
+    let server = Server::new();
+    let kept = Kept::on(&server, wanted(&json!({"config": {"maxmemry": "1gb"}}))).await;
+    let refused = kept.start("dm-a-0").await.unwrap_err();
+    assert!(refused.contains("spec.config"), "{refused}");
+    let told = kept.told(ObstacleKind::ConfigRefused).join(" ");
+    assert!(told.contains("did you mean `maxmemory`?"), "{told}");
+
+    let server = Server::new();
+    let kept = settled(&server).await;
+    let config = server.get("configmaps", "dm-config");
+    kept.runtime.want(wanted(
+        &json!({"config": {"maxmemry": "1gb", "databases": "4"}}),
+    ));
+    kept.round().await;
+    let seen = kept.runtime.instance(&name("dm-a-0")).unwrap();
+    assert_eq!((seen.placement.outdated, seen.settings), (None, None));
+    server.delete("pods", "dm-a-0");
+    let is_gone = |_: &Server| kept.runtime.instance(&name("dm-a-0")).is_none();
+    kept.wait(&server, "the pod is gone", is_gone).await;
+    kept.start("dm-a-0").await.unwrap();
+    assert_eq!(server.get("configmaps", "dm-config"), config);
+}
+
+#[tokio::test]
+async fn a_typo_in_a_sidecar_is_reported_and_the_resource_stays_managed() {
+    let server = Server::new();
+    let kept = settled(&server).await;
+    kept.runtime.want(wanted(
+        &json!({"extras": {"sidecars": [{"name": "agent", "imag": "x"}]}}),
+    ));
+    kept.round().await;
+    let told = kept.told(ObstacleKind::ConfigRefused).join(" ");
+    assert!(
+        told.contains("spec.extras.sidecars[agent]: unknown field `imag`"),
+        "{told}"
+    );
+    assert_eq!(
+        kept.runtime
+            .instance(&name("dm-a-0"))
+            .unwrap()
+            .placement
+            .outdated,
+        None
+    );
+}
+
+#[tokio::test]
+async fn nothing_is_adopted_for_a_resource_that_is_being_deleted() {
+    let server = Server::new();
+    let kept = settled(&server).await;
+    let deleted = json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}});
+    server.change("doublemasters", "dm", &deleted);
+    let orphaned = json!({"metadata": {"ownerReferences": null}});
+    server.change("services", "dm-ro", &orphaned);
+    let has_tried = |_: &Server| !kept.told(ObstacleKind::WriteFailed).is_empty();
+    kept.wait(&server, "it has tried", has_tried).await;
+    let service = server.get("services", "dm-ro").unwrap();
+    assert_eq!(service["metadata"]["ownerReferences"], Value::Null);
+}
+
+#[tokio::test]
+async fn a_pod_is_not_deleted_for_one_whose_secret_is_missing() {
+    let server = Server::new();
+    let kept = settled(&server).await;
+    kept.runtime
+        .want(wanted(&json!({"auth": {"secretName": "late"}})));
+    let instance = kept.runtime.wanted().instance(&name("dm-a-0")).unwrap();
+    let refused = kept.runtime.replace(&instance).await.unwrap_err();
+    assert!(refused.to_string().contains("`late`"), "{refused}");
+    assert!(server.get("pods", "dm-a-0").is_some());
+}
+
+#[tokio::test]
+async fn a_pod_is_not_deleted_for_one_that_kubernetes_finds_invalid() {
+    let server = Server::new();
+    let kept = settled(&server).await;
+    let instance = kept.runtime.wanted().instance(&name("dm-a-0")).unwrap();
+    server.refuse(|call| (call.verb == "POST" && call.plural == "pods").then_some(422));
+    kept.runtime.replace(&instance).await.unwrap_err();
+    assert!(server.get("pods", "dm-a-0").is_some());
+
+    server.refuse(|_| None);
+    kept.runtime.replace(&instance).await.unwrap();
+    assert!(server.get("pods", "dm-a-0").is_none());
+}

@@ -1,0 +1,238 @@
+//! The rules of the definition, evaluated as an API server does: an object that each refuses, with its
+//! message, and one beside it that passes.
+
+use kube::core::cel::{validate_cel, validate_cel_update};
+use serde_json::{Value, json};
+use tandem_api::instances::{OPERATOR_KEYS, user_keys};
+use tandem_api::names::SERVICE_SUFFIXES;
+use tandem_api::{DoubleMaster, Duplication, HubCluster};
+
+/// An object as it stands after the API server filled in the defaults.
+fn object(name: &str, spec: Value) -> DoubleMaster {
+    DoubleMaster::new(name, serde_json::from_value(spec).unwrap())
+}
+
+fn created(name: &str, spec: Value) -> Result<(), String> {
+    validate_cel(&object(name, spec)).map_err(|errors| errors.to_string())
+}
+
+fn changed(from: Value, to: Value) -> Result<(), String> {
+    validate_cel_update(&object("dm", to), &object("dm", from)).map_err(|errors| errors.to_string())
+}
+
+#[test]
+fn an_empty_specification_passes() {
+    assert_eq!(created("dm", json!({})), Ok(()));
+}
+
+#[test]
+fn each_rule_refuses_what_it_says_and_passes_what_is_beside_it() {
+    let label = |key: &str| json!({"scheduling": {"podLabels": {key: "x"}}});
+    let annotation = |key: &str| json!({"scheduling": {"podAnnotations": {key: "x"}}});
+    let service = |key: &str| json!({"services": {"rw": {"labels": {key: "x"}}}});
+    let probes = |hang: u64| json!({"failover": {"probeIntervalMs": 500, "hangTimeoutMs": hang}});
+    let opens = |open: u64| json!({"failover": {"collectMs": 2000, "promotionTimeoutMs": open}});
+    let cases = [
+        (
+            json!({"serverIds": {"a": 3, "b": 3}}),
+            json!({"serverIds": {"a": 3, "b": 4}}),
+            "need different server ids",
+        ),
+        (
+            json!({"serverIds": {"a": 2}}),
+            json!({"serverIds": {"a": 3}}),
+            "need different server ids",
+        ),
+        (
+            json!({"config": {"port": "1"}}),
+            json!({"config": {"maxmemory": "1gb"}}),
+            "is set by the operator",
+        ),
+        (
+            json!({"config": {"requirepass-file": "/x"}}),
+            json!({"config": {"hz": "20"}}),
+            "is set by the operator",
+        ),
+        (
+            json!({"config": {"maxmemory": "1gb", "maxmemry": "1gb"}}),
+            json!({"config": {"slave-priority": "5", "databases": "4"}}),
+            "unknown configuration key",
+        ),
+        (probes(900), probes(1000), "at least twice probeIntervalMs"),
+        (
+            opens(2599),
+            opens(2600),
+            "at least collectMs + hangTimeoutMs",
+        ),
+        (
+            json!({"failover": {"openMs": 1599}}),
+            json!({"failover": {"openMs": 1600}}),
+            "openMs must be at least",
+        ),
+        (
+            json!({"replicasPerMaster": 1, "sync": {"durableAcks": 2}}),
+            json!({"replicasPerMaster": 2, "sync": {"durableAcks": 2}}),
+            "every write would be refused",
+        ),
+        (
+            label("tandem.dev/role"),
+            label("team"),
+            "are set by the operator",
+        ),
+        (
+            label("app.kubernetes.io/name"),
+            label("example.org/team"),
+            "are set by the operator",
+        ),
+        (
+            annotation("tandem.dev/epoch"),
+            annotation("example.org/note"),
+            "are set by the operator",
+        ),
+        (
+            service("tandem.dev/slot"),
+            service("team"),
+            "are set by the operator",
+        ),
+    ];
+    for (bad, good, message) in cases {
+        let refused = created("dm", bad.clone()).expect_err(&bad.to_string());
+        assert!(refused.contains(message), "{bad}: {refused}");
+        assert_eq!(created("dm", good.clone()), Ok(()), "{good}");
+    }
+}
+
+#[test]
+fn a_name_leaves_room_for_suffixes_and_is_a_label() {
+    assert_eq!(created(&"x".repeat(40), json!({})), Ok(()));
+    let refused = created(&"x".repeat(41), json!({})).unwrap_err();
+    assert!(refused.contains("at most 40 characters"), "{refused}");
+    for bad in ["a.b", "9a"] {
+        let refused = created(bad, json!({})).unwrap_err();
+        assert!(refused.contains("start with a letter"), "{refused}");
+    }
+}
+
+/// That one which has such a name may still be changed is shown on a real API server: this evaluator has
+/// another idea of an absent `oldSelf`.
+#[test]
+fn a_name_is_not_that_of_another_resources_service() {
+    for suffix in SERVICE_SUFFIXES {
+        assert!(
+            created(&format!("dm-{suffix}"), json!({})).is_err(),
+            "{suffix}"
+        );
+        assert_eq!(created(&format!("dm{suffix}"), json!({})), Ok(()));
+        assert_eq!(created(&format!("dm-{suffix}-x"), json!({})), Ok(()));
+    }
+}
+
+#[test]
+fn every_key_of_the_operator_is_refused_and_every_other_one_passes() {
+    let config = |key: &str| json!({"config": {key: "1"}});
+    for key in OPERATOR_KEYS {
+        let refused = created("dm", config(key)).expect_err(key);
+        assert!(refused.contains("is set by the operator"), "{refused}");
+        assert!(!refused.contains("unknown configuration key"), "{refused}");
+    }
+    for key in user_keys() {
+        assert_eq!(created("dm", config(key)), Ok(()), "{key}");
+    }
+}
+
+#[test]
+fn what_is_part_of_the_data_does_not_change() {
+    let size = |size: &str| json!({"storage": {"size": size}});
+    let class = |class: &str| json!({"storage": {"className": class}});
+    let ids = |a: u32| json!({"serverIds": {"a": a, "b": 9}});
+    let tls = |secret: &str| json!({"tls": {"secretName": secret}});
+    let cases = [
+        (ids(1), ids(2), "server ids are part of the data"),
+        (ids(1), json!({}), "restore the previous value"),
+        (
+            json!({}),
+            ids(1),
+            "only be set when the resource is created",
+        ),
+        (json!({"auth": {}}), json!({}), "auth cannot be removed"),
+        (tls("one"), json!({}), "tls can only be set when"),
+        (json!({}), tls("one"), "tls can only be set when"),
+    ];
+    for (from, to, message) in cases {
+        let refused = changed(from.clone(), to.clone()).expect_err(&format!("{from} -> {to}"));
+        assert!(refused.contains(message), "{from} -> {to}: {refused}");
+    }
+    let passing = [
+        (size("10Gi"), size("10Gi")),
+        (size("900Mi"), size("1Gi")),
+        // An expansion that was refused is taken back; the operator compares with the volumes.
+        (size("1Ti"), size("1000Gi")),
+        (class("fast"), class("slow")),
+        (json!({}), json!({"auth": {}})),
+        (
+            json!({"auth": {}}),
+            json!({"auth": {"secretName": "other"}}),
+        ),
+        (ids(1), ids(1)),
+        (tls("one"), tls("two")),
+        (
+            json!({"replicasPerMaster": 0}),
+            json!({"replicasPerMaster": 5}),
+        ),
+    ];
+    for (from, to) in passing {
+        assert_eq!(changed(from.clone(), to.clone()), Ok(()), "{from} -> {to}");
+    }
+}
+
+fn hub(spec: Value) -> HubCluster {
+    HubCluster::new("shop", serde_json::from_value(spec).unwrap())
+}
+
+#[test]
+fn members_of_a_hub_cluster_are_told_apart() {
+    let members = |more: &str| {
+        let more: Value = serde_json::from_str(more).unwrap();
+        json!({"members": [{"name": "a", "serverId": 3}, more], "sync": {"durableAcks": 1}})
+    };
+    let cases = [
+        (r#"{"name": "hub"}"#, "cannot be called hub"),
+        (
+            r#"{"name": "b", "replicas": 2, "external": {"secretName": "s"}}"#,
+            "configured where it runs",
+        ),
+        (r#"{"name": "b", "serverId": 3}"#, "have the same serverId"),
+        (
+            r#"{"name": "b", "replicas": 0}"#,
+            "every write to it would be refused",
+        ),
+    ];
+    for (bad, message) in cases {
+        let refused = validate_cel(&hub(members(bad))).expect_err(bad).to_string();
+        assert!(refused.contains(message), "{bad}: {refused}");
+    }
+    let good = members(r#"{"name": "b", "serverId": 4}"#);
+    assert!(validate_cel(&hub(good)).is_ok());
+}
+
+#[test]
+fn a_duplication_keeps_its_ends_and_is_forced_only_once() {
+    let with = |mut spec: Value| {
+        spec["source"] = json!({"kind": "DoubleMaster", "name": "dm"});
+        spec["remote"] = json!({"name": "tj", "secretName": "s"});
+        Duplication::new("d", serde_json::from_value(spec).unwrap())
+    };
+    let before = with(json!({"writer": "bj", "force": true}));
+    let twice = json!([{"source": 0, "target": 1}, {"source": 1, "target": 1}]);
+    for (spec, message) in [
+        (json!({"direction": "Out"}), "cannot change"),
+        (json!({"direction": "Out", "writer": "bj"}), "remove writer"),
+        (json!({"writer": "any"}), "write `Any`"),
+        (json!({"writer": "tj", "force": true}), "force is still set"),
+        (json!({"databases": twice}), "the same target"),
+    ] {
+        let refused = validate_cel_update(&with(spec), &before).expect_err(message);
+        assert!(refused.to_string().contains(message), "{refused}");
+    }
+    assert!(validate_cel_update(&with(json!({"writer": "tj"})), &before).is_ok());
+}

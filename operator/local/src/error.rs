@@ -1,0 +1,196 @@
+//! Errors of the local runtime.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use tandem_operator_core::instance_client;
+use tandem_operator_core::resource::server_config::SettingError;
+use tandem_plan::fleet::InvalidSpec;
+
+/// A failure of `tandem local` or `tandem status`.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A file could not be read.
+    #[error("failed to read `{}`", path.display())]
+    Read {
+        path: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    /// A file or directory could not be written.
+    #[error("failed to write `{}`", path.display())]
+    Write {
+        path: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    /// A file of ours does not parse.
+    #[error("failed to decode `{}`", path.display())]
+    Decode {
+        path: PathBuf,
+        #[source]
+        source: serde_json::Error,
+    },
+    /// A value could not be written as JSON.
+    #[error("failed to encode {what}")]
+    Encode {
+        what: &'static str,
+        #[source]
+        source: serde_json::Error,
+    },
+    /// A manifest is not YAML.
+    #[error("failed to parse `{}`{excerpt}", path.display())]
+    ParseManifest {
+        /// The line in question, since the parser does not name the field. Empty if it could hold a secret.
+        excerpt: String,
+        path: PathBuf,
+        #[source]
+        source: Box<serde_saphyr::Error>,
+    },
+    /// A manifest has a wrong field, or a change that cannot be applied.
+    #[error("failed to use `{}`: {problem}", path.display())]
+    InvalidManifest { path: PathBuf, problem: String },
+    /// A manifest is of another kind.
+    #[error("`{}` {found}, expected a {expected}", path.display())]
+    Kind {
+        path: PathBuf,
+        found: String,
+        /// Supported API version and kinds.
+        expected: String,
+    },
+    /// The kind does not exist in this release.
+    #[error(
+        "this release does not know the kind `{0}`; use the one that the resource was run with"
+    )]
+    UnknownKind(String),
+    /// A Duplication in a manifest belongs to another resource.
+    #[error(
+        "Duplication `{name}` is for a resource that is not in this file; set its spec.source to {expected}"
+    )]
+    ForeignDuplication { name: String, expected: String },
+    /// A manifest without content.
+    #[error("`{}` is empty; it needs one {expected}", path.display())]
+    EmptyManifest {
+        path: PathBuf,
+        /// Supported API version and kinds.
+        expected: String,
+    },
+    /// A manifest with several resources.
+    #[error(
+        "`{}` has {count} documents with a resource to run; keep one of them, each further one goes \
+         into a file and a --dir of its own",
+        path.display()
+    )]
+    SeveralDocuments { path: PathBuf, count: usize },
+    /// The runtime's directory cannot be made.
+    #[error("failed to write `{}`; give another --dir", path.display())]
+    Directory {
+        path: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    /// A specification cannot be planned for.
+    #[error("invalid specification")]
+    Spec(#[from] InvalidSpec),
+    /// Another local runtime holds the directory.
+    #[error(
+        "`{}` is in use by another `tandem local`{holder}; stop that one, or give another --dir",
+        path.display()
+    )]
+    Locked {
+        path: PathBuf,
+        /// The holder's process, if known: ` (pid 123)`.
+        holder: String,
+    },
+    /// A directory holds another resource.
+    #[error(
+        "`{}` holds the data of `{found}`, not of `{wanted}`; give another --dir, or --reset to \
+         drop that data",
+        path.display()
+    )]
+    ForeignDirectory {
+        path: PathBuf,
+        /// The resource it belongs to.
+        found: String,
+        /// The resource asked for.
+        wanted: String,
+    },
+    /// The built-in example would replace the specification of a resource of the same name.
+    #[error(
+        "`{}` holds a resource that differs from the built-in example; give its manifest file, or another --dir",
+        path.display()
+    )]
+    NotTheExample { path: PathBuf },
+    /// A directory with something that is not ours.
+    #[error(
+        "`{}` is not empty and no directory of `tandem local`; it is not touched, give another --dir",
+        path.display()
+    )]
+    NotOurs { path: PathBuf },
+    /// A port is taken.
+    #[error(
+        "failed to listen on {address} for {what}; stop who uses it, or give another --base-port"
+    )]
+    Listen {
+        address: String,
+        what: String,
+        #[source]
+        source: io::Error,
+    },
+    /// Ports run out of the 16 bits.
+    #[error("base port {base} leaves no room: instances need up to base + {last}, links 2000 more")]
+    BasePort {
+        /// The port asked for.
+        base: u16,
+        /// Offset of the last port.
+        last: u16,
+    },
+    /// A process could not be started.
+    #[error("failed to start {instance}")]
+    Spawn {
+        instance: String,
+        #[source]
+        source: io::Error,
+    },
+    /// A running process could not be signalled or watched.
+    #[error("failed to {verb} process {pid}")]
+    Signal {
+        verb: &'static str,
+        pid: u32,
+        #[source]
+        source: io::Error,
+    },
+    /// An old process of an instance does not end.
+    #[error("process {pid} of {instance} from an earlier run does not end; kill it")]
+    WillNotEnd { instance: String, pid: u32 },
+    /// The directory of the runtime could not be determined.
+    #[error("{0}")]
+    WhichDirectory(String),
+    #[error("spec.backup needs Kubernetes; remove it, and run `tandem backup` instead")]
+    BackupNeedsKubernetes,
+    #[error("{0} is not running")]
+    NotRunning(String),
+    #[error("failed to cut the links")]
+    Cut(#[source] instance_client::Error),
+    /// An instance is not known.
+    #[error("instance `{0}` is not known to the runtime")]
+    UnknownInstance(String),
+    #[error(transparent)]
+    Setting(#[from] SettingError),
+    #[error("failed to generate a uid for the resource")]
+    Uid(#[source] io::Error),
+}
+
+impl Error {
+    /// A failed read of `path`.
+    pub fn read(path: &Path) -> impl FnOnce(io::Error) -> Self {
+        let path = path.to_path_buf();
+        move |source| Self::Read { path, source }
+    }
+
+    /// A failed write of `path`.
+    pub fn write(path: &Path) -> impl FnOnce(io::Error) -> Self {
+        let path = path.to_path_buf();
+        move |source| Self::Write { path, source }
+    }
+}

@@ -1,0 +1,8 @@
+//! The files in the directory of a local runtime.
+
+pub mod atomic;
+pub mod claims;
+pub mod layout;
+pub mod reports;
+pub mod secret;
+pub mod state;

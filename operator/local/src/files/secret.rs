@@ -1,0 +1,66 @@
+//! Passwords as files that only their owner reads; made when absent, never on a command line.
+
+use std::fs::OpenOptions;
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+
+use tandem_operator_core::system::random::random_password;
+
+use super::layout::Layout;
+use crate::error::Error;
+
+/// Reads a secret, and makes it with a random password when there is none. An empty file, which a crash can
+/// leave behind, counts as none.
+pub(crate) fn read_or_create(layout: &Layout, name: &str) -> Result<String, Error> {
+    if let Some(password) = read_password(layout, name)?.filter(|text| !text.trim().is_empty()) {
+        return Ok(password);
+    }
+    let path = layout.secret(name);
+    if let Some(directory) = path.parent() {
+        std::fs::create_dir_all(directory).map_err(Error::write(directory))?;
+    }
+    let password = random_password().map_err(Error::write(&path))?;
+    write_private(&path, format!("{password}\n").as_bytes())?;
+    Ok(password)
+}
+
+/// Reads a secret; `None` when there is none.
+pub fn read_password(layout: &Layout, name: &str) -> Result<Option<String>, Error> {
+    let path = layout.secret(name);
+    match std::fs::read_to_string(&path) {
+        Ok(text) => Ok(Some(text.trim_end_matches(['\n', '\r']).to_string())),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(Error::read(&path)(error)),
+    }
+}
+
+/// Writes a file that only its owner reads.
+pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> Result<(), Error> {
+    OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path)
+        .and_then(|mut file| file.write_all(bytes))
+        .map_err(Error::write(path))
+}
+
+#[cfg(test)]
+mod tests {
+    use tandem_operator_core::system::random::PASSWORD_BYTES;
+
+    use super::*;
+
+    #[test]
+    fn an_empty_file_does_not_switch_the_password_off() {
+        let directory = tempfile::tempdir().unwrap();
+        let layout = Layout::new(directory.path());
+        read_or_create(&layout, "dm-auth").unwrap();
+        std::fs::write(layout.secret("dm-auth"), "").unwrap();
+        let password = read_or_create(&layout, "dm-auth").unwrap();
+        assert_eq!(password.len(), 2 * PASSWORD_BYTES);
+        assert_eq!(read_password(&layout, "dm-auth").unwrap(), Some(password));
+    }
+}

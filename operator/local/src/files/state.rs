@@ -1,0 +1,162 @@
+//! The files that outlive the runtime: what it started where, and what it last said.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use tandem_api::{FleetStatus, GroupName, InstanceName, ResourceName, ServiceName};
+use tandem_operator_core::error::chain;
+use tandem_plan::observed::Retained;
+
+use super::atomic::{Durable, write_atomically};
+use super::layout::Layout;
+use crate::error::Error;
+use crate::net::ports::Ports;
+use crate::process::table::ProcessId;
+
+/// Version of both layouts.
+const FORMAT: u32 = 1;
+
+/// `state.json`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct State {
+    /// Version of this layout.
+    pub format: u32,
+    /// Name of the resource the directory belongs to.
+    pub resource: String,
+    /// First port.
+    pub base_port: u16,
+    /// Groups that have ports, by their numbers.
+    #[serde(default)]
+    pub groups: Vec<GroupName>,
+    /// The runtime that wrote this.
+    pub runtime: ProcessId,
+    /// Processes that run, or ran when this was written.
+    pub processes: BTreeMap<InstanceName, ProcessId>,
+    /// The manifest, so that `tandem status` knows what is wanted.
+    pub manifest: serde_json::Value,
+}
+
+impl State {
+    /// The state of a runtime that has started nothing yet.
+    pub fn new(
+        resource: &str,
+        ports: &Ports,
+        runtime: ProcessId,
+        manifest: serde_json::Value,
+    ) -> Self {
+        let processes = BTreeMap::new();
+        Self {
+            format: FORMAT,
+            resource: resource.into(),
+            base_port: ports.base(),
+            groups: ports.groups().to_vec(),
+            runtime,
+            processes,
+            manifest,
+        }
+    }
+
+    /// Reads it; `None` when the directory has none.
+    pub fn read(layout: &Layout) -> Result<Option<Self>, Error> {
+        read_json(&layout.state())
+    }
+
+    pub fn write(&self, layout: &Layout) -> Result<(), Error> {
+        write_json(&layout.state(), self, "the state")
+    }
+}
+
+/// Instances of a resource that have a directory.
+pub(crate) fn with_directory(layout: &Layout, resource: &ResourceName) -> Vec<InstanceName> {
+    let entries = std::fs::read_dir(layout.instances()).into_iter().flatten();
+    entries
+        .flatten()
+        .filter_map(|entry| InstanceName::parse(entry.file_name().to_str()?).ok())
+        .filter(|name| name.resource() == resource.as_str())
+        .collect()
+}
+
+/// Reads the identity of the data of each instance.
+pub fn retained(layout: &Layout, resource: &ResourceName) -> BTreeMap<InstanceName, Retained> {
+    let instances = with_directory(layout, resource).into_iter();
+    instances
+        .filter_map(|name| {
+            let path = layout
+                .data(&name)
+                .join(tandem_config::deployment::IDENTITY_FILE);
+            let found = read_json::<Identity>(&path).unwrap_or_else(|error| {
+                // The server says the same and does not start.
+                tracing::warn!(error = %chain(&error), "an instance's identity is not known");
+                None
+            });
+            let Identity { server_id, epoch } = found?;
+            (server_id != 0).then_some((name, Retained { server_id, epoch }))
+        })
+        .collect()
+}
+
+/// The relevant fields of an instance's identity file.
+#[derive(Deserialize)]
+struct Identity {
+    server_id: u32,
+    epoch: u64,
+}
+
+/// `status.json`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PublishedStatus {
+    /// Unix milliseconds of this.
+    pub updated_at_ms: u64,
+    /// Targets of the services.
+    pub services: BTreeMap<ServiceName, Vec<InstanceName>>,
+    pub status: FleetStatus,
+}
+
+impl PublishedStatus {
+    /// Reads it; `None` when the directory has none.
+    pub fn read(layout: &Layout) -> Result<Option<Self>, Error> {
+        read_json(&layout.status())
+    }
+
+    pub fn write(&self, layout: &Layout) -> Result<(), Error> {
+        write_json(&layout.status(), self, "the status")
+    }
+
+    pub fn forget(layout: &Layout) -> Result<(), Error> {
+        let path = layout.status();
+        match std::fs::remove_file(&path) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(Error::write(&path)(error)),
+            _ => Ok(()),
+        }
+    }
+}
+
+pub(crate) fn read_json<T: for<'de> Deserialize<'de>>(path: &Path) -> Result<Option<T>, Error> {
+    let bytes = match std::fs::read(path) {
+        Ok(bytes) => bytes,
+        // Below a file there is nothing either; writing there says what is wrong.
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            return Ok(None);
+        }
+        Err(error) => return Err(Error::read(path)(error)),
+    };
+    serde_json::from_slice(&bytes)
+        .map(Some)
+        .map_err(|source| Error::Decode {
+            path: path.into(),
+            source,
+        })
+}
+
+pub(crate) fn write_json<T: Serialize>(
+    path: &Path,
+    value: &T,
+    what: &'static str,
+) -> Result<(), Error> {
+    let bytes =
+        serde_json::to_vec_pretty(value).map_err(|source| Error::Encode { what, source })?;
+    write_atomically(path, &bytes, Durable::No)
+}

@@ -1,0 +1,43 @@
+//! Ports of new services and instances: the services' are taken, the instances' have to be free.
+
+use std::collections::BTreeMap;
+
+use tandem_api::{InstanceName, ServiceName};
+use tandem_config::LINK_PORT_OFFSET;
+use tandem_plan::Address;
+use tokio::net::TcpListener;
+
+use super::proxy::Front;
+use crate::error::Error;
+
+/// Checks that the ports of an instance are free, so that a conflict is reported instead of causing a crash loop.
+pub(crate) async fn check_ports(name: &InstanceName, address: &Address) -> Result<(), Error> {
+    let link_port = address.port.saturating_add(LINK_PORT_OFFSET);
+    for (port, what) in [(address.port, "clients"), (link_port, "links")] {
+        let listening = TcpListener::bind((address.host.as_str(), port)).await;
+        listening.map_err(|source| Error::Listen {
+            address: format!("{}:{port}", address.host),
+            what: format!("the {what} of {name}"),
+            source,
+        })?;
+    }
+    Ok(())
+}
+
+/// Listens for these services.
+pub(crate) async fn listen(
+    services: BTreeMap<ServiceName, Address>,
+) -> Result<BTreeMap<ServiceName, Front>, Error> {
+    let mut fronts = BTreeMap::new();
+    for (name, address) in services {
+        let front = Front::listen(&address)
+            .await
+            .map_err(|source| Error::Listen {
+                address: address.to_string(),
+                what: name.to_string(),
+                source,
+            })?;
+        fronts.insert(name, front);
+    }
+    Ok(fronts)
+}

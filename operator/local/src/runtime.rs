@@ -1,0 +1,9 @@
+//! Carries out plans with local processes.
+
+mod adopt;
+mod args;
+pub mod backend;
+mod directory;
+pub mod duplications;
+mod fault;
+pub mod inventory;

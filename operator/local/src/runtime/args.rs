@@ -1,0 +1,65 @@
+//! The command line of an instance, and the file for what must not stand on one.
+
+use tandem_plan::Address;
+use tandem_plan::fleet::{Fleet, HUB_KEY, Part, RW_PORT_KEY};
+use tandem_plan::outcome::DesiredInstance;
+
+use crate::error::Error;
+use crate::files::layout::Layout;
+use crate::files::secret::write_private;
+
+/// Arguments of an instance. It boots without a role; the operator tells it one.
+pub(crate) fn arguments(
+    valid: &Fleet,
+    layout: &Layout,
+    instance: &DesiredInstance,
+    address: &Address,
+) -> Vec<String> {
+    let mut arguments = vec!["server".to_string()];
+    if valid.secret_name.is_some() {
+        let path = layout.instance_config(&instance.name);
+        arguments.extend(["--config".into(), path.display().to_string()]);
+    }
+    let fixed = [
+        ("port", address.port.to_string()),
+        ("bind", address.host.clone()),
+        ("dir", layout.data(&instance.name).display().to_string()),
+        ("server-id", instance.server_id.to_string()),
+        ("boot-role", "waiting".to_string()),
+    ];
+    // A fixed offset would collide with the ports of another resource on this machine.
+    let rw = (!valid.config.contains_key(RW_PORT_KEY)).then(|| (RW_PORT_KEY, "auto".to_string()));
+    for (key, value) in fixed.into_iter().chain(rw) {
+        arguments.extend([format!("--{key}"), value]);
+    }
+    if let Some(name) = &valid.users_secret {
+        arguments.extend([
+            "--aclfile".into(),
+            layout.secret(name).display().to_string(),
+        ]);
+    }
+    let group = valid.group_of(&instance.name);
+    if group.is_some_and(|group| group.part == Part::Hub) {
+        arguments.extend([format!("--{HUB_KEY}"), "yes".into()]);
+    }
+    for (key, value) in &valid.derived_config {
+        arguments.extend([format!("--{key}"), value.clone()]);
+    }
+    for (key, value) in &valid.config {
+        arguments.extend([format!("--{key}"), value.clone()]);
+    }
+    arguments
+}
+
+/// Writes the configuration file of an instance, when there is a password.
+pub(crate) fn write_config(
+    layout: &Layout,
+    instance: &DesiredInstance,
+    password: Option<&str>,
+) -> Result<(), Error> {
+    let Some(password) = password else {
+        return Ok(());
+    };
+    let text = format!("requirepass {password}\nmasterauth {password}\n");
+    write_private(&layout.instance_config(&instance.name), text.as_bytes())
+}

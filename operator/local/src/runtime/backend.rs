@@ -1,0 +1,402 @@
+//! The runtime itself: opens a directory, takes over what runs there, and carries out what a plan says.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use parking_lot::RwLock;
+use tandem_api::{GroupName, InstanceName, ServiceName};
+use tandem_operator_core::error::chain;
+use tandem_operator_core::instance_client::Access;
+use tandem_operator_core::runtime::{Claimed, Runtime, RwPorts, Seen};
+use tandem_operator_core::view::Announcer;
+use tandem_plan::duplication::{Declared, Ingress, Report};
+use tandem_plan::fleet::Fleet;
+use tandem_plan::observed::Retained;
+use tandem_plan::outcome::{ClaimStep, DesiredInstance};
+use tandem_plan::suffix::SUFFIX_RW;
+use tandem_plan::{Address, Claim, Placement};
+use tokio::sync::Notify;
+
+use super::args::{arguments, write_config};
+use super::directory::{check_ours, end_all, lock, reset};
+use super::duplications::Remotes;
+use super::inventory::{Inventory, Opened};
+use crate::error::Error;
+use crate::files::claims::ClaimFiles;
+use crate::files::layout::Layout;
+use crate::files::secret;
+use crate::files::state::{PublishedStatus, State, retained};
+use crate::net::listen::{check_ports, listen};
+use crate::net::ports::{BASE_DEFAULT, Ports};
+use crate::net::proxy::Target;
+use crate::process::child::Child;
+use crate::process::table::ProcessId;
+
+/// Time that a server has to shut down.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Fields of a specification that apply without a restart. They are stored for `tandem status`.
+const LIVE_FIELDS: [&str; 5] = [
+    "maintenance",
+    "pause",
+    "members",
+    "hub",
+    "replicasPerMaster",
+];
+
+/// Options for opening a runtime.
+#[derive(Debug, Clone, Default)]
+pub struct Options {
+    /// First port; defaults to the previous one, or 7000.
+    pub base_port: Option<u16>,
+    /// Drop all data first.
+    pub reset: bool,
+}
+
+/// Instances as processes of this host.
+#[derive(Debug)]
+pub struct ProcessRuntime {
+    layout: Layout,
+    password: Option<String>,
+    claims: ClaimFiles,
+    /// Locked before `state`.
+    inventory: RwLock<Inventory>,
+    remotes: Remotes,
+    state: Mutex<State>,
+    changed: Arc<Notify>,
+    /// Held for as long as the runtime lives.
+    _lock: File,
+}
+
+impl ProcessRuntime {
+    /// Opens a directory for a resource: locks it, reads what is there, takes over what runs, listens.
+    pub async fn open(
+        root: &Path,
+        valid: Fleet,
+        manifest: serde_json::Value,
+        options: &Options,
+    ) -> Result<(Self, Opened), Error> {
+        std::fs::create_dir_all(root).map_err(|source| Error::Directory {
+            path: root.into(),
+            source,
+        })?;
+        let layout = Layout::new(root);
+        check_ours(&layout)?;
+        let root = root.canonicalize().map_err(Error::read(root))?;
+        let layout = Layout::new(if layout.root() == root {
+            layout.root()
+        } else {
+            &root
+        });
+        let lock = lock(&layout)?;
+        let before = State::read(&layout)?;
+        if options.reset {
+            end_all(&layout, before.as_ref()).await?;
+            reset(&layout)?;
+        }
+        let before = before.filter(|_| !options.reset);
+        if let Some(state) = &before
+            && state.resource != valid.name.as_str()
+        {
+            return Err(Error::ForeignDirectory {
+                path: layout.root().into(),
+                found: state.resource.clone(),
+                wanted: valid.name.to_string(),
+            });
+        }
+        let base = options
+            .base_port
+            .or(before.as_ref().map(|state| state.base_port));
+        let former = before
+            .as_ref()
+            .map_or(&[][..], |state| state.groups.as_slice());
+        let ports = Ports::new(base.unwrap_or(BASE_DEFAULT), &valid, former)?;
+        let password = match &valid.secret_name {
+            Some(name) => Some(secret::read_or_create(&layout, name)?),
+            None => None,
+        };
+        let fronts = listen(ports.services()).await?;
+        let retained = retained(&layout, &valid.name);
+        let state = State::new(valid.name.as_str(), &ports, ProcessId::own(), manifest);
+        let mut inventory = Inventory {
+            valid: valid.in_force(&retained).into_owned(),
+            ports,
+            children: BTreeMap::new(),
+            fronts,
+            retained,
+            is_closed: false,
+        };
+        let changed = Arc::new(Notify::new());
+        let opened = inventory
+            .adopt_running(&layout, password.as_deref(), before.as_ref(), &changed)
+            .await?;
+        let runtime = Self {
+            claims: ClaimFiles::new(layout.clone()),
+            remotes: Remotes::open(&layout),
+            layout,
+            password,
+            inventory: RwLock::new(inventory),
+            state: Mutex::new(state),
+            changed,
+            _lock: lock,
+        };
+        // Remove the stale status of the previous runtime.
+        PublishedStatus::forget(&runtime.layout)?;
+        runtime.record()?;
+        Ok((runtime, opened))
+    }
+
+    /// Applies a changed specification, whose JSON form is `manifest`: makes room for new groups and instances,
+    /// and closes the services of removed groups. The planner starts and stops the instances. An error changes
+    /// nothing. Returns the new services.
+    pub async fn update(
+        &self,
+        valid: &Fleet,
+        manifest: &serde_json::Value,
+    ) -> Result<BTreeMap<ServiceName, Address>, Error> {
+        let before = self.ports();
+        let ports = Ports::new(before.base(), valid, before.groups())?;
+        let wanted = valid
+            .groups
+            .iter()
+            .flat_map(|group| valid.instances(group, None));
+        let new: Vec<InstanceName> = wanted.filter(|name| self.child(name).is_err()).collect();
+        for name in &new {
+            check_ports(name, &ports.instance(name)).await?;
+        }
+        let (services, mut added) = (ports.services(), ports.services());
+        added.retain(|name, _| !before.services().contains_key(name));
+        let fronts = listen(added.clone()).await?;
+        let retained = retained(&self.layout, &valid.name);
+
+        let mut inventory = self.inventory.write();
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut next = state.clone();
+        next.groups = ports.groups().to_vec();
+        if let Some(spec) = next.manifest["spec"].as_object_mut() {
+            spec.retain(|field, _| !LIVE_FIELDS.contains(&field.as_str()));
+            for field in LIVE_FIELDS {
+                let value = manifest["spec"].get(field);
+                spec.extend(value.map(|value| (field.to_owned(), value.clone())));
+            }
+        }
+        next.write(&self.layout)?;
+        *state = next;
+        for name in new {
+            let child = Child::new(name.clone(), Arc::clone(&self.changed));
+            inventory.children.insert(name, Arc::new(child));
+        }
+        inventory
+            .fronts
+            .retain(|name, _| services.contains_key(name));
+        inventory.fronts.extend(fronts);
+        inventory.valid = valid.in_force(&retained).into_owned();
+        (inventory.ports, inventory.retained) = (ports, retained);
+        Ok(added)
+    }
+
+    /// Replaces the declared duplications.
+    pub fn declare(&self, declared: Declared) {
+        self.remotes.declare(declared);
+        self.changed.notify_one();
+    }
+
+    /// Layout of the directory.
+    pub fn layout(&self) -> &Layout {
+        &self.layout
+    }
+
+    pub fn ports(&self) -> Ports {
+        self.inventory.read().ports.clone()
+    }
+
+    /// Ends every process: asks all at once, and kills what does not end.
+    pub async fn shut_down(&self) {
+        let children: Vec<Arc<Child>> = {
+            let mut inventory = self.inventory.write();
+            inventory.is_closed = true;
+            for front in inventory.fronts.values() {
+                front.switch(Vec::new());
+            }
+            inventory.children.values().cloned().collect()
+        };
+        let stops: Vec<_> = children
+            .into_iter()
+            .map(|child| tokio::spawn(async move { child.stop(STOP_TIMEOUT).await }))
+            .collect();
+        for stop in stops {
+            if let Ok(Err(error)) = stop.await {
+                tracing::error!(error = %chain(&error), "not stopped");
+            }
+        }
+        if let Err(error) = self.record() {
+            tracing::warn!(error = %chain(&error), "state not written");
+        }
+    }
+
+    pub(crate) fn child(&self, name: &InstanceName) -> Result<Arc<Child>, Error> {
+        let child = self.inventory.read().children.get(name).cloned();
+        child.ok_or_else(|| Error::UnknownInstance(name.to_string()))
+    }
+
+    fn spawn(&self, instance: &DesiredInstance) -> Result<(), Error> {
+        let child = self.child(&instance.name)?;
+        // Held until the process runs, so that `shut_down` either prevents it or finds it.
+        let inventory = self.inventory.read();
+        if inventory.is_closed {
+            return Ok(());
+        }
+        let data = self.layout.data(&instance.name);
+        std::fs::create_dir_all(&data).map_err(Error::write(&data))?;
+        write_config(&self.layout, instance, self.password.as_deref())?;
+        let address = inventory.ports.instance(&instance.name);
+        let arguments = arguments(&inventory.valid, &self.layout, instance, &address);
+        let log = self.layout.instance_log(&instance.name);
+        child.start(&arguments, self.layout.root(), &log)?;
+        drop(inventory);
+        self.record()
+    }
+
+    /// Writes down which processes run.
+    fn record(&self) -> Result<(), Error> {
+        let inventory = self.inventory.read();
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.processes = inventory
+            .children
+            .iter()
+            .filter_map(|(name, child)| Some((name.clone(), child.running()?)))
+            .collect();
+        state.write(&self.layout)
+    }
+}
+
+impl Runtime for ProcessRuntime {
+    type Error = Error;
+
+    fn instances(&self) -> BTreeMap<InstanceName, Seen> {
+        let inventory = self.inventory.read();
+        inventory
+            .children
+            .iter()
+            .map(|(name, child)| {
+                let (process, life) = child.process();
+                (
+                    name.clone(),
+                    Seen {
+                        ran_before: false,
+                        process,
+                        life,
+                        address: inventory.ports.instance(name),
+                        placement: Placement::default(),
+                        settings: None,
+                    },
+                )
+            })
+            .collect()
+    }
+
+    async fn claims(&self) -> Result<BTreeMap<GroupName, Claim>, Error> {
+        self.claims.read_all()
+    }
+
+    async fn claim(&self, step: &ClaimStep) -> Result<Claimed, Error> {
+        self.claims.compare_and_swap(step)
+    }
+
+    fn services(&self) -> BTreeMap<ServiceName, Vec<InstanceName>> {
+        self.inventory
+            .read()
+            .fronts
+            .iter()
+            .map(|(name, front)| (name.clone(), front.targets()))
+            .collect()
+    }
+
+    async fn switch(
+        &self,
+        services: &BTreeMap<ServiceName, Vec<InstanceName>>,
+        rw_ports: &RwPorts,
+    ) -> Result<(), Error> {
+        let inventory = self.inventory.read();
+        let target = |instance: &InstanceName, port: Option<u16>| {
+            let mut address = inventory.ports.instance(instance);
+            address.port = port.unwrap_or(address.port);
+            let instance = instance.clone();
+            Target { instance, address }
+        };
+        for (name, front) in &inventory.fronts {
+            let instances = services.get(name).into_iter().flatten();
+            if name.suffix() != SUFFIX_RW {
+                front.switch(instances.map(|name| target(name, None)).collect());
+                continue;
+            }
+            let targets = instances.filter_map(|name| match rw_ports.get(name) {
+                Some(port) => Some(target(name, *port)),
+                None => front.target(name),
+            });
+            // An instance that answers ends these connections itself, without losing a reply.
+            let kept = rw_ports.iter().filter(|(_, port)| port.is_some());
+            let kept = kept.map(|(name, port)| target(name, *port));
+            front.switch_keeping(targets.collect(), kept.collect());
+        }
+        Ok(())
+    }
+
+    async fn start(&self, instance: &DesiredInstance) -> Result<(), Error> {
+        self.spawn(instance)
+    }
+
+    async fn restart(&self, instance: &DesiredInstance) -> Result<(), Error> {
+        self.child(&instance.name)?.stop(Duration::ZERO).await?;
+        self.spawn(instance)
+    }
+
+    async fn replace(&self, instance: &DesiredInstance) -> Result<(), Error> {
+        self.child(&instance.name)?.stop(STOP_TIMEOUT).await?;
+        self.spawn(instance)
+    }
+
+    async fn stop(&self, instance: &InstanceName) -> Result<(), Error> {
+        self.child(instance)?.stop(STOP_TIMEOUT).await?;
+        self.record()
+    }
+
+    fn retained(&self) -> BTreeMap<InstanceName, Retained> {
+        self.inventory.read().retained.clone()
+    }
+
+    fn duplications(&self) -> Declared {
+        self.remotes.declared()
+    }
+
+    fn report_duplications(
+        &self,
+        reports: Vec<Report>,
+        announcer: &Announcer,
+    ) -> Result<(), Error> {
+        for report in &reports {
+            for event in &report.events {
+                announcer.say(format!("{}: {}", report.name, event.message));
+            }
+        }
+        self.remotes.report(&self.layout, reports)
+    }
+
+    async fn expose(&self, ingress: Ingress) -> Result<(), Error> {
+        self.remotes.expose(&self.ports(), ingress).await
+    }
+
+    fn access(&self) -> Access {
+        Access {
+            passwords: self.password.clone().into_iter().collect(),
+            identity: None,
+        }
+    }
+
+    fn changed(&self) -> Arc<Notify> {
+        Arc::clone(&self.changed)
+    }
+}

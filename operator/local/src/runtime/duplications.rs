@@ -1,0 +1,101 @@
+//! Duplications of a local runtime: their status in a file, and a port that leads to the gateway.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use kube::ResourceExt as _;
+use tandem_api::duplication::DuplicationStatus;
+use tandem_operator_core::error::chain;
+use tandem_plan::Address;
+use tandem_plan::duplication::{Declared, Ingress, Report};
+use tandem_proto::status::duplication::DUPLICATION_PORT_OFFSET;
+
+use crate::error::Error;
+use crate::files::layout::Layout;
+use crate::files::state::{read_json, write_json};
+use crate::net::ports::Ports;
+use crate::net::proxy::{Front, Target};
+
+/// Status of each `Duplication`, by name.
+pub type DuplicationStatuses = BTreeMap<String, DuplicationStatus>;
+
+/// Returns the statuses that the runtime in a directory has written last.
+pub fn read_duplications(layout: &Layout) -> DuplicationStatuses {
+    let read = read_json(&layout.duplications()).inspect_err(|error| {
+        tracing::warn!(error = %chain(error), "failed to read the status of the duplications");
+    });
+    read.ok().flatten().unwrap_or_default()
+}
+
+#[derive(Debug)]
+pub(crate) struct Remotes {
+    declared: Mutex<Declared>,
+    statuses: Mutex<DuplicationStatuses>,
+    front: tokio::sync::Mutex<Option<Front>>,
+}
+
+impl Remotes {
+    pub(crate) fn open(layout: &Layout) -> Self {
+        Self {
+            declared: Mutex::default(),
+            statuses: Mutex::new(read_duplications(layout)),
+            front: tokio::sync::Mutex::default(),
+        }
+    }
+
+    pub(crate) fn declare(&self, declared: Declared) {
+        *lock(&self.declared) = declared;
+    }
+
+    pub(crate) fn declared(&self) -> Declared {
+        let mut declared = lock(&self.declared).clone();
+        for object in &mut declared.objects {
+            object.status = lock(&self.statuses).get(&object.name_any()).cloned();
+        }
+        declared
+    }
+
+    pub(crate) fn report(&self, layout: &Layout, reports: Vec<Report>) -> Result<(), Error> {
+        let latest = reports
+            .into_iter()
+            .map(|report| (report.name, report.status));
+        let latest: DuplicationStatuses = latest.collect();
+        let mut statuses = lock(&self.statuses);
+        if *statuses == latest {
+            return Ok(());
+        }
+        *statuses = latest;
+        write_json(&layout.duplications(), &*statuses, "the duplications")
+    }
+
+    pub(crate) async fn expose(&self, ports: &Ports, ingress: Ingress) -> Result<(), Error> {
+        let mut front = self.front.lock().await;
+        if ingress == Ingress::Closed {
+            *front = None;
+        }
+        let Ingress::Open(Some(instance)) = ingress else {
+            return Ok(());
+        };
+        let Address { host, port } = ports.instance(&instance);
+        let [own, address] = [ports.base(), port].map(|port| Address {
+            host: host.clone(),
+            port: port.saturating_add(DUPLICATION_PORT_OFFSET),
+        });
+        let open = match front.take() {
+            Some(open) => open,
+            None => Front::listen(&own).await.map_err(|source| Error::Listen {
+                address: own.to_string(),
+                what: "other clusters".into(),
+                source,
+            })?,
+        };
+        front
+            .insert(open)
+            .switch(vec![Target { instance, address }]);
+        Ok(())
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

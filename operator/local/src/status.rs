@@ -1,0 +1,307 @@
+//! Status of a local runtime and its instances.
+//!
+//! Services and the latest failover come from the runtime's files; members are queried concurrently, and the same
+//! pure planning, paused, turns the answers into a status.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::Serialize;
+use tandem_api::{FleetStatus, InstanceName};
+use tandem_operator_core::journal::summarize;
+use tandem_operator_core::observe::ask_once;
+use tandem_operator_core::system::clock::unix_ms;
+use tandem_operator_core::view;
+use tandem_plan::duplication::add_summary;
+use tandem_plan::fleet::Fleet;
+use tandem_plan::report::FailoverReport;
+use tandem_plan::{Address, Answer, InstanceObservation, Kind, Observed, Process};
+use tokio::task::JoinSet;
+
+use crate::error::Error;
+use crate::files::claims::ClaimFiles;
+use crate::files::layout::Layout;
+use crate::files::reports::recent_reports;
+use crate::files::secret::read_password;
+use crate::files::state::{PublishedStatus, State, retained};
+use crate::net::ports::Ports;
+use crate::process::table::ProcessId;
+use crate::run::DIRECTORY;
+use crate::runtime::duplications::{DuplicationStatuses, read_duplications};
+
+/// Timeout of the status query.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);
+
+/// Everything that `tandem status` says.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Report<S> {
+    /// Name of the resource.
+    pub name: String,
+    /// Directory of the runtime.
+    pub directory: PathBuf,
+    /// Whether the runtime runs.
+    pub running: bool,
+    /// Process id of the runtime, if it is running.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub runtime_pid: Option<u32>,
+    /// Members, services, conditions.
+    #[serde(flatten)]
+    pub status: S,
+    /// Status of each Duplication, as last seen by the runtime.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub duplications: DuplicationStatuses,
+    /// The whole report of the latest failover.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_failover_report: Option<FailoverReport>,
+}
+
+/// Output format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Format {
+    /// Table for people
+    Table,
+    /// JSON
+    Json,
+}
+
+/// Returns the directory of the runtime, by default the only one in `.tandem`.
+pub fn root(directory: Option<PathBuf>) -> Result<PathBuf, Error> {
+    match directory {
+        Some(directory) => Ok(directory),
+        None => only_directory(Path::new(DIRECTORY)),
+    }
+}
+
+/// Returns the kind of the resource in a runtime directory.
+pub fn kind_in(root: &Path) -> Result<String, Error> {
+    let state = read_state(&Layout::new(root))?;
+    let kind = state.manifest.get("kind").and_then(|kind| kind.as_str());
+    Ok(kind.unwrap_or_default().to_string())
+}
+
+fn read_state(layout: &Layout) -> Result<State, Error> {
+    let missing = || {
+        let text = format!(
+            "`{}` is not a directory of `tandem local`",
+            layout.root().display()
+        );
+        Error::WhichDirectory(text)
+    };
+    State::read(layout)?.ok_or_else(missing)
+}
+
+/// Prints the status of the runtime in `root`.
+pub async fn run<K: Kind>(root: PathBuf, format: Format) -> Result<(), Error> {
+    let report = gather::<K>(&root).await?;
+    match format {
+        Format::Json => {
+            let text = serde_json::to_string_pretty(&report).map_err(|source| Error::Encode {
+                what: "the status",
+                source,
+            })?;
+            view::put(&format!("{text}\n"));
+        }
+        Format::Table => {
+            let runs = report.runtime_pid.map_or_else(
+                || "the runtime is not running".to_string(),
+                |pid| format!("the runtime is running, pid {pid}"),
+            );
+            let head = format!(
+                "{} in {}; {runs}\n",
+                report.name,
+                report.directory.display()
+            );
+            view::put(&format!("{head}{}", view::render(report.status.as_ref())));
+        }
+    }
+    Ok(())
+}
+
+/// The only directory below `parent`, or what to do when there is not exactly one.
+fn only_directory(parent: &Path) -> Result<PathBuf, Error> {
+    let entries = std::fs::read_dir(parent).map(|entries| {
+        entries
+            .flatten()
+            .map(|entry| entry.path())
+            .filter(|path| Layout::new(path).state().exists())
+            .collect::<Vec<_>>()
+    });
+    let mut found = entries.unwrap_or_default();
+    match found.len() {
+        1 => Ok(found.swap_remove(0)),
+        0 => Err(Error::WhichDirectory(format!(
+            "no runtime below `{}`; start one with `tandem local`, or use --dir",
+            parent.display()
+        ))),
+        count => Err(Error::WhichDirectory(format!(
+            "{count} runtimes below `{}`; choose one with --dir",
+            parent.display()
+        ))),
+    }
+}
+
+/// Queries all instances.
+async fn gather<K: Kind>(root: &Path) -> Result<Report<K::Status>, Error> {
+    let layout = Layout::new(root);
+    let state = read_state(&layout)?;
+    let object: K =
+        serde_json::from_value(state.manifest.clone()).map_err(|source| Error::Decode {
+            path: layout.state(),
+            source,
+        })?;
+    let mut specification = object.validate()?;
+    let valid = specification.as_mut();
+    valid.timing.hang_ms = u64::MAX;
+    let is_paused = valid.pause;
+    let published = PublishedStatus::read(&layout)?.unwrap_or_default();
+    let is_running = state.runtime.is_alive();
+    let observed = observe(&layout, &state, valid, &published, is_running).await?;
+    // Reading the status must not change anything.
+    valid.pause = true;
+    let previous = &published.status.conditions;
+    let now_ms = unix_ms();
+    let mut status = K::plan(&specification, &observed, previous, now_ms).status;
+    restore(status.as_mut(), &published, is_running, is_paused);
+    let mut recent = recent_reports(&layout.failovers())?;
+    let place = |name: &str| layout.failovers().join(name).display().to_string();
+    summarize(&recent, place, status.as_mut());
+    Ok(Report {
+        name: state.resource,
+        directory: layout.root().into(),
+        running: is_running,
+        runtime_pid: is_running.then_some(state.runtime.pid),
+        status,
+        duplications: read_duplications(&layout),
+        last_failover_report: recent.pop().map(|(report, _)| report),
+    })
+}
+
+/// Adds the information that only the runtime has.
+fn restore(
+    status: &mut FleetStatus,
+    published: &PublishedStatus,
+    is_running: bool,
+    is_paused: bool,
+) {
+    for service in &mut status.services {
+        let known = published
+            .status
+            .services
+            .iter()
+            .find(|known| known.name == service.name);
+        if let Some(known) = known {
+            service.address.clone_from(&known.address);
+        }
+    }
+    // For an unreachable instance, use the runtime's view.
+    for member in status
+        .members
+        .iter_mut()
+        .filter(|member| member.role == "starting")
+    {
+        let known = published.status.member(&member.name);
+        if let Some(known) = known.filter(|_| is_running) {
+            member.clone_from(known);
+        }
+    }
+    status.waits_for.clear();
+    if is_running {
+        status.waits_for.clone_from(&published.status.waits_for);
+        add_summary(
+            status,
+            published.status.duplication.clone(),
+            &published.status.conditions,
+        );
+    }
+    if !is_paused {
+        let published_ready = published.status.condition("Ready");
+        for condition in status
+            .conditions
+            .iter_mut()
+            .filter(|c| c.reason == "Paused")
+        {
+            if let Some(known) = published_ready.filter(|_| is_running) {
+                condition.clone_from(known);
+            } else {
+                condition.reason = "RuntimeDown".into();
+                condition.message =
+                    "there is no automatic failover; start `tandem local` again".into();
+                condition.status = tandem_api::ConditionStatus::Unknown;
+            }
+        }
+    }
+}
+
+async fn observe(
+    layout: &Layout,
+    state: &State,
+    valid: &Fleet,
+    published: &PublishedStatus,
+    is_running: bool,
+) -> Result<Observed, Error> {
+    let claims = ClaimFiles::new(layout.clone()).read_all()?;
+    let ports = Ports::new(state.base_port, valid, &state.groups)?;
+    let password = match &valid.secret_name {
+        Some(name) => read_password(layout, name)?,
+        None => None,
+    };
+    let mut asked = JoinSet::new();
+    let groups = valid.groups.iter();
+    let wanted = groups.flat_map(|group| valid.instances(group, claims.get(&group.name)));
+    // A running instance may belong to a removed group.
+    let names: BTreeSet<InstanceName> = wanted.chain(state.processes.keys().cloned()).collect();
+    for name in names {
+        let address = ports.instance(&name);
+        let process = state.processes.get(&name).copied();
+        asked.spawn(ask(name, address, process, password.clone()));
+    }
+    let services = if is_running {
+        published.services.clone()
+    } else {
+        BTreeMap::new()
+    };
+    let instances = asked.join_all().await.into_iter().collect();
+    Ok(Observed {
+        instances,
+        claims,
+        services,
+        retained: retained(layout, &valid.name),
+        ..Observed::default()
+    })
+}
+
+async fn ask(
+    name: InstanceName,
+    address: Address,
+    process: Option<ProcessId>,
+    password: Option<String>,
+) -> (InstanceName, InstanceObservation) {
+    let runs = process.is_some_and(ProcessId::is_alive);
+    let answer = if runs {
+        let asking = ask_once(&address, password.as_deref(), ANSWER_TIMEOUT);
+        tokio::time::timeout(ANSWER_TIMEOUT, asking)
+            .await
+            .ok()
+            .and_then(Result::ok)
+    } else {
+        None
+    };
+    let process = match (runs, process) {
+        (true, _) => Process::Running { age_ms: u64::MAX },
+        (false, Some(_)) => Process::Exited {
+            age_ms: 0,
+            quick_exits: 0,
+            how: "ended".into(),
+        },
+        (false, None) => Process::Absent,
+    };
+    let observation = InstanceObservation {
+        process,
+        address,
+        answer: answer.map(|status| Answer { status, age_ms: 0 }),
+        ..InstanceObservation::default()
+    };
+    (name, observation)
+}

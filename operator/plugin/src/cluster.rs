@@ -1,0 +1,6 @@
+//! Access to the API server and, through it, to the instances.
+
+pub(crate) mod api;
+mod connect;
+pub(crate) mod snapshot;
+pub(crate) mod tunnel;

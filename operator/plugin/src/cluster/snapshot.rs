@@ -1,0 +1,173 @@
+//! Everything that is known of a resource without asking its instances, as plain values.
+
+use std::time::Duration;
+
+use k8s_openapi::jiff::Timestamp;
+use serde::Serialize;
+use tandem_api::condition::rfc3339;
+use tandem_api::instances::FleetStatus;
+use tandem_api::labels;
+use tandem_plan::report::FailoverReport;
+
+use super::api::{Cluster, Resource, last_seen_ms};
+use crate::error::Error;
+
+/// A status is written once a minute, whatever it says; clocks may differ a little.
+const STALE: Duration = Duration::from_mins(3);
+
+/// A claim as it stands on the API server.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ClaimSeen {
+    pub(crate) slot: String,
+    /// The holder of the claim.
+    pub(crate) instance: String,
+    pub(crate) epoch: u64,
+}
+
+/// An event as it stands on the API server.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct EventSeen {
+    /// Time of the last occurrence, in RFC 3339.
+    pub(crate) at: String,
+    /// `Normal` or `Warning`.
+    pub(crate) severity: String,
+    pub(crate) reason: String,
+    pub(crate) message: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Picture {
+    /// Name of the resource.
+    pub(crate) name: String,
+    pub(crate) namespace: String,
+    /// Generation of its specification.
+    pub(crate) generation: i64,
+    /// Whether `spec.pause` is set.
+    pub(crate) pause: bool,
+    /// Replicas per master, if the kind has such a setting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) replicas_per_master: Option<u8>,
+    pub(crate) status: FleetStatus,
+    /// Since when no operator leads, RFC 3339.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) no_operator_since: Option<String>,
+    /// Whether the operator has written nothing for longer than it ever leaves a status alone.
+    pub(crate) is_stale: bool,
+    /// The claim of each slot.
+    pub(crate) claims: Vec<ClaimSeen>,
+    /// The whole report of the latest failover.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) last_failover_report: Option<FailoverReport>,
+    /// The whole report of the latest failure, if a switchover or restart has followed it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) earlier_failure_report: Option<FailoverReport>,
+    /// Events, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) events: Vec<EventSeen>,
+}
+
+impl Picture {
+    /// Reads everything but the events.
+    pub(crate) async fn take(cluster: &Cluster, name: &str) -> Result<Self, Error> {
+        let object = cluster.resource(name).await?;
+        let mut picture = Self::of(object, &cluster.namespace)?;
+        let claims = cluster.claims(name, &picture.status.group_names()).await?;
+        picture.claims = claims
+            .into_iter()
+            .filter_map(|(slot, lease)| {
+                let spec = lease.spec?;
+                let annotations = lease.metadata.annotations.unwrap_or_default();
+                let noted = annotations
+                    .get(labels::EPOCH)
+                    .and_then(|text| text.parse().ok());
+                let transitions = spec.lease_transitions.unwrap_or_default();
+                Some(ClaimSeen {
+                    slot,
+                    instance: spec.holder_identity?,
+                    epoch: noted.unwrap_or(u64::from(transitions.unsigned_abs())),
+                })
+            })
+            .collect();
+        if let Some(summary) = &picture.status.last_failover {
+            picture.last_failover_report = cluster.report(summary).await?;
+        }
+        if let Some(summary) = &picture.status.last_failure
+            && picture.status.last_failure != picture.status.last_failover
+        {
+            picture.earlier_failure_report = cluster.report(summary).await?;
+        }
+        Ok(picture)
+    }
+
+    /// Reads everything but the events, and whether an operator leads.
+    pub(crate) async fn take_with_operator(cluster: &Cluster, name: &str) -> Result<Self, Error> {
+        let mut picture = Self::take(cluster, name).await?;
+        if let Some(lease) = &picture.status.operator_lease {
+            let since = cluster.operator_away_since(lease).await;
+            picture.no_operator_since = since.map(|at| format!("{at:.0}"));
+        }
+        let seen: Option<Timestamp> = picture.status.observed_at.parse().ok();
+        picture.is_stale =
+            seen.is_some_and(|at| Timestamp::now().duration_since(at).unsigned_abs() > STALE);
+        Ok(picture)
+    }
+
+    /// Returns a warning if no operator manages the resource.
+    pub(crate) fn warning(&self) -> Option<String> {
+        let seen = &self.status.observed_at;
+        let Some(since) = &self.no_operator_since else {
+            let text = format!(
+                "NOT MANAGED since {seen}: the operator is not running or does not watch this namespace.\n"
+            );
+            return self.is_stale.then_some(text);
+        };
+        let lease = self.status.operator_lease.as_deref().unwrap_or_default();
+        let (namespace, _) = lease.split_once('/').unwrap_or_default();
+        Some(format!(
+            "NO OPERATOR HAS BEEN RUNNING since {since}: there is no automatic failover. The status \
+             below is from {seen}.\n`kubectl -n {namespace} get pods` shows the state of the operator.\n"
+        ))
+    }
+
+    /// Reads everything.
+    pub(crate) async fn take_with_events(cluster: &Cluster, name: &str) -> Result<Self, Error> {
+        let mut picture = Self::take_with_operator(cluster, name).await?;
+        picture.events = cluster
+            .events(name)
+            .await?
+            .iter()
+            .map(|event| EventSeen {
+                at: rfc3339(last_seen_ms(event).unsigned_abs()),
+                severity: event.type_.clone().unwrap_or_default(),
+                reason: event.reason.clone().unwrap_or_default(),
+                message: event.message.clone().unwrap_or_default(),
+            })
+            .collect();
+        Ok(picture)
+    }
+
+    /// Extracts the information in the resource itself.
+    fn of(object: Resource, namespace: &str) -> Result<Self, Error> {
+        let name = object.metadata.name.unwrap_or_default();
+        let Some(status) = object.status else {
+            return Err(Error::NoStatus(name));
+        };
+        Ok(Self {
+            name,
+            namespace: namespace.into(),
+            generation: object.metadata.generation.unwrap_or_default(),
+            pause: object.spec.pause,
+            replicas_per_master: object.spec.replicas_per_master,
+            status,
+            no_operator_since: None,
+            is_stale: false,
+            claims: Vec::new(),
+            last_failover_report: None,
+            earlier_failure_report: None,
+            events: Vec::new(),
+        })
+    }
+}

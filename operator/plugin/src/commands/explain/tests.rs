@@ -1,0 +1,210 @@
+//! Output of `explain` after a failover and for a blocked one.
+
+use tandem_api::condition::{Condition, ConditionStatus};
+use tandem_api::instances::{FleetStatus, GroupStatus, LinkSummary};
+use tandem_api::{GroupName, InstanceName};
+use tandem_plan::detection::{Cause, Testimony, Witness};
+use tandem_plan::election::Candidate;
+use tandem_plan::failover_start::{FailoverStart, Kind, Loss};
+use tandem_plan::report::Phase;
+
+use super::*;
+use crate::cluster::snapshot::{ClaimSeen, EventSeen};
+
+fn instance(name: &str) -> InstanceName {
+    InstanceName::parse(name).unwrap()
+}
+
+fn member(name: &str, role: &str, lag_records: u64) -> MemberStatus {
+    let is_writer = role == "double_master";
+    MemberStatus {
+        name: name.into(),
+        slot: "a".into(),
+        role: role.into(),
+        writable: is_writer,
+        eligible: true,
+        lag_records,
+        ..MemberStatus::default()
+    }
+}
+
+fn picture() -> Picture {
+    let mut replica = member("demo-a-0", "replica", 4);
+    let mut other = member("demo-b-0", "waiting", 0);
+    (other.slot, other.eligible) = ("b".into(), false);
+    replica.links = vec![LinkSummary {
+        kind: "replica".into(),
+        source: "demo-a-1".into(),
+        state: "streaming".into(),
+        ..LinkSummary::default()
+    }];
+    Picture {
+        name: "demo".into(),
+        namespace: "prod".into(),
+        generation: 2,
+        pause: false,
+        replicas_per_master: Some(1),
+        status: FleetStatus {
+            observed_generation: 2,
+            conditions: vec![Condition {
+                kind: "Ready".into(),
+                status: ConditionStatus::False,
+                reason: "PeerLinkDown".into(),
+                message: "slot a does not stream from its peer".into(),
+                observed_generation: 2,
+                last_transition_time: "2026-11-21T11:00:00.000Z".into(),
+            }],
+            members: vec![member("demo-a-1", "double_master", 0), replica, other],
+            waits_for: vec!["demo-b-0 (just started)".into()],
+            ..FleetStatus::default()
+        },
+        no_operator_since: None,
+        is_stale: false,
+        claims: vec![ClaimSeen {
+            slot: "a".into(),
+            instance: "demo-a-1".into(),
+            epoch: 3,
+        }],
+        last_failover_report: None,
+        earlier_failure_report: None,
+        events: Vec::new(),
+    }
+}
+
+fn report() -> FailoverReport {
+    let start = FailoverStart {
+        group: GroupName::a(),
+        kind: Kind::Failover,
+        cause: Some(Cause::Hung { silent_ms: 812 }),
+        witnesses: vec![Witness {
+            observer: "demo-a-1".into(),
+            testimony: Testimony::Dead { silent_ms: 790 },
+        }],
+        candidates: vec![
+            Candidate {
+                instance: instance("demo-a-1"),
+                own_records: 120,
+                total_records: 200,
+                refused: String::new(),
+            },
+            Candidate {
+                instance: instance("demo-a-2"),
+                own_records: 90,
+                total_records: 170,
+                refused: "holds 30 records of the group less".into(),
+            },
+        ],
+        old: Some(instance("demo-a-0")),
+        old_instance_id: None,
+        old_epoch: 2,
+        new: instance("demo-a-1"),
+        epoch: 3,
+        lost_ms_ago: 812,
+        loss: Loss::default(),
+    };
+    let mut report = FailoverReport::open(start, true, 1_795_261_439_123);
+    report.mark(Phase::Promoted, 1_795_261_439_200);
+    report
+}
+
+#[test]
+fn a_slot_says_who_writes_and_who_would_follow() {
+    let text = render(&picture());
+    for wanted in [
+        "SLOT a  master demo-a-1, epoch 3",
+        "demo-a-1             double_master writes",
+        "can be promoted, 4 records behind; replica link from demo-a-1 streaming",
+        "if the master failed now: demo-a-0 would be promoted, 4 records behind",
+        "SLOT b  no master yet",
+        "no replica could be promoted; -rw would route to another slot",
+        "demo-b-0 (just started)",
+        "slot a does not stream from its peer",
+        "LAST FAILOVER  none",
+    ] {
+        assert!(text.contains(wanted), "`{wanted}` is not in\n{text}");
+    }
+}
+
+#[test]
+fn a_pause_is_named_as_what_it_waits_for() {
+    let mut picture = picture();
+    picture.pause = true;
+    assert!(render(&picture).contains("spec.pause to be removed"));
+}
+
+#[test]
+fn a_failover_shows_witnesses_candidates_and_phases() {
+    let mut picture = picture();
+    picture.last_failover_report = Some(report());
+    picture.events = vec![EventSeen {
+        at: "2026-11-21T11:43:59.200Z".into(),
+        severity: "Warning".into(),
+        reason: "FailoverStarted".into(),
+        message: "slot a: demo-a-0 -> demo-a-1".into(),
+    }];
+    let text = render(&picture);
+    for wanted in [
+        "demo-a-1 replaces demo-a-0 as the master of slot a, epoch 3. Cause: no answer for 812 ms.",
+        "demo-a-1: no contact for 790 ms",
+        "120 records of its group, 200 in all: chosen",
+        "90 records of its group, 170 in all: holds 30 records of the group less",
+        "promoted           889",
+        "recovery is still in progress",
+        "Warning FailoverStarted    slot a: demo-a-0 -> demo-a-1",
+    ] {
+        assert!(text.contains(wanted), "`{wanted}` is not in\n{text}");
+    }
+}
+
+#[test]
+fn a_failure_is_shown_beside_a_later_switchover() {
+    let (mut picture, mut switchover, mut failure) = (picture(), report(), report());
+    switchover.start.kind = Kind::Switchover;
+    failure.mark(Phase::RwSwitched, failure.lost_at_ms + 850);
+    picture.last_failover_report = Some(switchover);
+    picture.earlier_failure_report = Some(failure);
+    let text = render(&picture);
+    let (latest, earlier) = text.split_once("LAST FAILURE").unwrap();
+    assert!(latest.contains("Switchover of slot a"), "{text}");
+    let measured = "The operator switched -rw after 850 ms; clients need more time to reconnect.";
+    assert!(earlier.contains(measured), "{text}");
+}
+
+#[test]
+fn only_the_latest_events_are_shown() {
+    let mut picture = picture();
+    picture.events = (0..40)
+        .map(|n| EventSeen {
+            at: "2026-11-21T11:43:59.200Z".into(),
+            severity: "Normal".into(),
+            reason: "SlotSwitched".into(),
+            message: format!("number {n}."),
+        })
+        .collect();
+    let text = render(&picture);
+    assert!(
+        text.contains("number 39.") && text.contains("number 25."),
+        "{text}"
+    );
+    assert!(!text.contains("number 24."), "{text}");
+}
+
+#[test]
+fn the_work_on_a_member_is_named_as_in_pika() {
+    for (state, word) in [
+        ("Joining", "`copy`"),
+        ("Syncing", "`slaveof`"),
+        ("Active", "`transfer`"),
+    ] {
+        let mut picture = picture();
+        let group = |name: &str| GroupStatus {
+            name: name.into(),
+            state: state.into(),
+            ..GroupStatus::default()
+        };
+        picture.status.groups = vec![group("a"), group("hub")];
+        picture.status.last_failover = Some(report().summary(""));
+        let text = render(&picture);
+        assert!(text.contains(word), "{text}");
+    }
+}

@@ -1,0 +1,167 @@
+//! Computes the objects that each of two clusters needs for a duplication.
+
+use kube::ResourceExt as _;
+use serde::Serialize;
+use tandem_api::Duplication;
+use tandem_api::duplication::{Dial, Direction, DuplicationSpec, OnExisting, Remote, Source};
+use tandem_operator_core::resource::invitation::to_secret;
+use tandem_operator_core::resource::yaml;
+use tandem_plan::duplication::{Invitation, SharedKey};
+
+use crate::args::Invite;
+use crate::cluster::api::Resource;
+use crate::error::Error;
+
+/// The half of the cluster that invites.
+#[derive(Debug)]
+pub(super) struct Host<'a> {
+    options: &'a Invite,
+    pub(super) spec: DuplicationSpec,
+    /// Whether neither an object nor an external member declares the remote yet.
+    is_new: bool,
+}
+
+impl<'a> Host<'a> {
+    /// Uses the external member or the object that names the remote, if there is one.
+    pub(super) fn new(
+        options: &'a Invite,
+        resource: &Resource,
+        objects: &[Duplication],
+    ) -> Result<Self, Error> {
+        let source = Source {
+            kind: resource.types.clone().unwrap_or_default().kind,
+            name: resource.name_any(),
+        };
+        let mut specs = objects.iter().map(|object| &object.spec);
+        let known = specs.find(|spec| spec.source == source && spec.remote.name == options.to);
+        if known.is_some_and(|spec| spec.remote.dial == Dial::Out) {
+            let problem = format!("this cluster was invited by {}", options.to);
+            return Err(Error::unaskable(problem, "run the command in that cluster"));
+        }
+        let mut members = resource.spec.members.iter();
+        let member = members.find(|member| member.name == options.to);
+        let external = member.and_then(|member| member.external.clone());
+        let is_new = known.is_none() && external.is_none();
+        let remote = Remote {
+            name: options.to.clone(),
+            secret_name: external.map_or_else(
+                || secret_name(&source.name, &options.to),
+                |external| external.secret_name,
+            ),
+            dial: Dial::In,
+        };
+        let mut spec = known
+            .cloned()
+            .unwrap_or_else(|| DuplicationSpec::new(source, remote));
+        if let Some(writer) = &options.writer {
+            spec.writer.clone_from(writer);
+        }
+        Ok(Self {
+            options,
+            spec,
+            is_new,
+        })
+    }
+
+    /// Returns the object to create here.
+    pub(super) fn object(&self) -> Option<Duplication> {
+        self.is_new.then(|| object(self.spec.clone()))
+    }
+
+    /// Returns the invitation to store here. `known` is the stored one, and `name` that of this
+    /// cluster in other duplications.
+    pub(super) fn invitation(
+        &self,
+        known: Option<&Invitation>,
+        name: Option<&String>,
+    ) -> Result<Invitation, Error> {
+        let name = known.map(|known| &known.cluster).or(name);
+        let asked = self.options.own_name.as_ref();
+        if let Some(name) = name.filter(|name| asked.is_some_and(|asked| asked != *name)) {
+            return Err(Error::unaskable(
+                format!("this cluster is already called {name}"),
+                "omit --as",
+            ));
+        }
+        let cluster = name.or(asked).unwrap_or(&self.spec.source.name).clone();
+        if cluster == self.options.to {
+            return Err(Error::unaskable(
+                format!("both clusters would be called {cluster}"),
+                "use different names for --as and --to",
+            ));
+        }
+        let mut keys = known.map(|known| known.keys.clone()).unwrap_or_default();
+        if keys.is_empty() || self.options.renew {
+            let mut random = [0; 32];
+            getrandom::fill(&mut random)
+                .map_err(|error| Error::Runtime(std::io::Error::other(error.to_string())))?;
+            keys.insert(0, SharedKey::new(random));
+            keys.truncate(2);
+        }
+        Ok(Invitation {
+            cluster,
+            keys,
+            addresses: Vec::new(),
+        })
+    }
+
+    /// Returns the manifest for the other cluster. A renewal leaves its object as it is.
+    pub(super) fn guest(
+        &self,
+        own: &Invitation,
+        addresses: Vec<(String, u16)>,
+    ) -> Result<String, Error> {
+        let options = self.options;
+        let source = Source {
+            kind: options.remote_kind.clone(),
+            name: options
+                .remote_resource
+                .as_ref()
+                .unwrap_or(&self.spec.source.name)
+                .clone(),
+        };
+        let remote = Remote {
+            name: own.cluster.clone(),
+            secret_name: secret_name(&source.name, &own.cluster),
+            dial: Dial::Out,
+        };
+        let invitation = Invitation {
+            cluster: options.to.clone(),
+            keys: own.keys.iter().take(1).cloned().collect(),
+            addresses,
+        };
+        let secret = document(&to_secret(&remote.secret_name, &invitation))?;
+        if options.renew {
+            return Ok(secret);
+        }
+        let mut spec = DuplicationSpec::new(source, remote);
+        spec.writer.clone_from(&self.spec.writer);
+        spec.databases.clone_from(&self.spec.databases);
+        for database in &mut spec.databases {
+            std::mem::swap(&mut database.source, &mut database.target);
+        }
+        spec.direction = match self.spec.direction {
+            Direction::Both => Direction::Both,
+            Direction::Out => Direction::In,
+            Direction::In => Direction::Out,
+        };
+        if options.merge {
+            spec.on_existing = OnExisting::Merge;
+        }
+        Ok(secret + &document(&object(spec))?)
+    }
+}
+
+fn object(spec: DuplicationSpec) -> Duplication {
+    Duplication::new(&format!("{}-{}", spec.source.name, spec.remote.name), spec)
+}
+
+fn secret_name(resource: &str, remote: &str) -> String {
+    format!("{resource}-{remote}-invitation")
+}
+
+/// Returns a YAML document that can be appended to a file, even one without a final newline.
+pub(super) fn document(object: &impl Serialize) -> Result<String, Error> {
+    let text = yaml::to_string(object).map_err(Error::Yaml)?;
+    Ok(format!("\n---\n{text}"))
+}

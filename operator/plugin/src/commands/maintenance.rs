@@ -1,0 +1,270 @@
+//! Operations that edit the specification and follow the status. The same edit in a manifest has the same effect.
+
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use serde_json::{Value, json};
+use tandem_api::FleetStatus;
+use tandem_api::condition::rfc3339;
+use tandem_api::instances::{Resources, bytes};
+use tandem_operator_core::system::clock::unix_ms;
+use tandem_operator_core::view;
+use tokio::time::{Instant, sleep};
+
+use super::request::{PACE, known};
+use crate::args::{OfInstance, OfResource, Operation};
+use crate::cluster::api::{Cluster, Resource, status_of};
+use crate::error::Error;
+
+pub(crate) async fn run(cluster: &Cluster, operation: Operation) -> Result<(), Error> {
+    let is_rolled = |status: &FleetStatus| status.holds("Ready") && !status.holds("Progressing");
+    match operation {
+        Operation::Fence(target) => fence(cluster, &target).await?,
+        Operation::Unfence(target) => unfence(cluster, &target).await?,
+        Operation::Hibernate(resource) => {
+            let is_done =
+                |status: &FleetStatus| status.members.iter().all(|one| one.role == "stopped");
+            let change = json!({"maintenance": {"hibernate": true}});
+            edit(cluster, &resource, only_if(unpaused, change), is_done).await?;
+        }
+        Operation::Resume(resource) => {
+            let is_done = |status: &FleetStatus| {
+                let mut unfenced = status.members.iter().filter(|one| one.role != "stopped");
+                status.holds("Writable") && unfenced.all(|one| is_in_service(status, &one.name))
+            };
+            let change = json!({"maintenance": {"hibernate": null}});
+            edit(cluster, &resource, only_if(unpaused, change), is_done).await?;
+        }
+        Operation::Pause { resource, failover } => {
+            let change = if failover {
+                json!({"maintenance": {"pauseFailover": true}})
+            } else {
+                json!({"pause": true})
+            };
+            edit(cluster, &resource, |_| Ok(change.clone()), |_| true).await?;
+        }
+        Operation::Unpause(resource) => {
+            let change = json!({"pause": null, "maintenance": {"pauseFailover": null}});
+            edit(cluster, &resource, |_| Ok(change.clone()), |_| true).await?;
+        }
+        Operation::Restart { resource, pace } => {
+            let mut change = json!({"maintenance": {"restartedAt": rfc3339(unix_ms())}});
+            if let Some(seconds) = pace {
+                change["maintenance"]["rolloutPauseSeconds"] = seconds.into();
+                view::put(
+                    "the pace stays in spec.maintenance.rolloutPauseSeconds; `--pace 0` ends it\n",
+                );
+            }
+            edit(cluster, &resource, only_if(running, change), is_rolled).await?;
+        }
+        Operation::Resize {
+            resource,
+            requests,
+            limits,
+        } => {
+            let change = |object: &Resource| {
+                running(object)?;
+                let resources = resized(&object.spec.resources, &requests, &limits)?;
+                Ok(json!({"resources": resources}))
+            };
+            edit(cluster, &resource, change, is_rolled).await?;
+        }
+    }
+    view::put("done\n");
+    Ok(())
+}
+
+/// Merges new amounts into the old ones. Refuses a request above its limit: no lost pod could be created again.
+fn resized(
+    old: &Resources,
+    requests: &[(String, String)],
+    limits: &[(String, String)],
+) -> Result<Resources, Error> {
+    let entry = |(name, text): &(String, String)| (name.clone(), Quantity(text.clone()));
+    let amount = |text: &str| match text.strip_suffix('m') {
+        Some(thousandths) => bytes(thousandths).map(|it| it / 1000.0),
+        None => bytes(text),
+    };
+    let mut new = old.clone();
+    new.requests.extend(requests.iter().map(entry));
+    new.limits.extend(limits.iter().map(entry));
+    for (name, Quantity(request)) in &new.requests {
+        if let Some(Quantity(limit)) = new.limits.get(name)
+            && amount(limit).is_some_and(|limit| amount(request) > Some(limit))
+        {
+            return Err(Error::unaskable(
+                format!("the request of {name}, {request}, would be above its limit of {limit}"),
+                "give `--requests` and `--limits` together",
+            ));
+        }
+    }
+    Ok(new)
+}
+
+/// Fences an instance and waits until it has stopped.
+pub(crate) async fn fence(cluster: &Cluster, target: &OfInstance) -> Result<(), Error> {
+    let name = target.instance.as_str();
+    let change = |object: &Resource| {
+        unpaused(object)?;
+        known(name, None, &object.spec, status_of(object)?)?;
+        let mut fenced = others_fenced(object, name);
+        fenced.push(name);
+        warn_of_missing_acks(object, target.instance.group(), &fenced);
+        Ok(json!({"maintenance": {"fenced": fenced}}))
+    };
+    let is_stopped =
+        |status: &FleetStatus| status.member(name).is_none_or(|one| one.role == "stopped");
+    edit(cluster, &target.resource, change, is_stopped).await
+}
+
+/// Ends the fence of an instance and waits until it replicates.
+pub(crate) async fn unfence(cluster: &Cluster, target: &OfInstance) -> Result<(), Error> {
+    let name = target.instance.as_str();
+    let change = |object: &Resource| {
+        running(object)?;
+        if !object.spec.maintenance.stops(&target.instance) {
+            known(name, None, &object.spec, status_of(object)?)?;
+        }
+        Ok(json!({"maintenance": {"fenced": others_fenced(object, name)}}))
+    };
+    let is_back =
+        |status: &FleetStatus| status.member(name).is_none() || is_in_service(status, name);
+    edit(cluster, &target.resource, change, is_back).await
+}
+
+fn others_fenced<'o>(object: &'o Resource, name: &str) -> Vec<&'o str> {
+    let fenced = object.spec.maintenance.fenced.iter().map(String::as_str);
+    fenced.filter(|other| *other != name).collect()
+}
+
+fn warn_of_missing_acks(object: &Resource, slot: &str, fenced: &[&str]) {
+    let members = object.status.iter().flat_map(|status| &status.members);
+    let left = members.filter(|one| one.slot == slot && !fenced.contains(&one.name.as_str()));
+    if left.count() <= object.spec.sync.durable_acks.into() {
+        view::complain(&format!(
+            "warning: slot {slot} has too few instances left to accept writes\n"
+        ));
+    }
+}
+
+/// Whether an instance is the master of its group or streams from it.
+pub(crate) fn is_in_service(status: &FleetStatus, name: &str) -> bool {
+    let replica = status.member(name).filter(|one| one.role == "replica");
+    let mut links = replica.into_iter().flat_map(|one| &one.links);
+    status.is_master(name)
+        || links.any(|link| link.state == "streaming" && status.is_master(&link.source))
+}
+
+/// Returns a change that is refused unless the resource passes the check.
+fn only_if(
+    check: fn(&Resource) -> Result<(), Error>,
+    change: Value,
+) -> impl Fn(&Resource) -> Result<Value, Error> {
+    move |object| check(object).map(|()| change.clone())
+}
+
+fn unpaused(object: &Resource) -> Result<(), Error> {
+    if object.spec.pause {
+        return Err(Error::unaskable(
+            "the resource is paused",
+            "run `kubectl tandem unpause` first",
+        ));
+    }
+    Ok(())
+}
+
+pub(crate) fn running(object: &Resource) -> Result<(), Error> {
+    if object.spec.maintenance.hibernate {
+        return Err(Error::unaskable(
+            "the resource is hibernating",
+            "run `kubectl tandem resume` first",
+        ));
+    }
+    unpaused(object)
+}
+
+/// Merges a change into the specification that it was computed from, and waits for its result.
+async fn edit(
+    cluster: &Cluster,
+    resource: &OfResource,
+    change: impl Fn(&Resource) -> Result<Value, Error>,
+    is_done: impl Fn(&FleetStatus) -> bool,
+) -> Result<(), Error> {
+    let deadline = Instant::now() + resource.timeout;
+    let generation = loop {
+        let object = cluster.resource(&resource.name).await?;
+        let version = json!({"resourceVersion": object.metadata.resource_version});
+        let patch = json!({"metadata": version, "spec": change(&object)?});
+        match cluster.patch(&resource.name, patch).await {
+            Err(Error::Api {
+                source: kube::Error::Api(status),
+                ..
+            }) if status.is_conflict() && Instant::now() < deadline => {}
+            patched => break patched?.metadata.generation.unwrap_or_default(),
+        }
+    };
+    let look = async || {
+        let status = cluster
+            .resource(&resource.name)
+            .await?
+            .status
+            .unwrap_or_default();
+        if status.observed_generation < generation {
+            return Ok(Some("the operator has not processed the change yet".into()));
+        }
+        let kind = if status.holds("Progressing") {
+            "Progressing"
+        } else {
+            "Ready"
+        };
+        let message = status.condition(kind).map(|found| found.message.clone());
+        let waits = status
+            .waits_for
+            .first()
+            .map(|what| format!("waiting for {what}"));
+        Ok((!is_done(&status)).then(|| waits.or(message).unwrap_or_default()))
+    };
+    wait(resource, look).await
+}
+
+/// Polls until `look` names nothing that is missing, and prints each change.
+pub(crate) async fn wait(
+    resource: &OfResource,
+    look: impl AsyncFn() -> Result<Option<String>, Error>,
+) -> Result<(), Error> {
+    let (begun, mut told) = (Instant::now(), String::new());
+    while begun.elapsed() < resource.timeout {
+        sleep(PACE).await;
+        let state = match look().await {
+            Ok(None) => return Ok(()),
+            Ok(Some(state)) => state,
+            // The API server may be away for a moment.
+            Err(error @ Error::Api { .. }) => error.to_string(),
+            Err(error) => return Err(error),
+        };
+        if state != told {
+            view::put(&format!(
+                "{:>7.1} s  {state}\n",
+                begun.elapsed().as_secs_f64()
+            ));
+            told = state;
+        }
+    }
+    Err(Error::Deadline {
+        waited: resource.timeout,
+        state: told,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_above_its_limit_is_refused() {
+        let cpu = |amount: &str| [("cpu".to_owned(), amount.to_owned())];
+        let old = resized(&Resources::default(), &cpu("500m"), &cpu("1")).unwrap();
+        assert!(resized(&old, &cpu("1000m"), &[]).is_ok());
+        assert!(resized(&old, &cpu("2"), &cpu("2")).is_ok());
+        assert!(resized(&old, &cpu("1001m"), &[]).is_err());
+        assert!(resized(&old, &[], &cpu("0.4")).is_err());
+    }
+}

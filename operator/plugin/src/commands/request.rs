@@ -1,0 +1,369 @@
+//! Submits a request as an annotation and follows its progress.
+//!
+//! ```text
+//! asked ─▶ taken (the annotation is gone) ─▶ served (the slot has its new writer) ─▶ restored
+//!    └───▶ refused (an event says why)
+//! ```
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Event;
+use tandem_api::instances::{FleetStatus, LinkSummary};
+use tandem_api::{GroupName, labels};
+use tandem_operator_core::error::chain;
+use tandem_operator_core::view;
+use tandem_plan::events::Reason;
+use tandem_plan::request::{Request, RequestKind};
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use crate::cluster::api::{Cluster, Resource, Specification, status_of};
+use crate::cluster::snapshot::Picture;
+use crate::error::Error;
+
+/// Distance between two looks.
+pub(crate) const PACE: Duration = Duration::from_millis(500);
+/// Time to wait for a refusal event after the annotation is removed.
+const REFUSAL_GRACE: Duration = Duration::from_secs(3);
+
+/// A user request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Ask {
+    /// A slot gets another primary, without a lost write.
+    Switchover(GroupName, Option<String>),
+    /// A slot gets another primary at once.
+    Failover(GroupName, Option<String>),
+    /// An instance takes its source's whole state.
+    Resync(String),
+}
+
+impl Ask {
+    fn request(&self) -> Request {
+        let of_slot = |slot: &GroupName, to: &Option<String>| match to {
+            Some(to) => format!("{slot}={to}"),
+            None => slot.to_string(),
+        };
+        let (kind, text) = match self {
+            Self::Switchover(slot, to) => (RequestKind::Switchover, of_slot(slot, to)),
+            Self::Failover(slot, to) => (RequestKind::Failover, of_slot(slot, to)),
+            Self::Resync(instance) => (RequestKind::Resync, instance.clone()),
+        };
+        Request { kind, text }
+    }
+
+    fn annotation(&self) -> String {
+        annotation(self.request().kind)
+    }
+}
+
+fn annotation(kind: RequestKind) -> String {
+    format!("{}/{}", labels::PREFIX, kind.as_str())
+}
+
+/// Progress of a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    /// The operator has not taken it up, or works on it.
+    Asked,
+    /// The operator took it up, or refused it.
+    Taken,
+    /// Clients of the slot are served by the new primary.
+    Served,
+    /// Everything is as it should be.
+    Restored,
+}
+
+impl Stage {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Asked => "the operator is processing the request",
+            Self::Taken => "the operator has accepted the request",
+            Self::Served => "the new master accepts clients",
+            Self::Restored => "all instances are replicating again",
+        }
+    }
+}
+
+/// State of the slot or instance before the request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Before {
+    epoch: u64,
+    full_resyncs: u64,
+}
+
+/// Asks, and follows until the end or the deadline.
+pub(crate) async fn run(
+    cluster: &Cluster,
+    name: &str,
+    ask: &Ask,
+    timeout: Duration,
+) -> Result<(), Error> {
+    let object = cluster.resource(name).await?;
+    check(ask, &object)?;
+    let picture = Picture::take_with_operator(cluster, name).await?;
+    if let Some(since) = &picture.no_operator_since {
+        return Err(Error::NoOperator(since.clone()));
+    }
+    let before = Before {
+        epoch: epoch(ask, &picture),
+        full_resyncs: full_resyncs(ask, &picture.status),
+    };
+    let mut told: BTreeSet<String> = cluster.events(name).await?.iter().map(key).collect();
+    let request = ask.request();
+    cluster
+        .annotate(name, &ask.annotation(), &request.text)
+        .await?;
+    view::put(&format!("asked: {request}\n"));
+    let asked_at = Instant::now();
+    let mut taken_at = None;
+    let mut ticks = interval(PACE);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        let is_late = asked_at.elapsed() >= timeout;
+        let look = look(cluster, name, ask).await;
+        let (pending, picture, events) = match look {
+            Ok(look) => look,
+            // The API server may be away for a moment: the deadline decides.
+            Err(error) if is_late => return Err(error),
+            Err(error) => {
+                tracing::debug!(error = %chain(&error), "no look at the resource");
+                continue;
+            }
+        };
+        for event in events.iter().filter(|event| told.insert(key(event))) {
+            let reason = event.reason.as_deref().unwrap_or_default();
+            let message = event.message.as_deref().unwrap_or_default();
+            if reason == Reason::RequestRefused.to_string() {
+                return Err(Error::Refused(message.into()));
+            }
+            view::put(&format!(
+                "{:>7.1} s  {reason}: {message}\n",
+                asked_at.elapsed().as_secs_f64()
+            ));
+        }
+        if !pending && taken_at.is_none() {
+            taken_at = Some(Instant::now());
+        }
+        let stage = judge(ask, &before, pending, &picture);
+        let is_settled = taken_at.is_some_and(|taken| taken.elapsed() >= REFUSAL_GRACE);
+        if stage == Stage::Restored && (is_settled || !matches!(ask, Ask::Resync(_))) {
+            view::put(&ending(ask, &picture));
+            return Ok(());
+        }
+        if is_late && stage == Stage::Served {
+            view::put(&ending(ask, &picture));
+            view::put(&format!(
+                "not complete yet: {}\n",
+                picture.status.waits_for.join("; ")
+            ));
+            return Ok(());
+        }
+        if is_late {
+            return Err(Error::Deadline {
+                waited: timeout,
+                state: stage.as_str().into(),
+            });
+        }
+    }
+}
+
+async fn look(
+    cluster: &Cluster,
+    name: &str,
+    ask: &Ask,
+) -> Result<(bool, Picture, Vec<Event>), Error> {
+    let object = cluster.resource(name).await?;
+    let pending = asked_of(&object, &ask.annotation()).is_some();
+    let picture = Picture::take(cluster, name).await?;
+    let events = cluster.events(name).await?;
+    Ok((pending, picture, events))
+}
+
+/// Identifies one occurrence of an event.
+fn key(event: &Event) -> String {
+    format!(
+        "{} {}",
+        event.metadata.uid.as_deref().unwrap_or_default(),
+        event
+            .metadata
+            .resource_version
+            .as_deref()
+            .unwrap_or_default()
+    )
+}
+
+fn asked_of<'a>(object: &'a Resource, annotation: &str) -> Option<&'a str> {
+    let annotations = object.metadata.annotations.as_ref()?;
+    annotations.get(annotation).map(String::as_str)
+}
+
+/// Rejects invalid requests without involving the operator.
+fn check(ask: &Ask, object: &Resource) -> Result<(), Error> {
+    let unaskable = |problem: String, remedy: &str| Err(Error::unaskable(problem, remedy));
+    let name = object.metadata.name.clone().unwrap_or_default();
+    if object.spec.pause {
+        return unaskable(
+            format!("`{name}` is paused"),
+            "set spec.pause to false first",
+        );
+    }
+    for kind in RequestKind::ALL {
+        if let Some(text) = asked_of(object, &annotation(kind)) {
+            return unaskable(
+                format!(
+                    "there is already a request for `{name}`: `{} {text}`",
+                    kind.as_str()
+                ),
+                "wait until the operator has processed it, or remove the annotation",
+            );
+        }
+    }
+    let status = status_of(object)?;
+    let (wanted, slot) = match ask {
+        Ask::Switchover(slot, to) | Ask::Failover(slot, to) => (to.as_ref(), Some(slot.as_str())),
+        Ask::Resync(instance) => (Some(instance), None),
+    };
+    let groups = status.group_names();
+    if let Some(slot) = slot.filter(|slot| !groups.contains(slot)) {
+        return unaskable(
+            format!("there is no slot `{slot}`"),
+            &format!("there are {}", groups.join(", ")),
+        );
+    }
+    if let Some(wanted) = wanted {
+        known(wanted, slot, &object.spec, status)?;
+        if slot.is_some() && status.member(wanted).is_some_and(|member| member.writable) {
+            return unaskable(
+                format!("`{wanted}` is already the master of its slot"),
+                "choose a replica, or omit `--to`",
+            );
+        }
+    }
+    Ok(())
+}
+
+/// The instance exists, and in that slot.
+pub(crate) fn known(
+    wanted: &str,
+    slot: Option<&str>,
+    spec: &Specification,
+    status: &FleetStatus,
+) -> Result<(), Error> {
+    let of_slot: Vec<&str> = status
+        .members
+        .iter()
+        .filter(|member| slot.is_none_or(|slot| member.slot == slot))
+        .map(|member| member.name.as_str())
+        .collect();
+    if of_slot.contains(&wanted) {
+        return Ok(());
+    }
+    let place = slot.map_or_else(String::new, |slot| format!(" in slot {slot}"));
+    let replicas = spec.replicas_per_master;
+    let replicas = replicas.map(|number| format!(" ({number} replicas per master)"));
+    Err(Error::unaskable(
+        format!("there is no instance `{wanted}`{place}"),
+        format!(
+            "there are {}{}",
+            of_slot.join(", "),
+            replicas.unwrap_or_default()
+        ),
+    ))
+}
+
+fn slot_of(ask: &Ask) -> Option<&str> {
+    match ask {
+        Ask::Switchover(slot, _) | Ask::Failover(slot, _) => Some(slot.as_str()),
+        Ask::Resync(_) => None,
+    }
+}
+
+fn epoch(ask: &Ask, picture: &Picture) -> u64 {
+    picture
+        .claims
+        .iter()
+        .find(|claim| Some(claim.slot.as_str()) == slot_of(ask))
+        .map_or(0, |claim| claim.epoch)
+}
+
+fn links_of<'a>(ask: &Ask, status: &'a FleetStatus) -> &'a [LinkSummary] {
+    let Ask::Resync(instance) = ask else {
+        return &[];
+    };
+    status.member(instance).map_or(&[], |member| &member.links)
+}
+
+fn full_resyncs(ask: &Ask, status: &FleetStatus) -> u64 {
+    links_of(ask, status)
+        .iter()
+        .map(|link| link.full_resyncs)
+        .sum()
+}
+
+/// Derives the progress of a request from the resource.
+fn judge(ask: &Ask, before: &Before, pending: bool, picture: &Picture) -> Stage {
+    let unserved = if pending { Stage::Asked } else { Stage::Taken };
+    let status = &picture.status;
+    if let Ask::Resync(_) = ask {
+        let links = links_of(ask, status);
+        let is_over = full_resyncs(ask, status) > before.full_resyncs
+            && links.iter().all(|link| link.state == "streaming");
+        return if is_over && !pending {
+            Stage::Restored
+        } else {
+            unserved
+        };
+    }
+    let slot = slot_of(ask).unwrap_or_default();
+    let Some(claim) = picture.claims.iter().find(|claim| claim.slot == slot) else {
+        return unserved;
+    };
+    let member = status.member(&claim.instance);
+    let mut services = status.services.iter();
+    let serves = match services.find(|service| service.name == format!("{}-{slot}", picture.name)) {
+        Some(service) => {
+            let writes = member.is_some_and(|member| member.writable);
+            writes && service.targets.first() == Some(&claim.instance)
+        }
+        // A hub takes no clients.
+        None => {
+            member.is_some_and(|member| member.epoch == claim.epoch && member.role != "replica")
+        }
+    };
+    if claim.epoch <= before.epoch || !serves {
+        return unserved;
+    }
+    let report = picture
+        .last_failover_report
+        .as_ref()
+        .filter(|report| report.start.group.as_str() == slot)
+        .filter(|report| report.start.epoch == claim.epoch);
+    if !pending && (status.holds("Ready") || report.is_some_and(|report| report.closed)) {
+        Stage::Restored
+    } else {
+        Stage::Served
+    }
+}
+
+fn ending(ask: &Ask, picture: &Picture) -> String {
+    let Some(slot) = slot_of(ask) else {
+        return "done: the full resync is complete\n".into();
+    };
+    let report = picture
+        .last_failover_report
+        .as_ref()
+        .filter(|report| report.start.group.as_str() == slot);
+    let writer = picture
+        .claims
+        .iter()
+        .find(|claim| claim.slot == slot)
+        .map_or("no instance", |claim| claim.instance.as_str());
+    match report {
+        Some(report) => format!("done: {}\n", report.headline()),
+        None => format!("done: {writer} is the master of slot {slot}\n"),
+    }
+}
+
+#[cfg(test)]
+mod tests;

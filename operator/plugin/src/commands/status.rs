@@ -1,0 +1,135 @@
+//! `kubectl tandem status`: the table of `tandem status`, with who may write.
+
+use std::fmt::Write as _;
+
+use tandem_operator_core::resource::yaml;
+use tandem_operator_core::view;
+
+use crate::args::Output;
+use crate::cluster::api::Cluster;
+use crate::cluster::snapshot::Picture;
+use crate::error::Error;
+
+pub(crate) async fn run(cluster: &Cluster, name: &str, output: Output) -> Result<(), Error> {
+    let picture = Picture::take_with_operator(cluster, name).await?;
+    let text = match output {
+        Output::Table => render(&picture),
+        Output::Json => {
+            let mut text = serde_json::to_string_pretty(&picture).map_err(Error::Json)?;
+            text.push('\n');
+            text
+        }
+        Output::Yaml => yaml::to_string(&picture).map_err(Error::Yaml)?,
+    };
+    view::put(&text);
+    Ok(())
+}
+
+/// The table, below a line on the whole and above one for each claim.
+fn render(picture: &Picture) -> String {
+    let mut text = picture.warning().unwrap_or_default();
+    let _ = write!(
+        text,
+        "{} in namespace {}, as of {}",
+        picture.name, picture.namespace, picture.status.observed_at
+    );
+    if picture.status.observed_generation < picture.generation {
+        let _ = write!(
+            text,
+            "; the operator has not processed generation {} yet, this status is for {}",
+            picture.generation, picture.status.observed_generation
+        );
+    }
+    if picture.pause {
+        text.push_str("; paused: the operator only observes");
+    }
+    text.push('\n');
+    text.push_str(&view::render(&picture.status));
+    for claim in &picture.claims {
+        let _ = writeln!(
+            text,
+            "slot {}: claimed by {}, epoch {}",
+            claim.slot, claim.instance, claim.epoch
+        );
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use tandem_api::instances::{FleetStatus, MemberStatus};
+
+    use super::*;
+    use crate::cluster::snapshot::ClaimSeen;
+
+    fn picture() -> Picture {
+        Picture {
+            name: "demo".into(),
+            namespace: "prod".into(),
+            generation: 3,
+            pause: false,
+            replicas_per_master: Some(1),
+            status: FleetStatus {
+                observed_generation: 3,
+                observed_at: "2026-11-21T11:43:59.123Z".into(),
+                members: vec![MemberStatus {
+                    name: "demo-a-0".into(),
+                    slot: "a".into(),
+                    role: "double_master".into(),
+                    server_id: 1,
+                    epoch: 2,
+                    ..MemberStatus::default()
+                }],
+                ..FleetStatus::default()
+            },
+            no_operator_since: None,
+            is_stale: false,
+            claims: vec![ClaimSeen {
+                slot: "a".into(),
+                instance: "demo-a-0".into(),
+                epoch: 2,
+            }],
+            last_failover_report: None,
+            earlier_failure_report: None,
+            events: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn members_and_claims_stand_in_one_text() {
+        let text = render(&picture());
+        let head = "demo in namespace prod, as of 2026-11-21T11:43:59.123Z\nMEMBER";
+        assert!(text.starts_with(head), "{text}");
+        assert!(text.contains("demo-a-0"), "{text}");
+        assert!(
+            text.ends_with("slot a: claimed by demo-a-0, epoch 2\n"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn that_no_operator_runs_is_said_first() {
+        let mut picture = picture();
+        picture.status.operator_lease = Some("tandem-system/tandem".into());
+        picture.no_operator_since = Some("2026-11-21T11:44:01Z".into());
+        let text = render(&picture);
+        let wanted = "NO OPERATOR HAS BEEN RUNNING since 2026-11-21T11:44:01Z: there is no automatic \
+                      failover. The status below is from 2026-11-21T11:43:59.123Z.\n`kubectl -n \
+                      tandem-system get pods`";
+        assert!(text.starts_with(wanted), "{text}");
+    }
+
+    #[test]
+    fn a_stale_status_and_a_pause_are_said_first() {
+        let mut picture = picture();
+        picture.generation = 5;
+        picture.pause = true;
+        let text = render(&picture);
+        let head = text.lines().next().unwrap_or_default();
+        assert!(
+            head.contains("has not processed generation 5 yet, this status is for 3"),
+            "{head}"
+        );
+        assert!(head.contains("paused"), "{head}");
+    }
+}

@@ -1,0 +1,85 @@
+//! `kubectl tandem delete-volume`: ends a volume that no instance uses any more. The operator itself has no
+//! right to delete volumes.
+
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use tandem_operator_core::view;
+
+use crate::cluster::api::{Cluster, Resource, status_of};
+use crate::error::Error;
+
+/// Deletes the claim of that name, once the operator says that it is unused.
+pub(crate) async fn run(cluster: &Cluster, name: &str, volume: &str) -> Result<(), Error> {
+    check(&cluster.resource(name).await?, volume)?;
+    let claim = cluster.volume(volume).await?;
+    cluster.delete_volume(&claim).await?;
+    let size = size(&claim).unwrap_or_default();
+    view::put(&format!("deleted {volume} {size}\n"));
+    Ok(())
+}
+
+fn size(claim: &PersistentVolumeClaim) -> Option<&str> {
+    let capacity = claim.status.as_ref()?.capacity.as_ref()?;
+    Some(&capacity.get("storage")?.0)
+}
+
+/// Whether the operator counts the volume among the unused ones, by the present specification.
+fn check(object: &Resource, volume: &str) -> Result<(), Error> {
+    let status = status_of(object)?;
+    if Some(status.observed_generation) != object.metadata.generation {
+        return Err(Error::unaskable(
+            "the operator has not processed the latest change of the resource",
+            "try again in a moment",
+        ));
+    }
+    if status.unused_volumes.iter().any(|unused| unused == volume) {
+        return Ok(());
+    }
+    let remedy = if status.unused_volumes.is_empty() {
+        "there is no unused volume; lower spec.replicasPerMaster first".into()
+    } else {
+        format!("unused volumes: {}", status.unused_volumes.join(", "))
+    };
+    Err(Error::unaskable(
+        format!("`{volume}` is in use, or does not belong to this resource"),
+        remedy,
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use tandem_api::instances::FleetStatus;
+
+    use super::*;
+    use crate::cluster::api::Specification;
+    use tandem_operator_core::resource::kinds;
+
+    #[test]
+    fn only_what_the_operator_calls_unused_now_is_deleted() {
+        let kind = kinds::resources().next().unwrap();
+        let mut object = Resource::new("dm", &kind, Specification::default());
+        assert!(matches!(
+            check(&object, "data-dm-a-2"),
+            Err(Error::NoStatus(_))
+        ));
+        object.metadata.generation = Some(4);
+        let mut status = FleetStatus {
+            observed_generation: 4,
+            unused_volumes: vec!["data-dm-a-2".into()],
+            ..FleetStatus::default()
+        };
+        object.status = Some(status.clone());
+        assert!(check(&object, "data-dm-a-2").is_ok());
+        let refused = check(&object, "data-dm-a-0").unwrap_err();
+        assert_eq!(
+            refused.remedy().as_deref(),
+            Some("unused volumes: data-dm-a-2")
+        );
+        status.observed_generation = 3;
+        object.status = Some(status);
+        let refused = check(&object, "data-dm-a-2").unwrap_err();
+        assert!(
+            refused.to_string().contains("has not processed"),
+            "{refused}"
+        );
+    }
+}

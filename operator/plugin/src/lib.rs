@@ -1,0 +1,126 @@
+//! `kubectl tandem`: what a person asks of a resource, and asks the operator to do.
+//!
+//! ```text
+//! args ─▶ cluster (API server) ─▶ picture ─▶ status, explain      reads
+//!                              ├▶ request ─▶ annotation, waits    failover, switchover, resync
+//!                              ├▶ tunnel ─▶ digest, compare       through a forwarded port
+//!                              ├▶ maintenance ─▶ spec, waits      fence, hibernate, restart, resize, pause
+//!                              ├▶ rebuild                         fence, delete the volume, unfence
+//!                              ├▶ report, page
+//!                              ├▶ volume                          deletes one that nobody uses
+//!                              ├▶ invite, dups                    other clusters
+//!                              ├▶ backup                          runs a Job
+//!                              └▶ logs
+//! ```
+//!
+//! Nothing here decides anything: what may be done is for the operator, which answers by events and status.
+
+#![deny(clippy::print_stderr, reason = "panics when it cannot be written")]
+
+mod args;
+mod cluster;
+mod commands;
+mod error;
+
+use std::ffi::OsStr;
+use std::path::Path;
+use std::process::ExitCode;
+
+use clap::Parser as _;
+use tandem_operator_core::view;
+
+use args::{Plugin, Verb};
+use cluster::api::Cluster;
+use commands::request::Ask;
+use commands::{
+    backup, compare, digest, dups, explain, invite, logs, maintenance, page, rebuild, report,
+    request, status, volume,
+};
+use error::Error;
+
+pub use args::Arguments;
+
+/// Whether a program of this name is the plugin: kubectl looks for `kubectl-tandem` on the PATH.
+pub fn is_named_so(program: Option<&OsStr>) -> bool {
+    program
+        .map(Path::new)
+        .and_then(Path::file_stem)
+        .is_some_and(|stem| stem == "kubectl-tandem" || stem == "kubectl_tandem")
+}
+
+/// Parses the command line of the program when it runs under the name of the plugin.
+pub fn parse_arguments() -> Arguments {
+    Plugin::parse().arguments
+}
+
+/// Carries out one invocation; says what went wrong and what to do about it.
+pub fn run(arguments: Arguments) -> ExitCode {
+    let ended = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(Error::Runtime)
+        .and_then(|runtime| runtime.block_on(carry_out(arguments)));
+    match ended {
+        Ok(()) => view::exit_code(),
+        Err(error) => {
+            error.complain();
+            if let Some(remedy) = error.remedy() {
+                view::complain(&format!("  {remedy}\n"));
+            }
+            ExitCode::from(error.exit_code())
+        }
+    }
+}
+
+async fn carry_out(arguments: Arguments) -> Result<(), Error> {
+    if let Verb::Invite(options) = &arguments.verb
+        && let Some(path) = &options.local
+    {
+        return invite::run_local(path, options);
+    }
+    let cluster = Cluster::connect(&arguments.target).await?;
+    match arguments.verb {
+        Verb::Status { name, output } => status::run(&cluster, &name, output).await,
+        Verb::Explain { name } => explain::run(&cluster, &name).await,
+        Verb::Switchover(asked) => {
+            let ask = Ask::Switchover(asked.slot, asked.to);
+            request::run(&cluster, &asked.name, &ask, asked.timeout).await
+        }
+        Verb::Failover(asked) => {
+            let ask = Ask::Failover(asked.slot, asked.to);
+            request::run(&cluster, &asked.name, &ask, asked.timeout).await
+        }
+        Verb::Resync {
+            name,
+            instance,
+            timeout,
+        } => request::run(&cluster, &name, &Ask::Resync(instance), timeout).await,
+        Verb::Maintenance(operation) => maintenance::run(&cluster, operation).await,
+        Verb::Rebuild { target, force } => rebuild::run(&cluster, &target, force).await,
+        Verb::Report { name, file } => report::run(&cluster, name.as_deref(), &file).await,
+        Verb::Page { name, port } => page::run(&cluster, &name, port).await,
+        Verb::DeleteVolume { name, volume } => volume::run(&cluster, &name, &volume).await,
+        Verb::Digest { name, timeout } => digest::run(&cluster, &name, timeout).await,
+        Verb::Invite(options) => invite::run(&cluster, &options).await,
+        Verb::Backup(options) => backup::backup(&cluster, options).await,
+        Verb::Restore(options) => backup::restore(&cluster, options).await,
+        Verb::Compare(options) => compare::run(&cluster, &arguments.target, &options).await,
+        Verb::Dups(options) => dups::run(&cluster, &options).await,
+        Verb::Logs(wanted) => logs::run(&cluster, &wanted).await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_plugin_is_known_by_its_name() {
+        let named = |name: &str| is_named_so(Some(OsStr::new(name)));
+        assert!(named("kubectl-tandem"));
+        assert!(named("/usr/local/bin/kubectl-tandem"));
+        assert!(named("kubectl_tandem"));
+        assert!(!named("/usr/local/bin/tandem"));
+        assert!(!is_named_so(None));
+    }
+}
