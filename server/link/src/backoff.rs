@@ -1,4 +1,4 @@
-//! Delays between connection attempts: none after a link that worked, then exponential backoff.
+//! Exponential backoff between connection attempts.
 
 /// Shortest delay before a new attempt, in milliseconds.
 pub const BACKOFF_MS_MIN: u64 = 50;
@@ -17,9 +17,8 @@ impl Backoff {
         self.failures = 0;
     }
 
-    /// Returns the milliseconds until the next attempt, between half and all of the current step.
-    /// `random` is the jitter: instances that lost the same source do not all dial at the same
-    /// moment.
+    /// Returns the milliseconds until the next attempt, between half and all of the current step. `random` is the
+    /// jitter, which keeps instances that lost the same source from all dialling at once.
     pub fn next_ms(&mut self, random: u64) -> u64 {
         let step = BACKOFF_MS_MIN
             .saturating_mul(1 << self.failures.min(16))

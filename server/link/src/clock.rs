@@ -3,7 +3,7 @@
 /// A reading of both clocks, in milliseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Now {
-    /// Time since the machine was started: monotonic, for measuring durations.
+    /// Time since the machine booted: monotonic, for measuring durations.
     pub uptime_ms: u64,
     /// Unix time, for other machines and later processes.
     pub wall_ms: u64,

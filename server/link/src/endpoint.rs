@@ -31,7 +31,7 @@ pub struct Served {
     pub full: AtomicU64,
     /// Partial resyncs started.
     pub partial: AtomicU64,
-    /// Partial resyncs refused because the log that the receiver needs was purged.
+    /// Partial resyncs refused because log that the receiver needs was purged.
     pub lost_places: AtomicU64,
 }
 
@@ -52,8 +52,7 @@ impl Endpoint {
         self.run.load(Ordering::Acquire)
     }
 
-    /// Begins another run because data was discarded. Messages that are still under way refer to
-    /// the previous run.
+    /// Begins another run, because data was discarded. Messages in flight refer to the previous run.
     pub fn begin_run(&self) {
         // No id repeats within a process, and the first one is random.
         self.run.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::AcqRel);

@@ -42,7 +42,7 @@ pub const EPOCH_LEAD_MAX: u64 = 1 << 20;
 pub struct Decision {
     /// Id of the data set that both sides belong to from now on.
     pub cluster_id: String,
-    /// Whether the deciding side has to store that id as agreed.
+    /// Whether the deciding side has to persist that id as agreed.
     pub agree: bool,
     /// Whether both sides named the same data set in the handshake.
     pub same_cluster: bool,
@@ -158,7 +158,7 @@ fn check_epoch(hello: &Hello, local: &Local<'_>) -> Result<(), Refusal> {
         return Ok(());
     }
     check_lead(hello.epoch, local.epoch)?;
-    // A replica that a person has pointed at this source adopts its epoch; see `by_hand`.
+    // If an administrator has pointed the replica at this source, the source adopts its epoch; see `by_hand`.
     if hello.epoch > local.epoch && !hello.by_hand {
         return Err(superseded(local.epoch, hello.epoch));
     }
@@ -192,10 +192,9 @@ fn other_cluster(mine: &str, theirs: &str) -> Refusal {
     Refusal::new(RefuseCode::Cluster, text)
 }
 
-/// Chooses the data set that both sides belong to. A pair that was set up by hand keeps an agreed
-/// id, and takes the smaller id if none is agreed. A replica takes the id of its primary. The
-/// receiver of a handover keeps an agreed id and takes the source's otherwise; the source keeps its
-/// own.
+/// Chooses the cluster id for both sides. A manually configured pair keeps an agreed id, and takes the smaller id if
+/// neither is agreed. A replica takes the id of its primary. The receiver of a handover keeps an agreed id and
+/// otherwise takes the source's; the source keeps its own.
 fn agree<'c>(
     kind: LinkKind,
     (mine, mine_agreed): (&'c str, bool),

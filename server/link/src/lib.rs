@@ -1,36 +1,44 @@
-//! One replication session: the messages between a source and a receiver, and the effect of each on
-//! their databases. It has no sockets, threads or clocks. The caller passes in messages and the
-//! time, and sends the frames that the session returns. The server and the simulator run the same
-//! code.
+//! The replication protocol: the messages between a source and a receiver, and the effect of each on their databases.
+//! The crate has no sockets, threads or clocks. The caller passes in messages and the time, and sends the frames that a
+//! session returns. The server and the simulator run the same code.
 //!
 //! ```text
 //! receiver (dials)                                            source
-//!   ◀──────────── `proof`: both have a secret ───────────────▶
-//!   Hello: who, what is held ────────────────────────────────▶ `handshake`, `source::answer_databases`
+//!   ◀──────────── `proof`: both know a secret ───────────────▶
+//!   Hello: identity, version vectors ────────────────────────▶ `handshake`, `source::answer_databases`
 //!   ◀──────── Welcome: per database partial, full or refused ─
 //!
 //! `ReceiverSession::message` ◀─ Origins, Records, Head ─────── `SourceSession::step`, `tick`
-//!          │                 ◀─ FullBegin .. FullEnd ─────────    log or scan, less the view, in the window
+//!          │                 ◀─ FullBegin .. FullEnd ─────────    log or scan, filtered by the view
 //!          ▼
 //!        `Acks` ── Ack: applied, durable ─────────────────────▶ `Receiver::message`: view, window
-//!          └────── Held: by each of its group, durably ───────▶ `ReservationTable`
+//!          └────── Held: durable in its whole group ──────────▶ `ReservationTable`
 //!   ◀───────────── Reservations (to replicas) ────────────────
 //! ```
 //!
-//! A database at the source, for one receiver, and the same database at that receiver:
+//! The states of one database on a link, at the source and at the receiver:
 //!
 //! ```text
-//! source     partial ──────────────────────────────────────────────────▶ Stream: what the receiver lacks
+//! source     partial ──────────────────────────────────────────────────▶ Stream: records the receiver lacks
 //!            full ─▶ Waiting ─ a slot is free ─▶ Scan ─▶ Log: everything ─ FullDone ─┘
 //!
-//! receiver   partial ──────────────────────────────────────────────────▶ applied to the state that serves
-//!            full ─▶ agreed on ─ FullBegin ─▶ chunks ─ FullEnd ─▶ records ─ all held ─▶ switch ─┘
-//!                                   the old state serves until the switch
+//! receiver   partial ──────────────────────────────────────────────────▶ records go to the live state
+//!            full ─▶ agreed on ─ FullBegin ─▶ chunks ─ FullEnd ─▶ records ─ caught up ─▶ switch ─┘
+//!                                   the old state serves clients until the switch
 //! ```
 //!
-//! An [`Endpoint`] represents a process and what it knows about the data of other instances. Links
-//! in both directions share that knowledge, so no record is sent twice. The trait [`Host`] is what
-//! a session needs from its instance besides the databases.
+//! An [`Endpoint`] represents a process and what it knows about the data of other instances. Links in both directions
+//! share that knowledge, so no record is sent twice. The trait [`Host`] gives a session access to its instance.
+//!
+//! Each folder uses only those below it:
+//!
+//! ```text
+//! backup/         the frames of a full resync, written to and read from storage
+//! duplication/    decisions about replication between clusters
+//! session/        handshake, source and receiver of one link
+//! message/        the wire format
+//! reservations/   how much log each receiver still needs
+//! ```
 
 pub mod backoff;
 pub mod backup;

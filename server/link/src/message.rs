@@ -1,11 +1,11 @@
 //! The messages of a link and their encoding.
 //!
 //! ```text
-//! frame = length u32 LE | crc32c u32 LE | type u8 | body        (length and checksum: type and body)
+//! frame = length u32 LE | crc32c u32 LE | type u8 | body        (length and checksum cover type and body)
 //! ```
 //!
-//! Origins are numbered by each side, per database. A side announces its table in the handshake,
-//! and each addition by [`Message::Origins`] before it uses the new number.
+//! Each side has its own origin indexes for each database. It announces its table in the handshake, and each addition
+//! by [`Message::Origins`] before it uses the new index.
 
 mod codec;
 mod frame;
@@ -40,7 +40,7 @@ pub const FORMAT_FORMER: u32 = 1;
 /// Largest number of databases of a server.
 pub const DATABASES_MAX: usize = 256;
 
-/// Highest sequences of some origins, by the sender's numbers.
+/// Highest sequences of some origins, by the sender's indexes.
 pub type Rows = Vec<(OriginIndex, u64)>;
 
 /// Progress of a receiver in one database.
@@ -76,7 +76,7 @@ pub enum Message<'a> {
     Origins {
         /// Number of the database.
         database: u32,
-        /// Number of the first new origin.
+        /// Index of the first new origin.
         first: u32,
         /// The origins.
         origins: Vec<Origin>,
@@ -90,7 +90,7 @@ pub enum Message<'a> {
         /// [`PackedRecords`].
         packed: &'a [u8],
     },
-    /// Position of the source, for computing the lag and for confirming skipped records.
+    /// Position of the source, for computing the lag and for acknowledging records that were filtered out.
     Head {
         /// Number of the database.
         database: u32,
@@ -108,7 +108,7 @@ pub enum Message<'a> {
     Held {
         /// Number of the database.
         database: u32,
-        /// The complete place, not a difference.
+        /// The complete frontier, not a difference.
         held: Place,
     },
     /// Reservations of the source, which its replicas keep as well.
@@ -134,7 +134,7 @@ pub enum Message<'a> {
     FullBegin {
         /// Number of the database.
         database: u32,
-        /// Treatment of the receiver's own state.
+        /// Treatment of the receiver's existing state.
         mode: FullMode,
         /// Estimated size of the state.
         bytes: u64,
@@ -173,7 +173,7 @@ pub enum Message<'a> {
     FullDone {
         /// Number of the database.
         database: u32,
-        /// Version vector of the new state, by the receiver's numbers.
+        /// Version vector of the new state, by the receiver's indexes.
         vv: SparseVector,
     },
     /// Message to subscribers of a channel. It is not part of the log.

@@ -1,4 +1,4 @@
-//! Announcement of new origins to the other side, before their numbers are used.
+//! Announces new origins to the other side, before their indexes are used.
 
 use crate::message::Message;
 use tandem_merge::Origins;

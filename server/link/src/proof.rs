@@ -4,12 +4,12 @@
 //! receiver (dials)                          source
 //!   Greeting: format, nonce ──────────────▶
 //!   ◀───────────── Challenge: format, nonce, whether a proof is required
-//!   Proofs: one by each secret it has ────▶ looks for one by a secret of its own
-//!   ◀────────── Proved: the source's proof by that secret; or Refuse
+//!   Proofs: one for each of its secrets ──▶ looks for a proof of one of its own secrets
+//!   ◀────────── Proved: the source's proof of that secret; or Refuse
 //! ```
 //!
-//! The secret itself is never sent, and a recorded proof cannot be replayed: it covers the nonces
-//! and protocol versions of both sides, and which side made it.
+//! The secret itself is never sent, and a recorded proof cannot be replayed: it covers the nonces and protocol versions
+//! of both sides, and which side made it.
 
 use hmac::{Hmac, Mac as _};
 use sha2::Sha256;
@@ -19,7 +19,7 @@ pub type Nonce = [u8; 32];
 /// HMAC-SHA256 of a [`Transcript`].
 pub type Proof = [u8; 32];
 
-/// Largest number of proofs in a message: the current and the previous secret, and some room.
+/// Maximum number of proofs in a message: for the current and the previous secret, with two to spare.
 pub const PROOFS_MAX: usize = 4;
 
 /// Domain separation from other uses of the same secret.

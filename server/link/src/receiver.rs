@@ -1,8 +1,8 @@
-//! The receiver's half of a link: applies the records of the source, or builds a copy of its state
-//! and switches to it, and acknowledges its progress.
+//! The receiver's half of a link. It applies the source's records, or builds a copy of the source's state and switches
+//! to it, and acknowledges its progress.
 //!
 //! ```text
-//! frames ─ control: pings, reservations, the end ─▶ at once
+//! frames ─ control: Ping, Reservations, Bye ─▶ handled at once
 //!        └ all others, in order ─▶ ReceiverSession ─▶ databases
 //!                                       └─▶ Acks ─ also when a log has become durable ─▶ frames
 //! ```

@@ -1,10 +1,10 @@
-//! The reservations of this instance. It applies them to its own log, announces them to its
-//! replicas, and stores them for the next start.
+//! The reservations of this instance. It applies them to its log, announces them to its replicas, and stores them for
+//! the next start.
 //!
 //! ```text
 //! Hello, Held ─▶ reservations ─ once a second ─▶ how far the log may be purged
-//!  announced by the source ─▶ ┘      ├─────────▶ replicas, when anything moved
-//!                                    └─────────▶ file, when a place moved into another log segment
+//! announced by the source ─▶ ┘      ├─────────▶ replicas, after any change
+//!                                    └─────────▶ file, when a frontier enters another log segment
 //! ```
 
 use crate::clock::Now;
@@ -34,8 +34,8 @@ struct State {
     all: Reservations,
     /// Data that this instance holds durably, by database.
     durable: BTreeMap<u32, DurablePlace>,
-    /// Reservations that the source of this instance has announced last, and by how many
-    /// milliseconds the own clock is ahead of the source's.
+    /// Reservations that the source of this instance announced last, and the lead of the local clock over the source's
+    /// in milliseconds.
     announced: Option<(Reservations, i64)>,
     /// Reservations as announced to replicas, with a version number.
     outgoing: (u64, Reservations),
@@ -43,7 +43,7 @@ struct State {
     saved: (Vec<Line>, Removed),
 }
 
-/// Fields of a reservation whose change makes a new file necessary.
+/// The fields of a reservation whose change requires rewriting the file.
 #[derive(Debug, PartialEq, Eq)]
 struct Line {
     owner: Owner,
@@ -62,7 +62,7 @@ pub struct Membership<'a> {
     pub is_writer: bool,
     /// Server ids of the other groups that write to the data set; `None` if unknown.
     pub others: Option<&'a [u32]>,
-    /// Those of them that pull from this instance.
+    /// The subset of `others` that replicates from this instance.
     pub peers: &'a [u32],
     /// Limits for absent receivers.
     pub bounds: Bounds,
@@ -145,15 +145,13 @@ impl ReservationTable {
         state.all.report(owner, instance_id, database, held);
     }
 
-    /// Records the reservations that the source of this instance has announced, at `clock_ms` by
-    /// its clock.
+    /// Records the reservations that the source of this instance has announced. `clock_ms` is the source's time.
     pub fn set_announced(&self, clock_ms: u64, all: Reservations, now: Now) {
         let ahead_ms = now.wall_ms.cast_signed() - clock_ms.cast_signed();
         self.state.lock().announced = Some((all, ahead_ms));
     }
 
-    /// Returns what all promotable instances of the own group hold durably, to be reported to a
-    /// source.
+    /// Returns what all promotable instances of the local group hold durably, to be reported to a source.
     pub fn held_by_group(&self, database: &Database, is_writer: bool, now: Now) -> Place {
         let own = self.held_durably(database);
         let state = self.state.lock();
@@ -174,8 +172,8 @@ impl ReservationTable {
         durable.look(held, head, database.log.durable()).clone()
     }
 
-    /// Updates all reservations. To be called once a second. `linked` contains the instances that
-    /// pull from here, by owner. Returns the reservations that have ended.
+    /// Updates all reservations. To be called once a second. `linked` contains the instances that replicate from this
+    /// one, by owner. Returns the reservations that have ended.
     pub fn review(
         &self,
         store: &Store,
@@ -269,15 +267,14 @@ impl ReservationTable {
         state.all.lowest(|one| needed_from(database, one))
     }
 
-    /// Removes a group from the data set. `behind` names the last record of each database at that
-    /// moment.
+    /// Removes a group from the data set. `frontiers` are the contents of each database at that moment.
     pub fn remove_member(&self, server_id: u32, behind: BTreeMap<u32, Place>) {
         self.state.lock().all.remove_member(server_id, behind);
     }
 
-    /// Refuses a group that was removed from the data set and still has its old data, because other
-    /// members have discarded or closed what it would bring back. `held` contains the number,
-    /// origins and version vector of each of its databases.
+    /// Refuses a group that was removed from the data set and still has its old data, because it would bring back what
+    /// other members have discarded or closed. `held` contains the number, origins and version vector of each of its
+    /// databases.
     pub fn check_removed<'h>(
         &self,
         server_id: u32,
@@ -288,7 +285,7 @@ impl ReservationTable {
             return Ok(());
         };
         let is_old = |(number, origins, vv): (u32, &Origins, &VersionVector)| {
-            // A new volume that has only its own writes has nothing in common with the place.
+            // A new volume that has only its own writes shares no origin with the frontier.
             behind.get(&number).is_some_and(|place| {
                 Place::new(vv, origins)
                     .rows()

@@ -1,13 +1,13 @@
-//! Reservations: the receivers for which the log is kept, and the place from which each needs it.
+//! Reservations: the receivers for which the log is kept, and the [`Frontier`] after which each needs it.
 //!
-//! A reservation belongs to a group or to a replica, not to a connection, and all instances of the
-//! source's group know it. It therefore survives a failover on either side.
+//! A reservation belongs to a group or to a replica, not to a connection, and all instances of the source's group know
+//! it. It therefore survives a failover on either side.
 //!
 //! ```text
-//! b1 ─ holds durably ─▶ b0 ─ what both hold ─▶ a0: place of member 2 ─ all places ─▶ a1: the same
+//! b1 ─ its durable records ─▶ b0 ─ durable on both ─▶ a0: frontier of member 2 ─ all reservations ─▶ a1
 //! ```
 //!
-//! A place may be lower than necessary, which keeps more log. It must never be higher.
+//! A frontier may be lower than necessary, which keeps more log. It must never be higher.
 
 mod encode;
 mod place;
@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub enum Owner {
     /// Another group that writes to the data set, by its server id.
     Member(u32),
-    /// A replica of the own group, by its instance id.
+    /// A replica of the local group, by its instance id.
     Replica(String),
 }
 
@@ -43,6 +43,12 @@ impl std::fmt::Display for Owner {
 pub const PRESENCE_MS: u64 = 4_000;
 
 /// The reservation of one owner, for all databases.
+///
+/// # Invariants
+///
+/// - A report never moves a frontier back, because the log before it may have been purged. Only
+///   [`Reservations::attach`] lowers one, and never below the base of the log.
+/// - A reservation keeps log until it ends, and it ends only while its owner is absent.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Reservation {
     /// Data that the owner holds durably, by database. A missing entry means no data.
@@ -78,7 +84,7 @@ impl Reservation {
     }
 }
 
-/// Start of replication to a receiver in one database.
+/// How replication to a receiver starts in one database.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Start {
     /// Partial resync.
@@ -110,7 +116,7 @@ pub enum End {
     Absence,
     /// The log for an absent owner has grown too large.
     Size,
-    /// The log was purged because the volume is too full.
+    /// Log that the owner needs was purged because the volume is too full.
     Room,
 }
 
@@ -125,7 +131,7 @@ pub struct Moment<'a> {
     pub is_writer: bool,
     /// Server ids of the other groups that write to the data set; `None` if unknown.
     pub others: Option<&'a [u32]>,
-    /// Those of them that pull from this instance.
+    /// The subset of `others` that replicates from this instance.
     pub peers: &'a [u32],
     /// Linked instances, by owner.
     pub linked: &'a BTreeMap<Owner, BTreeSet<String>>,
@@ -151,8 +157,8 @@ pub struct Reservations {
     removed: Removed,
 }
 
-/// Groups that were removed from the data set, by server id, with the contents of each database
-/// at that moment. An instance that holds these records has joined again since.
+/// Groups that were removed from the data set, by server id, with the contents of each database at that moment. An
+/// instance that holds these records has rejoined since.
 pub type Removed = BTreeMap<u32, BTreeMap<u32, Place>>;
 
 impl Reservations {
@@ -161,8 +167,8 @@ impl Reservations {
         self.by_owner.iter()
     }
 
-    /// Begins or continues a reservation when an instance of its owner connects. The instance may
-    /// hold less than the reservation says, because another instance may have reported that.
+    /// Begins or continues a reservation when an instance of its owner connects. The instance may hold less than the
+    /// reservation says, because another instance of the owner may have reported more.
     pub fn attach(
         &mut self,
         owner: Owner,
@@ -179,8 +185,8 @@ impl Reservations {
                     let place = one.places.entry(database).or_insert_with(|| held.clone());
                     place.meet(&held);
                     place.join(&base);
-                    // The instance's own data counts until it reports; reports of other instances
-                    // do not replace it.
+                    // The data in the hello counts as the instance's report, so that other instances cannot advance the
+                    // frontier past it.
                     one.reports.insert((instance_id.to_owned(), database), held);
                 }
                 Start::State(source) => {
@@ -191,9 +197,8 @@ impl Reservations {
         }
     }
 
-    /// Records what an instance of the owner holds durably. The linked instance that holds least
-    /// determines the place. A report never moves a place back, because the log before it may have
-    /// been purged.
+    /// Records what an instance of the owner holds durably. The linked instance that holds least determines the
+    /// frontier.
     pub fn report(&mut self, owner: &Owner, instance_id: &str, database: u32, held: Place) {
         let Some(one) = self.by_owner.get_mut(owner).filter(|one| !one.has_ended) else {
             return;
@@ -315,9 +320,9 @@ impl Reservations {
         }
     }
 
-    /// Restores stored reservations after a restart. The file may be older than the last purge, so
-    /// each place is advanced to `base`, which is what the logs no longer contain. A reservation
-    /// whose log was really purged had ended before.
+    /// Restores stored reservations after a restart. The file may be older than the last purge, so each frontier is
+    /// advanced to the base of its log. That is safe, because a reservation that needed the purged log had ended
+    /// before.
     pub fn restore(
         mut written: Self,
         own: &Owner,
@@ -343,9 +348,9 @@ impl Reservations {
         kept.filter_map(lsn_of).min()
     }
 
-    /// Returns what all promotable instances of the own group hold durably of a database, given
-    /// that this instance holds `own`. A source keeps the log after this place, so that replication
-    /// can continue after a failover in this group.
+    /// Returns what all promotable instances of the local group hold durably of a database, given that this instance
+    /// holds `own`. A source keeps the log after this frontier, so that replication can continue after a failover in
+    /// this group.
     pub fn held_by_group(&self, database: u32, own: &Place, is_writer: bool, now_ms: u64) -> Place {
         let mut held = own.clone();
         for (owner, one) in &self.by_owner {
@@ -366,7 +371,7 @@ impl Reservations {
 }
 
 impl Reservation {
-    /// Whether an instance of the owner pulls from this instance.
+    /// Whether an instance of the owner replicates from this instance.
     fn is_linked_here(&self) -> bool {
         !self.is_announced && self.away_since_ms.is_none()
     }

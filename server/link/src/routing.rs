@@ -1,5 +1,5 @@
 //! Decides where the connections to the `rw-port` of an instance go, so that their clients write to one master at a
-//! time, however late their routes are.
+//! time, however stale their routes are.
 //!
 //! The operator names one *holder* in a [`Route`]. Only the holder serves the port, and all others forward to it.
 //!
@@ -11,11 +11,11 @@
 use tandem_proto::Address;
 use tandem_proto::status::Route;
 
-/// Time for which a holder goes on serving its clients in a planned move, so that it can close their connections
+/// Time for which the former holder keeps serving its clients in a planned move, so that it can close their connections
 /// between two commands.
 pub const DRAIN_MS: u64 = 50;
 
-/// Time after which a new holder opens by itself. The operator has failed in the middle of the move then.
+/// Time after which a new holder opens without a command, assuming that the operator has failed during the move.
 const OPENING_MS_MAX: u64 = 10_000;
 
 /// State of the port.
@@ -44,7 +44,13 @@ pub struct StaleRoute {
     pub seen: u64,
 }
 
-/// The latest route that an instance knows, and its own part in it.
+/// The latest route that an instance knows, and the state of its port.
+///
+/// # Invariants
+///
+/// - The rank of the route never decreases.
+/// - The phase is `Opening` or `Open` if and only if the route names this instance. Otherwise two masters could serve
+///   the port.
 #[derive(Debug, Clone)]
 pub struct Routing {
     instance_id: String,
@@ -53,7 +59,7 @@ pub struct Routing {
 }
 
 impl Routing {
-    /// Continues with the result of [`Routing::stored`] from before a restart.
+    /// Resumes with the result of [`Routing::stored`] from before a restart.
     pub fn resume(instance_id: String, route: Option<Route>) -> Self {
         let holds = route.as_ref().is_some_and(|it| it.holder == instance_id);
         Self {
@@ -91,7 +97,7 @@ impl Routing {
         route.address.as_ref().filter(|_| is_other)
     }
 
-    /// Takes a route from the operator. In a planned move, the former holder drains until [`Routing::drained`].
+    /// Adopts a route from the operator. In a planned move, the former holder drains until [`Routing::drained`].
     pub fn adopt(&mut self, route: Route, is_planned: bool, now_ms: u64) -> Result<(), StaleRoute> {
         let known = self.route.as_ref().map(Route::rank);
         if known > Some(route.rank()) {
@@ -108,7 +114,7 @@ impl Routing {
         Ok(())
     }
 
-    /// Takes the route that another instance reports, if it is newer and names another holder. Returns whether it did.
+    /// Adopts the route that another instance reports, if it is newer and names another holder. Returns whether it did.
     pub fn learn(&mut self, route: &Route) -> bool {
         let is_newer = self.route.as_ref().map(Route::rank) < Some(route.rank());
         let is_news = is_newer && route.holder != self.instance_id;

@@ -1,5 +1,5 @@
-//! The source's half of a link: answers a hello, then sends the log of each database without the
-//! records that the receiver has, or first a full resync.
+//! The source's half of a link. It answers a hello, and then sends the records of each database that the receiver
+//! lacks, after a full resync if necessary.
 //!
 //! ```text
 //! Hello ─▶ answer ─▶ Welcome            SourceSession  ─ step, tick ─▶ frames

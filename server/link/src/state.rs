@@ -1,4 +1,4 @@
-//! The state of a link, which is that of the database that needs most attention.
+//! The state of a link, which is the most severe state of any of its databases.
 
 use crate::message::{RefuseCode, Verdict};
 use tandem_proto::status::LinkState;

@@ -1,20 +1,20 @@
-//! Decides whether a primary may run a write that may have waited while the primary was unreachable.
+//! Decides whether a primary may run a write that may have been delayed while the primary was unreachable.
 //!
-//! A primary that hangs or is cut off for the hang timeout can be replaced without its knowledge. Its clients give
-//! up, and write newer data elsewhere. Their old requests arrive when it is back, and must not undo that data.
+//! A primary that hangs or is cut off for the hang timeout can be replaced without its knowledge. Its clients give up,
+//! and write newer data elsewhere. Their old requests arrive when it is back, and must not overwrite that data.
 //!
 //! ```text
 //! probes and answers of peers, without a gap ─────────────▶ current: writes run at once
 //! a gap, or a stall of the thread ─▶ in doubt ─▶ check: ask the replicas and peers
-//!                                                  all know no successor ─▶ run
+//!                                                  none knows a successor ─▶ run
 //!                                                  one knows a successor ─▶ discard
 //!                                                  no result within the timeout ─▶ run: it may be the last master
 //! ```
 //!
-//! Only the first write after a silence of its connection is in doubt: a request that follows a recent reply cannot
-//! be old. All times are milliseconds of a monotonic clock.
+//! Only the first write after a silence of its connection is in doubt: a request that follows a recent reply cannot be
+//! old. All times are milliseconds of a monotonic clock.
 
-/// Hang timeout until an operator names its own.
+/// Default hang timeout, until an operator's probe sets one.
 pub const HANG_TIMEOUT_MS: u64 = 600;
 
 /// Result of asking the replicas and peers whether the primary was replaced.
@@ -26,34 +26,39 @@ pub enum Finding {
     Replaced,
 }
 
-/// The reason why the next write of a connection has to be judged.
+/// The reason why the next write of a connection is in doubt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Doubt {
     /// Time at which the doubt arose. Only a check that begins later can resolve it.
     pub since_ms: u64,
-    /// Whether the instance knows that it was unreachable. Otherwise the only sign is that the client has left, which
-    /// is all that a machine sees whose clock was frozen with it.
+    /// Whether the instance knows that it was unreachable. Otherwise the only sign is that the client has disconnected,
+    /// which is all that a frozen machine can observe if its clock was frozen too.
     pub is_late: bool,
 }
 
-/// The fate of a write in doubt.
+/// The decision about a write in doubt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// It runs.
+    /// The write runs.
     Run,
-    /// It waits for a check.
+    /// The write waits for a check.
     Wait,
-    /// It does not run, and its connection is closed.
+    /// The write does not run, and its connection is closed.
     Discard,
 }
 
 /// The evidence that an instance has not been replaced.
+///
+/// # Invariants
+///
+/// A check that finds a successor revokes all earlier evidence: the instance is not current again before another check
+/// confirms it, or new contacts have lasted for a timeout.
 #[derive(Debug, Clone)]
 pub struct Tenure {
     timeout_ms: u64,
     /// First and last time of the latest series of contacts without a gap.
     contacts_ms: Option<(u64, u64)>,
-    /// Latest time at which the instance had not been replaced.
+    /// Latest time at which the instance is known not to have been replaced.
     vouched_ms: Option<u64>,
     /// Start and result of the latest check that had a result.
     check: Option<(u64, Finding)>,
@@ -106,7 +111,7 @@ impl Tenure {
         }
     }
 
-    /// Notes a promotion, which outdates the checks before it.
+    /// Notes a promotion, which invalidates earlier checks.
     pub fn promoted(&mut self) {
         self.check = None;
     }

@@ -3,7 +3,7 @@
 /// A token bucket.
 #[derive(Debug, Clone, Default)]
 pub struct Throttle {
-    /// Time in microseconds at which the bytes taken so far are within the limit.
+    /// Time in microseconds at which the bytes taken so far are paid for at the given rate.
     paid_us: u64,
 }
 

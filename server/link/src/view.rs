@@ -1,9 +1,9 @@
-//! What another instance is known to hold (rule 5). Its acks and the records received from it
-//! extend the view, so that no record is sent back.
+//! The records that another instance is known to hold (rule 5). Its acks and the records received from it extend the
+//! view, so that no record is sent back.
 //!
-//! There is one view per instance, run and database. Within a run the data of an instance only
-//! grows, so any number of links can extend the view in any order. Rows use the numbers of the
-//! local table. Rows of origins that are not in the table yet are kept by name.
+//! There is one view per instance, run and database. Within a run the data of an instance only grows, so any number of
+//! links can extend the view in any order. Rows use the indexes of the local table of origins. Origins that are not in
+//! the table yet are kept in full.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use tandem_merge::{Origin, OriginIndex, Origins, VersionVector};
 /// A view that all links with an instance share.
 pub type SharedView = Arc<Mutex<View>>;
 
-/// What another instance is known to hold of one database.
+/// The records that another instance is known to hold of one database.
 #[derive(Debug, Clone, Default)]
 pub struct View {
     highs: Vec<u64>,
@@ -23,7 +23,7 @@ pub struct View {
 }
 
 impl View {
-    /// Sets the life under which the instance writes. It holds all records of that life.
+    /// Sets the origin under which the instance writes. It holds all records of that origin.
     pub fn set_own(&mut self, own: Option<Origin>, origins: &Origins) {
         self.own = own;
         self.own_index = own.and_then(|origin| origins.get(&origin));
@@ -39,7 +39,7 @@ impl View {
         *row = (*row).max(high);
     }
 
-    /// Notes the same for an origin in the local table.
+    /// Like [`raise`](Self::raise), for an origin in the local table.
     #[inline]
     pub fn raise_index(&mut self, index: OriginIndex, high: u64) {
         if self.highs.len() <= index.at() {
@@ -49,7 +49,7 @@ impl View {
         *row = (*row).max(high);
     }
 
-    /// Converts rows that were kept by name after the local table has grown.
+    /// Converts the rows of unknown origins to indexes, after the local table has grown.
     pub fn learn(&mut self, origins: &Origins) {
         if self.own_index.is_none() {
             self.own_index = self.own.and_then(|origin| origins.get(&origin));
@@ -75,13 +75,13 @@ impl View {
         sequence <= self.high(index) || self.own_index == Some(index)
     }
 
-    /// Whether an origin is the instance's current life. Sending such a record would be an echo.
+    /// Whether the instance currently writes under this origin. Sending it such a record would be an echo.
     #[inline]
     pub fn is_own(&self, index: OriginIndex) -> bool {
         self.own_index == Some(index)
     }
 
-    /// Whether the instance holds everything in `vv`, not counting its own life.
+    /// Whether the instance holds everything in `vv`. It always holds the records of its current origin.
     pub fn reaches(&self, vv: &VersionVector) -> bool {
         vv.rows()
             .all(|(index, row)| row.high <= self.high(index) || self.is_own(index))

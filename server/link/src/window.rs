@@ -4,6 +4,12 @@
 use std::collections::VecDeque;
 
 /// The window of one receiver and database.
+///
+/// # Invariants
+///
+/// - `bytes` is the total size of the batches in `sent`, whose LSNs are strictly increasing.
+/// - A batch is sent only while the window is open, so `bytes` exceeds `bytes_max` by less than one batch.
+/// - An ack releases only batches that were sent, whatever LSN it names.
 #[derive(Debug, Clone)]
 pub struct Window {
     bytes_max: u64,

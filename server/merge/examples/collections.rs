@@ -22,21 +22,21 @@ use tandem_merge::{
 
 static USED: AtomicUsize = AtomicUsize::new(0);
 
-/// The system's allocator, which counts the bytes in use.
+/// The system allocator, with a count of the bytes in use.
 struct Counting;
 
-// SAFETY: every call goes to the system's allocator as it came.
+// SAFETY: every call is forwarded unchanged to the system allocator.
 #[expect(unsafe_code, reason = "the trait of an allocator is unsafe")]
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         USED.fetch_add(layout.size(), Ordering::Relaxed);
-        // SAFETY: the caller's promise, passed on.
+        // SAFETY: the caller upholds the contract of `alloc`.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         USED.fetch_sub(layout.size(), Ordering::Relaxed);
-        // SAFETY: the caller's promise, passed on.
+        // SAFETY: the caller upholds the contract of `dealloc`.
         unsafe { System.dealloc(pointer, layout) }
     }
 }
@@ -48,7 +48,7 @@ fn used() -> usize {
     USED.load(Ordering::Relaxed)
 }
 
-/// The `n`th of some names in an order that looks random.
+/// Returns the `n`th of `count` names, in a scrambled order.
 fn name(n: usize, count: usize) -> Vec<u8> {
     format!("f{:09}", n.wrapping_mul(7_368_787) % count).into_bytes()
 }
@@ -77,7 +77,7 @@ struct Collections {
     fields: usize,
     objects: Vec<Object>,
     origins: Origins,
-    /// Records so far.
+    /// Number of records so far.
     sequence: u64,
 }
 
@@ -181,7 +181,7 @@ fn measure(kind: Kind, fields: usize, keys: usize) {
     measure_order(all);
 }
 
-/// Index and rank of the elements of one key.
+/// Measures lookups by index and by rank in one key.
 fn measure_order(mut all: Collections) {
     let object = all.objects.swap_remove(0);
     let table: BTreeMap<Vec<u8>, Object> = [(b"k".to_vec(), object)].into();
@@ -200,7 +200,7 @@ fn measure_order(mut all: Collections) {
     println!("  rank         {rank:6.0} ns, longest {longest:>9.1?}");
 }
 
-/// A queue of this length: one element in, one out.
+/// Measures pushes and pops on a queue of this length.
 fn measure_queue(length: usize) {
     println!("queue of {length} elements of 20 bytes");
     let mut all = Collections::new(Kind::List, 0, 1);

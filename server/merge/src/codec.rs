@@ -1,16 +1,16 @@
-//! Varints and length-prefixed bytes, shared by records, effects and object encodings.
+//! Varints and length-prefixed bytes, shared by the encodings of records, effects and objects.
 //!
-//! Reading never panics: every shortage or overlong number is [`DecodeError`].
+//! [`Reader`] never panics: truncated input and overlong numbers return a [`DecodeError`].
 
 use std::cmp::Ordering;
 
-/// Bytes that do not decode: truncated, overlong or of an unknown tag.
+/// Input that is truncated, overlong or has an unknown tag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("failed to decode {what} at byte {offset} from the end")]
 pub struct DecodeError {
     /// The item that was being read.
     pub what: &'static str,
-    /// Bytes that were left when it failed.
+    /// Number of unread bytes at the failure.
     pub offset: usize,
 }
 
@@ -36,7 +36,7 @@ impl<'a> Reader<'a> {
         self.rest.is_empty()
     }
 
-    /// The error for a failure at this place.
+    /// Returns an error at the current offset.
     pub fn error(&self, what: &'static str) -> DecodeError {
         DecodeError {
             what,
@@ -133,7 +133,7 @@ pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-/// Reads a number that this process has written, and moves `at` behind it.
+/// Reads a varint from trusted bytes, which this process has encoded, and advances `at` past it.
 #[inline]
 pub(crate) fn take_varint(bytes: &[u8], at: &mut usize) -> u64 {
     let (mut value, mut shift) = (0, 0);
@@ -148,8 +148,8 @@ pub(crate) fn take_varint(bytes: &[u8], at: &mut usize) -> u64 {
     }
 }
 
-/// Compares the numbers at the start of two slices that this process has written, without decoding
-/// them: the last byte that differs decides, and a byte that is followed by another one is larger.
+/// Compares the varints at the start of two trusted slices without decoding them. The last differing byte decides; a
+/// byte with a continuation bit is larger than one without.
 #[inline]
 pub(crate) fn compare_varints(one: &[u8], other: &[u8]) -> Ordering {
     let mut difference = 0;
@@ -177,7 +177,7 @@ pub fn zigzag(value: i64) -> u64 {
     ((value << 1) ^ (value >> 63)) as u64
 }
 
-/// The reverse of [`zigzag`].
+/// Reverses [`zigzag`].
 #[inline]
 pub fn unzigzag(value: u64) -> i64 {
     ((value >> 1) as i64) ^ -((value & 1) as i64)

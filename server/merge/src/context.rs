@@ -3,25 +3,25 @@
 use crate::origin::{Dot, OriginIndex};
 use crate::vv::VersionVector;
 
-/// The records that the writer of a record had seen.
+/// The records that the writer of a record had observed.
 #[derive(Debug, Clone, Copy)]
 pub enum Context<'a> {
-    /// Covers every dot there is: a local write, or a receiver whose whole version vector the
-    /// context covers. The blind, fast case.
+    /// Covers every dot. This is the fast path for a local write, and for a record whose context covers the receiver's
+    /// whole version vector.
     Everything,
-    /// The context vector, with the origin's own past implicit.
+    /// An explicit context. The writer's earlier records are implied.
     Of {
-        /// Rows of all origins but the writer's own.
+        /// Rows of all origins except the writer's.
         vector: &'a VersionVector,
         /// The writer.
         origin: OriginIndex,
-        /// The record's sequence: the writer had seen its own writes below it.
+        /// Sequence of the record. The writer had observed its own records below it.
         before: u64,
     },
 }
 
 impl Context<'_> {
-    /// Whether the writer had seen this write.
+    /// Whether the writer had observed this write.
     #[inline]
     pub fn covers(&self, dot: Dot) -> bool {
         match self {
@@ -40,7 +40,7 @@ impl Context<'_> {
         }
     }
 
-    /// Whether the writer had seen this write and all earlier ones of its origin.
+    /// Whether the writer had observed this write and all earlier ones of the same origin.
     pub(crate) fn covers_upto(&self, dot: Dot) -> bool {
         let has_holes =
             matches!(self, Self::Of { vector, .. } if !vector.row(dot.origin).holes.is_empty());

@@ -1,9 +1,10 @@
-//! Commands become the net effects of one record (MODEL.md, rules 2, 9, 11 and 12).
+//! Turns commands into the net effects of one record (MODEL.md, rules 2, 9, 11 and 12).
 //!
-//! A [`Draft`] lays what one transaction writes over the objects as they are, without copying them;
-//! [`finish`](Draft::finish) gives one effect per cell, so that a record never has to cover itself.
-//! The record's own dot is not known yet: inside the draft it counts as newer than everything.
-//! [`direct`] holds the same for single commands, without the overlay: the hot path.
+//! A [`Draft`] overlays the writes of one transaction on the stored objects, its *base*, without copying them.
+//! [`finish`](Draft::finish) emits one effect per cell, so a record never has to remove its own writes. The record's
+//! dot is not known yet; inside the draft it counts as newer than every other dot.
+//!
+//! [`direct`] is the hot path: it produces the same effects for single commands, without an overlay.
 
 mod addition;
 mod copy;
@@ -28,9 +29,9 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
-/// The state that a draft lies over.
+/// The stored objects that a draft overlays.
 pub trait Objects {
-    /// The object of a key, when there is one.
+    /// Returns the object of a key.
     fn object(&self, key: &[u8]) -> Option<&Object>;
 
     /// Whether a record may refer to this collection instead of listing its elements (rule 19).
@@ -39,13 +40,13 @@ pub trait Objects {
     }
 }
 
-/// Why an addition was refused. Nothing was changed.
+/// Reason why an increment was rejected. The draft is unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AddError {
-    /// The key shows another type.
+    /// The key has another type.
     #[error("key holds another type")]
     WrongType,
-    /// A whole number is to be added to something that is none.
+    /// The increment is an integer, but the value is not.
     #[error("value is not an integer")]
     NotInteger,
     /// The value is not a number.
@@ -65,15 +66,15 @@ pub struct Draft<'o> {
     pub(crate) origins: &'o Origins,
     pub(crate) own: Option<OriginIndex>,
     pub(crate) now: Stamp,
-    /// FLUSHDB happened: nothing of the base is left for any key.
+    /// Whether the transaction ran `FLUSHDB`, which hides the base of every key.
     pub(crate) flushed: bool,
     pub(crate) flush_watermarks: Vec<u8>,
     pub(crate) keys: BTreeMap<Vec<u8>, Pending<'o>>,
-    /// How many changes of keys began.
+    /// Number of key changes so far.
     changes: usize,
-    /// Elements inserted into lists.
+    /// Number of elements inserted into lists so far.
     inserted: u64,
-    /// Bytes of all names and values written, as they are now.
+    /// Current size of all written names and values, in bytes.
     bytes: usize,
     refused: Cell<Option<TooLarge>>,
 }
@@ -116,7 +117,7 @@ impl std::fmt::Debug for Draft<'_> {
 }
 
 impl<'o> Draft<'o> {
-    /// An empty draft at a time. `own` is `None` before this life's first write.
+    /// Creates an empty draft at `now`. `own` is the local origin, or `None` before its first write.
     pub fn new(
         objects: &'o dyn Objects,
         origins: &'o Origins,
@@ -150,12 +151,12 @@ impl<'o> Draft<'o> {
         Err(refusal)
     }
 
-    /// The last write that [`admit`](Self::admit) refused. A transaction is refused with it.
+    /// Returns the last error of [`admit`](Self::admit), which fails the whole transaction.
     pub fn refused(&self) -> Option<TooLarge> {
         self.refused.get()
     }
 
-    /// Bytes of the names and values that a key shows.
+    /// Returns the size of the visible names and values of a key, in bytes.
     pub fn shown_bytes(&self, key: &[u8]) -> usize {
         let Some(kind) = self.kind(key) else { return 0 };
         let mut bytes = 0;
@@ -169,7 +170,7 @@ impl<'o> Draft<'o> {
         bytes
     }
 
-    /// The keys that were looked at for a change, in order.
+    /// Returns the keys that commands have opened for writing, in sorted order.
     pub fn touched(&self) -> impl Iterator<Item = &[u8]> {
         self.keys.keys().map(Vec::as_slice)
     }
@@ -179,12 +180,12 @@ impl<'o> Draft<'o> {
         self.changes
     }
 
-    /// Whether nothing of the base is left for any key.
+    /// Whether the transaction ran `FLUSHDB`.
     pub fn is_flushed(&self) -> bool {
         self.flushed
     }
 
-    /// The time it reads and writes at.
+    /// Returns the time at which the transaction reads and writes.
     pub fn now(&self) -> Stamp {
         self.now
     }
@@ -218,9 +219,9 @@ impl<'o> Draft<'o> {
         }
     }
 
-    // -- what the transaction itself sees ----------------------------------------------------------
+    // -- reads, including the writes of the transaction ---------------------------------------------
 
-    /// The type the key shows.
+    /// Returns the visible type of a key.
     pub fn kind(&self, key: &[u8]) -> Option<Kind> {
         match self.keys.get(key) {
             Some(pending) => pending.kind(self.origins),
@@ -228,7 +229,7 @@ impl<'o> Draft<'o> {
         }
     }
 
-    /// The deadline the key shows.
+    /// Returns the visible deadline of a key.
     pub fn deadline(&self, key: &[u8]) -> Option<Stamp> {
         self.kind(key)?;
         match self.keys.get(key) {
@@ -237,7 +238,7 @@ impl<'o> Draft<'o> {
         }
     }
 
-    /// The value, when the key shows a string.
+    /// Returns the value of a key that is a string.
     pub fn string(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
         match self.keys.get(key) {
             Some(pending) => (pending.kind(self.origins) == Some(Kind::String))
@@ -247,8 +248,8 @@ impl<'o> Draft<'o> {
         }
     }
 
-    /// A field's value, a member's (empty) value, or a score as eight little-endian bytes. `None`
-    /// too when the key shows another type.
+    /// Returns the value of an element: a field's value, an empty slice for a set member, or a score as eight
+    /// little-endian bytes. Returns `None` if the element is missing or the key has another type.
     pub fn element(&self, key: &[u8], kind: Kind, element: &[u8]) -> Option<Cow<'_, [u8]>> {
         if self.kind(key) != Some(kind) {
             return None;
@@ -261,7 +262,7 @@ impl<'o> Draft<'o> {
         }
     }
 
-    /// All elements, those of a list in order; none when the key shows another type.
+    /// Iterates over all elements, in order for a list. Yields nothing if the key has another type.
     pub fn elements<'a>(
         &'a self,
         key: &[u8],
@@ -288,7 +289,7 @@ impl<'o> Draft<'o> {
         plain.chain(rows.map(|row| (row.name, Cow::Borrowed(row.value))))
     }
 
-    /// How many elements the key shows of this type; 0 when it shows another.
+    /// Returns the number of visible elements, or 0 if the key has another type.
     pub fn element_count(&self, key: &[u8], kind: Kind) -> usize {
         if self.kind(key) != Some(kind) {
             return 0;
@@ -301,8 +302,8 @@ impl<'o> Draft<'o> {
         }
     }
 
-    /// Returns the bytes of memory that the key takes; what this transaction writes counts by its
-    /// content. `None` when the key shows nothing.
+    /// Returns the memory usage of a key in bytes, or `None` if it is not visible. A key that this transaction has
+    /// written counts by the size of its content.
     pub fn memory_bytes(&self, key: &[u8]) -> Option<usize> {
         let kind = self.kind(key)?;
         let base = self.base(key).filter(|_| !self.keys.contains_key(key));
@@ -314,8 +315,7 @@ impl<'o> Draft<'o> {
 
     // -- commands ----------------------------------------------------------------------------------
 
-    /// SET: a new string, whatever was there. `deadline` is [`NEVER`] without TTL; one that has
-    /// passed makes it a removal.
+    /// `SET`: replaces the key by a string. `deadline` is [`NEVER`] without a TTL; a past deadline deletes the key.
     pub fn set(&mut self, key: &[u8], value: &[u8], deadline: Stamp) {
         if deadline < self.now {
             self.delete(key);
@@ -329,8 +329,8 @@ impl<'o> Draft<'o> {
         pending.ttl = Some(deadline);
     }
 
-    /// A string's new value while type and TTL stay as they are, so that a concurrent change of the
-    /// TTL merges: SET KEEPTTL. A key that shows no string becomes one.
+    /// `SET KEEPTTL`: replaces the value of a string without writing its type or TTL, so that a concurrent TTL change
+    /// survives. Any other key becomes a string.
     pub fn replace(&mut self, key: &[u8], value: &[u8]) {
         if self.kind(key) == Some(Kind::String) {
             self.put(key, Kind::String, &[], value);
@@ -340,7 +340,7 @@ impl<'o> Draft<'o> {
         }
     }
 
-    /// HSET, SADD, ZADD. False when the key shows another type; nothing was changed then.
+    /// `HSET`, `SADD`, `ZADD`. Returns false, and changes nothing, if the key has another type.
     pub fn put(&mut self, key: &[u8], kind: Kind, element: &[u8], value: &[u8]) -> bool {
         let origins = self.origins;
         let mut pending = self.pending(key);
@@ -351,7 +351,7 @@ impl<'o> Draft<'o> {
         true
     }
 
-    /// INCRBY, HINCRBY, ZINCRBY and their float forms. Gives the new visible value.
+    /// `INCRBY`, `HINCRBY`, `ZINCRBY` and their float forms. Returns the new visible value.
     pub fn add(
         &mut self,
         key: &[u8],
@@ -391,7 +391,8 @@ impl<'o> Draft<'o> {
         })
     }
 
-    /// HDEL, SREM, ZREM. The last element takes type and TTL along. False when it was not there.
+    /// `HDEL`, `SREM`, `ZREM`. Removing the last element also removes type and TTL. Returns whether the element
+    /// existed.
     pub fn remove(&mut self, key: &[u8], kind: Kind, element: &[u8]) -> bool {
         if self.element(key, kind, element).is_none() {
             return false;
@@ -406,7 +407,7 @@ impl<'o> Draft<'o> {
         true
     }
 
-    /// DEL. False when nothing was visible.
+    /// `DEL`. Returns whether the key was visible.
     pub fn delete(&mut self, key: &[u8]) -> bool {
         if self.kind(key).is_none() {
             return false;
@@ -415,7 +416,7 @@ impl<'o> Draft<'o> {
         true
     }
 
-    /// EXPIRE. A deadline that has passed removes the key. False when nothing was visible.
+    /// `EXPIRE`. A past deadline deletes the key. Returns whether the key was visible.
     pub fn expire(&mut self, key: &[u8], deadline: Stamp) -> bool {
         if self.kind(key).is_none() {
             return false;
@@ -434,7 +435,7 @@ impl<'o> Draft<'o> {
         true
     }
 
-    /// PERSIST. False when the key shows no deadline.
+    /// `PERSIST`. Returns whether the key had a deadline.
     pub fn persist(&mut self, key: &[u8]) -> bool {
         if self.deadline(key).is_none() {
             return false;
@@ -445,7 +446,7 @@ impl<'o> Draft<'o> {
         true
     }
 
-    /// FLUSHDB. `contributors` are all objects with contributions.
+    /// `FLUSHDB`. `contributors` must yield all objects that have counter contributions.
     pub fn flush<'c>(&mut self, contributors: impl Iterator<Item = &'c Object>) {
         if !self.flushed {
             for object in contributors {
@@ -458,8 +459,7 @@ impl<'o> Draft<'o> {
         self.bytes = 0;
     }
 
-    /// The writer's own removal of what has expired (rule 11), and of type and TTL cells that have
-    /// lost their content.
+    /// Removes the expired content of a key (rule 11), or type and TTL cells that have no content left.
     pub fn sweep(&mut self, key: &[u8]) {
         if self.base(key).is_none() && !self.keys.contains_key(key) {
             return;

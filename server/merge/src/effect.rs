@@ -1,7 +1,7 @@
-//! Effects: what a record does to cells, net per cell and absolute, so that replay is harmless.
+//! Effects: the changes that a record makes to cells. They are net per cell and absolute, so replay is idempotent.
 //!
-//! Order inside a record: flush or copies, clears, ends, other types, cuts, removes and puts, adds. An effect on the
-//! key of the effect before it does not repeat the key. Watermarks (rule 9) name origins in full.
+//! The order within a record is: flush or copies, clears, expiries, other types, cuts, removes and puts, adds. An
+//! effect omits its key if the previous effect has the same one. Watermarks (rule 9) contain full origins, not indexes.
 //!
 //! ```text
 //! op u8 (bit 7: has watermarks, bit 6: same key) | [key] | fields of the op | [watermarks: length, bytes]
@@ -15,16 +15,16 @@ pub use watermark::{Watermark, Watermarks};
 
 use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use crate::stamp::{NEVER, Stamp};
-/// One effect. Removals take what the record's context covers; puts do so too and then add the
-/// record's own dot; adds take nothing away.
+/// One effect. A removal removes the writes that the record's context covers. A put does the same, and then adds a
+/// write under the record's dot. An add removes nothing.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Effect<'a> {
-    /// FLUSHDB: everything observed in the database.
+    /// `FLUSHDB`: removes all observed content of the database.
     Flush {
         /// Observed contributions, with keys.
         watermarks: Watermarks<'a>,
     },
-    /// DEL: everything observed of the key.
+    /// `DEL`: removes all observed content of the key.
     Clear {
         /// The key.
         key: &'a [u8],
@@ -37,14 +37,14 @@ pub enum Effect<'a> {
         key: &'a [u8],
         /// The deadline that has passed.
         end: Stamp,
-        /// Observed contributions stamped up to the end.
+        /// Observed contributions stamped up to `end`.
         watermarks: Watermarks<'a>,
     },
-    /// Everything observed of the key's other types (rule 12).
+    /// Removes all observed content of the key's other types (rule 12).
     Others {
         /// The key.
         key: &'a [u8],
-        /// The type that stays.
+        /// The type that is kept.
         kind: Kind,
         /// Observed contributions of the other types.
         watermarks: Watermarks<'a>,
@@ -69,16 +69,16 @@ pub enum Effect<'a> {
         /// Observed contributions to the cell.
         watermarks: Watermarks<'a>,
     },
-    /// Removes the observed elements of a list from one position to another, both included.
+    /// Removes the observed elements of a list between two positions, inclusive.
     Cut {
         /// The key.
         key: &'a [u8],
-        /// Position of the first one.
+        /// Position of the first element.
         first: &'a [u8],
-        /// Position of the last one.
+        /// Position of the last element.
         last: &'a [u8],
     },
-    /// Adds to an element: this origin's absolute sum since `start`.
+    /// Increments an element by setting this origin's total since `start`.
     Add {
         /// The key.
         key: &'a [u8],
@@ -86,27 +86,28 @@ pub enum Effect<'a> {
         kind: Kind,
         /// The element.
         element: &'a [u8],
-        /// Sequence at which this contribution began; 0: at this record's own sequence, which is
-        /// known only when the record is committed (sequences begin at 1).
+        /// Sequence at which this contribution began. 0 stands for this record's sequence, which is not known before
+        /// the commit; real sequences begin at 1.
         start: u64,
-        /// Its sum including this record.
+        /// Total of the contribution, including this record.
         sum: Number,
     },
-    /// RENAME, COPY of a large collection: a clear, and then the elements that another key shows, under the record's
-    /// dot. This effect alone is not absolute (rule 19). An object applies the clear, and the store the rest.
+    /// `RENAME` or `COPY` of a large collection: clears the key, then gives it the visible elements of `source` under
+    /// the record's dot. This is the only effect that is not absolute (rule 19). The object applies the clear, and the
+    /// store copies the elements.
     Copy {
         /// The key.
         key: &'a [u8],
         /// The key that has the elements.
         source: &'a [u8],
-        /// Their type.
+        /// Type of the elements.
         kind: Kind,
         /// Whether the same record clears the source, so that its pages can be taken over.
         moves: bool,
         /// Observed contributions to the key.
         watermarks: Watermarks<'a>,
     },
-    /// SET: a clear, and type, value and deadline under one dot (rule 12).
+    /// `SET`: clears the key, then writes type, value and deadline under one dot (rule 12).
     SetString {
         /// The key.
         key: &'a [u8],
@@ -151,7 +152,7 @@ pub fn is_flush(effects: &[u8]) -> bool {
 }
 
 impl<'a> Effect<'a> {
-    /// The key it works on; `None` for a flush.
+    /// Returns the affected key, or `None` for a flush.
     #[inline]
     pub fn key(&self) -> Option<&'a [u8]> {
         match self {
@@ -168,7 +169,7 @@ impl<'a> Effect<'a> {
         }
     }
 
-    /// Whether it writes something, and does not only remove.
+    /// Whether the effect is a put, an add or a `SET`.
     pub fn writes_content(&self) -> bool {
         matches!(
             self,
@@ -176,7 +177,7 @@ impl<'a> Effect<'a> {
         )
     }
 
-    /// The watermarks it carries.
+    /// Returns the effect's watermarks.
     #[inline]
     pub fn watermarks(&self) -> Watermarks<'a> {
         match self {
@@ -208,7 +209,7 @@ impl EffectWriter {
         &self.bytes
     }
 
-    /// How many effects have been written.
+    /// Returns the number of effects.
     pub fn len(&self) -> usize {
         self.count
     }
@@ -219,7 +220,7 @@ impl EffectWriter {
         self.count == 0
     }
 
-    /// Forgets everything and keeps the memory.
+    /// Discards all effects and keeps the capacity.
     #[inline]
     pub fn clear(&mut self) {
         self.bytes.clear();
@@ -275,7 +276,7 @@ impl EffectWriter {
             }
             Effect::Cut { first, last, .. } => {
                 put_prefixed(&mut self.bytes, first);
-                // Mostly one element is taken.
+                // Most cuts remove one element.
                 put_prefixed(&mut self.bytes, if last == first { &[] } else { last });
             }
             Effect::Add {
@@ -322,7 +323,7 @@ impl EffectWriter {
     }
 }
 
-/// Reads effects one after the other.
+/// Decodes the effects of a record in order.
 #[derive(Debug, Clone)]
 pub struct EffectReader<'a> {
     reader: Reader<'a>,
@@ -330,7 +331,7 @@ pub struct EffectReader<'a> {
 }
 
 impl<'a> EffectReader<'a> {
-    /// Reads what an [`EffectWriter`] wrote.
+    /// Creates a reader for the output of an [`EffectWriter`].
     pub fn new(effects: &'a [u8]) -> Self {
         Self {
             reader: Reader::new(effects),
@@ -338,7 +339,7 @@ impl<'a> EffectReader<'a> {
         }
     }
 
-    /// The next effect; `None` at the end.
+    /// Returns the next effect, or `None` at the end.
     #[expect(
         clippy::inline_always,
         reason = "an effect is large, and copying it out stalls the processor"

@@ -1,8 +1,8 @@
-//! The history of one database: version vector, contexts, closed lives, base of the log (MODEL.md, rules 3 to 10).
-//! Decides whether a record is skipped, applied or refused.
+//! The history of one database: version vector, contexts, closed origins and the base of the log (MODEL.md, rules 3 to
+//! 10). Decides whether a record is skipped, applied or refused.
 //!
-//! A record goes through three steps: [`admit`](History::admit), then its effects with
-//! [`context`](History::context), then [`note`](History::note).
+//! A received record takes three steps: [`admit`](History::admit) it, apply its effects with
+//! [`context`](History::context), then [`note`](History::note) it.
 
 mod closed;
 mod encode;
@@ -24,26 +24,35 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The latest information from an origin.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Last {
-    /// The context of its last record, its own past included; `None` when none was heard.
+    /// Context of its last record, including its own earlier records; `None` if no record has arrived.
     pub context: Option<VersionVector>,
-    /// The stamp of its last record.
+    /// Stamp of its last record.
     pub stamp: Stamp,
-    /// The context of its last settled record (rule 10); `None` once it is closed.
+    /// Context of its last settled record (rule 10); `None` once the origin is closed.
     pub settled: Option<VersionVector>,
-    /// Whether a settled record of its group has closed it: it speaks for no group any more.
+    /// Whether a settled record of its group has closed it. A closed origin no longer represents its group.
     pub(crate) is_closed: bool,
 }
 
 /// The records that one database holds, and the latest information from each origin.
+///
+/// # Invariants
+///
+/// - Every index refers to an entry of `origins`.
+/// - The local origin's sequences are dense: each record has the sequence after the highest one in `vv` (rule 4). A
+///   repeated sequence would give two writes one dot.
+/// - A received record is noted only after it was admitted, so it is the next one of its origin.
+/// - A merge of states never lowers a row of `vv`.
+/// - `changed` lists exactly the origins that are set in `is_changed`, each once.
 #[derive(Debug, Clone, Default)]
 pub struct History {
-    /// All origins known here; every index below is of this table.
+    /// All known origins. The other fields refer to them by index.
     pub origins: Origins,
-    /// The records held, with holes.
+    /// The records that the database holds.
     pub vv: VersionVector,
-    /// By origin index: what was last heard. May be shorter than the table.
+    /// Latest information by origin index. May be shorter than `origins`.
     pub last: Vec<Last>,
-    /// Closed lives, each with the record that closed it.
+    /// Closed origins, each with the record that closed it.
     pub ends: BTreeMap<Origin, Dot>,
     /// Records that were declared lost.
     pub lost: BTreeSet<Dot>,
@@ -51,14 +60,14 @@ pub struct History {
     pub base: VersionVector,
     /// The largest stamp in any record.
     pub seen: Stamp,
-    /// Origins whose row changed since the own life's last record, each once.
+    /// Origins whose row has changed since the last local record.
     pub(crate) changed: Vec<OriginIndex>,
-    /// By origin index: whether it stands in `changed`.
+    /// Whether an origin is in `changed`, by index.
     pub(crate) is_changed: Vec<bool>,
 }
 
 impl PartialEq for History {
-    /// The list of changes is not part of what is held.
+    /// Ignores `changed`, which is bookkeeping for the next local record.
     fn eq(&self, other: &Self) -> bool {
         let count = self.last.len().max(other.last.len());
         let none = Last::default();
@@ -76,16 +85,16 @@ impl PartialEq for History {
 /// Handling of a record that is not rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Admission {
-    /// It is held already.
+    /// The database already holds the record.
     Skip,
-    /// It is the next of its origin, and everything it depends on is held.
+    /// The record is the next of its origin, and the database holds everything it depends on.
     Apply,
 }
 
 /// Why a link has to stop (rules 4, 5 and 8).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// A record between was lost on the way.
+    /// An earlier record of the same origin is missing.
     #[error("gap in origin {origin:?}: have {have}, got {got}")]
     Gap {
         /// Origin of the record.
@@ -95,27 +104,27 @@ pub enum Refused {
         /// Sequence of the record.
         got: u64,
     },
-    /// The record's writer had seen something that is not held here.
+    /// The record's writer had observed a record that is missing here.
     #[error("context not held: origin {origin:?} up to {needs}, have {have}")]
     ContextNotHeld {
         /// Origin of the missing record.
         origin: Origin,
-        /// The sequence that the writer had seen.
+        /// The sequence that the writer had observed.
         needs: u64,
         /// Highest sequence here.
         have: u64,
     },
-    /// Our own current life was written elsewhere: the volume was cloned.
+    /// Another process has written under the local origin: the volume was cloned.
     #[error("own life {origin:?} was written elsewhere up to {got}, have {have}: cloned volume")]
     Cloned {
-        /// The own life.
+        /// The local origin.
         origin: Origin,
         /// Highest sequence here.
         have: u64,
         /// Sequence seen elsewhere.
         got: u64,
     },
-    /// Our own current life was closed by another instance, which takes itself for the group's writer.
+    /// Another instance, which considers itself the group's primary, has closed the local origin.
     #[error(
         "the life that is written here was closed by another writer of server id {}: this instance was \
          replaced as the primary, or another group has the same id; in that case give one of them \
@@ -123,19 +132,19 @@ pub enum Refused {
         origin.server_id
     )]
     ClosedElsewhere {
-        /// The own life.
+        /// The local origin.
         origin: Origin,
     },
-    /// A header speaks of an origin that is in no table.
+    /// An origin index does not match the table of origins.
     #[error("origin {index} is in no table")]
     UnknownOrigin {
-        /// The number that is not known.
+        /// The unknown index.
         index: u32,
     },
 }
 
 impl History {
-    /// Holds nothing.
+    /// Creates an empty history.
     pub fn new() -> Self {
         Self::default()
     }
@@ -152,7 +161,7 @@ impl History {
         &mut self.last[origin.at()]
     }
 
-    /// The context of an origin's last record.
+    /// Returns the context of an origin's last record.
     pub fn last_context(&self, origin: OriginIndex) -> Option<&VersionVector> {
         self.last.get(origin.at())?.context.as_ref()
     }
@@ -167,7 +176,7 @@ impl History {
         }
     }
 
-    /// Marks every row as changed: after a state was taken over or loaded.
+    /// Marks every row as changed, after a state was merged or loaded.
     pub(crate) fn mark_all_changed(&mut self) {
         let all: Vec<OriginIndex> = self.vv.rows().map(|(origin, _)| origin).collect();
         for origin in all {
@@ -175,8 +184,9 @@ impl History {
         }
     }
 
-    /// Decides about a record (rules 4 and 8). On [`Admission::Apply`] the origin's last context has
-    /// been advanced by the record's gains; a refusal has changed nothing but what was declared lost.
+    /// Decides whether to skip, apply or refuse a record (rules 4 and 8). On [`Admission::Apply`], the origin's last
+    /// context has been advanced by the record's gains. A refusal changes nothing, except that lost records are
+    /// skipped.
     pub fn admit(
         &mut self,
         header: &RecordHeader,
@@ -239,8 +249,8 @@ impl History {
         Ok(Admission::Apply)
     }
 
-    /// Refuses what closes the life that is written here now: what its writer went on to write would be
-    /// taken for over elsewhere (rule 10).
+    /// Fails if `is_closed` holds for the local origin. Other members would consider that origin over while this
+    /// instance keeps writing under it (rule 10).
     pub fn check_own_life(
         &self,
         own: Option<OriginIndex>,
@@ -252,8 +262,8 @@ impl History {
         }
     }
 
-    /// The context of a record that was admitted: [`Context::Everything`] when it covers all that is
-    /// held here, so that removals need not look at dots.
+    /// Returns the context of an admitted record. If it covers everything that is held here, the result is
+    /// [`Context::Everything`], so that removals need not compare dots.
     pub fn context(&self, header: &RecordHeader) -> Context<'_> {
         let (origin, before) = (header.origin, header.sequence);
         let Some(vector) = self.last_context(origin) else {
@@ -298,7 +308,7 @@ impl History {
         })
     }
 
-    /// Takes note of a record whose effects have been applied.
+    /// Adds an admitted record to the history, after its effects were applied.
     pub fn note(&mut self, header: &RecordHeader) {
         let origin = header.origin;
         self.vv.raise(origin, header.sequence);
@@ -316,9 +326,10 @@ impl History {
         self.close(&header.closes, dot);
     }
 
-    /// The gains that the next own record has to carry: rows that changed since this life's previous
-    /// record, all of them in its first one (then the second value is true). Takes no time when
-    /// nothing changed. The record must be written: the rows are not given again.
+    /// Takes the gains for the next local record: the rows that have changed since the previous one. For the origin's
+    /// first record they are all rows, and the flag is true. Takes constant time if nothing has changed.
+    ///
+    /// The caller must write the record, because the rows are not returned again.
     #[inline]
     pub fn own_gains(&mut self, own: OriginIndex) -> (Vec<(OriginIndex, Row)>, bool) {
         let whole = self.last_context(own).is_none();
@@ -362,8 +373,12 @@ impl History {
         gains
     }
 
-    /// Takes note of an own record, whose gains came from [`own_gains`](Self::own_gains). The hot
-    /// path of a local write: no allocation unless the record is settled or closes lives.
+    /// Adds a local record, whose gains came from [`own_gains`](Self::own_gains). This is the hot path of a write: it
+    /// does not allocate unless the record is settled or closes origins.
+    ///
+    /// # Panics
+    ///
+    /// If `sequence` does not follow the origin's highest one.
     #[inline]
     pub fn note_own(
         &mut self,
@@ -392,7 +407,7 @@ impl History {
 
 static NOTHING: VersionVector = VersionVector::EMPTY;
 
-/// A record's context holds all of its own origin's past.
+/// Sets the writer's row in its context. A writer has observed all of its earlier records, so the row has no holes.
 #[inline]
 fn set_own_row(context: &mut VersionVector, origin: OriginIndex, high: u64) {
     let row = context.row_mut(origin);

@@ -1,19 +1,19 @@
-//! HyperLogLogs in the format of Redis: strings that PFADD writes. Two that masters have written at the same
-//! time are joined when they are read, so that no element is lost.
+//! HyperLogLogs in the format of Redis: the strings that `PFADD` writes. Concurrent values are united when they are
+//! read, so that no element is lost.
 //!
 //! ```text
-//! "HYLL" | encoding u8 | 3 unused | cached count u64, its highest bit set when it does not hold any more | registers
+//! "HYLL" | encoding u8 | 3 unused | cached count u64, highest bit set if stale | registers
 //!
 //! dense   6 bits for each of 16,384 registers
 //! sparse  00nnnnnn           n + 1 registers that are 0
-//!         01nnnnnn nnnnnnnn  the same with more digits
+//!         01nnnnnn nnnnnnnn  the same with a longer count
 //!         1vvvvvnn           n + 1 registers that are v + 1
 //! ```
 
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
-/// How many registers there are.
+/// Number of registers.
 pub const REGISTERS: usize = 1 << 14;
 
 const MAGIC: &[u8] = b"HYLL";
@@ -23,21 +23,21 @@ const DENSE: u8 = 0;
 const SPARSE: u8 = 1;
 const REGISTER_BITS: usize = 6;
 const DENSE_BYTES: usize = HEADER_BYTES + REGISTERS * REGISTER_BITS / 8;
-/// Most bytes of the sparse form, as `hll-sparse-max-bytes` has it in Redis.
+/// Maximum size of the sparse form: the default of `hll-sparse-max-bytes` in Redis.
 const SPARSE_BYTES_MAX: usize = 3000;
 /// The largest register that the sparse form can hold.
 const SPARSE_VALUE_MAX: u8 = 32;
 const SPARSE_VALUES_MAX: usize = 4;
 const SHORT_ZEROS_MAX: usize = 64;
-/// Runs that are looked at for ones that have become equal.
+/// Number of runs after a change that are checked for equal neighbours.
 const RUNS_JOINED_MAX: usize = 5;
 
-/// The registers are not as the header says.
+/// The encoded registers are malformed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("corrupted HyperLogLog")]
 pub struct Corrupted;
 
-/// Registers that are equal and stand side by side.
+/// Consecutive registers with the same value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Run {
     value: u8,
@@ -45,7 +45,7 @@ struct Run {
 }
 
 impl Run {
-    /// Reads the run at an index, with its number of bytes.
+    /// Decodes the run at a byte offset, and returns it with its encoded length.
     fn read(bytes: &[u8], at: usize) -> Option<(Self, usize)> {
         let first = *bytes.get(at)?;
         let low = usize::from(first & 0x3F);
@@ -83,12 +83,11 @@ impl Run {
     }
 }
 
-/// A HyperLogLog.
+/// A HyperLogLog in its encoded form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HyperLogLog<'v>(Cow<'v, [u8]>);
 
 impl Default for HyperLogLog<'_> {
-    /// An empty one.
     fn default() -> Self {
         let mut bytes = vec![0; HEADER_BYTES];
         bytes[..MAGIC.len()].copy_from_slice(MAGIC);
@@ -102,7 +101,7 @@ impl Default for HyperLogLog<'_> {
 }
 
 impl<'v> HyperLogLog<'v> {
-    /// Reads the header of a string; `None` if it is no HyperLogLog.
+    /// Checks the header of a string. Returns `None` if it is not a HyperLogLog.
     pub fn read(value: Cow<'v, [u8]>) -> Option<Self> {
         let encoding = value.get(ENCODING_AT).copied();
         let is_valid = match encoding.filter(|_| value.starts_with(MAGIC))? {
@@ -113,7 +112,7 @@ impl<'v> HyperLogLog<'v> {
         is_valid.then_some(Self(value))
     }
 
-    /// Its bytes.
+    /// Returns the encoded form.
     pub fn into_bytes(self) -> Vec<u8> {
         self.0.into_owned()
     }
@@ -123,19 +122,19 @@ impl<'v> HyperLogLog<'v> {
         self.0[ENCODING_AT] == SPARSE
     }
 
-    /// The count that was computed last, if it still holds.
+    /// Returns the cached count unless it is stale.
     pub fn cached_count(&self) -> Option<u64> {
         let count = self.0[..HEADER_BYTES].last_chunk().copied();
         let count = count.map_or(u64::MAX, u64::from_le_bytes);
         (count >> 63 == 0).then_some(count)
     }
 
-    /// Notes that the cached count does not hold any more.
+    /// Marks the cached count as stale.
     pub fn forget_count(&mut self) {
         self.0.to_mut()[HEADER_BYTES - 1] |= 0x80;
     }
 
-    /// The runs of the sparse form: value and length of each. The last one is `None` if the bytes end within it.
+    /// Iterates over the value and length of each run of the sparse form. A truncated last run yields `None`.
     pub fn runs(&self) -> impl Iterator<Item = Option<(u8, usize)>> + '_ {
         let mut at = HEADER_BYTES;
         std::iter::from_fn(move || {
@@ -148,10 +147,11 @@ impl<'v> HyperLogLog<'v> {
         })
     }
 
-    /// All registers.
+    /// Returns all registers.
     ///
     /// # Errors
-    /// There are more or fewer than there should be.
+    ///
+    /// The runs do not add up to [`REGISTERS`].
     pub fn registers(&self) -> Result<Vec<u8>, Corrupted> {
         if !self.is_sparse() {
             return Ok((0..REGISTERS).map(|index| self.dense(index)).collect());
@@ -191,10 +191,11 @@ impl<'v> HyperLogLog<'v> {
         }
     }
 
-    /// Gives it the dense form.
+    /// Converts to the dense form.
     ///
     /// # Errors
-    /// It is corrupted.
+    ///
+    /// The sparse form is malformed.
     pub fn make_dense(&mut self) -> Result<(), Corrupted> {
         if self.is_sparse() {
             let registers = self.registers()?;
@@ -213,10 +214,11 @@ impl<'v> HyperLogLog<'v> {
         Ok(())
     }
 
-    /// Raises a register to a value. False if it has that already, or more.
+    /// Raises a register to `value`. Returns whether it was lower.
     ///
     /// # Errors
-    /// It is corrupted.
+    ///
+    /// The sparse form is malformed.
     pub fn raise(&mut self, index: usize, value: u8) -> Result<bool, Corrupted> {
         let is_raised = if self.is_sparse() {
             self.raise_sparse(index, value)?
@@ -268,7 +270,7 @@ impl<'v> HyperLogLog<'v> {
         Ok(true)
     }
 
-    /// Joins runs that have become equal.
+    /// Merges adjacent runs with the same value.
     fn join_runs(&mut self, mut at: usize) {
         for _ in 0..RUNS_JOINED_MAX {
             let Some((run, run_bytes)) = Run::read(&self.0, at) else {
@@ -287,10 +289,11 @@ impl<'v> HyperLogLog<'v> {
         }
     }
 
-    /// Raises all registers to those of others. The count is forgotten even if none rises.
+    /// Raises each register to its value in `registers`. Marks the cached count as stale even if none rises.
     ///
     /// # Errors
-    /// It is corrupted.
+    ///
+    /// The sparse form is malformed.
     pub fn join(&mut self, registers: &[u8]) -> Result<(), Corrupted> {
         for (index, value) in registers
             .iter()
@@ -304,10 +307,11 @@ impl<'v> HyperLogLog<'v> {
     }
 }
 
-/// The largest of each register.
+/// Returns the maximum of each register.
 ///
 /// # Errors
-/// One of them is corrupted.
+///
+/// One of the HyperLogLogs is malformed.
 pub fn largest_registers<'a, 'v: 'a>(
     all: impl IntoIterator<Item = &'a HyperLogLog<'v>>,
 ) -> Result<Vec<u8>, Corrupted> {
@@ -320,7 +324,7 @@ pub fn largest_registers<'a, 'v: 'a>(
     Ok(largest)
 }
 
-/// Returns the visible value of concurrent writes of which `best` wins: all elements, if they are HyperLogLogs.
+/// Returns the visible value of concurrent writes: the winner `best`, united with the others if they are HyperLogLogs.
 pub(crate) fn joined<'v>(best: &'v [u8], all: impl Iterator<Item = &'v [u8]>) -> Cow<'v, [u8]> {
     let Some(mut best) = HyperLogLog::read(best.into()) else {
         return best.into();
@@ -328,7 +332,7 @@ pub(crate) fn joined<'v>(best: &'v [u8], all: impl Iterator<Item = &'v [u8]>) ->
     let all: Vec<_> = all
         .filter_map(|value| HyperLogLog::read(value.into()))
         .collect();
-    // Corrupt values cannot be joined: the reader finds that out from the winner itself.
+    // Corrupt values cannot be united. Return the winner, whose corruption the reader detects itself.
     let Ok(largest) = largest_registers(&all) else {
         return best.0;
     };

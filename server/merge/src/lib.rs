@@ -1,5 +1,17 @@
-//! The merge model of docs/MODEL.md: dots, version vectors, cells, records, and how they join. Pure: no
-//! runtime, no clock, no files; time and randomness are arguments.
+//! The merge model of docs/MODEL.md: dots, version vectors, cells, records, and how they merge. The crate is pure: it
+//! has no runtime, clock or files, and takes time and randomness as arguments.
+//!
+//! Each layer uses only those below it:
+//!
+//! ```text
+//! draft                      turns commands into the effects of a record
+//! history                    decides whether a record is skipped, applied or refused
+//! object                     applies effects to one key, and merges two states of it
+//! collection                 the paged B+ tree that holds the elements of a key
+//! cell                       the concurrent writes and contributions of one element
+//! record, effect, position   the formats of writes
+//! context, vv, origin, stamp causality and time
+//! ```
 
 pub mod codec;
 pub mod context;

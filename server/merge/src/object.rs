@@ -1,7 +1,7 @@
 //! All cells of one key at one instance (MODEL.md, rules 1, 2, 6, 9, 11 and 12).
 //!
-//! An [`Object`] is two words. A plain string or counter is one allocation that holds key, dots and
-//! value ([`packed`]), and so is a [`small`] collection. Everything else is a boxed `General`.
+//! An [`Object`] takes two words. A plain string or counter (`packed`) and a small collection (`small`) are each one
+//! allocation that holds key, dots and values. Any other object is a boxed `General`.
 
 mod ahead;
 mod cell;
@@ -75,33 +75,33 @@ enum Form<'a> {
 const _: () = assert!(size_of::<Object>() == 16, "an object is two words");
 
 impl Default for Object {
-    /// Holds nothing, of a key without a name: what stands where an object was taken out.
+    /// Returns an empty object with an empty key, as a placeholder for one that was moved out.
     fn default() -> Self {
         Self::new(&[])
     }
 }
 
-/// The origins whose watermarks a removal has to carry.
+/// The contributions for which a removal has to carry watermarks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Observed<'a> {
-    /// Clear, Flush, SET: all contributions to the key.
+    /// `Clear`, `Flush`, `SetString`: all contributions to the key.
     All,
-    /// Expire: those stamped up to the end.
+    /// `Expire`: contributions stamped up to this deadline.
     UpTo(Stamp),
-    /// Others: those of other types.
+    /// `Others`: contributions to other types.
     OtherThan(Kind),
-    /// Put, Remove: those of one element.
+    /// `Put`, `Remove`: contributions to one element.
     Element(Kind, &'a [u8]),
 }
 
 impl Object {
-    /// A key without any cell.
+    /// Creates an object without cells.
     pub fn new(key: &[u8]) -> Self {
         Self(Repr::Inline(Scalar::void(key).pack(0)))
     }
 
-    /// The object that an effect makes of an absent key: [`new`](Self::new) and
-    /// [`apply`](Self::apply) with one allocation where that is enough.
+    /// Applies an effect to an absent key. Equivalent to [`new`](Self::new) and [`apply`](Self::apply), but a `SET`
+    /// allocates only once.
     pub fn create(
         key: &[u8],
         effect: &Effect<'_>,
@@ -127,7 +127,7 @@ impl Object {
         Ok(object)
     }
 
-    /// The key.
+    /// Returns the key.
     #[inline]
     pub fn key(&self) -> &[u8] {
         match self.form() {
@@ -137,7 +137,7 @@ impl Object {
         }
     }
 
-    /// Whether it holds no dot and no contribution at all, and may be forgotten.
+    /// Whether the object has no writes and no contributions, so that it can be dropped.
     #[inline]
     pub fn is_void(&self) -> bool {
         match self.form() {
@@ -147,7 +147,7 @@ impl Object {
         }
     }
 
-    /// Bytes of memory behind it: its allocations' sizes, without leaves that are on disk as well.
+    /// Returns the heap usage in bytes, excluding leaves that are also on disk.
     #[inline]
     pub fn heap_bytes(&self) -> usize {
         match &self.0 {
@@ -156,7 +156,7 @@ impl Object {
         }
     }
 
-    /// Eight bits of the store's own use.
+    /// Returns the eight flag bits that are reserved for the store.
     #[inline]
     pub fn flags(&self) -> u8 {
         match &self.0 {
@@ -165,7 +165,7 @@ impl Object {
         }
     }
 
-    /// Sets the eight bits, in place. They are no part of the state.
+    /// Sets the store's flag bits. They are not part of the replicated state.
     #[inline]
     pub fn set_flags(&mut self, flags: u8) {
         match &mut self.0 {
@@ -176,8 +176,8 @@ impl Object {
 
     /// Applies an effect on this key, or a flush, whose watermarks for other keys are skipped.
     ///
-    /// An effect that fails has changed nothing. A deadline before the record's own stamp counts as
-    /// that stamp, so that what is written with it cannot outlive it.
+    /// A failed effect changes nothing. A deadline before the record's stamp is raised to that stamp, so that content
+    /// written with the deadline cannot outlive it.
     #[inline]
     pub fn apply(
         &mut self,
@@ -237,7 +237,7 @@ impl Object {
         }
     }
 
-    /// Returns the state in the general form; a copy if it has another one.
+    /// Returns the state in the general form, converting a copy if necessary.
     fn general(&self) -> Cow<'_, General> {
         match self.form() {
             Form::Packed(bytes) => Cow::Owned(General::from_scalar(&Scalar::read(bytes), bytes[1])),
@@ -253,7 +253,7 @@ impl Object {
         }
     }
 
-    /// The form that fits the state.
+    /// Converts to the most compact form that can hold the state.
     fn settle(general: Box<General>) -> Self {
         let bytes = match general.to_scalar() {
             _ if off(Rule::Packing) => None,
@@ -271,7 +271,7 @@ impl Object {
         *self.take_general()
     }
 
-    /// Whether any content is held, visible or not: more than type and TTL cells.
+    /// Whether the object has any content besides type and TTL cells, visible or not.
     pub fn holds_content(&self) -> bool {
         match self.form() {
             Form::Packed(bytes) => packed::holds_content(bytes),
@@ -283,7 +283,7 @@ impl Object {
         }
     }
 
-    /// The largest stamp of its content; removed content may still count.
+    /// Returns the largest stamp of the content, which may be that of removed content.
     pub(crate) fn newest(&self) -> Stamp {
         match self.form() {
             Form::Packed(bytes) => Scalar::read(bytes).newest(),
@@ -292,12 +292,12 @@ impl Object {
         }
     }
 
-    /// Whether any origin's contribution is held, alive or dead.
+    /// Whether the object has any contribution, live or dead.
     pub fn has_contributions(&self) -> bool {
         self.is_counted_by(OriginSet::ALL)
     }
 
-    /// Whether a contribution of one of these origins may be held, alive or dead.
+    /// Whether the object may have a contribution, live or dead, of one of these origins.
     #[inline]
     pub fn is_counted_by(&self, origins: OriginSet) -> bool {
         match self.form() {
@@ -309,8 +309,8 @@ impl Object {
         }
     }
 
-    /// Whether a record with this context that removes the key, or what is stamped up to its end,
-    /// leaves nothing of it. May say no where that is not known without a look at all elements.
+    /// Whether a clear, `SET` or expiry with this context removes the entire object. May return false where the answer
+    /// would require visiting all elements.
     pub fn goes_whole(&self, effect: &Effect<'_>, context: Context<'_>) -> bool {
         let upto = match effect {
             Effect::Clear { .. } | Effect::SetString { .. } => NEVER,
@@ -327,7 +327,7 @@ impl Object {
             && tables.all(|table| table.goes_whole(context, upto))
     }
 
-    /// The counter of a key that is nothing else, as long as none of it has expired.
+    /// Returns the counter of a packed key that has not expired.
     #[inline]
     pub(crate) fn counter(&self, now: Stamp) -> Option<packed::Counter<'_>> {
         match self.form() {
@@ -336,7 +336,7 @@ impl Object {
         }
     }
 
-    /// Whether any dead contribution is held.
+    /// Whether the object has a dead contribution.
     pub fn has_dead(&self) -> bool {
         match self.form() {
             Form::Packed(bytes) => {
@@ -350,8 +350,8 @@ impl Object {
         }
     }
 
-    /// Drops dead contributions to which their origin can add nothing more (rule 9): `gone` is
-    /// asked with the origin and the dot of the last removal. Returns whether anything went.
+    /// Drops the dead contributions that `gone` accepts, given their origin and the dot of their last removal (rule 9).
+    /// Returns whether any was dropped.
     pub fn drop_dead(&mut self, gone: &dyn Fn(OriginIndex, Dot) -> bool) -> bool {
         if !self.has_dead() {
             return false;
@@ -367,7 +367,7 @@ impl Object {
         dropped
     }
 
-    /// Dots of the live deadlines.
+    /// Iterates over the dots of the live deadlines.
     pub fn ttl_dots(&self) -> impl Iterator<Item = Dot> + '_ {
         let (one, many) = match self.form() {
             Form::Packed(bytes) => (Scalar::read(bytes).ttl.map(|(dot, _, _)| dot), &[][..]),
@@ -377,7 +377,7 @@ impl Object {
         one.into_iter().chain(many.iter().map(|one| one.dot))
     }
 
-    /// The elements whose removal needs watermarks and of which nothing is stamped above `upto`.
+    /// Iterates over the elements whose removal needs watermarks, and which have no content stamped after `upto`.
     pub fn counters<'a>(
         &'a self,
         upto: Stamp,
@@ -394,9 +394,8 @@ impl Object {
         })
     }
 
-    /// Appends the watermarks that a removal of this scope has to carry (rule 9): what it observes
-    /// of live contributions that may still grow unseen. `with_key` for a flush. Appends nothing when
-    /// there are none.
+    /// Appends the watermarks that a removal of this scope has to carry (rule 9): one for each live contribution that
+    /// may still grow concurrently. A flush sets `with_key`.
     #[inline]
     pub fn observed_watermarks(
         &self,
@@ -457,8 +456,8 @@ impl Object {
     }
 }
 
-/// Effects that the packed form takes without being spread out: in place where the size stays, else
-/// with one allocation. Returns whether it was done.
+/// Applies an effect without leaving the packed form: in place if the size is unchanged, else with one allocation.
+/// Returns false if the effect needs the general form.
 #[inline]
 fn apply_packed(bytes: &mut Box<[u8]>, effect: &Effect<'_>, from: Source<'_>) -> bool {
     let Source {

@@ -1,20 +1,19 @@
-//! Origins, dots and the table that gives each origin a small local number.
+//! Origins, dots, and the table that gives each origin a small local index.
 //!
-//! An [`Origin`] is one writer's one life and means the same everywhere. An [`OriginIndex`] means
-//! something only together with the [`Origins`] table of one database of one instance (or of one
-//! log segment or link, which carry their own tables).
+//! An [`Origin`] identifies one term of one writer, and means the same everywhere. An [`OriginIndex`] is valid only
+//! with one [`Origins`] table: that of a database at one instance, of a log segment, or of a link.
 
 use crate::codec::{DecodeError, Reader, put_varint};
 use std::collections::BTreeMap;
 
-/// One writer's one life: (server id, epoch, incarnation). Orders in that sequence.
+/// One term of one writer. Origins sort by server id, then epoch, then incarnation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Origin {
-    /// The group.
+    /// Server id of the writer's group.
     pub server_id: u32,
-    /// The group's epoch when this life began.
+    /// The group's epoch when this origin began.
     pub epoch: u64,
-    /// Random bits that make the life unique.
+    /// Random bits that make the origin unique (rule 8).
     pub incarnation: u64,
 }
 
@@ -36,22 +35,22 @@ impl Origin {
     }
 }
 
-/// Most origins of one database that a decoder accepts.
+/// Maximum number of origins of one database that a decoder accepts.
 pub const ORIGINS_MAX: usize = 1 << 20;
 
-/// Local number of an origin: its place in an [`Origins`] table.
+/// Index of an origin in an [`Origins`] table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OriginIndex(pub u32);
 
 impl OriginIndex {
-    /// As a place in a vector.
+    /// Returns the index as a `usize`.
     #[inline]
     pub fn at(self) -> usize {
         self.0 as usize
     }
 }
 
-/// Names one write for ever: the `sequence`-th of an origin in its database. Sequences begin at 1.
+/// Permanent identifier of one record within a database. Sequences begin at 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Dot {
     /// The writer of the record.
@@ -79,16 +78,16 @@ pub(crate) fn take_dot(reader: &mut Reader<'_>, origins: usize) -> Result<Dot, D
     })
 }
 
-/// A set of origins of one table, in one word: exact for the first 63, one bit for all others. May
-/// say that it has an origin which it has not, never the reverse.
+/// An approximate set of origin indexes in one word: exact for the first 63, with one bit for all others. It has false
+/// positives, but no false negatives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct OriginSet(pub u64);
 
 impl OriginSet {
-    /// The set of every origin, also of those that are not known yet.
+    /// The set of all origins, including future ones.
     pub const ALL: Self = Self(u64::MAX);
 
-    /// The set of one origin.
+    /// Returns the set of one origin.
     #[inline]
     pub fn of(index: OriginIndex) -> Self {
         Self(1 << index.0.min(63))
@@ -100,31 +99,31 @@ impl OriginSet {
         self.0 |= other.0;
     }
 
-    /// Whether an origin may be in both.
+    /// Whether the sets may intersect.
     #[inline]
     pub fn meets(self, other: Self) -> bool {
         self.0 & other.0 != 0
     }
 
-    /// Whether no origin is in it.
+    /// Whether the set is empty.
     pub fn is_empty(self) -> bool {
         self.0 == 0
     }
 }
 
-/// The origins one database knows; indexes are given in order of arrival and never change.
+/// The origins that one database knows. Indexes are assigned in order of arrival and never change.
 #[derive(Debug, Clone, Default)]
 pub struct Origins {
     list: Vec<Origin>,
     index: BTreeMap<Origin, OriginIndex>,
     /// By index: see [`is_complete`](Self::is_complete). May be shorter than the list.
     complete: Vec<bool>,
-    /// All others.
+    /// The origins that are not complete.
     growing: OriginSet,
 }
 
 impl PartialEq for Origins {
-    /// Completeness of lives is local knowledge and is not compared.
+    /// Ignores completeness, which is local knowledge.
     fn eq(&self, other: &Self) -> bool {
         self.list == other.list
     }
@@ -133,7 +132,7 @@ impl PartialEq for Origins {
 impl Eq for Origins {}
 
 impl Origins {
-    /// The index of `origin`, given now if it is new.
+    /// Returns the index of `origin`, assigning the next one if it is new.
     pub fn intern(&mut self, origin: Origin) -> OriginIndex {
         if let Some(index) = self.index.get(&origin) {
             return *index;
@@ -145,21 +144,21 @@ impl Origins {
         index
     }
 
-    /// Whether a life can add nothing to a counter here that this instance would have to set off
-    /// against an earlier removal: its own present life, which sees its own state, and lives that are
-    /// over (MODEL.md, rules 9 and 10).
+    /// Whether no increment of this origin can arrive that is concurrent with a removal applied here, so that removals
+    /// need no watermark for it. This holds for the local origin, which observes the local state, and for origins that
+    /// are over (MODEL.md, rules 9 and 10).
     #[inline]
     pub fn is_complete(&self, index: OriginIndex) -> bool {
         self.complete.get(index.at()).copied().unwrap_or(false)
     }
 
-    /// The lives that are not complete.
+    /// Returns the origins that are not complete.
     #[inline]
     pub fn growing(&self) -> OriginSet {
         self.growing
     }
 
-    /// Notes which lives are complete, by index. Returns whether that changes anything.
+    /// Sets which origins are complete, by index. Returns whether that has changed.
     pub(crate) fn set_complete(&mut self, complete: Vec<bool>) -> bool {
         if complete == self.complete {
             return false;
@@ -175,18 +174,18 @@ impl Origins {
         true
     }
 
-    /// The index of `origin` if it is known.
+    /// Returns the index of `origin` if it is known.
     pub fn get(&self, origin: &Origin) -> Option<OriginIndex> {
         self.index.get(origin).copied()
     }
 
-    /// The origin behind an index of this table.
+    /// Returns the origin at an index.
     #[inline]
     pub fn origin(&self, index: OriginIndex) -> Option<Origin> {
         self.list.get(index.at()).copied()
     }
 
-    /// The same, or zeros, which name no writer, for an index that is not of this table.
+    /// Returns the origin at an index, or an origin of all zeros if the index is out of range.
     pub(crate) fn named(&self, index: OriginIndex) -> Origin {
         self.origin(index).unwrap_or(Origin {
             server_id: 0,
@@ -195,17 +194,17 @@ impl Origins {
         })
     }
 
-    /// How many origins are known.
+    /// Returns the number of origins.
     pub fn len(&self) -> usize {
         self.list.len()
     }
 
-    /// Whether none is known.
+    /// Whether the table is empty.
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
 
-    /// All, in order of index.
+    /// Iterates over the origins in order of index.
     pub fn iter(&self) -> impl Iterator<Item = (OriginIndex, Origin)> + '_ {
         self.list
             .iter()

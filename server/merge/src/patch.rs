@@ -12,7 +12,7 @@ use crate::codec::{Reader, put_varint};
 use crate::hyperloglog::{HyperLogLog, REGISTERS};
 use crate::record::RECORD_BYTES_MAX;
 
-/// Length from which on a string is patched. A dense HyperLogLog is longer.
+/// Minimum length of a string that is changed by patches. A dense HyperLogLog is longer.
 pub const LONG_BYTES: usize = 8 << 10;
 
 /// The name of a patch.
@@ -47,10 +47,10 @@ pub enum Patch<'a> {
         offset: usize,
         /// Number of bits, at most 64.
         count: usize,
-        /// Has the new bits as its lowest ones.
+        /// The new bits, in the lowest `count` bits.
         bits: u64,
     },
-    /// PFADD: registers, each as [`Patch::register`] returns it. Leaves a string alone that is no HyperLogLog.
+    /// `PFADD`: registers, each encoded by [`Patch::register`]. Has no effect on a string that is not a HyperLogLog.
     Raise(&'a [[u8; 3]]),
 }
 
@@ -80,7 +80,7 @@ impl<'a> Patch<'a> {
         out
     }
 
-    /// Reads a patch; `None` for bytes that no writer makes.
+    /// Decodes a patch, or returns `None` if it is malformed.
     pub(crate) fn decode(bytes: &'a [u8]) -> Option<Self> {
         let (tag, rest) = bytes.split_first()?;
         let mut reader = Reader::new(rest);
@@ -104,7 +104,7 @@ impl<'a> Patch<'a> {
         })
     }
 
-    /// Returns the length that it gives a string of this length; for registers, a dense HyperLogLog.
+    /// Returns the length of a string after this patch. For registers, the string must be a dense HyperLogLog.
     pub(crate) fn length_after(self, length: usize) -> usize {
         match self {
             Self::Append(bytes) => length + bytes.len(),
@@ -128,7 +128,7 @@ impl<'a> Patch<'a> {
         self.paint(before, 0, string);
     }
 
-    /// Changes the bytes from `start` on of a string that had this length before. Registers are left out.
+    /// Applies the patch to a `window` that begins at offset `start` of a string of this `length`. Ignores registers.
     pub(crate) fn paint(self, length: usize, start: usize, window: &mut [u8]) {
         match self {
             Self::Append(bytes) => Self::Write {
@@ -162,14 +162,14 @@ impl<'a> Patch<'a> {
         }
     }
 
-    /// Changes a string that already has the patches which stand behind this one. False when it has to be built from
-    /// the start instead.
+    /// Applies the patch to a string that already has the `later` patches. Returns false if the string has to be
+    /// rebuilt from its value instead.
     pub(crate) fn apply_before(self, later: &[Self], string: &mut Vec<u8>) -> bool {
         let mut appended = 0;
         for other in later {
             match (self, other) {
                 (Self::Append(_), Self::Append(bytes)) => appended += bytes.len(),
-                // These can be applied twice.
+                // These patches are idempotent, so the later ones can simply be applied again.
                 (
                     Self::Write { .. } | Self::Bits { .. },
                     Self::Write { .. } | Self::Bits { .. },

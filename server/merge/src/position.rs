@@ -1,16 +1,16 @@
-//! Where the elements of a list stand (MODEL.md, rule 16).
+//! Positions of list elements (MODEL.md, rule 16).
 //!
-//! A position is a path of steps, and each step names the insertion that made it by a number and a dot. Numbers
-//! below zero stand before the place that the path has led to so far, the others behind it:
+//! A position is a path of steps. Each step identifies the insertion that made it by a number and a dot. A step with a
+//! negative number sorts before its parent, and one with a positive number after it:
 //!
 //! ```text
 //!   LPUSH ◀─ -2 ── -1 ── list ── 1 ── 2 ─▶ RPUSH
-//!                                ├─ (1, -1)  before it
-//!                                └─ (1, 1)   behind it
+//!                                ├─ (1, -1)  before 1
+//!                                └─ (1, 1)   after 1
 //! ```
-//! A position says by itself where it stands, so nothing has to be remembered of removed elements. Nearly all of
-//! them have one step. In memory a step has the local number of its origin, in a record the origin in full, or
-//! nothing where it is the record's own.
+//! Positions are compared without looking at other elements, so removed elements need no tombstones. Nearly all
+//! positions have one step. In memory, a step has the local index of its origin. In a record it has the full origin, or
+//! none if the record itself made the step.
 
 use crate::codec::{
     DecodeError, Reader, compare_varints, put_varint, take_varint, unzigzag, zigzag,
@@ -20,10 +20,11 @@ use crate::origin::{Dot, Origin, OriginIndex, Origins};
 use smallvec::SmallVec;
 use std::cmp::Ordering;
 
-/// Most steps of a position.
+/// Maximum number of steps of a position.
 const STEPS_MAX: usize = 1024;
 
-/// The sequence of a step that the record being drafted makes. Its real one is not known yet, and later than all others.
+/// Placeholder for the sequence of the record that is being drafted. The real one is not known yet, but is later than
+/// all others.
 const DRAFTED: u64 = u64::MAX;
 
 /// An end of a list.
@@ -35,7 +36,7 @@ pub enum Side {
     Right,
 }
 
-/// Elements were inserted at one place of a list too often, each between the last two.
+/// A position would have too many steps, because elements were repeatedly inserted between the last two.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "too many elements were inserted one between the other at this place of the list; rewrite it with `SORT key BY \
@@ -48,7 +49,7 @@ pub struct TooDeep;
 struct Step {
     number: i64,
     dot: Dot,
-    /// Tells the insertions of one record apart.
+    /// Distinguishes the insertions of one record.
     index: u64,
 }
 
@@ -91,7 +92,7 @@ impl Step {
         if numbers.is_ne() || self.dot.origin != other.dot.origin {
             return numbers.then_with(|| origin(self).cmp(&origin(other)));
         }
-        // Of one origin the later insertion stands further out.
+        // Within an origin, a later insertion sorts further from the parent.
         let later = (self.dot.sequence, self.index).cmp(&(other.dot.sequence, other.index));
         if self.number > 0 {
             later
@@ -108,7 +109,7 @@ fn take_number(reader: &mut Reader<'_>) -> Result<i64, DecodeError> {
     }
 }
 
-/// The steps of a position in memory, which was checked when it came.
+/// Iterates over the steps of a position in memory, which was validated when it was decoded.
 #[inline]
 fn steps(position: &[u8]) -> impl Iterator<Item = Step> {
     let mut at = 0;
@@ -134,7 +135,7 @@ fn write(path: &[Step]) -> Vec<u8> {
     out
 }
 
-/// Returns a number that ascends with the position, and is the same for many of them.
+/// Returns a sort key that is monotonic in the position. Many positions share a key.
 #[inline]
 pub(crate) fn key(position: &[u8]) -> u64 {
     let number = unzigzag(take_varint(position, &mut 0));
@@ -155,7 +156,7 @@ pub(crate) fn pushed_at(position: &[u8]) -> Side {
 /// Compares two positions in memory.
 #[inline]
 pub(crate) fn compare(one: &[u8], other: &[u8], origins: &Origins) -> Ordering {
-    // Mostly one origin has pushed both at the same end, and their sequences decide.
+    // Usually one origin has pushed both elements at the same end, and their sequences decide.
     if let (Some((begin, rest)), Some((other_begin, other_rest))) =
         (one.split_first_chunk::<2>(), other.split_first_chunk::<2>())
         && begin == other_begin
@@ -223,7 +224,7 @@ impl Inserter<'_> {
         };
         let fits = |path: &Path| is_before(&left, path) && is_before(path, &right);
         let mut ways = [(&left, 1), (&right, -1)];
-        // Beside the own newer neighbour, so that what one writer inserts stands together.
+        // Prefer the neighbour that the local origin inserted last, so that one writer's insertions stay together.
         if self.age(&right) > self.age(&left) {
             ways.reverse();
         }
@@ -239,7 +240,7 @@ impl Inserter<'_> {
         Ok(write(&path))
     }
 
-    /// Returns the position of a pushed element as a record has it.
+    /// Returns the position of a pushed element, encoded for a record.
     #[inline]
     pub(crate) fn pushed(&self, end: Option<&[u8]>, side: Side) -> Vec<u8> {
         let mut out = Vec::with_capacity(16);
@@ -271,7 +272,7 @@ impl Inserter<'_> {
         }
     }
 
-    /// When the own life inserted this; zeros for others.
+    /// Returns when the local origin inserted an element; zeros for elements of other origins.
     fn age(&self, path: &Path) -> (u64, u64) {
         match path.last() {
             Some(step) if step.dot.origin == self.own => (step.dot.sequence, step.index),
@@ -279,7 +280,7 @@ impl Inserter<'_> {
         }
     }
 
-    /// Positions behind (1) or before (-1) a neighbour, the shortest first.
+    /// Returns candidate positions after (`way` is 1) or before (-1) a neighbour, shortest first.
     fn beside(&self, neighbour: &Path, way: i64) -> SmallVec<[Path; 3]> {
         let mut found = SmallVec::new();
         let Some((last, above)) = neighbour.split_last() else {
@@ -301,7 +302,7 @@ impl Inserter<'_> {
     }
 }
 
-/// Appends a position as a record has it.
+/// Appends a position, encoded for a record.
 pub(crate) fn to_record(position: &[u8], origins: &Origins, out: &mut Vec<u8>) {
     out.reserve(32);
     for step in steps(position) {
@@ -329,7 +330,7 @@ pub(crate) fn from_record(
     })
 }
 
-/// Translates the origins' numbers of a position in memory or in a state.
+/// Translates the origin indexes of a position in memory or in a state.
 pub(crate) fn mapped(
     position: &[u8],
     map: &dyn Fn(OriginIndex) -> Option<OriginIndex>,
@@ -361,7 +362,8 @@ fn translate(
     Err(reader.error("steps of a position"))
 }
 
-/// An effect of a record with this dot, with the positions that it names as they are in memory. `names` keeps them.
+/// Converts the list positions in an effect of the record `dot` to their form in memory. `names` provides their
+/// storage.
 pub(crate) fn located<'a>(
     effect: &Effect<'a>,
     dot: Dot,

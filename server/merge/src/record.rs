@@ -1,33 +1,34 @@
-//! The record: one command or transaction of one writer in one database, as it stands in the log
-//! and on the wire (MODEL.md, rules 2 and 3).
+//! The record: one command or transaction of one writer in one database, as it is logged and replicated (MODEL.md,
+//! rules 2 and 3).
 //!
 //! ```text
 //! flags u8 | origin varint | sequence varint | stamp u64 LE | [gains] | [closes] | effects ...
 //! ```
 //!
-//! Origin numbers are those of the segment's or link's table. Effects name origins in full, so that
-//! they are copied unread when a receiver writes the record to its own log.
+//! Origin indexes refer to the table of the log segment or link. Effects contain full origins, so a receiver copies
+//! them to its own log without decoding them.
 
 use crate::codec::{DecodeError, Reader, put_varint};
 use crate::origin::{ORIGINS_MAX, Origin, OriginIndex};
 use crate::stamp::Stamp;
 use crate::vv::{Row, decode_row, encode_row};
 
-/// Most bytes of a record's effects; a larger write is refused. A frame of a link holds it with its header.
+/// Maximum size of a record's effects in bytes; a larger write is refused. A link frame has room for this and the
+/// header.
 pub const RECORD_BYTES_MAX: usize = 64 << 20;
 
-/// Bytes that an element counts at least where a short command can produce many, as `RESTORE` and `SORT` can. A draft
-/// needs much more memory for each than the record.
+/// Minimum size in bytes that an element counts towards that limit in commands that can produce many, such as `RESTORE`
+/// and `SORT`. A draft needs much more memory per element than the record.
 pub const ELEMENT_BYTES_MIN: usize = 32;
 
-/// A write whose record no receiver would take.
+/// A write whose record would exceed [`RECORD_BYTES_MAX`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "this write is a record of {bytes} bytes, at most {RECORD_BYTES_MAX} are possible; write it in \
      several smaller commands or transactions"
 )]
 pub struct TooLarge {
-    /// Bytes of its effects, or of what is known of them.
+    /// Size of its effects in bytes, as far as they were drafted.
     pub bytes: usize,
 }
 
@@ -41,22 +42,22 @@ const WHOLE: u8 = 8;
 pub struct RecordHeader {
     /// The writer of the record.
     pub origin: OriginIndex,
-    /// Its place among that origin's records; from 1 without gaps.
+    /// Number of the record within its origin; from 1, without gaps.
     pub sequence: u64,
-    /// When, by the writer's hybrid clock.
+    /// Time of the write, by the writer's clock.
     pub stamp: Stamp,
-    /// Rows the writer's context gained since its last record (its own row never among them).
+    /// Rows of the writer's context that have changed since its previous record. Never includes the writer's row.
     pub gains: Vec<(OriginIndex, Row)>,
-    /// Whether `gains` is the whole context: so in an incarnation's first record.
+    /// Whether `gains` is the whole context, as in an origin's first record.
     pub whole: bool,
     /// Whether the writer held all that any instance of its group holds (rule 10).
     pub settled: bool,
-    /// Earlier lives of the writer's group that end here.
+    /// Earlier origins of the writer's group that this record closes.
     pub closes: Vec<Origin>,
 }
 
 impl RecordHeader {
-    /// A header without gains, as nearly all are.
+    /// Creates a header without gains or flags, which is the usual case.
     pub fn plain(origin: OriginIndex, sequence: u64, stamp: Stamp) -> Self {
         Self {
             origin,
@@ -100,7 +101,7 @@ impl RecordHeader {
         }
     }
 
-    /// Reads a header and returns it with the encoded effects behind it.
+    /// Decodes a header, and returns it with the encoded effects that follow.
     pub fn decode(record: &[u8]) -> Result<(Self, &[u8]), DecodeError> {
         let mut reader = Reader::new(record);
         let flags = reader.byte("record flags")?;
@@ -145,7 +146,7 @@ fn encode_start(flags: u8, origin: OriginIndex, sequence: u64, stamp: Stamp, out
     out.extend_from_slice(&stamp.to_le_bytes());
 }
 
-/// Reads origin and sequence only: what a sender needs to decide whether a receiver holds it.
+/// Decodes only origin and sequence, which tell a source whether a receiver already holds the record.
 #[inline]
 pub fn peek(record: &[u8]) -> Result<(OriginIndex, u64), DecodeError> {
     let mut reader = Reader::new(record);

@@ -1,52 +1,52 @@
-//! Switches for tests: each names a rule of docs/MODEL.md that can be left out, so that a test
-//! shows what goes wrong without it. Outside tests every rule always holds and costs nothing here.
+//! Switches that disable single rules of docs/MODEL.md, so that a test can show what goes wrong without each. Outside
+//! tests, every rule is always enabled and the checks compile to nothing.
 
-/// A rule that can be left out.
+/// A rule that tests can disable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Rule {
     /// Rule 4: only the next sequence of an origin is applied.
     Dense,
-    /// Rule 4: a record waits for all that its context names.
+    /// Rule 4: a record is applied only if everything in its context is held.
     ContextCheck,
-    /// Rule 4: what is held already is skipped.
+    /// Rule 4: a record that is already held is skipped.
     Idempotence,
-    /// Rule 7: what is skipped over without data is a hole.
+    /// Rule 7: sequences that are skipped without their data become a hole.
     Holes,
-    /// Rule 7: an instance with holes takes a state only from one that holds all it holds.
+    /// Rule 7: an instance with holes merges a state only from a source that holds all of its records.
     RepairOrder,
     /// Rule 7: an instance with holes is never the source of a state.
     HoleSource,
-    /// Rule 3: contexts travel with states.
+    /// Rule 3: a state transfer includes the contexts.
     Contexts,
-    /// Rule 8: each life has random bits of its own.
+    /// Rule 8: each origin has a random incarnation.
     Incarnation,
     /// Rule 9: removals take the observed part of a counter by watermarks.
     Watermarks,
-    /// Rule 9: a dead entry goes only when its owner has seen the removal.
+    /// Rule 9: a dead contribution is dropped only when its origin has observed the removal.
     Owner,
-    /// Rule 10: a life is over only when every member's settled context covers the closing.
+    /// Rule 10: an origin is over only when every member's settled context covers the record that closed it.
     ClosedLives,
-    /// Rule 11: a key is swept only when every member has passed its end.
+    /// Rule 11: a key is swept only when every member has passed its expiry time.
     Heard,
-    /// Rule 11: a key is not swept while an unclosed life of any group may have written to it.
+    /// Rule 11: a key is not swept while an unclosed origin of any group may have written to it.
     Unclosed,
-    /// Rule 11: content stamped after the end stays.
+    /// Rule 11: content stamped after the expiry time survives.
     LateContent,
-    /// Rule 12: a write takes away the other types it had observed.
+    /// Rule 12: a write removes the content of other types that it had observed.
     Types,
-    /// A state is merged on a side tree and switched to as one.
+    /// A state is merged in a side tree, which then replaces the data atomically.
     SideTree,
     /// Rule 17: the ids that a writer chooses contain its number.
     StreamIds,
-    /// Rule 17: an entry that arrives behind the position of a group is delivered.
+    /// Rule 17: an entry is delivered even if it arrives with an id below the position of a group.
     LateEntries,
     /// Rule 17: a stream that is created again does not reuse the numbers of its entries.
     EntryNumbers,
     /// Rule 17: a position counts only for the generation of the group that it was read from.
     Generations,
-    /// Not a rule of the data: plain strings and counters are packed into one allocation. Left out,
-    /// every key is held in full, to compare both forms.
+    /// An optimisation, not a rule: small objects are packed into one allocation. If it is disabled, every key has the
+    /// general form, so that tests can compare the forms.
     Packing,
 }
 
@@ -81,19 +81,19 @@ mod switch {
         static LEFT_OUT: Cell<u32> = const { Cell::new(0) };
     }
 
-    /// Whether a rule is left out.
+    /// Whether a rule is disabled on this thread.
     pub fn off(rule: Rule) -> bool {
         LEFT_OUT.with(|bits| bits.get() & (1 << rule as u8) != 0)
     }
 
-    /// Leaves a rule out, for this thread, until the returned guard is dropped.
+    /// Disables a rule on this thread until the returned guard is dropped.
     #[must_use]
     pub fn without(rule: Rule) -> Without {
         LEFT_OUT.with(|bits| bits.set(bits.get() | (1 << rule as u8)));
         Without(rule)
     }
 
-    /// Puts the rule back when dropped.
+    /// Enables the rule again when dropped.
     #[derive(Debug)]
     pub struct Without(Rule);
 
@@ -110,7 +110,7 @@ pub use switch::{Without, without};
 #[cfg(any(test, feature = "testing"))]
 pub use switch::off;
 
-/// Whether a rule is left out; never outside tests.
+/// Whether a rule is disabled, which it never is outside tests.
 #[cfg(not(any(test, feature = "testing")))]
 #[inline]
 pub const fn off(_rule: Rule) -> bool {

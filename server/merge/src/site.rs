@@ -1,6 +1,6 @@
-//! One database at one instance, in memory: the reference composition of history, objects and log.
+//! One database at one instance, in memory: a reference implementation that combines history, objects and log.
 //!
-//! Tests and the simulator use it. The store does the same with shards, files and locks.
+//! Only tests and the simulator use it. The store does the same with shards, files and locks.
 
 use crate::context::Context;
 use crate::draft::{Draft, Objects};
@@ -15,50 +15,50 @@ use crate::vv::{Row, VersionVector};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A record that names origins in full, so that it means the same at every site.
+/// A record with full origins instead of indexes, so that it means the same at every site.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Record {
     /// The writer of the record.
     pub origin: Origin,
-    /// Its place among that origin's records.
+    /// Number of the record within its origin.
     pub sequence: u64,
-    /// When.
+    /// Time of the write.
     pub stamp: Stamp,
-    /// Rows its context gained.
+    /// Rows of the context that have changed since the origin's previous record.
     pub gains: Vec<(Origin, Row)>,
     /// Whether `gains` is the whole context.
     pub whole: bool,
     /// Whether the writer held all that any instance of its group holds.
     pub settled: bool,
-    /// Earlier lives of the group that end here.
+    /// Earlier origins of the group that this record closes.
     pub closes: Vec<Origin>,
     /// Encoded effects.
     pub effects: Vec<u8>,
 }
 
-/// A version vector that names origins in full.
+/// A version vector with full origins instead of indexes.
 pub type Held = BTreeMap<Origin, Row>;
 
-/// Commands of one record: they get the draft, and the objects as they are (for a flush).
+/// The commands of one record. They get the draft, and the stored objects for a flush.
 pub type Commands<'c> = &'c mut dyn FnMut(&mut Draft<'_>, &BTreeMap<Vec<u8>, Object>);
 
-/// The clients' view of one key.
+/// One key as clients see it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shown {
     /// Its type.
     pub kind: Kind,
-    /// Elements and values; of a list by index.
+    /// Values by element name, or by index for a list.
     pub elements: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Its deadline.
     pub deadline: Option<Stamp>,
 }
 
-/// History and objects: what a state transfer carries and a switch replaces.
+/// History and objects: the state that a full resync transfers and replaces.
 #[derive(Debug, Clone, Default)]
 pub struct Data {
     /// The records held.
     pub history: History,
-    /// By key.
+    /// Objects by key.
     pub objects: BTreeMap<Vec<u8>, Object>,
 }
 
@@ -69,7 +69,7 @@ impl Objects for BTreeMap<Vec<u8>, Object> {
 }
 
 impl Data {
-    /// Takes a record in: skips, applies or refuses it. True when it was applied.
+    /// Skips, applies or refuses a record. Returns whether it was applied.
     pub fn apply(&mut self, record: &Record, own: Option<OriginIndex>) -> Result<bool, Refused> {
         let header = self.header(record);
         if self.history.admit(&header, own)? == Admission::Skip {
@@ -105,7 +105,7 @@ impl Data {
         }
     }
 
-    /// The version vector with origins in full.
+    /// Returns the version vector with full origins.
     pub fn held(&self) -> Held {
         self.named(&self.history.vv)
     }
@@ -152,27 +152,27 @@ fn apply_effects<E: std::fmt::Debug>(
 /// One database at one instance.
 #[derive(Debug, Clone)]
 pub struct Site {
-    /// The group.
+    /// Server id of the group.
     pub server_id: u32,
-    /// Its epoch.
+    /// Epoch of the group.
     pub epoch: u64,
-    /// Groups that write into the same data.
+    /// Server ids of all groups that write to the data set.
     pub members: Vec<u32>,
     /// History and objects.
     pub data: Data,
     /// Records that can be served, oldest first.
     pub log: Vec<Arc<Record>>,
-    /// Own stamps; on disk at once.
+    /// The source of local stamps. Survives a crash.
     pub clock: Clock,
-    /// The current life, once it has written.
+    /// The local origin, once it has written.
     pub own: Option<OriginIndex>,
-    /// All lives this instance ever began; on disk at once.
+    /// All origins under which this instance has written. Survives a crash.
     pub lives: Vec<Origin>,
     disk: (Data, Vec<Arc<Record>>),
 }
 
 impl Site {
-    /// An empty instance.
+    /// Creates an empty instance.
     pub fn new(server_id: u32, members: &[u32]) -> Self {
         Self {
             server_id,
@@ -187,15 +187,15 @@ impl Site {
         }
     }
 
-    /// The current life.
+    /// Returns the local origin.
     pub fn life(&self) -> Option<Origin> {
         self.own.map(|own| self.data.history.named(own))
     }
 
     // -- writing -----------------------------------------------------------------------------------
 
-    /// Runs commands on a draft and makes one record of what they change; `None` when that is
-    /// nothing. Without commands: a heartbeat. `draw` gives 64 random bits for a new life.
+    /// Runs commands on a draft and commits their changes as one record. Returns `None` if they change nothing. Without
+    /// commands, writes a heartbeat. `draw` supplies the incarnation of a new origin.
     pub fn write(
         &mut self,
         now: Stamp,
@@ -221,7 +221,7 @@ impl Site {
         Some(self.commit(origin, stamp, out.bytes(), settled, closes))
     }
 
-    /// The life that the next write belongs to.
+    /// Returns the origin of the next write.
     pub fn next_life(&self, draw: &mut dyn FnMut() -> u64) -> Origin {
         self.life().unwrap_or_else(|| Origin {
             server_id: self.server_id,
@@ -230,7 +230,7 @@ impl Site {
         })
     }
 
-    /// Makes the next record of a life out of effects, applies and logs it.
+    /// Commits effects as the next record of an origin: applies and logs it.
     pub fn commit(
         &mut self,
         origin: Origin,
@@ -280,7 +280,7 @@ impl Site {
         record
     }
 
-    /// Lives come to be over, and the own one begins and ends.
+    /// Recomputes which origins are complete.
     fn find_complete(&mut self) {
         let Self {
             data, own, members, ..
@@ -290,7 +290,7 @@ impl Site {
 
     // -- receiving and sending ---------------------------------------------------------------------
 
-    /// Takes a record in (rules 4, 5 and 8). True when it was applied.
+    /// Skips, applies or refuses a record (rules 4, 5 and 8). Returns whether it was applied.
     pub fn apply(&mut self, record: &Arc<Record>) -> Result<bool, Refused> {
         self.find_complete();
         let applied = self.data.apply(record, self.own)?;
@@ -300,7 +300,7 @@ impl Site {
         Ok(applied)
     }
 
-    /// The whole log less what the receiver holds; `None` when it needs a state first (rule 5).
+    /// Returns the logged records that the receiver lacks, or `None` if it needs a full resync (rule 5).
     pub fn serve(&self, receiver: &Held) -> Option<Vec<Arc<Record>>> {
         let high = |origin: &Origin| receiver.get(origin).map_or(0, |row| row.high);
         let history = &self.data.history;
@@ -324,13 +324,13 @@ impl Site {
 
     // -- states ------------------------------------------------------------------------------------
 
-    /// Whether this source's state may be taken (rule 7).
+    /// Whether this instance may merge the source's state (rule 7).
     pub fn may_take(&mut self, source: &Self) -> bool {
         let theirs = self.data.history.adopt(&source.data.history);
         self.data.history.may_take(&theirs.vv)
     }
 
-    /// The state of `source` merged with the own one, aside.
+    /// Returns the local state merged with that of `source`, without switching to it.
     pub fn side_tree(&mut self, source: &Self) -> Data {
         let live = &mut self.data.history;
         let theirs = live.adopt(&source.data.history);
@@ -361,7 +361,7 @@ impl Site {
         side
     }
 
-    /// Catches a side tree up from the own log and switches to it.
+    /// Catches a side tree up from the local log and switches to it.
     pub fn switch(&mut self, mut side: Data) -> Result<(), Refused> {
         side.history.origins.clone_from(&self.data.history.origins);
         for record in &self.log {
@@ -377,7 +377,7 @@ impl Site {
         Ok(())
     }
 
-    /// Starts at the source's present without its data: the difference is a hole.
+    /// Advances to the source's version vector without its data. The difference becomes a hole.
     pub fn start_from_now(&mut self, source: &Self) {
         self.data.history.start_from_now(&source.data.history);
     }
@@ -388,9 +388,9 @@ impl Site {
         self.data.history.declare_lost(Dot { origin, sequence });
     }
 
-    // -- what may go -------------------------------------------------------------------------------
+    // -- garbage collection ------------------------------------------------------------------------
 
-    /// Drops dead counter entries that nothing can come of (rule 9). Without a record.
+    /// Drops dead contributions that can no longer grow (rule 9). Writes no record.
     pub fn drop_dead(&mut self) {
         let Self {
             data: Data { history, objects },
@@ -404,7 +404,7 @@ impl Site {
         });
     }
 
-    /// Keys to sweep by a record: past their end as everyone knows (rule 11), or without content.
+    /// Returns the keys to sweep: those whose expiry all members have confirmed (rule 11), and those without content.
     pub fn due(&self, now: Stamp) -> Vec<Vec<u8>> {
         let Data { history, objects } = &self.data;
         let sweep = Sweep::new(history, self.own, self.server_id, &self.members, &|_| false);
@@ -436,7 +436,7 @@ impl Site {
         &self.disk.0
     }
 
-    /// Falls back to what was synced; the next write begins a new life.
+    /// Reverts to the synced state. The next write begins a new origin.
     pub fn crash(&mut self) {
         let lost: Vec<(Origin, u64)> = self
             .data

@@ -1,10 +1,10 @@
-//! The clock of an instance: it runs at the pace of the machine's uptime, and approaches the wall clock
-//! so slowly that no TTL suffers. Stamps are given, and the ends of keys are set and judged by it.
+//! The clock of an instance, which stamps writes and decides expiry. It runs at the pace of the machine's uptime, and
+//! approaches the wall clock so slowly that TTLs stay accurate.
 //!
 //! ```text
 //!            ╱ wall clock, set forward
 //!          ╷╱     ╱
-//!          │   ╱          steady clock: a hundredth faster until they meet
+//!          │   ╱          steady clock: 1 % faster until they meet
 //!         ╱╱
 //!        ╱
 //! ```
@@ -20,27 +20,27 @@ pub struct Reading {
     pub wall_us: i64,
 }
 
-/// The part of the time passed by which the clock runs faster or slower to approach the wall clock:
-/// 1 in 100, the drift that distributed locks allow for (`CLOCK_DRIFT_FACTOR` of Redlock).
+/// The clock slews towards the wall clock by at most one part in this many. That is the drift which distributed locks
+/// allow for (`CLOCK_DRIFT_FACTOR` of Redlock).
 const SLEW_PART: i64 = 100;
-/// From this difference on the wall clock is taken over at once: it was, or is, grossly wrong.
+/// Difference from which the clock jumps to the wall clock, because one of the two is grossly wrong.
 const CORRECTION_MIN_US: i64 = CORRECTION_MIN_MS as i64 * 1000;
-/// A difference in milliseconds that comes from reading two clocks one after the other.
+/// Differences below this many milliseconds come from reading the two clocks one after the other.
 const SAME_MS: u64 = 20;
 
-/// A clock that runs evenly.
+/// A clock that does not follow steps of the wall clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SteadyClock {
-    /// Its time less the machine's uptime.
+    /// The clock's time minus the machine's uptime.
     offset_us: i64,
-    /// Uptime at which the offset was last looked at.
+    /// Uptime of the last slew.
     steered_us: i64,
 }
 
 impl SteadyClock {
-    /// Begins at the wall clock. `former` is the offset that a process before had on this machine since
-    /// it was started: its time goes on. `last_ms` is the latest time known to have been given: the
-    /// clock begins behind it.
+    /// Starts at the wall clock, or continues with the `former` offset of a process that ran since the machine's last
+    /// boot. The clock does not start before `last_ms`, the latest time known to have been issued. Either value is
+    /// ignored if it is grossly wrong.
     pub fn begin(now: Reading, former: Option<i64>, last_ms: u64) -> Self {
         let wall = now.wall_us - now.uptime_us;
         let last = (last_ms as i64).saturating_mul(1000) - now.uptime_us;
@@ -52,18 +52,18 @@ impl SteadyClock {
         }
     }
 
-    /// Its time less the machine's uptime, in microseconds.
+    /// Returns the clock's time minus the machine's uptime, in microseconds.
     pub fn offset_us(&self) -> i64 {
         self.offset_us
     }
 
-    /// How far it is ahead of the wall clock, in microseconds.
+    /// Returns the clock's lead over the wall clock, in microseconds.
     pub fn ahead_us(&self, now: Reading) -> i64 {
         now.uptime_us + self.offset_us - now.wall_us
     }
 
-    /// Brings it nearer to the wall clock, by no more than the time passed allows. Returns by how many
-    /// microseconds it was set at once, when that was needed.
+    /// Moves the clock towards the wall clock, as far as the elapsed time allows. If it had to jump instead, returns
+    /// the jump in microseconds.
     pub fn slew(&mut self, now: Reading) -> Option<i64> {
         let ahead = self.ahead_us(now);
         let allowed = (now.uptime_us - self.steered_us).max(0) / SLEW_PART;
@@ -77,8 +77,8 @@ impl SteadyClock {
     }
 }
 
-/// Unix milliseconds for what clients call by their time of day, at a moment of a steady clock: the
-/// same number while the two agree, so that a deadline that is set and asked for does not change.
+/// Returns the Unix milliseconds to use for absolute times of clients. While the clocks agree this is the steady time
+/// `now_ms`, so that a deadline reads back as it was set.
 pub fn wall_beside(now_ms: u64, wall_ms: u64) -> u64 {
     if now_ms.abs_diff(wall_ms) < SAME_MS {
         now_ms
@@ -110,7 +110,7 @@ mod tests {
             self.0.wall_us += us;
         }
 
-        /// Lets time pass, and steers ten times a second.
+        /// Advances time, and slews ten times a second.
         fn pass(&mut self, clock: &mut SteadyClock, us: i64) {
             for _ in 0..us / 100_000 {
                 self.0.uptime_us += 100_000;
@@ -183,7 +183,7 @@ mod tests {
         };
         assert_eq!(time(WALL - HOUR), WALL);
         assert_eq!(time(WALL + HOUR), WALL + HOUR);
-        // Stamps of a clock that was grossly ahead are nothing to wait for.
+        // Stamps from a clock that was grossly ahead are ignored.
         assert_eq!(time(WALL + 9000 * HOUR), WALL);
     }
 

@@ -1,10 +1,10 @@
 //! Version vectors with explicit holes (MODEL.md, rules 3 to 7).
 //!
-//! Rows stand at their [`OriginIndex`]; two vectors can be compared or joined only when they speak
-//! of the same [`Origins`](crate::Origins) table. [`VersionVector::translate`] carries one over.
+//! Rows are indexed by [`OriginIndex`], so two vectors can be compared or joined only if they use the same
+//! [`Origins`](crate::Origins) table. [`VersionVector::translate`] converts between tables.
 //!
-//! A history keeps a vector for each life there ever was, and in nearly all of them most lives have the
-//! same rows: those that have ended. Such rows are held once, and each vector by what differs.
+//! A history keeps a vector for every origin that ever existed, and nearly all of them agree on the rows of origins
+//! that have ended. Those rows are stored once, and each vector stores only its differences.
 //!
 //! ```text
 //! index      0   1   2   3   4   5   6   7
@@ -31,20 +31,26 @@ static EMPTY_ROW: Row = Row {
 /// Rows that the vectors of a history have in common, by index.
 pub(crate) type SharedRows = Arc<[Row]>;
 
-/// For each origin the highest sequence held, with holes.
+/// The highest sequence held of each origin, with holes.
+///
+/// # Invariants
+///
+/// - `depth ≤ shared.len()`.
+/// - `differing` is strictly sorted by index, and all its indexes are below `shared.len()`.
+/// - Changing the shared rows changes the representation only, never the value of a row.
 #[derive(Debug, Clone, Default)]
 pub struct VersionVector {
     shared: Option<SharedRows>,
-    /// How many of the shared rows hold here; those behind are empty.
+    /// Number of shared rows that apply to this vector. The others count as empty.
     depth: usize,
     /// Rows that differ from the shared ones, in order of index.
     differing: Vec<(OriginIndex, Row)>,
-    /// Rows behind the shared ones.
+    /// Rows from index `shared.len()` on.
     rows: Vec<Row>,
 }
 
 impl PartialEq for VersionVector {
-    /// Rows of nothing held do not count.
+    /// Compares by value, regardless of sharing and of empty rows.
     fn eq(&self, other: &Self) -> bool {
         self.unlike(other)
             .all(|index| self.row(index) == other.row(index))
@@ -54,7 +60,7 @@ impl PartialEq for VersionVector {
 impl Eq for VersionVector {}
 
 impl VersionVector {
-    /// Nothing held, for statics.
+    /// The empty vector.
     pub const EMPTY: Self = Self {
         shared: None,
         depth: 0,
@@ -62,7 +68,7 @@ impl VersionVector {
         rows: Vec::new(),
     };
 
-    /// Nothing held.
+    /// Creates an empty vector.
     pub fn new() -> Self {
         Self::default()
     }
@@ -72,12 +78,12 @@ impl VersionVector {
         self.shared.as_deref().unwrap_or_default()
     }
 
-    /// Number of indexes up to the last one that may hold anything.
+    /// Returns an upper bound, exclusive, for the indexes of non-empty rows.
     fn len(&self) -> usize {
         self.shared().len() + self.rows.len()
     }
 
-    /// The row of an origin; an empty one when nothing is held.
+    /// Returns the row of an origin, which is empty if no record of it is held.
     #[inline]
     pub fn row(&self, origin: OriginIndex) -> &Row {
         let (at, shared) = (origin.at(), self.shared());
@@ -106,19 +112,19 @@ impl VersionVector {
             .binary_search_by_key(&origin, |(index, _)| *index)
     }
 
-    /// The highest sequence of an origin; 0 when nothing is held.
+    /// Returns the highest sequence of an origin, or 0 if no record of it is held.
     #[inline]
     pub fn high(&self, origin: OriginIndex) -> u64 {
         self.row(origin).high
     }
 
-    /// Whether the write is held: up to the highest and not in a hole.
+    /// Whether the dot is at or below the highest sequence, and not in a hole.
     #[inline]
     pub fn covers(&self, dot: Dot) -> bool {
         self.row(dot.origin).covers(dot.sequence)
     }
 
-    /// The row for changing it; made when absent.
+    /// Returns the row of an origin for an update, creating it if necessary.
     #[inline]
     pub fn row_mut(&mut self, origin: OriginIndex) -> &mut Row {
         let at = origin.at().wrapping_sub(self.shared().len());
@@ -128,7 +134,7 @@ impl VersionVector {
         self.make_row(origin)
     }
 
-    /// Returns a row that is shared, or beyond the last one, for changing it.
+    /// Slow path of [`row_mut`](Self::row_mut): copies a shared row, or extends the vector.
     fn make_row(&mut self, origin: OriginIndex) -> &mut Row {
         let (at, base) = (origin.at(), self.shared().len());
         if at >= base {
@@ -156,14 +162,14 @@ impl VersionVector {
         *self.row_mut(origin) = row;
     }
 
-    /// Raises the highest sequence, never lowers it; what lies between counts as held.
+    /// Raises the highest sequence to at least `sequence`. The sequences in between count as held.
     #[inline]
     pub fn raise(&mut self, origin: OriginIndex, sequence: u64) {
         let row = self.row_mut(origin);
         row.high = row.high.max(sequence);
     }
 
-    /// Rows that hold anything, in order of index.
+    /// Iterates over the non-empty rows in order of index.
     pub fn rows(&self) -> impl Iterator<Item = (OriginIndex, &Row)> + '_ {
         let mut differing = self.differing.iter().peekable();
         let shared = self.shared().iter().enumerate().map(move |(at, _)| {
@@ -178,7 +184,7 @@ impl VersionVector {
             .filter(|(_, row)| row.high > 0)
     }
 
-    /// Rows behind the shared ones.
+    /// Iterates over the rows after the shared ones.
     fn own_rows(&self) -> impl Iterator<Item = (OriginIndex, &Row)> + '_ {
         let base = self.shared().len();
         self.rows
@@ -187,7 +193,7 @@ impl VersionVector {
             .map(move |(at, row)| (OriginIndex((base + at) as u32), row))
     }
 
-    /// Indexes at which the two may differ: few when they share their rows.
+    /// Iterates over the indexes at which two vectors may differ. There are few if both share their rows.
     pub(crate) fn unlike<'v>(&'v self, other: &'v Self) -> impl Iterator<Item = OriginIndex> + 'v {
         let end = self.len().max(other.len());
         let (mine, theirs) = (&self.differing[..], &other.differing[..]);
@@ -202,7 +208,7 @@ impl VersionVector {
         differing.chain(others)
     }
 
-    /// Whether these are the shared rows.
+    /// Whether the vector uses this very allocation of shared rows.
     fn has(&self, shared: Option<&SharedRows>) -> bool {
         match (&self.shared, shared) {
             (Some(mine), Some(other)) => Arc::ptr_eq(mine, other),
@@ -210,19 +216,19 @@ impl VersionVector {
         }
     }
 
-    /// The shared rows, for other vectors.
+    /// Returns the shared rows, so that other vectors can use them.
     pub(crate) fn shared_rows(&self) -> Option<&SharedRows> {
         self.shared.as_ref()
     }
 
-    /// Indexes whose rows are held by this vector alone.
+    /// Iterates over the indexes of the rows that this vector stores itself.
     pub(crate) fn unshared(&self) -> impl Iterator<Item = OriginIndex> + '_ {
         let differing = self.differing.iter().map(|(index, _)| *index);
         differing.chain(self.own_rows().map(|(index, _)| index))
     }
 
-    /// Goes over to other shared rows without holding anything else than before. Where `before` are the
-    /// present ones, the new ones differ from them at `changed` alone, and behind them.
+    /// Switches to other shared rows without changing the vector's value. If the vector currently uses `before`, this
+    /// is fast, and `shared` must differ from `before` only at `changed` and by additional rows.
     pub(crate) fn share(
         &mut self,
         shared: &SharedRows,
@@ -234,7 +240,8 @@ impl VersionVector {
         }
         let base = self.shared().len();
         let index = |at: usize| OriginIndex(at as u32);
-        // Own rows may come to stand among the shared ones, which then hold up to there.
+        // The new shared rows may extend over this vector's own rows. `depth` must then grow to include those, and the
+        // rows in between, which counted as empty, must be restated as such.
         let is_deeper = !self.rows.is_empty();
         let behind = if is_deeper {
             self.depth..shared.len()
@@ -262,7 +269,7 @@ impl VersionVector {
         self.differing.shrink_to_fit();
     }
 
-    /// The same from any other form.
+    /// Slow path of [`share`](Self::share): rebuilds the vector on the given shared rows.
     fn restate(&mut self, shared: &SharedRows) {
         let ends = self.rows().map(|(index, _)| index.at() + 1);
         let depth = ends.filter(|end| *end <= shared.len()).max().unwrap_or(0);
@@ -279,7 +286,7 @@ impl VersionVector {
         *self = out;
     }
 
-    /// Appends what differs from the shared rows, which the reader has already.
+    /// Appends the differences from the shared rows, which the decoder must already have.
     pub(crate) fn encode_unshared(&self, out: &mut Vec<u8>) {
         put_varint(out, self.depth as u64);
         let differing = self.differing.iter().map(|(index, row)| (*index, row));
@@ -288,7 +295,7 @@ impl VersionVector {
         encode_rows(rows.iter().copied(), rows.len(), out);
     }
 
-    /// Reads that form.
+    /// Decodes the output of [`encode_unshared`](Self::encode_unshared).
     pub(crate) fn decode_unshared(
         reader: &mut Reader<'_>,
         shared: &SharedRows,
@@ -306,7 +313,7 @@ impl VersionVector {
         Ok(out)
     }
 
-    /// Takes encoded rows in.
+    /// Decodes rows and sets them. `origins` is the length of the table of origins.
     fn take(&mut self, reader: &mut Reader<'_>, origins: usize) -> Result<(), DecodeError> {
         for (origin, row) in SparseVector::decode(reader)?.0 {
             if origin.at() >= origins {
@@ -317,17 +324,17 @@ impl VersionVector {
         Ok(())
     }
 
-    /// Rows that it takes memory for.
+    /// Returns the number of rows that this vector stores itself.
     pub(crate) fn width(&self) -> usize {
         self.differing.len() + self.rows.len()
     }
 
-    /// Whether anything is missing below some highest sequence.
+    /// Whether any record below a highest sequence is missing.
     pub fn has_holes(&self) -> bool {
         self.holes().next().is_some()
     }
 
-    /// All holes as (origin, first, last), both inclusive.
+    /// Iterates over all holes as origin, first and last sequence, inclusive.
     pub fn holes(&self) -> impl Iterator<Item = (OriginIndex, u64, u64)> + '_ {
         self.rows().flat_map(|(origin, row)| {
             row.holes
@@ -349,19 +356,19 @@ impl VersionVector {
         }
     }
 
-    /// Whether `other` holds all this one holds.
+    /// Whether `other` holds every record that this vector holds.
     pub fn within(&self, other: &Self) -> bool {
         self.unlike(other)
             .all(|index| self.row(index).within(other.row(index)))
     }
 
-    /// Whether every highest sequence is at or below `other`'s, holes aside.
+    /// Whether no highest sequence exceeds that of `other`. Ignores holes.
     pub fn reached_by(&self, other: &Self) -> bool {
         self.unlike(other)
             .all(|index| self.high(index) <= other.high(index))
     }
 
-    /// Carries the vector over to another table of origins.
+    /// Converts the vector to another table of origins.
     #[must_use]
     pub fn translate(&self, mut map: impl FnMut(OriginIndex) -> OriginIndex) -> Self {
         let mut out = Self::new();
@@ -376,8 +383,8 @@ impl VersionVector {
         encode_rows(self.rows(), self.rows().count(), out);
     }
 
-    /// Reads the encoded form. `origins` is the length of the table that its indexes speak of: memory
-    /// is taken by the highest index.
+    /// Reads the encoded form. `origins` is the length of the table of origins. It bounds the indexes, and with them
+    /// the allocation.
     pub fn decode(reader: &mut Reader<'_>, origins: usize) -> Result<Self, DecodeError> {
         let mut out = Self::new();
         out.take(reader, origins)?;
@@ -385,8 +392,8 @@ impl VersionVector {
     }
 }
 
-/// Rows of a vector as they were sent, by the sender's numbers. It takes memory by its rows, not by
-/// their numbers, so that it can be read before the sender's table of origins is at hand.
+/// The rows of a received vector, with the sender's indexes. Its size depends on the number of rows and not on their
+/// indexes, so it can be decoded safely before the sender's table of origins is known.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SparseVector(Vec<(OriginIndex, Row)>);
 
@@ -398,7 +405,7 @@ impl From<&VersionVector> for SparseVector {
 }
 
 impl SparseVector {
-    /// The rows, as they were sent.
+    /// Iterates over the rows in the order in which they were sent.
     pub fn rows(&self) -> impl Iterator<Item = (OriginIndex, &Row)> + '_ {
         self.0.iter().map(|(origin, row)| (*origin, row))
     }

@@ -1,5 +1,5 @@
-//! Drafts: single commands written directly give what the overlay gives, an overlay shows what its
-//! record then makes, and what a transaction does to itself comes out net.
+//! Drafts: direct commands produce the same state as the overlay, the overlay predicts the state after its record, and
+//! a transaction's effects are net.
 
 #![expect(clippy::unwrap_used, reason = "helpers of a test fail the test")]
 
@@ -153,7 +153,7 @@ fn do_directly(
     }
 }
 
-/// A site with a past: two sites wrote the same keys, met now and then, and time went on.
+/// Returns a site with a random history: two sites wrote the same keys and replicated occasionally.
 fn past(random: &mut Random) -> (Site, Stamp) {
     let mut sites = [Site::new(1, &[1, 2]), Site::new(2, &[1, 2])];
     let mut now = 10;
@@ -194,7 +194,7 @@ fn past(random: &mut Random) -> (Site, Stamp) {
     (site, now)
 }
 
-/// The site after a record of these effects.
+/// Returns the site's objects after a record with these effects.
 fn after(site: &Site, now: Stamp, effects: &EffectWriter) -> Objects {
     let mut site = site.clone();
     let life = site.next_life(&mut || 99);
@@ -248,7 +248,7 @@ fn listed(effects: &EffectWriter) -> Vec<String> {
     out
 }
 
-/// Both orders show the same elements, each with its rank.
+/// Checks that both orders have the same elements, each with the right rank.
 fn check_orders(draft: &Draft<'_>, key: &[u8], kind: Kind, elements: &BTreeMap<Vec<u8>, Vec<u8>>) {
     let mut expected: Vec<(&[u8], &[u8])> = elements
         .iter()
@@ -341,7 +341,7 @@ fn a_draft_shows_what_its_record_then_makes() {
     assert!(shown > 1000, "the drafts left something to see: {shown}");
 }
 
-/// One key and the effects so far, each as a record of its own.
+/// A single writer, which applies each transaction as one record.
 struct Lone {
     objects: Objects,
     origins: Origins,

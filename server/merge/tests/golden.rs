@@ -1,5 +1,9 @@
-//! The model's golden vectors, step by step: once with our own drafts, once with the effects as the
-//! vectors spell them. After each step what clients see and what is held must be the model's.
+//! Replays golden vectors step by step: once through drafts, and once with the recorded effects. After each step, the
+//! visible keys and the version vector must match the recorded ones.
+//!
+//! `golden.jsonl` and `lists.jsonl` are a frozen record. An executable model of the rules generated them, and that
+//! model is not part of the repository, so they cannot be regenerated. Do not edit them: a mismatch means that the
+//! behaviour of the merge has changed.
 
 #![expect(
     clippy::unwrap_used,
@@ -44,7 +48,7 @@ fn deadline(value: u64) -> u64 {
     if value == MODEL_NEVER { NEVER } else { value }
 }
 
-/// An element's value as our bytes.
+/// Encodes an element's value.
 fn bytes(kind: Kind, value: &Value) -> Vec<u8> {
     match (kind, value) {
         (Kind::Set, _) => Vec::new(),
@@ -85,7 +89,7 @@ fn cell(value: &Value) -> CellId<'_> {
     }
 }
 
-/// The watermarks of an effect as the vectors spell them.
+/// Encodes the recorded watermarks of an effect.
 fn watermarks(value: &Value, with_key: bool) -> Vec<u8> {
     let mut out = Vec::new();
     for one in value.as_array().unwrap() {
@@ -325,7 +329,7 @@ fn shown(value: &Value) -> BTreeMap<Vec<u8>, Shown> {
     value.as_object().unwrap().iter().map(show).collect()
 }
 
-/// The next stamp by the model's clock, which follows what was observed; ours does not.
+/// Issues the next stamp by the model's clock. Unlike ours, it follows the stamps that it has observed.
 fn tick(site: &mut Site, wall: u64) -> u64 {
     let observed = site.data.history.seen.min(wall + MODEL_SKEW);
     site.clock.last = (site.clock.last + 1).max(wall).max(observed);

@@ -1,5 +1,5 @@
-//! Large hashes, sets and sorted sets at several sites, written, merged and removed at the same time: all end
-//! with the same ones, and what is kept up step by step is what a fresh copy has.
+//! Large hashes, sets and sorted sets under concurrent writes, merges and removals. All sites converge, and
+//! incrementally maintained data equals that of a fresh copy.
 
 #![expect(clippy::unwrap_used, reason = "helpers of a test fail the test")]
 
@@ -62,7 +62,7 @@ fn step(random: &mut Random, draft: &mut Draft<'_>) {
     check_order(draft);
 }
 
-/// The order by score has the members that there are.
+/// Checks that the order by score is sorted and has exactly the visible members.
 fn check_order(draft: &Draft<'_>) {
     let key = key(Kind::Zset);
     let members = draft.by_score(&key);
@@ -103,7 +103,7 @@ fn write(site: &mut Site, random: &mut Random, now: u64) {
     site.write(now, &mut draw, Some(&mut run), true, &[]);
 }
 
-/// A copy made from the encoded state knows the same as one that was changed step by step.
+/// Checks that a copy decoded from the state equals the object that was changed incrementally.
 fn check_objects(site: &Site, now: u64) {
     let origins = &site.data.history.origins;
     for (key, object) in &site.data.objects {

@@ -1,4 +1,4 @@
-//! Lists at several sites: each does what a plain list does, and all end with the same one.
+//! Lists at several sites: each site behaves like a plain list, and all sites converge.
 
 #![expect(clippy::unwrap_used, reason = "helpers of a test fail the test")]
 
@@ -126,7 +126,7 @@ fn every_site_ends_with_the_same_list() {
     assert!(longest > 200, "some lists are trees: {longest}");
 }
 
-/// The list after a record of these effects.
+/// Returns the list after a record with these effects.
 fn after(site: &Site, effects: &EffectWriter) -> Vec<Vec<u8>> {
     let mut site = site.clone();
     let life = site.next_life(&mut || 99);

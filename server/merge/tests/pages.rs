@@ -1,5 +1,5 @@
-//! A collection whose leaves are written to disk, forgotten and read again, beside the same one in memory. Checkpoints
-//! take a copy and go on while it changes; some fail, and some processes crash.
+//! Compares a collection whose leaves are written, evicted and read again with one that stays in memory. Checkpoints
+//! write a copy while the collection changes; some of them fail, and some processes crash.
 
 #![expect(clippy::unwrap_used, reason = "helpers of a test fail the test")]
 
@@ -15,7 +15,7 @@ use tandem_merge::{
 };
 
 const KEY: &[u8] = b"key";
-/// Far behind all stamps.
+/// Later than all stamps.
 const NOW: u64 = 1 << 40;
 
 type Objects = BTreeMap<Vec<u8>, Object>;
@@ -33,7 +33,7 @@ struct World {
     /// The stored state of the key, and the records since then.
     stored: Option<Vec<u8>>,
     log: Vec<(Vec<u8>, u64)>,
-    /// The copy of a checkpoint that is being written, and how much of the log it has.
+    /// The copy that a running checkpoint writes, and the number of logged records that it includes.
     copy: Option<(Object, usize)>,
 }
 
@@ -181,7 +181,7 @@ impl World {
         }
     }
 
-    /// Both are equal, and the disk has the leaves that the stored state lists, and no others.
+    /// Checks that both collections are equal, and that the disk has exactly the pages that the stored state lists.
     fn check(&mut self) {
         let [plain, paged] = [&self.plain, &self.paged].map(|objects| objects.get(KEY));
         let fingerprints = [plain, paged].map(|object| object.map(Object::fingerprint));

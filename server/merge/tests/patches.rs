@@ -1,4 +1,4 @@
-//! Long strings at several sites: each does what a plain string does, and all end with the same one.
+//! Long strings at several sites: each site behaves like a plain string, and all sites converge.
 
 #![expect(clippy::unwrap_used, reason = "helpers of a test fail the test")]
 
@@ -39,7 +39,7 @@ fn patch(site: &mut Site, patch: Patch<'_>) -> usize {
     })
 }
 
-/// The string, which is the same when it is built from the stored state.
+/// Returns the string, after checking that rebuilding it from the encoded state gives the same.
 fn shown(site: &Site, now: u64) -> Vec<u8> {
     let Some(object) = site.data.objects.get(KEY) else {
         return Vec::new();

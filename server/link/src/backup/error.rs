@@ -14,7 +14,7 @@ pub enum BackupError {
     /// The writes during the scan could not be read.
     #[error("failed to read the writes during the backup ({0}); repeat it")]
     Log(#[from] ReadError),
-    /// The scan and the log do not add up to one state.
+    /// The scan and the log do not form a consistent state.
     #[error("{0} during the backup; repeat it")]
     Disturbed(&'static str),
     /// A frame is damaged.
@@ -34,7 +34,7 @@ pub enum BackupError {
         "database {0} has keys, or a part of this backup's history; restore into a new server or resource"
     )]
     InUse(u32),
-    /// A group of this cluster would take the writes in the backup for its own (rule 10).
+    /// A group of this cluster would mistake writes in the backup for its own (rule 10).
     #[error(
         "server id {0} was used in the backup, too; give its group a new one (`CONFIG SET server-id N`)"
     )]

@@ -12,7 +12,7 @@ use tandem_store::database::Sending;
 use tandem_store::log::{Class, LogReader};
 use tandem_store::resync::Source;
 
-/// A backup of one database in progress. The log is kept for as long as it exists.
+/// A backup of one database in progress. The log is not purged while it exists.
 pub struct Export {
     database: Arc<Database>,
     source: Source,

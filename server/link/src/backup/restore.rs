@@ -1,4 +1,4 @@
-//! Builds a database from the frames of a backup. It becomes visible at once, when it is complete.
+//! Builds a database from the frames of a backup. The data becomes visible atomically, once it is complete.
 
 use super::error::BackupError;
 use crate::message::{
@@ -21,7 +21,7 @@ pub enum Restored {
     Partly,
     /// The data is durable and visible.
     Completely,
-    /// The database has seen the writes in the backup before, so nothing is restored.
+    /// The database already holds the writes in the backup, so nothing is restored.
     Already,
 }
 
@@ -31,9 +31,9 @@ pub struct Restore {
     /// Server ids of this cluster.
     groups: BTreeSet<u32>,
     map: OriginMap,
-    /// Beginning of the next frame.
+    /// Bytes of an incomplete frame.
     input: Vec<u8>,
-    /// Beginning of the next chunk.
+    /// Bytes of an incomplete chunk.
     part: Vec<u8>,
     full: Option<FullResync>,
     /// Version vector of the complete backup; `None` during its scan.
@@ -54,7 +54,7 @@ impl Restore {
         }
     }
 
-    /// Takes the next bytes of the backup. They need not end with a frame.
+    /// Consumes the next bytes of the backup. They need not end at a frame boundary.
     pub fn push(&mut self, bytes: &[u8]) -> Result<Restored, BackupError> {
         let mut input = std::mem::take(&mut self.input);
         input.extend_from_slice(bytes);

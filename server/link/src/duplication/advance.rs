@@ -1,10 +1,10 @@
-//! The steps that a gateway takes by itself. All are repeatable, so a successor continues from the
-//! catalog alone.
+//! The steps that a gateway takes without a command. All are idempotent, so a successor can continue from the catalog
+//! alone.
 //!
 //! ```text
 //! Init ─ every instance keeps the log ─▶ Prepare ─ both sides agree, all know the members ─▶ Copy
 //!                                           ▲                                                  │
-//!                                           └─ the other side was removed ── Log ◀─ the data is there
+//!                                           └─ the other side was removed ── Log ◀─ data has arrived
 //! ```
 
 use super::catalog::{Catalog, Promise};
@@ -24,17 +24,17 @@ pub struct Flow {
     pub id: u64,
     /// Name of the other cluster.
     pub remote: String,
-    /// Number of the database here.
+    /// Number of the local database.
     pub database: u32,
-    /// Number of the database there.
+    /// Number of the database in the other cluster.
     pub target: u32,
     /// Whether this cluster is the source.
     pub is_outgoing: bool,
 }
 
 impl Catalog {
-    /// Stores the summaries that the gateway of `remote` has sent. An error refuses that cluster. A new
-    /// connection is not among `facts.remotes` yet.
+    /// Stores the summaries that the gateway of `remote` has sent. An error means that the cluster must be refused.
+    /// `facts.remotes` must not include the connection if it is new.
     pub fn receive<'s>(
         &mut self,
         remote: &str,
@@ -66,7 +66,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Whether a summary is of the known cluster, or of one that was rebuilt in its place.
+    /// Whether a summary comes from the known cluster, or from one that was rebuilt to replace it.
     fn may_replace(&self, known: &Summary, new: &Summary, is_direct: bool, facts: &Facts) -> bool {
         let neighbours = known.neighbours();
         let is_in_its_place = neighbours.is_empty()
@@ -76,8 +76,8 @@ impl Catalog {
             || (is_in_its_place && !facts.remotes.contains_key(&known.name))
     }
 
-    /// Handles a summary with the own name. Another gateway may have written it, whose catalog has not
-    /// arrived here, or a cluster that had taken the place of this one.
+    /// Handles a summary with this cluster's name. Its author may be another gateway whose catalog has not arrived here
+    /// yet, or a cluster that had replaced this one.
     fn receive_own(&mut self, theirs: &Summary) {
         let is_own = theirs.identity == self.identity;
         for removed in theirs
@@ -95,7 +95,7 @@ impl Catalog {
         }
     }
 
-    /// Takes all steps that are possible now, and updates the own summary.
+    /// Takes all steps that are possible now, and updates this cluster's summary.
     pub fn advance(&mut self, facts: &Facts) {
         let mut exchanged = self.databases();
         exchanged.retain(|database| self.is_exchanged(*database));
@@ -136,8 +136,8 @@ impl Catalog {
         }
     }
 
-    /// Notes what both sides hold when a copy begins. A duplication whose other side was rebuilt has more to
-    /// copy than it had when it was added.
+    /// Records what both sides hold when a copy begins. If the other side was rebuilt, there is more to copy than when
+    /// the duplication was added.
     fn note_goals(&mut self, facts: &Facts) {
         for (id, progress) in &mut self.progress {
             if let (Phase::Copy, None, Some(one)) =
@@ -152,7 +152,7 @@ impl Catalog {
         }
     }
 
-    /// Returns the next phase of a duplication with its partner, or `None` if it stays as it is.
+    /// Returns the next phase of a duplication and the id of its partner, or `None` if neither changes.
     fn next_phase(&self, one: &Definition, facts: &Facts) -> Option<(Phase, Option<u64>)> {
         let partner = self.partner(one.id);
         let mirror = self.mirror(&self.name, &one.terms);

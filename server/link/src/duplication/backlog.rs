@@ -1,19 +1,19 @@
-//! The records that another cluster lacks when a session begins: whether sessions make progress with
-//! them, and how many are replaced by a copy.
+//! The records that another cluster lacks when a session begins. Tracks whether sessions deliver any of them, and how
+//! many a copy replaces.
 
 use crate::reservations::Place;
 
-/// Sessions in a row without progress after which the fail mode `skip` tries a copy.
+/// Number of consecutive sessions without progress after which the fail mode `skip` tries a copy.
 const FAILURES_MAX: u32 = 10;
 
-/// What the sending gateway remembers from one session to the next.
+/// State that the sending gateway keeps between sessions.
 #[derive(Debug, Default)]
 pub struct Backlog {
-    /// Contents of the own database when the last session began.
+    /// Contents of the local database when the last session began.
     goal: Place,
     /// Number of its records that the other cluster lacked then; 0 once any of them has arrived.
     missing: u64,
-    /// Sessions in a row that have ended without delivering a record.
+    /// Number of consecutive sessions that have ended without delivering a record.
     failures: u32,
     /// Whether the last session has replaced the log by a copy.
     is_skipping: bool,
@@ -45,7 +45,8 @@ impl Backlog {
         self.failures > 0
     }
 
-    /// Whether a copy should be tried. It alternates with the log, because it can fail where the log would pass.
+    /// Whether a copy should be tried. Copies alternate with the log, because a copy can fail where the log would
+    /// succeed.
     pub fn wants_copy(&self) -> bool {
         self.failures >= FAILURES_MAX && self.failures.is_multiple_of(2)
     }

@@ -1,10 +1,10 @@
-//! The check of every message from another cluster. It confines that cluster to one database, and to
-//! messages that merge data.
+//! Validates every message from another cluster. It confines that cluster to one database, and to messages that merge
+//! data.
 
 use crate::message::{FullMode, Message, Verdict};
 use tandem_proto::status::LinkKind;
 
-/// Renumbers a message to the own `number` of the session's database. Returns `None` for a message that
+/// Rewrites a message's database to `number`, the local database of the session. Returns `None` for a message that
 /// another cluster must not send.
 pub fn admit(mut message: Message<'_>, number: u32) -> Option<Message<'_>> {
     match &mut message {

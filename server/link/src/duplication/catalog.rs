@@ -1,8 +1,8 @@
-//! Everything that a cluster stores about duplications, and its form as the fields of a hash.
+//! Everything that a cluster stores about duplications, and its encoding as the fields of a hash.
 //!
-//! The hash is replicated within the cluster and merged like any other: of two concurrent writes to
-//! a field, the later one wins. Each field therefore has a single writer, except during a failover.
-//! An appointment must not be replaced by an older one even then, so each has a field of its own.
+//! The hash is replicated within the cluster and merged like any other: of two concurrent writes to a field, the later
+//! one wins. Each field therefore has a single writer, except during a failover. An older appointment must not replace
+//! a newer one even then, so each appointment has its own field.
 
 use super::summary::{Appointment, Definition, State, Summary, Ticket};
 use crate::reservations::Place;
@@ -21,9 +21,9 @@ pub struct Catalog {
     pub gateway: u32,
     /// The address book, by name.
     pub remotes: BTreeMap<String, Remote>,
-    /// Summaries of this cluster and of all that it has heard of, by name.
+    /// Summaries of this cluster and of all known ones, by name.
     pub summaries: BTreeMap<String, Summary>,
-    /// Reports of the own groups, by server id.
+    /// Reports of this cluster's groups, by server id.
     pub groups: BTreeMap<u32, GroupReport>,
     /// The deployment that first used each key, by key id. Entries outlive their keys, because a copy of the
     /// cluster could be given the same key again.
@@ -79,14 +79,14 @@ impl std::fmt::Debug for Key {
     }
 }
 
-/// What the master of a group tells the gateway.
+/// The report of a group's primary to the gateway.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupReport {
     /// Parts of the catalog that every instance of the group has on disk.
     pub promise: Promise,
-    /// Contents of the databases that the promise calls closed.
+    /// Contents of the databases that the promise lists as closed.
     pub closed_at: BTreeMap<u32, Place>,
-    /// An instance or peer that is not linked with the master.
+    /// Name of an instance or peer that has no link to the primary.
     pub missing: Option<String>,
 }
 
@@ -108,12 +108,12 @@ impl Promise {
     }
 }
 
-/// How far a duplication has come.
+/// Progress of a duplication.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Progress {
     /// `Init`, `Prepare`, `Copy` or `Log`.
     pub(super) phase: Phase,
-    /// Id of the other side's definition with which it has started.
+    /// Id of the other side's definition that the duplication has started with.
     pub(super) partner: Option<u64>,
     /// Records that both sides had when the copy began; `None` in other phases.
     #[serde(default)]
@@ -156,7 +156,7 @@ impl Row {
 }
 
 impl Catalog {
-    /// Reads the values of the hash. Those of a later release are skipped.
+    /// Decodes the values of the hash. Skips those that only a later release understands.
     pub fn decode(values: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Self {
         let mut all = Self::default();
         for value in values {
@@ -214,8 +214,8 @@ impl Catalog {
         }
     }
 
-    /// Returns the address book without the keys of other deployments, and without the clusters for which no key
-    /// is left. With such a key, a copy of a cluster would take the place of its original.
+    /// Returns the address book without the keys of other deployments, and without the clusters for which no key is
+    /// left. With such a key, a copy of a cluster could impersonate its original.
     pub fn usable_remotes(&self, deployment: Option<&str>) -> BTreeMap<String, Remote> {
         let mut remotes = self.remotes.clone();
         if let Some(own) = deployment {
@@ -271,7 +271,7 @@ impl Catalog {
         one.map(|one| one.terms.fail_mode).unwrap_or_default()
     }
 
-    /// Returns how far a duplication has come, whether or not it is paused.
+    /// Returns the phase of a duplication, whether or not it is paused.
     pub fn phase(&self, id: u64) -> Phase {
         self.progress.get(&id).map_or(Phase::Init, |one| one.phase)
     }

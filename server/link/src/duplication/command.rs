@@ -10,7 +10,7 @@ use tandem_proto::status::duplication::{Direction, FailMode, Phase, Terms};
 /// A change of the catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
-    /// Names this cluster, and makes the own group its gateway.
+    /// Names this cluster, and makes the local group its gateway.
     Cluster(String),
     /// Adds or replaces an entry of the address book.
     Remote(String, Remote),
@@ -41,7 +41,7 @@ pub enum Command {
 /// Reason why a command was refused. The text is the complete RESP error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {
-    /// The command cannot succeed as it is.
+    /// The command is invalid, and repeating it will not help.
     #[error("ERR {0}")]
     Invalid(String),
     /// A switchover could not complete now.
@@ -251,7 +251,7 @@ impl Catalog {
         is_forced: bool,
         facts: &Facts,
     ) -> Result<(), CommandError> {
-        // Force always counts, because a cluster that is cut off may have been forced before.
+        // A forced appointment is never skipped, because a cluster that is cut off may have been forced before.
         if self.writer(database) == cluster && !is_forced {
             return Ok(());
         }

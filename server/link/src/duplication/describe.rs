@@ -1,4 +1,4 @@
-//! The log that duplications keep, and their status as far as the catalog tells it.
+//! The log that duplications retain, and the part of their status that follows from the catalog.
 
 use super::catalog::Catalog;
 use super::facts::{Facts, applied};
@@ -22,7 +22,7 @@ impl Catalog {
         kept.min()
     }
 
-    /// Returns `None` if log that the other cluster needs was purged.
+    /// Returns the LSN from which one duplication needs the log, or `None` if some of that log was purged.
     fn needed_from(&self, one: &Definition, database: &Database) -> Option<u64> {
         let mut place = one.start.clone();
         place.join(self.confirmed(one));
@@ -91,7 +91,8 @@ impl Catalog {
         self.active().map(describe).collect()
     }
 
-    /// Reports records that a read-only copy has received, and that its source has lost since. They cannot return.
+    /// Describes records that a read-only copy has received, and that its source has lost since. A one-way duplication
+    /// cannot bring them back.
     fn surplus(&self, one: &Definition, facts: &Facts) -> Option<String> {
         let (terms, remote) = (&one.terms, &one.terms.remote);
         let there = facts

@@ -1,4 +1,4 @@
-//! What an instance observes, as input for decisions about duplications.
+//! The observations of an instance, as input for decisions about duplications.
 
 use crate::reservations::Place;
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ pub struct Holding {
 /// Contents of the databases that are in use, by number.
 pub type Holdings = BTreeMap<u32, Holding>;
 
-/// Highest rates at which a cluster wants to receive each database, per second; 0 for no limit.
+/// Maximum rates per second at which a cluster wants to receive each database; 0 for no limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pace {
     /// Number of records.
@@ -35,7 +35,7 @@ pub struct Facts {
     pub now_ms: u64,
     /// A random number.
     pub nonce: u64,
-    /// Server id of the own group.
+    /// Server id of the local group.
     pub server_id: u32,
     /// Server ids of all groups of this cluster.
     pub groups: BTreeSet<u32>,
@@ -43,16 +43,16 @@ pub struct Facts {
     pub database_count: u32,
     /// Limits for writes from other clusters.
     pub pace: Pace,
-    /// Contents of the own databases.
+    /// Contents of the local databases.
     pub own: Holdings,
-    /// Last report of each connected cluster, by its own database numbers.
+    /// Last report of each connected cluster, by that cluster's database numbers.
     pub remotes: BTreeMap<String, Holdings>,
     /// Ids of the duplications whose other side is too far behind for a switchover.
     pub lagging: BTreeSet<u64>,
 }
 
 impl Facts {
-    /// Returns the lives of these groups that have written to any own database.
+    /// Iterates over the origins of these groups that have written to any local database.
     pub(super) fn lives_of(&self, groups: &BTreeSet<u32>) -> impl Iterator<Item = Origin> {
         let rows = self.own.values().flat_map(|one| one.applied.rows());
         rows.map(|(life, _)| life)

@@ -1,4 +1,4 @@
-//! What a cluster tells other clusters about itself. It contains no addresses and no keys.
+//! The summary that a cluster publishes to other clusters. It contains no addresses and no keys.
 
 use super::facts::Pace;
 use crate::reservations::Place;
@@ -11,23 +11,23 @@ use tandem_proto::status::duplication::Terms;
 pub struct Summary {
     /// Name of the cluster.
     pub name: String,
-    /// Rises with each change. The highest version is valid.
+    /// Increases with each change. The highest version is valid.
     pub version: u64,
-    /// Random number of the last change. It tells two summaries with one version apart, also after an older release
-    /// has passed them on without the fields that it does not know.
+    /// Random number of the last change. It distinguishes two summaries with the same version, even after an older
+    /// release has forwarded them without the fields that it does not know.
     #[serde(default)]
     pub(super) nonce: u64,
-    /// Random number that tells it from another cluster with the same name.
+    /// Random number that distinguishes the cluster from another with the same name.
     pub(super) identity: u64,
     /// Server ids of its groups.
     pub(super) groups: BTreeSet<u32>,
-    /// Incarnations of the lives of its groups, by which other clusters recognise its backups.
+    /// Incarnations of its groups' origins, by which other clusters recognise its backups.
     #[serde(default)]
     pub(super) lives: BTreeSet<u64>,
-    /// Limits for what it is sent.
+    /// Rate limits for the data that it receives.
     #[serde(default)]
     pub pace: Pace,
-    /// Names an instance that is missing.
+    /// Describes an instance that is not connected.
     pub(super) obstacle: Option<String>,
     /// Databases that are or were duplicated.
     pub(super) databases: BTreeMap<u32, DatabaseSummary>,
@@ -49,7 +49,7 @@ impl Summary {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DatabaseSummary {
     pub(super) edges: Vec<Edge>,
-    /// Names a duplication that does not stream.
+    /// Describes a duplication that is not streaming.
     pub(super) interruption: Option<String>,
     /// Groups of other clusters that all instances of this cluster count as members.
     pub(super) members: BTreeSet<u32>,
@@ -63,7 +63,7 @@ pub(super) struct DatabaseSummary {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Edge {
     pub(super) definition: Definition,
-    /// Id of the other side's definition with which it has started.
+    /// Id of the other side's definition that this side has started with.
     pub(super) partner: Option<u64>,
 }
 

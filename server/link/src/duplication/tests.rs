@@ -268,8 +268,8 @@ fn fence(world: &mut World, master: usize) {
     }
 }
 
-/// Runs switchovers among power failures, split brains and moving gateways. Returns how many were
-/// completed under these faults, or the promise that was broken.
+/// Runs switchovers during power failures, split brains and gateway moves. Returns the number that completed, or the
+/// guarantee that was violated.
 fn switchovers(seed: u64, is_careless: bool) -> Result<usize, &'static str> {
     let shapes: [&[&[u32]]; 3] = [
         &[&[1, 1], &[2, 2]],

@@ -13,7 +13,7 @@ fn far_end(terms: &Terms) -> Node<'_> {
     (&terms.remote, terms.target)
 }
 
-/// Whether starting would merge two data sets although neither side has asked for that.
+/// Whether starting would merge two data sets although neither side has allowed that.
 fn would_mix(one: &Edge, other: &Edge) -> bool {
     let has_data = |edge: &Edge, mirror: &Edge| {
         let had_data = edge.definition.had_data || edge.partner.is_some();
@@ -76,7 +76,7 @@ impl Catalog {
         found
     }
 
-    /// Returns the databases of other clusters that exchange writes with an own one in both directions.
+    /// Returns the databases of other clusters that exchange writes with a local one in both directions.
     pub(super) fn co_writers(&self, database: u32) -> BTreeSet<Node<'_>> {
         self.reach((&self.name, database), |cluster, edge| {
             edge.definition.terms.direction == Direction::Both && self.is_agreed(cluster, edge)
@@ -122,8 +122,8 @@ impl Catalog {
         }
         let own = (self.name.as_str(), *database);
         self.check_histories(own)?;
-        // An instance that did not wait for a new member could forget a life of which that member
-        // still has records to deliver (rule 10).
+        // An instance that did not wait for a new member could forget an origin whose records that member has yet to
+        // deliver (rule 10).
         let connected = self.reach(own, |cluster, edge| self.is_agreed(cluster, edge));
         let mut owners = BTreeMap::new();
         for node in connected.into_iter().chain([own]) {
@@ -145,8 +145,8 @@ impl Catalog {
         Ok(mirror)
     }
 
-    /// Refuses to connect two databases of one cluster, also by way of removed duplications. A master
-    /// numbers its records per database, so different records would have the same dot.
+    /// Refuses to connect two databases of one cluster, even through removed duplications. A master numbers its records
+    /// per database, so different records would have the same dot.
     fn check_histories(&self, own: Node<'_>) -> Result<(), String> {
         let mut all = self.reach(own, |cluster, edge| {
             edge.partner.is_some() || self.is_agreed(cluster, edge)
@@ -162,7 +162,8 @@ impl Catalog {
         }
     }
 
-    /// Whether a backup of database `saved` fits an own database. As above, records keep their database.
+    /// Whether a backup of database `saved` may be restored into a local database. Records must not move to an
+    /// unrelated database, for the reason given at `check_histories`.
     pub fn may_restore(&self, saved: u32, database: u32) -> bool {
         let mut targets = self
             .active_in(database)
@@ -174,7 +175,7 @@ impl Catalog {
         }
     }
 
-    /// Says that the instances of a cluster have yet to do something, and what keeps them from it.
+    /// Returns a message that says what a cluster's instances have yet to do, and what prevents it.
     pub(super) fn waiting_for(&self, cluster: &str, action: &str) -> String {
         let summary = self.summaries.get(cluster);
         let obstacle = summary.and_then(|one| one.obstacle.as_ref());
@@ -189,9 +190,9 @@ impl Catalog {
         }
     }
 
-    /// Refuses a cluster that has a server id of this one. A group closes the lives with its own id,
-    /// so each would close those of the other. Before the first exchange, former ids count as well,
-    /// unless they came with a backup of that cluster.
+    /// Refuses a cluster that shares a server id with this one. A group closes the origins with its own id, so each
+    /// would close those of the other. Before the first exchange, former ids count as well, unless they came with a
+    /// backup of that cluster.
     pub(super) fn check_server_ids(&self, theirs: &Summary, facts: &Facts) -> Result<(), String> {
         let mut taken = facts.groups.clone();
         let is_new = !self.summaries.contains_key(&theirs.name);

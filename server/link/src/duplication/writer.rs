@@ -19,8 +19,8 @@ use crate::reservations::Place;
 use tandem_proto::status::duplication::{Direction, Phase, WriterStatus};
 
 impl Catalog {
-    /// Whether an instance has to refuse writes to a database. `holds` says whether it has the records
-    /// before a place.
+    /// Whether an instance has to refuse writes to a database. `holds` says whether the instance has reached a
+    /// frontier.
     pub fn is_closed(&self, database: u32, holds: impl FnOnce(&Place) -> bool) -> bool {
         let mut duplications = self.active_in(database);
         duplications.any(|one| one.terms.direction == Direction::In)
@@ -66,7 +66,8 @@ impl Catalog {
         self.adopt(database, appointment);
     }
 
-    /// Returns what would keep a switchover from completing, so that it is not begun.
+    /// Returns the obstacle that would keep a switchover from completing. The switchover must not begin if there is
+    /// one.
     pub(super) fn switchover_obstacle(&self, database: u32, facts: &Facts) -> Option<String> {
         let mut nodes = self
             .co_writers(database)
@@ -81,7 +82,7 @@ impl Catalog {
         })
     }
 
-    /// Names an own duplication of a database that should stream in both directions and does not.
+    /// Describes a duplication of a local database that should stream in both directions but does not.
     pub(super) fn interruption(&self, database: u32, facts: &Facts) -> Option<String> {
         let duplications = self.active_in(database);
         for one in duplications.filter(|one| one.terms.direction == Direction::Both) {

@@ -4,7 +4,7 @@ use crate::message::{FullMode, Refusal, RefuseCode, Verdict};
 use tandem_merge::{History, Origins, Row, VersionVector};
 use tandem_proto::status::LinkKind;
 
-/// Data that a receiver holds in one database, by the source's origin numbers.
+/// The records that a receiver holds in one database, by the source's origin indexes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Held {
     /// Its version vector, as far as the source knows the origins.
@@ -14,7 +14,7 @@ pub struct Held {
 }
 
 impl Held {
-    /// Translates a receiver's version vector to the source's origin numbers.
+    /// Translates a receiver's version vector to the source's origin indexes.
     pub fn new(origins: &Origins, vv: &VersionVector, source: &Origins) -> Self {
         let mut held = Self::default();
         for (index, row) in vv.rows() {
@@ -145,8 +145,8 @@ fn refused(code: RefuseCode, reason: String) -> Verdict {
     Verdict::Refused(Refusal { code, reason })
 }
 
-/// Returns a hole of the source that the receiver needs filled: it could not apply later records of
-/// that origin.
+/// Returns a hole of the source that the receiver has not passed. The receiver could not apply later records of that
+/// origin.
 fn hole_needed(held: &Held, source: &History) -> Option<(u64, u64)> {
     source
         .vv

@@ -1,25 +1,23 @@
-//! Detects two data sets that use the same server ids for different groups. They must not be
-//! merged, because a group closes earlier lives with its own server id, and others wait for its
-//! newest life (rules 10 and 11).
+//! Detects two data sets that use the same server ids for different groups. They must not be merged, because a group
+//! closes earlier origins with its server id, and other groups wait for its newest origin (rules 10 and 11).
 
 use crate::message::{Refusal, RefuseCode};
 use tandem_merge::{History, Origins, VersionVector};
 
 /// Comparison of the version vectors of two masters, over all databases.
 ///
-/// Masters that were linked before know lives of each other. If they have none in common, and each
-/// holds lives under the other's server id that the other does not know, the ids belong to different
-/// groups. One side alone proves nothing: a master that replaces a lost one does not know the lives
-/// of its predecessor.
+/// Masters that were linked before know each other's origins. If they have none in common, and each holds origins with
+/// the other's server id that the other does not know, the ids belong to different groups. One side alone proves
+/// nothing: a master that replaces a lost one does not know the origins of its predecessor.
 #[derive(Debug, Clone)]
 pub struct Overlap {
     source_id: u32,
     receiver_id: u32,
-    /// Whether both sides know a common life.
+    /// Whether the sides have an origin in common.
     met: bool,
-    /// Whether the receiver holds a life with the source's id that the source does not know.
+    /// Whether the receiver holds an origin with the source's id that the source does not know.
     at_receiver: bool,
-    /// Whether the source holds a life with the receiver's id that the receiver does not know.
+    /// Whether the source holds an origin with the receiver's id that the receiver does not know.
     at_source: bool,
 }
 
@@ -76,7 +74,7 @@ mod tests {
     use super::*;
     use tandem_merge::Origin;
 
-    /// Server id and incarnation of each life in a data set.
+    /// Server id and incarnation of each origin in a data set.
     type Lives = &'static [(u32, u64)];
 
     fn held(lives: &[(u32, u64)]) -> History {
@@ -92,7 +90,7 @@ mod tests {
         history
     }
 
-    /// The source has server id 1, the receiver 2.
+    /// Compares a source with server id 1 and a receiver with server id 2.
     fn is_refused(source: Lives, receiver: Lives) -> bool {
         let (source, receiver) = (held(source), held(receiver));
         let mut overlap = Overlap::new(1, 2);

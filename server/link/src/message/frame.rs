@@ -1,11 +1,11 @@
 //! Frames: length and checksum around a message.
 
-/// Largest length of a frame without its header: the largest record and its surroundings.
+/// Maximum length of a frame without its header: the largest record, plus room for the message around it.
 pub const FRAME_BYTES_MAX: usize = 80 << 20;
 /// Length of the header.
 pub const FRAME_HEAD: usize = 8;
 
-/// Reason why bytes are not a frame. The connection cannot be used any more.
+/// Reason why a frame is invalid. The connection cannot be used any more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The length is zero or too large.

@@ -3,7 +3,7 @@
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::status::LinkKind;
 
-/// Treatment of the receiver's own state in a full resync.
+/// Treatment of the receiver's existing state in a full resync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FullMode {
     /// The two states are merged (rule 6).
@@ -44,16 +44,16 @@ pub struct Hello {
     pub instance_id: String,
     /// Id of its [run](crate::Endpoint::run).
     pub run: u64,
-    /// Life under which it writes now.
+    /// Origin under which it currently writes.
     pub own: Option<Origin>,
     /// Highest epoch seen in its group.
     pub epoch: u64,
-    /// Whether a person told the receiver to follow this source. The source then adopts its epoch.
+    /// Whether an administrator has pointed the receiver at this source. The source then adopts the receiver's epoch.
     pub by_hand: bool,
-    /// Whether the receiver merges the source's state if the log it needs was purged. Otherwise it
-    /// waits until a person requests a resync.
+    /// Whether the receiver merges the source's state if the log it needs was purged. Otherwise it waits until an
+    /// administrator requests a resync.
     pub merges_lost_place: bool,
-    /// Host under which others can reach it; empty for the address of the connection.
+    /// Host at which others can reach it; empty to use the address of the connection.
     pub host: String,
     /// Its client port.
     pub port: u16,
@@ -91,7 +91,7 @@ pub enum RefuseCode {
     ServerId = 5,
     /// The source's claim is older than one that the receiver has seen.
     Superseded = 6,
-    /// Two instances write under the same life, because a volume was cloned.
+    /// Two instances write under the same origin, because a volume was cloned.
     Cloned = 7,
     /// The receiver has data that the new primary does not know.
     Foreign = 8,
@@ -176,7 +176,7 @@ impl Refusal {
 /// Decision of the source about one database.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// Partial resync: the log is sent from where the receiver stands.
+    /// Partial resync: the log is sent from the first record that the receiver lacks.
     Partial,
     /// Full resync.
     Full(FullMode),

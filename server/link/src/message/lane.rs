@@ -1,4 +1,4 @@
-//! Where a received frame is decoded: at once or in the queue. No frame is decoded twice.
+//! Decides whether a received frame is decoded at once or queued. No frame is decoded twice.
 
 use super::codec::kind;
 

@@ -37,7 +37,7 @@ impl Greeting {
         // all.
         out.extend_from_slice(&[1, 0, 0, 0, 0]);
         out.extend_from_slice(&[0; 8]);
-        // Own life, epoch, by hand, host, port.
+        // Origin, epoch, flags, host, port.
         out.extend_from_slice(&[0; 5]);
         put_prefixed(out, &self.nonce);
         out.push(0);

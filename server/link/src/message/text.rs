@@ -1,5 +1,5 @@
-//! Validation of texts from other instances: bounded, and without characters that could forge a log
-//! line or a field of `INFO`.
+//! Validates strings from other instances. They are bounded, and have no characters that could forge a log line or a
+//! field of `INFO`.
 
 use tandem_merge::codec::{DecodeError, Reader};
 
@@ -7,7 +7,7 @@ use tandem_merge::codec::{DecodeError, Reader};
 pub(super) const HOST_BYTES_MAX: usize = 253;
 /// Longest id of an instance or a data set.
 pub(super) const ID_BYTES_MAX: usize = 64;
-/// Longest reason; the rest is cut off.
+/// Longest reason; longer ones are truncated.
 const REASON_CHARS_MAX: usize = 1_000;
 
 /// Reads a non-empty id of letters, digits, `-`, `_` and `.`.
@@ -39,8 +39,8 @@ fn take_name(
     Ok(String::from_utf8_lossy(bytes).into_owned())
 }
 
-/// Reads a reason, which is text for people. Control characters become spaces instead of errors,
-/// because a later release may send texts that this one does not expect.
+/// Reads a human-readable reason. Control characters become spaces instead of errors, because a later release may send
+/// texts that this one does not expect.
 pub(super) fn take_reason(r: &mut Reader<'_>) -> Result<String, DecodeError> {
     let bytes = r.prefixed("reason")?;
     let text = String::from_utf8_lossy(&bytes[..bytes.len().min(4 * REASON_CHARS_MAX)]);

@@ -16,12 +16,16 @@ use tandem_store::Database;
 pub const ACK_PERIOD_MS: u64 = 250;
 /// Interval between pings to the source.
 const PING_PERIOD_MS: u64 = 1_000;
-/// Age at which the link itself syncs received records.
+/// Age of unsynced records at which the link syncs the log itself.
 const SYNC_AGE_MS: u64 = 1_000;
 /// Largest number of batches that wait for a sync. Beyond it, the two newest are merged.
 const PENDING_MAX: usize = 4_096;
 
 /// Progress in one database.
+///
+/// # Invariants
+///
+/// `durable_lsn ≤ applied_lsn`, both in the source's log, and neither decreases.
 struct Account {
     database: Arc<Database>,
     /// Number of origins that were announced to the source.
@@ -30,18 +34,18 @@ struct Account {
     acked: VersionVector,
     applied_lsn: u64,
     durable_lsn: u64,
-    /// Batches that are not durable yet: own LSN after the batch, the source's LSN after it, time.
+    /// Batches that are not durable yet: local LSN after the batch, the source's LSN after it, and time of arrival.
     pending: VecDeque<(u64, u64, u64)>,
     /// Whether a full resync is in progress. Its records do not count as held until the switch.
     is_filling: bool,
-    /// Last report of what the own group holds durably.
+    /// Last report of what the local group holds durably.
     reported: Option<Place>,
 }
 
 /// Acknowledgements for all databases of a link. The applying thread and the timer share it.
 pub struct Acks {
     accounts: Mutex<BTreeMap<u32, Account>>,
-    /// Time of the last report about the own group, and of the last ping.
+    /// Times of the last `Held` report and of the last ping.
     said: Mutex<(u64, u64)>,
     /// Whether the source has a reservation for this receiver.
     has_place: bool,
@@ -152,9 +156,8 @@ impl Acks {
         self.accounts.lock().values().any(Account::has_news)
     }
 
-    /// Appends all messages that are due: acks of durable records, a report of what the own group
-    /// holds durably, and a ping. `is_writer` says whether this instance is the primary of its
-    /// group.
+    /// Appends all messages that are due: acks of durable records, a report of what the local group holds durably, and
+    /// a ping. `is_writer` says whether this instance is the primary of its group.
     pub fn tick(&self, endpoint: &Endpoint, is_writer: bool, now: Now, out: &mut Vec<u8>) {
         self.durable(out);
         let mut said = self.said.lock();
@@ -171,7 +174,7 @@ impl Acks {
         }
     }
 
-    /// Reports what the own group holds durably. The source keeps its log after that place.
+    /// Reports what the local group holds durably. The source keeps its log after that frontier.
     fn held(&self, endpoint: &Endpoint, is_writer: bool, now: Now, out: &mut Vec<u8>) {
         let mut accounts = self.accounts.lock();
         for account in accounts.values_mut().filter(|one| !one.is_filling) {
@@ -185,7 +188,7 @@ impl Acks {
         }
     }
 
-    /// Whether some record was received so long ago that the link has to sync it itself.
+    /// Whether a received record has been unsynced for so long that the link has to sync it.
     pub fn wants_sync(&self, now: Now) -> bool {
         let accounts = self.accounts.lock();
         let oldest = accounts.values().filter_map(|one| one.pending.front());

@@ -1,12 +1,12 @@
 //! The receiver's side of a full resync: objects, then records, then the switch.
 //!
 //! ```text
-//! FullBegin ─▶ FullSlice ... ─▶ FullEnd ─▶ Records ... until all that the scan saw is held
+//! FullBegin ─▶ FullSlice ... ─▶ FullEnd ─▶ Records ... until the vector of FullEnd is reached
 //!           ─▶ switch ─▶ FullDone
 //! ```
 //!
-//! The old state remains in use until the switch. If the receiver discards its own state, all
-//! databases switch together, and a writer continues under a new life (rule 8).
+//! The old state remains in use until the switch. If the receiver discards its own state, all databases switch
+//! together, and a primary continues under a new origin (rule 8).
 
 use super::incoming::Resync;
 use super::session::{ReceiveError, ReceiverSession};
@@ -23,7 +23,7 @@ use tandem_store::{Database, StoreError};
 
 /// Largest slice that is assembled from parts, in bytes.
 pub(crate) const CHUNK_BYTES_MAX: usize = 1 << 30;
-/// Interval in bytes at which the status shows the progress.
+/// Number of received bytes between updates of the status.
 const SHOWN_BYTES: u64 = 4 << 20;
 
 const NOT_AGREED: ReceiveError = ReceiveError::Unexpected("a full resync that was not agreed on");
@@ -192,9 +192,8 @@ impl ReceiverSession {
         self.overwrite(host, &numbers, now, out)
     }
 
-    /// Discards the own state and switches all databases. A flag on disk marks the instance as
-    /// unfinished meanwhile. All links of this instance have to be restarted afterwards, because
-    /// their handshakes described the old state.
+    /// Discards the local state and switches all databases. Meanwhile a flag on disk marks the instance as unfinished.
+    /// All links of this instance have to be restarted afterwards, because their handshakes described the old state.
     fn overwrite(
         &mut self,
         host: &dyn Host,

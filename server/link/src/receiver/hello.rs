@@ -9,8 +9,8 @@ use tandem_store::Store;
 /// Returns the version vector of each database, with a requested full resync.
 pub fn held_databases(store: &Store, requested: Option<FullMode>) -> Vec<HelloDatabase> {
     if requested.is_some() && store.opened().next().is_none() {
-        // Without a database to carry it, the request would wait for a later handshake, and discard data then.
-        // If this fails, the first record reports the same error.
+        // The request needs a database to carry it. Otherwise it would wait for a later handshake, and discard the data
+        // written until then. If opening fails, the first record reports the same error.
         drop(store.database(0));
     }
     let held = store.opened().map(|database| {
@@ -25,8 +25,8 @@ pub fn held_databases(store: &Store, requested: Option<FullMode>) -> Vec<HelloDa
     held.collect()
 }
 
-/// Returns why a link has to be replaced after a while, although the source has accepted it: the source has refused
-/// a database, or has put off the repair of a replica until it has the records that only the replica has.
+/// Returns why an accepted link has to be redialled after a while: the source has refused a database, or has deferred
+/// the repair of a replica until it has fetched the records that only the replica has.
 pub fn reason_to_redial(hello: &Hello, welcome: &Welcome) -> Option<Refusal> {
     let answers = || welcome.databases.iter();
     let refusal = answers().find_map(|answer| match &answer.verdict {

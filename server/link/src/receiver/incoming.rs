@@ -15,9 +15,9 @@ use tandem_store::{Database, StoreError};
 pub(super) struct Incoming {
     pub(super) database: Arc<Database>,
     pub(super) map: OriginMap,
-    /// Data that the source is known to hold, so that it is not sent back.
+    /// Records that the source is known to hold, so that they are not sent back.
     pub(super) view: SharedView,
-    /// Version vector of the source, by own origin numbers.
+    /// Version vector of the source, by local origin indexes.
     pub(super) source: VersionVector,
     /// Version vector of the source at the time of the handshake. A handover is complete when it is
     /// reached.
@@ -53,7 +53,7 @@ pub(super) struct Resync {
     pub(super) full: Option<FullResync>,
     /// First parts of an incomplete slice.
     pub(super) part: Vec<u8>,
-    /// Version vector that has to be reached before the switch, by own numbers.
+    /// Version vector that has to be reached before the switch, by local origin indexes.
     pub(super) goal: Option<VersionVector>,
     pub(super) bytes: u64,
     pub(super) bytes_expected: u64,
@@ -103,7 +103,7 @@ impl Resync {
 pub struct Switched {
     /// Number of the database.
     pub database: u32,
-    /// Treatment of the own state.
+    /// Treatment of the previous local state.
     pub mode: FullMode,
     /// Size of the received objects in bytes.
     pub bytes: u64,

@@ -191,7 +191,7 @@ impl ReceiverSession {
         self.databases.values().any(|one| one.full_resync.is_some())
     }
 
-    /// Waits until received objects are merged, which a background thread does.
+    /// Waits until the background thread has merged all received objects.
     pub fn settle(&self) {
         let resyncs = self
             .databases
@@ -202,7 +202,7 @@ impl ReceiverSession {
             .for_each(FullResync::settle);
     }
 
-    /// Updates the status: that of the database that needs most attention.
+    /// Sets the link's status to that of the database with the most severe state.
     pub(super) fn show(&mut self) {
         let states = self.databases.values().map(|incoming| incoming.state);
         let refusals = self

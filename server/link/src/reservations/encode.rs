@@ -1,5 +1,5 @@
-//! Encoding of reservations, in messages to replicas and in the file. It contains complete origins,
-//! so it does not depend on a table of origins.
+//! The encoding of reservations, in messages to replicas and in the file. It contains full origins, so it does not
+//! depend on a table of origins.
 
 use super::place::Place;
 use super::{Owner, Removed, Reservation, Reservations};

@@ -1,13 +1,12 @@
-//! A place in the log, defined by the records before it, so that it has the same meaning on all
-//! instances.
+//! A point in the replicated log, defined by the records before it. Unlike an LSN, it means the same on all instances.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_store::Database;
 
-/// The highest sequence of each origin that a receiver holds durably. It needs the log after these
-/// records.
+/// The highest sequence of each origin in a set of records: a version vector with full origins and without holes. A
+/// receiver that has reached a frontier needs only the log after it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Place(pub(super) BTreeMap<Origin, u64>);
 
@@ -42,19 +41,19 @@ impl<'de> Deserialize<'de> for Place {
 }
 
 impl Place {
-    /// Returns the place before all records.
+    /// Returns the frontier before all records.
     pub fn nothing() -> &'static Self {
         static NOTHING: Place = Place(BTreeMap::new());
         &NOTHING
     }
 
-    /// Returns the place after all records that a database has applied.
+    /// Returns the frontier of the records that a database has applied.
     pub fn of(database: &Database) -> Self {
         let history = &database.commit().history;
         Self::new(&history.vv, &history.origins)
     }
 
-    /// Returns the number of records that are before `other` and not before this place.
+    /// Returns the number of records that `other` includes and this frontier does not.
     pub fn lacks(&self, other: &Self) -> u64 {
         let held = |origin| self.0.get(&origin).copied().unwrap_or(0);
         let missing = other
@@ -63,15 +62,15 @@ impl Place {
         missing.fold(0, u64::saturating_add)
     }
 
-    /// Returns the place of an instance with this version vector.
+    /// Returns the frontier of a version vector.
     pub fn new(vv: &VersionVector, origins: &Origins) -> Self {
         let named =
             |(index, row): (_, &tandem_merge::Row)| Some((origins.origin(index)?, row.high));
         Self(vv.rows().filter_map(named).collect())
     }
 
-    /// Converts the place to a version vector with the numbers of a table. Origins that are not in
-    /// the table are omitted, because a log with this table has no records of them.
+    /// Converts the frontier to a version vector with the indexes of a table. Origins that are not in the table are
+    /// omitted, because a log with this table has no records of them.
     pub fn vector(&self, origins: &Origins) -> VersionVector {
         let mut vv = VersionVector::new();
         for (origin, high) in &self.0 {
@@ -82,17 +81,17 @@ impl Place {
         vv
     }
 
-    /// Returns the place after a single record.
+    /// Returns the frontier that includes one origin's records up to `sequence`.
     pub fn behind(origin: Origin, sequence: u64) -> Self {
         Self(BTreeMap::from([(origin, sequence)]))
     }
 
-    /// Whether it includes any record of a life.
+    /// Whether the frontier includes any record of an origin.
     pub fn knows(&self, life: &Origin) -> bool {
         self.0.contains_key(life)
     }
 
-    /// Whether a version vector includes the place.
+    /// Whether a version vector has reached the frontier.
     pub fn is_reached_by(&self, origins: &Origins, vv: &VersionVector) -> bool {
         let high = |origin| origins.get(origin).map_or(0, |index| vv.high(index));
         self.0
@@ -105,7 +104,7 @@ impl Place {
         self.0.iter().map(|(origin, high)| (*origin, *high))
     }
 
-    /// Advances the place to the union with `other`.
+    /// Advances the frontier to the union with `other`.
     pub fn join(&mut self, other: &Self) {
         for (origin, high) in &other.0 {
             let row = self.0.entry(*origin).or_default();
@@ -113,7 +112,7 @@ impl Place {
         }
     }
 
-    /// Moves the place back to the intersection with `other`.
+    /// Moves the frontier back to the intersection with `other`.
     pub fn meet(&mut self, other: &Self) {
         self.0.retain(|origin, high| {
             *high = (*high).min(other.0.get(origin).copied().unwrap_or(0));
@@ -122,9 +121,14 @@ impl Place {
     }
 }
 
-/// The durable part of a database, as a place. The log only knows the LSN up to which it is
-/// durable. So this type samples the version vector with the end of the log, and the sample counts
-/// once the log is durable up to that LSN.
+/// The frontier of a database's durable records.
+///
+/// The log only knows the LSN up to which it is durable. So this type samples the version vector together with the end
+/// of the log, and the sample takes effect once the log is durable up to that LSN.
+///
+/// # Invariants
+///
+/// The result never exceeds the current data. Otherwise a source could purge records that this instance lacks.
 #[derive(Debug, Default)]
 pub struct DurablePlace {
     held: Place,
@@ -132,8 +136,8 @@ pub struct DurablePlace {
 }
 
 impl DurablePlace {
-    /// Updates and returns the durable place. `now` is the current data, durable or not, `head` is
-    /// the LSN after it, and `durable` is the LSN up to which the log is durable.
+    /// Updates and returns the durable frontier. `now` is the current data, durable or not, `head` is the LSN after it,
+    /// and `durable` is the LSN up to which the log is durable.
     pub fn look(&mut self, now: Place, head: u64, durable: u64) -> &Place {
         if let Some((_, place)) = self.pending.take_if(|(end, _)| *end <= durable) {
             self.held = place;

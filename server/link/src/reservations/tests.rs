@@ -4,7 +4,7 @@ use super::*;
 use tandem_merge::Origin;
 use tandem_merge::codec::Reader;
 
-/// Returns a place after the first `high` records of group 1.
+/// Returns the frontier after the first `high` records of group 1.
 fn upto(high: u64) -> Place {
     let origin = Origin {
         server_id: 1,

@@ -38,8 +38,8 @@ pub fn answer_databases(
             .iter()
             .map(|database| (database.number, database)),
     );
-    // A removed group that starts again must never hold just the beginning of the log. That would look like its
-    // old data, and be refused at the next handshake.
+    // A removed group that rejoins must never hold only the beginning of the log. That would look like its old data,
+    // and the next handshake would refuse it.
     let removed = reservations
         .removed()
         .remove(&hello.server_id)
@@ -112,9 +112,8 @@ pub fn check_server_ids(store: &Store, server_id: u32, hello: &Hello) -> Result<
     overlap.refusal().map_or(Ok(()), Err)
 }
 
-/// Detects a cloned volume (rule 8): another instance holds records of the life that this instance
-/// writes now, and more of them than this instance. The other side's version vectors in `held` are
-/// older than this check, so they cannot be ahead otherwise.
+/// Detects a cloned volume (rule 8): another instance holds more records of the local origin than this instance has
+/// written. The version vectors in `held` were sent before this check, so nothing else can put them ahead.
 pub fn check_lives<'a>(
     store: &Store,
     own: Option<Origin>,

@@ -21,7 +21,7 @@ use tandem_store::log::{Class, LogReader, ReadError};
 use tandem_store::resync::Source;
 use tandem_store::{Database, StoreError};
 
-/// Size limit of records on a link. Only logs from before records had a limit contain larger ones.
+/// Size limit of records on a link. Only logs of releases without a record limit contain larger ones.
 const LOG_RECORD_MAX: usize = FRAME_BYTES_MAX - (1 << 20);
 
 /// Reason why a database cannot be sent any further.
@@ -67,22 +67,30 @@ enum Stage {
 }
 
 /// One database that is sent to one receiver.
+///
+/// # Invariants
+///
+/// Only written log is sent, in order, and a record's origin is announced before the record:
+///
+/// ```text
+/// passed_lsn ≤ reader.lsn() ≤ log.written()
+/// ```
 pub(super) struct Feed {
     database: Arc<Database>,
     view: SharedView,
     reader: LogReader,
     /// Number of origins that were announced to the receiver.
     announced: usize,
-    /// LSN in the last `Head`.
+    /// LSN in the last `Head` or `Records`.
     passed_lsn: u64,
     /// Version vector in the last `Head`.
     announced_vv: VersionVector,
-    /// Number of the life under which the receiver writes.
+    /// Index of the origin under which the receiver writes.
     own: Option<OriginIndex>,
     stage: Stage,
     /// Version vector at the start of the scan.
     scanned_from: VersionVector,
-    /// Set once damage was skipped. The link then starts again after the repair, in case it hid further records.
+    /// Set once damage was skipped. The link then restarts after the repair, in case the damage hid further records.
     survivors: Option<Survivors>,
     sizes: BatchSizes,
     /// Registered while the database is sent to another group.
@@ -234,8 +242,7 @@ impl Feed {
     }
 
     fn records(&mut self, receiver: &Receiver, out: &mut Vec<u8>) -> Result<(), FeedError> {
-        // The limit is read after the announcement, so that all records up to it have announced
-        // origins.
+        // Read the limit before announcing, so that the origins of all records up to it are announced.
         let limit = self.database.log.written();
         let view = self.announce(receiver, out)?;
         let filters = matches!(self.stage, Stage::Stream);
@@ -289,9 +296,9 @@ impl Feed {
         Ok(())
     }
 
-    /// Handles an entry that cannot be read. Usually the receiver then needs a full resync. A source with holes
-    /// cannot serve one, and is repaired only after it has sent the records behind the damage (rule 7). The
-    /// handshake has shown that the receiver has those in the holes.
+    /// Handles an unreadable log entry. Usually the receiver then needs a full resync. A source with holes cannot serve
+    /// one, and is repaired only after it has sent the records that follow the damage (rule 7). The handshake has shown
+    /// that the receiver holds the records in the holes.
     fn pass_damage(&mut self, error: ReadError) -> Result<(), FeedError> {
         let ReadError::Damaged { position, damage } = error else {
             return Err(error.into());
@@ -330,8 +337,8 @@ impl Feed {
                 return Err(FeedError::LostPlace);
             }
             Stage::Stream | Stage::Waiting(_) => {}
-            // The log does not contain the data of a full resync, and part of the scan does not,
-            // either.
+            // If the source has received a full resync since the scan began, neither the log nor the scanned part has
+            // that data.
             Stage::Scan { .. } | Stage::Log => {
                 if !commit.history.base.reached_by(&self.scanned_from) {
                     return Err(FeedError::Replaced);

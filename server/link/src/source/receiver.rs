@@ -1,5 +1,5 @@
-//! What a source knows of one receiver. The sending task, the task that reads its messages, and
-//! commands such as `WAIT` and `INFO` share it.
+//! The source's state for one receiver. The sending task, the task that reads the receiver's messages, and commands
+//! such as `WAIT` and `INFO` share it.
 
 use crate::clock::Now;
 use crate::endpoint::Endpoint;
@@ -16,10 +16,15 @@ use tandem_merge::{Dot, ORIGINS_MAX, Origin, SparseVector};
 use tandem_proto::status::{LinkKind, LinkState, ReceiverStatus};
 use tandem_store::Database;
 
-/// Largest number of samples that wait for an ack. Further ones are dropped.
+/// Maximum number of head samples that wait for an ack. Further ones are dropped.
 const HEAD_SAMPLES_MAX: usize = 256;
 
 /// Progress of a receiver in one database.
+///
+/// # Invariants
+///
+/// `applied_lsn` and `durable_lsn` never decrease. A correct receiver also keeps `durable_lsn ≤ applied_lsn ≤ sent
+/// LSN`. That is not asserted here, because both values come from the network.
 pub(super) struct Progress {
     pub(super) database: Arc<Database>,
     pub(super) view: SharedView,
@@ -28,7 +33,7 @@ pub(super) struct Progress {
     /// Whether the receiver has switched to the state of a full resync. From then on it gets only
     /// the records that it lacks.
     pub(super) has_switched: bool,
-    /// Origins by the receiver's numbers.
+    /// Origins by the receiver's indexes.
     numbering: Vec<Origin>,
     applied_lsn: u64,
     durable_lsn: u64,
@@ -115,11 +120,11 @@ impl Progress {
     }
 }
 
-/// A receiver that pulls from this instance.
+/// A receiver that replicates from this instance.
 pub struct Receiver {
     /// Purpose of the link.
     pub kind: LinkKind,
-    /// Host under which others can reach it.
+    /// Host at which others can reach it.
     pub host: String,
     /// Its client port.
     pub port: u16,
@@ -127,11 +132,11 @@ pub struct Receiver {
     pub server_id: u32,
     /// Id of its data directory.
     pub instance_id: String,
-    /// Life under which it writes.
+    /// Origin under which it writes.
     pub own: Option<Origin>,
     /// Owner of the reservation that its reports advance; `None` if there is none.
     pub owner: Option<Owner>,
-    /// Number of records that were sent back to the life that wrote them.
+    /// Number of records that were sent back to the origin that wrote them.
     echoes: AtomicU64,
     progress: Mutex<BTreeMap<u32, Progress>>,
     last_received_ms: AtomicU64,
@@ -146,7 +151,7 @@ impl std::fmt::Debug for Receiver {
     }
 }
 
-/// A message that contradicts earlier ones. The link ends.
+/// A message that violates the protocol. The link ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the receiver sent {0}")]
 pub struct Confused(pub &'static str);
@@ -199,8 +204,7 @@ impl Receiver {
         self.echoes.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// Returns the number of records that were sent back to the life that wrote them. It should be
-    /// 0.
+    /// Returns the number of records that were sent back to the origin that wrote them. It should be 0.
     pub fn echoes(&self) -> u64 {
         self.echoes.load(Ordering::Relaxed)
     }
@@ -220,8 +224,8 @@ impl Receiver {
                 heard.is_ack = true;
             }
             Message::Held { database, held } => {
-                // First the view, then the reservation: otherwise the log could be purged while the
-                // view still lacks these records.
+                // Update the view before the reservation. Otherwise the log could be purged while the view still lacks
+                // these records.
                 self.progress(database, |progress| progress.holds_place(&held));
                 if let Some(owner) = &self.owner {
                     let reservations = &endpoint.reservations;
@@ -291,7 +295,7 @@ impl Receiver {
         .unwrap_or(true)
     }
 
-    /// Returns the LSN in the own log up to which the receiver is durable.
+    /// Returns the LSN in the local log up to which the receiver holds all records durably.
     pub fn durable_lsn(&self, database: u32) -> u64 {
         self.progress(database, |progress| progress.durable_lsn)
             .unwrap_or(0)

@@ -149,8 +149,8 @@ impl SourceSession {
                 .any(|feed| feed.is_ready(&self.endpoint, &self.receiver))
     }
 
-    /// Appends the next batch to `out`, with the databases in turn. Returns whether there was any
-    /// work. May read files and wait briefly for a scan.
+    /// Appends the next batch to `out`, serving the databases round-robin. Returns whether there was any work. May read
+    /// files and wait briefly for a scan.
     pub fn step(&mut self, store: &Store, now: Now, out: &mut Vec<u8>) -> Result<bool, FeedError> {
         let new: Vec<_> = self.new_databases(store).cloned().collect();
         for database in new {

@@ -1,5 +1,5 @@
-//! The records behind a damaged place of a segment that recovery has accepted. The others must not be sent:
-//! the damage may have taken the announcement of their origin, whose number now belongs to another one.
+//! The records after a damaged part of a segment that recovery has accepted. The others must not be sent: the damage
+//! may have destroyed the announcement of their origin, whose index now belongs to another origin.
 
 use tandem_merge::{Dot, VersionVector};
 use tandem_store::Database;
@@ -7,14 +7,14 @@ use tandem_store::Database;
 pub(super) struct Survivors {
     /// LSN at the end of the segment.
     end: u64,
-    /// Version vector at that LSN, which excludes later users of a number.
+    /// Version vector at that LSN, which excludes origins that reused an index later.
     at_end: VersionVector,
-    /// Present version vector, which has the holes.
+    /// Current version vector, which has the holes.
     held: VersionVector,
 }
 
 impl Survivors {
-    /// Returns `None` if the database has no holes.
+    /// Returns the survivors after `lsn`, or `None` if the database has no holes.
     pub(super) fn behind(database: &Database, lsn: u64) -> Option<Self> {
         let (head, held) = {
             let commit = database.commit();
@@ -30,7 +30,7 @@ impl Survivors {
         held.has_holes().then_some(Self { end, at_end, held })
     }
 
-    /// Whether the record at this LSN is one of them, or lies in a later segment.
+    /// Whether the record at this LSN is a survivor, or lies in a later segment.
     pub(super) fn include(&self, lsn: u64, dot: Dot) -> bool {
         lsn >= self.end || (self.at_end.covers(dot) && self.held.covers(dot))
     }

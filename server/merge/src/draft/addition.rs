@@ -1,31 +1,32 @@
-//! The own contribution to a counter, before its record is written (MODEL.md, rule 9).
+//! The local origin's contribution to a counter, before its record is written (MODEL.md, rule 9).
 
 use crate::effect::{Kind, Number};
 use crate::object::{Cell, Object, Parts, Share};
 use crate::origin::{Origin, OriginIndex, Origins};
 use crate::stamp::Stamp;
 
-/// Sorts after every real origin: a life that has not written yet.
+/// Stands in for a local origin that has not written yet. Sorts after every real origin.
 const UNBORN: Origin = Origin {
     server_id: u32::MAX,
     epoch: u64::MAX,
     incarnation: u64::MAX,
 };
 
-/// The own contribution as this record leaves it.
+/// The local origin's contribution after this record.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Addition {
-    /// Where it began; 0: at this record.
+    /// Sequence at which the contribution began; 0 if it begins with this record.
     pub(crate) start: u64,
-    /// Its whole sum.
+    /// Total of the contribution, including `removed`.
     pub(crate) sum: Number,
-    /// The amount that was removed earlier.
+    /// The part that earlier removals have taken.
     pub(crate) removed: Number,
-    /// The own origin, if this incarnation has written before.
+    /// The local origin, if it has written before.
     pub(crate) own: Option<OriginIndex>,
 }
 
-/// The own contribution after an addition; `None` when its sum does not fit.
+/// Returns the local contribution after adding `delta`, or `None` if the result has to be written as a value instead:
+/// the sum overflows, or the string has patches.
 pub(crate) fn addition(
     base: Option<&Object>,
     kind: Kind,
@@ -60,7 +61,7 @@ pub(crate) fn addition(
     })
 }
 
-/// Returns the visible parts of a cell after an addition to the own contribution.
+/// Returns the visible parts of a cell, with `addition` in place of the stored local contribution.
 pub(crate) fn parts_with_addition<'a>(
     view: &Cell<'a>,
     addition: Option<Addition>,

@@ -8,7 +8,7 @@ use crate::record::RECORD_BYTES_MAX;
 use crate::stamp::{NEVER, Stamp};
 
 impl Draft<'_> {
-    /// RENAME: what `src` shows becomes all of `dst`. False when `src` shows nothing.
+    /// `RENAME`: replaces `dst` by the visible content of `src`. Returns false if `src` is not visible.
     pub fn rename(&mut self, src: &[u8], dst: &[u8]) -> bool {
         if src == dst {
             return self.kind(src).is_some();
@@ -16,13 +16,13 @@ impl Draft<'_> {
         self.transfer(src, dst, true)
     }
 
-    /// COPY with REPLACE: what `src` shows becomes all of `dst`. False when `src` shows nothing or
-    /// is `dst`.
+    /// `COPY ... REPLACE`: replaces `dst` by the visible content of `src`. Returns false if `src` is not visible or
+    /// equals `dst`.
     pub fn copy(&mut self, src: &[u8], dst: &[u8]) -> bool {
         src != dst && self.transfer(src, dst, false)
     }
 
-    /// Writes a list again, with the shortest positions. False if it is too large for that; nothing was changed then.
+    /// Rewrites a list with the shortest positions. Returns false, and changes nothing, if the list is too large.
     pub fn renumber(&mut self, key: &[u8]) -> bool {
         self.bytes + self.shown_bytes(key) < RECORD_BYTES_MAX / 2 && self.transfer(key, key, false)
     }
@@ -64,8 +64,8 @@ impl Draft<'_> {
         true
     }
 
-    /// RENAME if it `moves`, else COPY, in constant time. False when the record cannot refer to the source; nothing was
-    /// changed then. Not for data that other groups write to: they would need a full resync.
+    /// `RENAME` if `moves` is set, else `COPY`, in constant time. Returns false, and changes nothing, if the record
+    /// cannot refer to the source. Must not be used on data that other groups write to: they would need a full resync.
     pub fn refer(&mut self, src: &[u8], dst: &[u8], moves: bool) -> bool {
         let (Some(source), Some(kind)) = (self.base(src), self.kind(src)) else {
             return false;
@@ -100,7 +100,7 @@ impl Draft<'_> {
         pending.is_some_and(|pending| pending.reference.is_some())
     }
 
-    /// Removes all of a key, without spelling out a reference first.
+    /// Removes a key without expanding a reference first.
     pub(super) fn clear(&mut self, key: &[u8]) {
         if self.is_reference(key) {
             self.keys.remove(key);
@@ -108,7 +108,7 @@ impl Draft<'_> {
         self.pending(key).clear();
     }
 
-    /// Sets the deadline of a key that refers to another one. False for other keys.
+    /// Sets the deadline of a key that is a reference. Returns false for any other key.
     pub(super) fn expire_reference(&mut self, key: &[u8], deadline: Stamp) -> bool {
         let Some(pending) = self
             .keys
@@ -122,8 +122,8 @@ impl Draft<'_> {
         true
     }
 
-    /// Replaces a reference by the elements, so that the transaction can go on to change them. The elements of a list
-    /// get new positions. Other keys stay as they are.
+    /// Replaces a reference by the elements it refers to, so that the transaction can change them. List elements get
+    /// new positions. Does nothing if the key is not a reference.
     pub(super) fn spell_out(&mut self, key: &[u8]) {
         if self.is_reference(key) {
             self.transfer(key, key, false);

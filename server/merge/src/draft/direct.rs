@@ -1,5 +1,5 @@
-//! Single commands without a [`Draft`](super::Draft): the hot path. The same effects, written
-//! straight from the object as it is; no allocation when no watermark is needed.
+//! The hot path: single commands without a [`Draft`](super::Draft). They produce the same effects straight from the
+//! stored object, and avoid allocations unless a watermark is needed.
 
 use super::AddError;
 use super::addition::{Addition, addition, parts_with_addition};
@@ -10,7 +10,7 @@ use crate::position::{self, Inserter, Side};
 use crate::stamp::{End, NEVER, Stamp};
 use tandem_proto::number::parse_i64;
 
-/// Context of a command: the object as it is, and where its effects go.
+/// The key that a command operates on, with its stored object.
 struct Site<'a> {
     object: Option<&'a Object>,
     key: &'a [u8],
@@ -46,8 +46,8 @@ impl Site<'_> {
         }
     }
 
-    /// Before a write of a type that the key shows, or that shows nothing. Returns the object as far
-    /// as it is still there, and up to where its content has expired.
+    /// Emits the effects that must precede a write of type `kind`. The key must have that type (`shown`) or be
+    /// invisible. Returns the object unless it was cleared, and the stamp up to which its content has expired.
     fn own(&self, kind: Kind, shown: bool, out: &mut EffectWriter) -> (Option<&Object>, Stamp) {
         let key = self.key;
         let mut left = self.object;
@@ -93,7 +93,7 @@ impl Site<'_> {
     }
 }
 
-/// SET. `deadline` is [`NEVER`] without TTL and must not have passed.
+/// `SET`. `deadline` is [`NEVER`] without a TTL, and must not be in the past.
 #[inline]
 pub fn set_string(
     object: Option<&Object>,
@@ -115,8 +115,8 @@ pub fn set_string(
     });
 }
 
-/// A string's new value while type and TTL stay: SET KEEPTTL, APPEND, SETRANGE. A key that shows no
-/// string becomes one.
+/// `SET KEEPTTL`, `APPEND`, `SETRANGE`: replaces the value of a string without writing its type or TTL. Any other key
+/// becomes a string.
 pub fn replace(
     object: Option<&Object>,
     key: &[u8],
@@ -144,7 +144,7 @@ pub fn replace(
     set_string(object, key, value, deadline, origins, out);
 }
 
-/// HSET, SADD, ZADD of at least one element, each with another name. False when the key shows another type.
+/// `HSET`, `SADD`, `ZADD` of one or more elements with distinct names. Returns false if the key has another type.
 pub fn put_elements(
     object: Option<&Object>,
     key: &[u8],
@@ -171,7 +171,7 @@ pub fn put_elements(
     true
 }
 
-/// LPUSH, RPUSH of at least one value. Returns the new length; `None` when the key shows another type.
+/// `LPUSH`, `RPUSH` of one or more values. Returns the new length, or `None` if the key has another type.
 #[expect(
     clippy::too_many_arguments,
     reason = "the hot path borrows everything one by one"
@@ -210,7 +210,7 @@ pub fn push(
     Some(left.map_or(0, |object| object.count_after(Kind::List, hide)) + values.len())
 }
 
-/// LPOP, RPOP of one element, which is returned. The key must hold [only](Object::is_only) a list.
+/// `LPOP`, `RPOP` of one element, which is returned. The key must hold [only](Object::is_only) a list.
 pub fn pop<'o>(
     object: &'o Object,
     side: Side,
@@ -223,7 +223,7 @@ pub fn pop<'o>(
     Some(value)
 }
 
-/// Removes an element that is there. The key must hold [only](Object::is_only) this type.
+/// Removes an existing element. The key must hold [only](Object::is_only) this type.
 pub fn remove(
     object: &Object,
     (kind, name): (Kind, &[u8]),
@@ -254,7 +254,7 @@ pub fn remove(
     }
 }
 
-/// INCRBY, HINCRBY, ZINCRBY and their float forms. Gives the new visible value.
+/// `INCRBY`, `HINCRBY`, `ZINCRBY` and their float forms. Returns the new visible value.
 #[expect(
     clippy::too_many_arguments,
     reason = "the hot path borrows everything one by one"
@@ -326,8 +326,8 @@ pub fn add(
     })
 }
 
-/// INCR of a plain counter by the origin that counts it: start and new sum of its contribution, and
-/// the new visible value. `None` when it is another case, or does not fit.
+/// Fast path of `INCR`, for a packed counter whose only contribution is the local origin's. Returns the start and new
+/// sum of the contribution and the new visible value, or `None` for other keys and on overflow.
 #[inline]
 fn count_on(
     object: Option<&Object>,
@@ -345,7 +345,7 @@ fn count_on(
     Some((counter.start, sum, value))
 }
 
-/// DEL. False when nothing was visible.
+/// `DEL`. Returns whether the key was visible.
 pub fn delete(
     object: Option<&Object>,
     key: &[u8],
@@ -369,7 +369,7 @@ pub fn delete(
     true
 }
 
-/// EXPIRE; a deadline that has passed removes the key. False when nothing was visible.
+/// `EXPIRE`. A past deadline deletes the key. Returns whether the key was visible.
 pub fn expire(
     object: Option<&Object>,
     key: &[u8],
@@ -397,8 +397,7 @@ pub fn expire(
     true
 }
 
-/// The writer's own removal of what has expired (rule 11), and of type and TTL cells that have lost
-/// their content.
+/// Removes the expired content of a key (rule 11), or type and TTL cells that have no content left.
 pub fn sweep(object: &Object, now: Stamp, origins: &Origins, out: &mut EffectWriter) {
     let site = Site {
         object: Some(object),
@@ -412,15 +411,15 @@ pub fn sweep(object: &Object, now: Stamp, origins: &Origins, out: &mut EffectWri
     }
 }
 
-/// Result of an addition.
+/// Result of an increment.
 pub(crate) struct Target {
     /// The new visible value.
     pub(crate) value: Number,
-    /// Whether it can be a contribution; else it has to be written as a value.
+    /// Whether the increment can be a contribution. Otherwise the result has to be written as a value.
     pub(crate) adds: bool,
 }
 
-/// The value after a float was added, as every reader will reckon it.
+/// Returns the value after a float increment as every reader will compute it, which may differ from `expected`.
 pub(crate) fn float_after(amount: Amount, expected: f64) -> Number {
     match amount {
         Amount::Number(number) => number,
@@ -428,7 +427,7 @@ pub(crate) fn float_after(amount: Amount, expected: f64) -> Number {
     }
 }
 
-/// The new visible value of an addition to what was visible.
+/// Adds `delta` to the visible value, with the checks that Redis makes.
 pub(crate) fn sum(kind: Kind, old: Amount, delta: Number) -> Result<Target, AddError> {
     let refused = match delta {
         Number::Int(_) if kind != Kind::Zset => AddError::NotInteger,
@@ -452,7 +451,7 @@ pub(crate) fn sum(kind: Kind, old: Amount, delta: Number) -> Result<Target, AddE
     }
     let value = old.as_float() + delta.as_float();
     let finite = value.is_finite() && delta.as_float().is_finite();
-    // A score may be infinite; it is written then, since sums of infinities mean nothing.
+    // A score may be infinite. It is then written as a value, because sums of infinities are undefined.
     if value.is_nan() || (!finite && kind != Kind::Zset) {
         return Err(AddError::NanOrInfinity);
     }

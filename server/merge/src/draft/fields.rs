@@ -8,12 +8,12 @@ use crate::object::fields::{expiry_name, schedule_name};
 use crate::origin::Origins;
 use crate::stamp::{End, NEVER, Stamp};
 
-/// Most fields that one sweep removes, and the size at which it ends earlier.
+/// Limits of one sweep: number of fields, and bytes.
 const SWEPT_FIELDS_MAX: usize = 512;
 const SWEPT_BYTES_MAX: usize = 1 << 20;
 
 impl Draft<'_> {
-    /// Returns the deadline of a field that the key shows.
+    /// Returns the deadline of a visible field.
     pub fn field_deadline(&self, key: &[u8], field: &[u8]) -> Option<Stamp> {
         let deadline = match self.keys.get(key) {
             Some(pending) => pending.field_deadline(field, self.origins),
@@ -53,8 +53,8 @@ impl Draft<'_> {
         let origins = self.origins;
         let mut pending = self.pending(key);
         pending.own(Kind::Hash, origins);
-        // The value is written again, so that it survives a removal for the old deadline. Writing the sum of a
-        // counter would lose concurrent increments.
+        // Rewrite the value, so that it survives a concurrent removal for the old deadline. A counter is not rewritten,
+        // because that would lose concurrent increments.
         if pending.parts(Kind::Hash, field, origins).shares.is_empty() {
             pending.put(Kind::Hash, field, &value, origins);
         }
@@ -79,7 +79,7 @@ impl Draft<'_> {
                 has_removed = true;
                 pending.remove(Kind::Hash, field, origins);
             } else {
-                // The entry has lost to a concurrent write. Its value gets the deadline of the winner.
+                // The schedule entry has lost to a concurrent write. Reschedule the field with the winner's deadline.
                 pending.set_field_deadline(Kind::Hash, field, actual, origins);
             }
             pending.remove(Kind::FieldExpiry, &schedule_name(deadline, field), origins);
@@ -107,8 +107,8 @@ impl Pending<'_> {
         }
     }
 
-    /// Prepares an increment, and returns the deadline to be written with it. Otherwise an increment that survives
-    /// a concurrent removal would never expire.
+    /// Removes the field if it has expired, and returns the deadline to write with an increment. Without that deadline,
+    /// an increment that survives a concurrent removal would never expire.
     #[inline]
     pub(super) fn deadline_for_addition(
         &mut self,

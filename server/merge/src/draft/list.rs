@@ -1,4 +1,4 @@
-//! List operations of a draft: elements are inserted between two others, and removed in one piece.
+//! List commands of a draft: inserting between two elements, and removing a range.
 
 use super::Draft;
 use crate::effect::Kind;
@@ -6,17 +6,17 @@ use crate::position::{Inserter, Side, TooDeep};
 use std::ops::Range;
 
 impl Draft<'_> {
-    /// LPUSH, RPUSH of one value. False when the key shows another type; nothing was changed then.
+    /// `LPUSH`, `RPUSH` of one value. Returns false, and changes nothing, if the key has another type.
     pub fn push(&mut self, key: &[u8], side: Side, value: &[u8]) -> bool {
         let index = match side {
             Side::Left => 0,
             Side::Right => self.element_count(key, Kind::List),
         };
-        // At an end one step is always enough.
+        // A position at an end has a single step, so it is never too deep.
         self.insert_beside(key, index, side, value).unwrap_or(false)
     }
 
-    /// LINSERT: the value stands at this index then, before what was there. False when the key shows another type.
+    /// `LINSERT`: inserts a value before the element at `index`. Returns false if the key has another type.
     pub fn insert(&mut self, key: &[u8], index: usize, value: &[u8]) -> Result<bool, TooDeep> {
         self.insert_beside(key, index, Side::Right, value)
     }
@@ -28,11 +28,11 @@ impl Draft<'_> {
         side: Side,
         value: &[u8],
     ) -> Result<bool, TooDeep> {
-        // Before the inserter takes its index, because spelling out inserts, too.
+        // Expanding a reference inserts elements, so it must happen before `inserted` is read.
         self.spell_out(key);
         let origins = self.origins;
         let inserter = Inserter {
-            // A life that writes is in the table of origins.
+            // An origin that writes is always in the table of origins.
             own: self.own.unwrap_or(crate::OriginIndex(u32::MAX)),
             index: self.inserted,
             origins,
@@ -54,7 +54,7 @@ impl Draft<'_> {
         Ok(true)
     }
 
-    /// LSET. False when the key has no such element, or shows another type.
+    /// `LSET`. Returns false if the index is out of range or the key has another type.
     pub fn set_at(&mut self, key: &[u8], index: usize, value: &[u8]) -> bool {
         self.spell_out(key);
         let position = self
@@ -64,8 +64,8 @@ impl Draft<'_> {
         position.is_some_and(|position| self.put(key, Kind::List, &position, value))
     }
 
-    /// LPOP, RPOP, LTRIM, LREM: removes the elements at these indexes. The last element takes type and TTL along. False
-    /// when there are none.
+    /// `LPOP`, `RPOP`, `LTRIM`, `LREM`: removes a range of indexes. Removing the last element also removes type and
+    /// TTL. Returns false if the range has no elements.
     pub fn cut(&mut self, key: &[u8], range: Range<usize>) -> bool {
         let length = self.element_count(key, Kind::List);
         let range = range.start..range.end.min(length);

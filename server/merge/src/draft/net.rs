@@ -1,5 +1,6 @@
-//! The net effects of a draft: flush or copies first, then key by key clear, end, other types, cuts, cells, adds.
-//! Keys come in the order in which they were written, which is the order in which they wake blocked clients.
+//! Emits the net effects of a draft: first a flush or copies, then for each key its clear, expiry, other types, cuts,
+//! cells and increments. Keys follow the order in which they were written, which is the order in which they wake
+//! blocked clients.
 
 use super::Draft;
 use super::pending::{Pending, Reference, Touched};
@@ -55,7 +56,7 @@ impl Draft<'_> {
 }
 
 impl Pending<'_> {
-    /// Value and deadline when the key ends as one new string.
+    /// Returns value and deadline if the net change is that of a single `SET`.
     fn is_set(&self) -> Option<(&[u8], Stamp)> {
         let strings = &self.cells[Kind::String as usize];
         let others = self
@@ -80,7 +81,7 @@ struct Net<'a, 'o> {
 }
 
 impl Net<'_, '_> {
-    /// Watermarks of this scope, from the state before the record.
+    /// Collects the watermarks for a scope from the state before the record.
     fn observe(&mut self, scope: Observed<'_>) {
         self.watermarks.clear();
         if let Some(base) = self.pending.base {

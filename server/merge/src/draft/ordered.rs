@@ -1,12 +1,12 @@
 //! The elements of one type of a key, in one of four orders:
 //!
 //! ```text
-//! by place     a fixed hash of the name: what SCAN's cursors count in; random choice
+//! by hash      a fixed hash of the name: for scan cursors and random choice
 //! by score     then by member: a sorted set as clients see it
 //! by position  a list as clients see it
 //! by name      a stream
 //! ```
-//! Ranges by score or name, ranks, cursors and random choices are all written with [`Elements`].
+//! Ranges by score or name, ranks, cursors and random choices are all built on [`Elements`].
 
 use super::Draft;
 use crate::effect::Kind;
@@ -17,7 +17,7 @@ use crate::stamp::Stamp;
 use std::borrow::Cow;
 use std::ops::Range;
 
-/// The elements of one type of a key, in an order. Looking one up, by index or by name, takes logarithmic time.
+/// An ordered view of the elements of one type of a key. A lookup by index or by name takes logarithmic time.
 #[derive(Debug)]
 pub struct Elements<'a> {
     table: Cow<'a, Table>,
@@ -25,7 +25,7 @@ pub struct Elements<'a> {
 }
 
 impl<'a> Elements<'a> {
-    /// Returns the elements of an object that shows this type, in the order in which clients see them.
+    /// Returns the visible elements of an object of this type, in the order in which clients see them.
     pub fn of(object: &'a Object, kind: Kind, now: Stamp, origins: &'a Origins) -> Self {
         let table = object.view(kind, now, origins);
         let order = if kind == Kind::Zset {
@@ -36,12 +36,12 @@ impl<'a> Elements<'a> {
         Self { table, order }
     }
 
-    /// Returns the value of an element. Not for the order by score.
+    /// Returns the value of an element. Must not be used in the order by score.
     pub fn value(&self, name: &[u8]) -> Option<&[u8]> {
         self.rows().value(&Target::new(self.order, name, &[]))
     }
 
-    /// Returns the number of elements before a name, which need not exist. Not for the order by score.
+    /// Returns the number of elements before a name, which need not exist. Must not be used in the order by score.
     pub fn count_before(&self, name: &[u8]) -> usize {
         let (Ok(count) | Err(count)) = self.rows().rank(&Target::new(self.order, name, &[]));
         count
@@ -54,22 +54,22 @@ impl<'a> Elements<'a> {
         }
     }
 
-    /// How many there are.
+    /// Returns the number of elements.
     pub fn len(&self) -> usize {
         self.table.shown().len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no elements.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Name and value at a place in the order.
+    /// Returns the name and value at an index.
     pub fn at(&self, index: usize) -> Option<(&[u8], &[u8])> {
         self.rows().at(index)
     }
 
-    /// The place of an element in the order.
+    /// Returns the index of an element.
     pub fn rank(&self, name: &[u8]) -> Option<usize> {
         let value = match self.order {
             Order::Score => self.table.shown().value(&Target::named(name))?,
@@ -79,7 +79,7 @@ impl<'a> Elements<'a> {
         self.rows().rank(&target).ok()
     }
 
-    /// How many elements from the start on satisfy what holds for none behind them.
+    /// Like [`slice::partition_point`], with a predicate on name and value.
     pub fn partition_point(&self, mut before: impl FnMut(&[u8], &[u8]) -> bool) -> usize {
         let rows = self.rows();
         rows.partition_point(|row| before(row.name, row.value))
@@ -92,7 +92,7 @@ impl<'a> Elements<'a> {
             .visit(0..usize::MAX, from, &mut |row| each(row.value));
     }
 
-    /// The elements at these places; bounds beyond the end are cut.
+    /// Iterates over a range of indexes, clamped to the length.
     #[inline]
     pub fn range(
         &self,
@@ -103,7 +103,7 @@ impl<'a> Elements<'a> {
 }
 
 impl Draft<'_> {
-    /// The elements of a key by their [`place`](crate::place); none when it shows another type.
+    /// Returns the elements of a key ordered by [`place`](crate::place); empty if the key has another type.
     pub fn by_place(&self, key: &[u8], kind: Kind) -> Elements<'_> {
         let table = self.view(key, kind);
         Elements {
@@ -112,7 +112,7 @@ impl Draft<'_> {
         }
     }
 
-    /// The members of a sorted set by score and name; none when the key shows another type.
+    /// Returns the members of a sorted set ordered by score and name; empty if the key has another type.
     pub fn by_score(&self, key: &[u8]) -> Elements<'_> {
         let table = self.view(key, Kind::Zset);
         Elements {
@@ -121,8 +121,8 @@ impl Draft<'_> {
         }
     }
 
-    /// The elements of a list from head to tail; none when the key shows another type. Their names are their
-    /// positions, which mean nothing to clients.
+    /// Returns the elements of a list from head to tail; empty if the key has another type. Their names are their
+    /// positions, which clients never see.
     pub fn by_position(&self, key: &[u8]) -> Elements<'_> {
         let table = self.view(key, Kind::List);
         Elements {
@@ -147,7 +147,7 @@ impl Draft<'_> {
             .map(|one| one.value)
     }
 
-    /// The elements of a stream by name; none when the key shows another type.
+    /// Returns the elements of a stream ordered by name; empty if the key has another type.
     pub fn by_name(&self, key: &[u8]) -> Elements<'_> {
         let table = self.view(key, Kind::Stream);
         Elements {

@@ -15,7 +15,7 @@ use std::ops::Range;
 /// Pending writes to one element.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Touched {
-    /// The base's cell is gone: overwritten or removed.
+    /// Whether the base's cell was overwritten or removed.
     pub(crate) replaced: bool,
     /// The new value.
     pub(crate) put: Option<Vec<u8>>,
@@ -26,37 +26,37 @@ pub(crate) struct Touched {
 /// Pending writes to one key.
 pub(crate) struct Pending<'o> {
     pub(crate) base: Option<&'o Object>,
-    /// With a reference, the base is its source, and only the deadline may be written.
+    /// Set if the key becomes a copy by reference. `base` is then the source, and only the deadline may be written.
     pub(crate) reference: Option<Reference<'o>>,
     /// Number of the change that created the key, or else of the first change to it. Orders the keys of the record.
     pub(crate) order: usize,
     pub(crate) now: Stamp,
-    /// The base's content up to this stamp has expired; 0: none.
+    /// Stamp up to which the base's content has expired; 0 if nothing has.
     pub(crate) hide: Stamp,
-    /// Nothing of the base is left.
+    /// Whether the base is absent or was removed entirely.
     pub(crate) gone: bool,
     /// Whether expired content and the deadlines of the base have been removed.
     pub(crate) has_removed_expired: bool,
-    /// Types for which all others were removed from the base: one bit each.
+    /// Bit set of the types for which all other types were removed from the base.
     pub(crate) swept: u8,
-    /// Type cells written: one bit each.
+    /// Bit set of the types whose type cell was written.
     pub(crate) types: u8,
-    /// The deadline written.
+    /// The written deadline.
     pub(crate) ttl: Option<Stamp>,
-    /// By type: elements written.
+    /// Written elements, by type.
     pub(crate) cells: [BTreeMap<Vec<u8>, Touched>; Kind::ALL.len()],
-    /// Parts of the base's list that were removed: positions of the first and the last element.
+    /// Removed ranges of the base's list, as the positions of their first and last elements.
     pub(crate) cuts: Vec<(Vec<u8>, Vec<u8>)>,
-    /// Encoded patches of the base's string, as long as its value is not written.
+    /// Encoded patches to the base's string. Writing the whole value discards them.
     pub(crate) patches: Vec<(patch::Name, Vec<u8>)>,
-    /// The elements of the type that the key shows, as the transaction sees them. Built on the first ordered read,
-    /// and updated from then on: a few writes to many elements need no copy.
+    /// The visible elements as the transaction sees them. Built on the first ordered read and updated from then on, so
+    /// a transaction that only writes never copies the collection.
     view: OnceCell<Table>,
     /// Number of the base's fields that have expired.
     expired: OnceCell<usize>,
-    /// By type: how many more elements are visible than the base still shows.
+    /// Change in the number of visible elements relative to the base, by type.
     gain: [isize; Kind::ALL.len()],
-    /// Bytes of the elements written, names included.
+    /// Size of the written names and values, in bytes.
     pub(crate) bytes: usize,
 }
 
@@ -64,7 +64,7 @@ pub(crate) struct Pending<'o> {
 #[derive(Clone, Copy)]
 pub(crate) struct Reference<'o> {
     pub(crate) source: &'o Object,
-    /// The key's own object.
+    /// The object that the copy replaces.
     pub(crate) replaced: Option<&'o Object>,
     pub(crate) kind: Kind,
     pub(crate) moves: bool,
@@ -103,7 +103,7 @@ impl<'o> Pending<'o> {
 
     // -- reading -----------------------------------------------------------------------------------
 
-    /// The base as far as it still shows cells of this type.
+    /// Returns the base unless its cells of this type were removed.
     pub(super) fn base_of(&self, kind: Kind) -> Option<&'o Object> {
         if self.gone || self.swept & !bit(kind) != 0 {
             None
@@ -185,7 +185,7 @@ impl<'o> Pending<'o> {
         base.saturating_add_signed(self.gain[kind as usize])
     }
 
-    /// The type the key shows.
+    /// Returns the visible type.
     pub(crate) fn kind(&self, origins: &Origins) -> Option<Kind> {
         // Writes that neither create nor shrink a key leave its type as it is.
         if self.view.get().is_none()
@@ -213,7 +213,7 @@ impl<'o> Pending<'o> {
             if !visible {
                 continue;
             }
-            // A type written here is newer than any other.
+            // A type written by this transaction is newer than any other.
             let here = self.types & bit(kind) != 0;
             let born = if here {
                 None
@@ -242,7 +242,7 @@ impl<'o> Pending<'o> {
         self.view.get().filter(|view| view.kind == kind)
     }
 
-    /// All visible elements of the type that the key shows.
+    /// Returns all visible elements. `kind` must be the visible type.
     pub(crate) fn view(&self, kind: Kind, origins: &Origins) -> &Table {
         self.view.get_or_init(|| {
             let base = self.base_of(kind);
@@ -282,7 +282,7 @@ impl<'o> Pending<'o> {
         self.gain[kind as usize] += isize::from(after) - isize::from(before);
     }
 
-    /// Removes all that was observed of the key.
+    /// Removes the key: all observed content, and the pending writes.
     pub(crate) fn clear(&mut self) {
         self.gone = true;
         self.has_removed_expired = false;
@@ -297,7 +297,7 @@ impl<'o> Pending<'o> {
         self.bytes = 0;
     }
 
-    /// Removes what has expired, so that no new deadline can show it again.
+    /// Removes the expired content, so that a new deadline cannot make it visible again.
     pub(crate) fn remove_expired(&mut self) {
         if self.hide > 0 && !self.gone {
             self.has_removed_expired = true;
@@ -309,8 +309,8 @@ impl<'o> Pending<'o> {
         self.types |= bit(kind);
     }
 
-    /// Before a write of this type: false when the key shows another; else type cell and other types
-    /// are in order.
+    /// Prepares a write of this type: creates the key if needed, and removes hidden content of other types. Returns
+    /// false if the key has another visible type.
     pub(crate) fn own(&mut self, kind: Kind, origins: &Origins) -> bool {
         let shown = self.kind(origins);
         if shown.is_some_and(|shown| shown != kind) {
@@ -400,7 +400,7 @@ impl<'o> Pending<'o> {
         self.view = view.into();
     }
 
-    /// The own contribution after this addition; `None` when its sum does not fit.
+    /// Returns the local contribution after adding `delta`, or `None` if the result has to be written as a value.
     pub(crate) fn addition(
         &self,
         kind: Kind,

@@ -10,11 +10,11 @@ use crate::record::TooLarge;
 use std::borrow::Cow;
 use std::ops::Range;
 
-/// Most patches of one string in a record: each read in the transaction looks at all of them.
+/// Maximum number of patches to one string in a record. Each read in the transaction scans all of them.
 const PATCHES_MAX: usize = 1_024;
 
 impl Draft<'_> {
-    /// Returns a string, and the patches of this draft that it still lacks.
+    /// Returns a string, and the pending patches that have yet to be applied to it.
     fn unpatched(&self, key: &[u8]) -> Option<(Cow<'_, [u8]>, impl Iterator<Item = Patch<'_>>)> {
         let pending = self.keys.get(key).filter(|pending| {
             !pending.patches.is_empty()
@@ -29,13 +29,13 @@ impl Draft<'_> {
         Some((string, pending.map(Pending::patches).into_iter().flatten()))
     }
 
-    /// Returns the length of the value, when the key shows a string.
+    /// Returns the length of a key that is a string.
     pub fn string_length(&self, key: &[u8]) -> Option<usize> {
         let (string, patches) = self.unpatched(key)?;
         Some(patches.fold(string.len(), |length, patch| patch.length_after(length)))
     }
 
-    /// Returns these bytes of a string. Those behind its end are zeros, as are all when the key shows no string.
+    /// Returns a byte range of a string, padded with zeros past its end. Any other key reads as empty.
     pub fn substring(&self, key: &[u8], range: Range<usize>) -> Vec<u8> {
         let mut window = vec![0; range.len()];
         if let Some((string, patches)) = self.unpatched(key) {
@@ -49,11 +49,11 @@ impl Draft<'_> {
         window
     }
 
-    /// Changes a part of a string, and returns its new length. A key that shows no string becomes one.
+    /// Changes a part of a string and returns the new length. Any other key becomes a string.
     pub fn patch(&mut self, key: &[u8], patch: Patch<'_>) -> Result<usize, TooLarge> {
         let before = self.string_length(key);
         let length = patch.length_after(before.unwrap_or(0));
-        // A later change writes the whole value.
+        // The whole value must fit into a record, because a later change will write it.
         self.admit(key, length)?;
         if before.is_some() {
             let origins = self.origins;
@@ -76,7 +76,7 @@ impl Draft<'_> {
 }
 
 impl Pending<'_> {
-    /// Changes the value that the transaction has written. False when there is none.
+    /// Patches the value that this transaction has written. Returns false if it has not written one.
     fn patch_written(&mut self, patch: Patch<'_>) -> bool {
         let cell = self.cells[Kind::String as usize]
             .values_mut()
@@ -90,8 +90,9 @@ impl Pending<'_> {
         true
     }
 
-    /// Adds a patch that gives the stored string this length. False when the whole value has to be written: it is short,
-    /// or has grown by half since it was written last, in length or by the memory of its patches.
+    /// Adds a patch that gives the stored string this length. Returns false if the whole value has to be written
+    /// instead: the string is short, or has grown by half since it was last written, in length or in the size of its
+    /// patches.
     fn patch_base(
         &mut self,
         patch: Patch<'_>,
@@ -108,7 +109,8 @@ impl Pending<'_> {
         let value = values.iter().map(|one| one.value.len()).max().unwrap_or(0);
         let encoded = patch.encode();
         let stored = base.patched(Kind::String).map(Table::shown);
-        // Concurrent values do not count: two masters would answer each other's whole values with whole values.
+        // Concurrent values do not count as growth. Otherwise two masters would keep answering each other's whole
+        // values with whole values.
         let first = stored.and_then(|rows| rows.iter().next());
         let patches = stored.zip(first).map_or(0, |(rows, first)| {
             rows.heap_bytes().saturating_sub(first.bytes())

@@ -2,8 +2,7 @@
 
 use crate::codec::{DecodeError, Reader, put_prefixed, put_varint, unzigzag, zigzag};
 
-/// Type of a key's content. The order is the one that decides between types without a type cell:
-/// the first wins (rule 12).
+/// Type of a key's content. If a key has content of several types and no type cell, the first variant wins (rule 12).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Kind {
@@ -19,12 +18,12 @@ pub enum Kind {
     List = 4,
     /// Values by name, in the order of names.
     Stream = 5,
-    /// The expiry of the fields of a hash. No key shows this type.
+    /// The expiry of hash fields. Never the visible type of a key.
     FieldExpiry = 6,
 }
 
 impl Kind {
-    /// All kinds in the fixed order.
+    /// All kinds, in order of precedence.
     pub const ALL: [Self; 7] = [
         Self::String,
         Self::Hash,
@@ -35,7 +34,7 @@ impl Kind {
         Self::FieldExpiry,
     ];
 
-    /// The name that TYPE shows.
+    /// Returns the name that `TYPE` reports.
     pub fn name(self) -> &'static str {
         match self {
             Self::String => "string",
@@ -57,7 +56,7 @@ impl Kind {
         }
     }
 
-    /// The kind behind its number.
+    /// Returns the kind with this discriminant.
     pub fn from_u8(number: u8) -> Option<Self> {
         Self::ALL.get(usize::from(number)).copied()
     }
@@ -106,7 +105,7 @@ impl<'a> CellId<'a> {
     }
 }
 
-/// A counter's sum. Whole numbers stay whole until a float joins them.
+/// A counter's sum. It stays an integer until a float is added.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Number {
     /// INCR, INCRBY, HINCRBY.

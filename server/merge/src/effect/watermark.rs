@@ -4,16 +4,16 @@ use super::names::{CellId, Number};
 use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use crate::origin::{Origin, Origins};
 
-/// One watermark: the part of an origin's contribution that a removal has observed (rule 9).
+/// The part of an origin's contribution that a removal has observed (rule 9).
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Watermark {
     /// Origin of the contribution.
     pub origin: Origin,
     /// Sequence at which the contribution began.
     pub start: u64,
-    /// Sequence of its last change that was observed.
+    /// Sequence of the last observed change.
     pub sequence: u64,
-    /// Its sum as observed.
+    /// The observed total.
     pub sum: Number,
 }
 
@@ -28,12 +28,12 @@ impl Watermark {
     }
 }
 
-/// Encoded watermarks of one effect: for each cell the watermarks of its contributions.
+/// The encoded watermarks of one effect, grouped by cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Watermarks<'a>(pub &'a [u8]);
 
 impl<'a> Watermarks<'a> {
-    /// Whether there are none.
+    /// Whether there are no watermarks.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -54,7 +54,7 @@ impl<'a> Watermarks<'a> {
         Ok(())
     }
 
-    /// Whether they speak of a life that may still add to a counter unseen.
+    /// Whether any watermark names an origin that may still increment a counter concurrently.
     pub fn names_incomplete_origin(self, origins: &Origins) -> Result<bool, DecodeError> {
         let mut found = false;
         self.for_each(|_, _, watermark| {
@@ -64,8 +64,8 @@ impl<'a> Watermarks<'a> {
         Ok(found)
     }
 
-    /// The watermarks of a flush, key by key: neighbours of one key together. What an object needs of a
-    /// flush is its own part, as the watermarks of an [`Effect::Flush`].
+    /// Splits the watermarks of a flush into runs with the same key. An object needs only its own run, as the
+    /// watermarks of an [`Effect::Flush`](super::Effect::Flush).
     pub fn by_key(self) -> impl Iterator<Item = Result<(&'a [u8], Self), DecodeError>> {
         let mut rest = self.0;
         std::iter::from_fn(move || {
@@ -98,7 +98,7 @@ impl<'a> Watermarks<'a> {
     }
 }
 
-/// The first key of watermarks, and how many bytes it has in a row.
+/// Returns the first key, and the length in bytes of the run of watermarks with that key.
 fn leading_key(watermarks: &[u8]) -> Result<(&[u8], usize), DecodeError> {
     let mut reader = Reader::new(watermarks);
     let mut first = None;

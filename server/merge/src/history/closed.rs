@@ -1,13 +1,14 @@
-//! Lives that a settled record has closed (MODEL.md, rule 10), and what is held of lives that
-//! have ended. Hardly anything of them comes any more, but each is remembered for ever, by its name: an old
-//! disk may still return. What the vectors of a history have in common is held once.
+//! Origins that a settled record has closed (MODEL.md, rule 10).
+//!
+//! Records of a closed origin rarely arrive, but each such origin is remembered forever, because an old disk may still
+//! return. To keep that cheap, the vectors of a history share the rows that they have in common.
 
 use super::{History, Last};
 use crate::origin::{Dot, Origin, OriginIndex};
 use crate::vv::{Row, SharedRows, VersionVector};
 
 impl History {
-    /// Takes note that these lives were closed by this record.
+    /// Marks origins as closed by the record `by`.
     #[inline]
     pub(super) fn close(&mut self, lives: &[Origin], by: Dot) {
         if lives.is_empty() {
@@ -20,14 +21,14 @@ impl History {
         self.share_rows();
     }
 
-    /// The same after a whole history was taken over.
+    /// Marks all origins in `ends` as closed, after a history was loaded or merged.
     pub(super) fn close_all(&mut self) {
         let lives: Vec<Origin> = self.ends.keys().copied().collect();
         self.mark_closed(&lives);
         self.share_rows();
     }
 
-    /// Closed lives speak for no group any more.
+    /// Drops the settled contexts of closed origins, which no longer represent their groups.
     fn mark_closed(&mut self, lives: &[Origin]) {
         for life in lives {
             if let Some(index) = self.origins.get(life) {
@@ -38,8 +39,8 @@ impl History {
         }
     }
 
-    /// Holds the present rows once for all vectors. Called where a life begins or is closed: most others
-    /// have ended by then, and their rows stay as they are.
+    /// Makes the current rows of `vv` the shared rows of all vectors. Called when an origin begins or is closed: most
+    /// other origins have ended by then, so their rows no longer change.
     pub(super) fn share_rows(&mut self) {
         let is_held = |index: &OriginIndex| self.vv.high(*index) > 0;
         let changed: Vec<OriginIndex> = self.vv.unshared().filter(is_held).collect();
@@ -60,7 +61,7 @@ impl History {
         }
     }
 
-    /// Makes a vector share rows with the others.
+    /// Makes a vector use the history's shared rows.
     pub(super) fn share(&self, vector: &mut VersionVector) {
         if let Some(shared) = self.vv.shared_rows() {
             vector.share(shared, Some(shared), &[]);

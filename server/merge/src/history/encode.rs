@@ -1,18 +1,18 @@
-//! A history as bytes: in manifests and state transfers.
+//! The encoding of a history, for manifests and full resyncs.
 
 use super::{History, Last};
 use crate::codec::{DecodeError, Reader, put_varint};
 use crate::origin::{Origin, Origins, put_dot, take_dot};
 use crate::vv::{SharedRows, VersionVector, decode_row, encode_row};
 
-/// Vectors by what differs from the rows that they share.
+/// Format that stores the shared rows once, and each vector as its differences from them.
 const FORMAT: u8 = 2;
-/// Each vector whole.
+/// Older format that stores each vector in full.
 const FORMAT_WHOLE: u8 = 1;
 
-/// Rows that all contexts together may take in memory, and more of them for each byte that encodes
-/// them. A row takes three bytes or more, and a context has one for nearly every older life; without
-/// a bound, a context that names the last life alone would take memory for all of them.
+/// Limit on the rows that all decoded contexts may allocate: a fixed allowance, plus some per byte of input. A genuine
+/// row takes at least three bytes, and a context has one for nearly every older origin. Without the limit, a context
+/// that names only the last origin would allocate a row for each of them.
 const CONTEXT_ROWS: usize = 1 << 22;
 const CONTEXT_ROWS_PER_BYTE: usize = 16;
 
@@ -111,11 +111,11 @@ impl History {
     }
 }
 
-/// How the vectors of a history are read.
+/// Decodes the vectors of a history in either format.
 struct Vectors {
-    /// Size of the table that they speak of.
+    /// Length of the table of origins.
     origins: usize,
-    /// Rows that they share; `None` where each stands whole.
+    /// The shared rows; `None` if each vector is stored in full.
     shared: Option<SharedRows>,
 }
 

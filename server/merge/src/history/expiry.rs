@@ -1,15 +1,15 @@
-//! Decides when a writer may delete an expired key (MODEL.md, rule 11). The server and the
-//! simulator both ask here.
+//! Decides when a writer may delete an expired key (MODEL.md, rule 11). The server and the simulator share this code.
 //!
-//! A write that arrives after the deletion brings the key back without its TTL, or extends the TTL
-//! of a value that is gone. So every group, the own one included, has to rule out such a write:
+//! A write that arrives after the deletion would bring the key back without its TTL, or extend the TTL of a deleted
+//! value. So every group, including the local one, has to rule out such a write:
 //!
 //! ```text
-//! newest life of the group    has passed the expiry, and knew it
-//! all its other lives         a settled record of the newest life covers them
+//! newest origin of the group    has written after the expiry time, and had observed the expiry
+//! all its other origins         are covered by a settled record of the newest origin
 //! ```
 //!
-//! The second line is asked even if no other life is known: a failed master may never have been heard.
+//! The settled record is required even if no other origin is known: a failed master may have written records that no
+//! other instance has received.
 
 use super::History;
 use crate::origin::{Dot, Origin, OriginIndex};
@@ -21,24 +21,24 @@ use crate::stamp::Stamp;
 pub struct Expired<'a> {
     /// The expiry time.
     pub end: Stamp,
-    /// The records that set it.
+    /// The records that set the expiry time.
     pub by: &'a [Dot],
-    /// Whether the own life created the key, and no other group was sent anything of it.
+    /// Whether the local origin created the key, and no write to it was sent to another group.
     pub is_only_here: bool,
 }
 
-/// The lives that have to confirm an expiry, as one writer knows them at one moment.
+/// The origins that have to confirm an expiry, as a writer knows them at one moment.
 #[derive(Debug)]
 pub struct Sweep<'h> {
     history: &'h History,
     own: Option<OriginIndex>,
-    /// The newest life of each other member; `None` if one was not heard, or a group is not settled.
+    /// The newest origin of each other member; `None` if a member has no known origin, or a group is not settled.
     witnesses: Option<Vec<OriginIndex>>,
 }
 
 impl<'h> Sweep<'h> {
-    /// Finds the lives to wait for. `is_presumed_settled` names lives that need no settled record:
-    /// a writer without other instances in its group, or one that has waited for them for too long.
+    /// Finds the origins to wait for. `is_presumed_settled` selects origins that need no settled record: a writer
+    /// without other instances in its group, or one that has waited too long for them.
     pub fn new(
         history: &'h History,
         own: Option<OriginIndex>,
@@ -75,7 +75,7 @@ impl<'h> Sweep<'h> {
         !key.is_only_here && self.own.is_some_and(|own| !self.has_passed(own, key))
     }
 
-    /// Whether the last record of a life was written after the expiry, by a writer that knew of it.
+    /// Whether an origin's last record was written after the expiry time, by a writer that had observed the expiry.
     fn has_passed(&self, life: OriginIndex, key: &Expired<'_>) -> bool {
         self.history.last.get(life.at()).is_some_and(|last| {
             let context = last.context.as_ref();
@@ -86,8 +86,8 @@ impl<'h> Sweep<'h> {
 }
 
 impl History {
-    /// Whether a life has written a settled record that covers all other unclosed lives of its
-    /// group. Until then, another instance of the group may have writes that nobody has received.
+    /// Whether an origin has written a settled record that covers all other unclosed origins of its group. Until then,
+    /// another instance of the group may have writes that were never replicated.
     pub fn is_settled(&self, life: OriginIndex) -> bool {
         let last = self.last.get(life.at());
         let Some(settled) = last.and_then(|last| last.settled.as_ref()) else {
@@ -99,7 +99,7 @@ impl History {
             .all(|(index, _, _)| settled.high(index) >= self.vv.high(index))
     }
 
-    /// Returns the own life and the newest life of each group, as far as they are not settled.
+    /// Returns the unsettled ones among the local origin and the newest origin of each member.
     pub fn unsettled_lives(&self, own: Option<OriginIndex>, members: &[u32]) -> Vec<Origin> {
         let newest = members.iter().filter_map(|group| self.newest_life(*group));
         let lives = newest.chain(own).filter(|life| !self.is_settled(*life));

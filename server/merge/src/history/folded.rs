@@ -1,18 +1,17 @@
-//! Chooses the lives that a status shows as one row, so that it does not grow with every restart.
-//! The choice depends only on the records held: instances that hold the same choose the same.
+//! Chooses the origins that a status summarises in one row, so that it does not grow with every restart. The choice
+//! depends only on the records held, so instances with the same records agree on it.
 
 use super::History;
 use crate::origin::OriginIndex;
 use std::collections::BTreeMap;
 
-/// Closed lives of a group that stay listed at least, and that are folded at a time. An instance
-/// that is a few lives behind therefore usually has the same summary.
+/// Minimum number of closed origins of a group that stay listed, and the number that are folded at a time. An instance
+/// that lags by a few origins therefore usually has the same summary.
 const STEP: usize = 16;
 
 impl History {
-    /// Returns the old closed lives of each group that has many. They have no holes, and the
-    /// context of a life that stays listed covers them: an instance that holds the listed ones
-    /// holds these, too.
+    /// Returns the old closed origins of each group that has many. They have no holes, and the context of a listed
+    /// origin covers them: an instance that holds the listed origins holds these, too.
     pub fn folded_lives(&self) -> Vec<Vec<OriginIndex>> {
         let mut groups: BTreeMap<u32, Vec<_>> = BTreeMap::new();
         for ((index, origin), last) in self.origins.iter().zip(&self.last) {

@@ -1,4 +1,4 @@
-//! Taking over and merging states, and what is missing afterwards: holes, losses, the log's base
+//! Merging the history of another instance, and tracking missing records: holes, losses and the base of the log
 //! (MODEL.md, rules 3, 6 and 7).
 
 use super::{History, Last, Refused};
@@ -8,7 +8,7 @@ use crate::stamp::Stamp;
 use crate::vv::{Row, VersionVector};
 
 impl History {
-    /// Makes another instance's origins known here: gives their numbers in this table.
+    /// Adds another instance's origins to the local table, and returns their local indexes.
     fn learn(&mut self, theirs: &Self) -> Vec<OriginIndex> {
         let origins = theirs.origins.iter();
         origins
@@ -16,7 +16,7 @@ impl History {
             .collect()
     }
 
-    /// Carries another instance's history over to this table, which learns its origins.
+    /// Returns another instance's history, translated to local indexes. Adds its origins to the local table.
     #[must_use]
     pub fn adopt(&mut self, theirs: &Self) -> Self {
         let map = self.learn(theirs);
@@ -54,7 +54,7 @@ impl History {
         out
     }
 
-    /// Carries over what another instance heard of a life.
+    /// Translates another instance's information about an origin to local indexes.
     fn translate(&self, last: &Last, at: impl Fn(OriginIndex) -> OriginIndex) -> Last {
         let carry = |vector: &VersionVector| {
             let mut vector = vector.translate(&at);
@@ -69,9 +69,9 @@ impl History {
         }
     }
 
-    /// Merges `theirs` into the history of a side tree: vectors joined, contexts of the origins that rise, closed
-    /// lives of both. `theirs` may have a table of its own. Base and log stay as they are until
-    /// [`switch`](Self::switch).
+    /// Merges `theirs` into the history of a side tree: joins the version vectors, takes the contexts of the origins
+    /// that advance, and unites the closed origins. `theirs` may use another table of origins. The base of the log is
+    /// unchanged until [`switch`](Self::switch).
     pub fn join_state(&mut self, theirs: &Self) {
         let map = self.learn(theirs);
         for (index, last) in theirs.last.iter().enumerate() {
@@ -86,8 +86,7 @@ impl History {
         self.mark_all_changed();
     }
 
-    /// Takes over what another instance heard of a life that it holds up to `high`, when that is more than
-    /// what was heard here.
+    /// Takes another instance's information about an origin that it holds up to `high`, if that is newer than ours.
     fn take_last(&mut self, origin: OriginIndex, high: u64, last: &Last, map: &[OriginIndex]) {
         let raised = high > self.vv.high(origin);
         let mine = self.last_mut(origin);
@@ -98,7 +97,7 @@ impl History {
         }
     }
 
-    /// Takes over which lives were closed elsewhere.
+    /// Adds the origins that `theirs` knows as closed.
     fn join_ends(&mut self, theirs: &Self, map: &[OriginIndex]) {
         for (life, by) in &theirs.ends {
             self.ends.entry(*life).or_insert(Dot {
@@ -109,11 +108,11 @@ impl History {
         self.close_all();
     }
 
-    /// Switches to a side history that has been caught up from the own log. The base of the log
-    /// rises for the origins that the merge raised or whose holes it filled; records at or below it
-    /// are to be dropped from what the log serves.
+    /// Switches to the history of a side tree, which has caught up with the local log. The base of the log rises for
+    /// each origin that the merge has advanced or whose holes it has filled; the log must no longer serve records at or
+    /// below the base.
     ///
-    /// The side's table of origins must be this one's, or this one's beginning, or go on from it.
+    /// One of the two tables of origins must be a prefix of the other.
     pub fn switch(&mut self, side: Self, own: Option<OriginIndex>) -> Result<(), Refused> {
         for (index, origin) in side.origins.iter() {
             if self.origins.intern(origin) != index {
@@ -160,9 +159,9 @@ impl History {
         Ok(())
     }
 
-    /// Whether a state may be taken from a source that holds this: never from one with holes; with
-    /// holes here only from one that fills them and holds all else (it pulls our log first), because
-    /// what was removed from a hole's content in the meantime is known nowhere else.
+    /// Whether this instance may merge the state of a source with this version vector (rule 7). The source must have no
+    /// holes. If this instance has holes, the source must fill them and also hold all local records, which it pulls
+    /// from our log first: no other instance knows which content of the holes was removed in the meantime.
     pub fn may_take(&self, source: &VersionVector) -> bool {
         if off(Rule::HoleSource) {
             return true;
@@ -179,13 +178,13 @@ impl History {
                     .all(|(origin, _, last)| source.high(origin) >= last))
     }
 
-    /// Whether the log holds all that this receiver lacks; it needs a state first when not.
+    /// Whether the log has all records that a receiver lacks. Otherwise the receiver needs a full resync.
     pub fn can_serve(&self, receiver: &VersionVector) -> bool {
         self.base.reached_by(receiver)
     }
 
-    /// Starts at another's present without its data: the difference is a hole (rule 7). The log
-    /// stays; it serves up to the hole and is needed by the repair.
+    /// Advances to another instance's version vector without receiving the data; the difference becomes a hole (rule
+    /// 7). The log is kept: it serves records up to the hole, and the repair needs it.
     pub fn start_from_now(&mut self, theirs: &Self) {
         let map = self.learn(theirs);
         for (index, row) in theirs.vv.rows() {
@@ -219,8 +218,8 @@ impl History {
         self.skip_lost();
     }
 
-    /// Gives up all records in holes, which count as held from now on, and returns their number. An administrator
-    /// does this for a writer that cannot be repaired.
+    /// Gives up all records in holes, which count as held from now on, and returns their number. An administrator does
+    /// this for a primary that cannot be repaired.
     pub fn give_up_holes(&mut self) -> u64 {
         let holes: Vec<(OriginIndex, u64, u64)> = self.vv.holes().collect();
         for (origin, first, last) in &holes {
@@ -230,7 +229,7 @@ impl History {
         holes.iter().map(|(_, first, last)| last - first + 1).sum()
     }
 
-    /// Steps over lost records that come next.
+    /// Advances the version vector past lost records that are next in sequence.
     pub fn skip_lost(&mut self) {
         if self.lost.is_empty() {
             return;
@@ -243,14 +242,13 @@ impl History {
         }
     }
 
-    /// Takes note that the log no longer holds this origin's records up to this one. Must not be
-    /// done while there are holes: the repair needs the log.
+    /// Records that the log was purged of an origin's records up to `sequence`. Must not be called while there are
+    /// holes, because the repair needs the log.
     pub fn raise_base(&mut self, origin: OriginIndex, sequence: u64) {
         self.base.raise(origin, sequence);
     }
 
-    /// Takes note that the log holds nothing any more. Does nothing while there are holes.
-    /// Returns whether it was done.
+    /// Records that the whole log was purged. Returns false, and changes nothing, while there are holes.
     pub fn purge_all(&mut self) -> bool {
         if self.vv.has_holes() {
             return false;
@@ -264,7 +262,7 @@ impl History {
     }
 }
 
-/// The highest sequence that was missing before and is not missing now.
+/// Returns the highest sequence that is in a hole of `before` but not of `now`.
 fn highest_filled(before: &Row, now: &Row) -> Option<u64> {
     let mut top = None;
     for (first, last) in &before.holes {

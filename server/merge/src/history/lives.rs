@@ -1,4 +1,4 @@
-//! Garbage collection: lives that are over, and dead counter entries (MODEL.md, rules 9 and 10).
+//! Garbage collection: origins that are over, and dead contributions to counters (MODEL.md, rules 9 and 10).
 
 use super::{History, Last};
 use crate::origin::{Dot, Origin, OriginIndex};
@@ -6,8 +6,8 @@ use crate::rules::{Rule, off};
 use crate::stamp::Stamp;
 
 impl History {
-    /// Whether a life is over for this instance: closed, and the settled context of every member
-    /// covers the record that closed it. Nothing of it can come any more (rule 10).
+    /// Whether an origin is over: it is closed, and the settled context of every member covers the record that closed
+    /// it. No further record of it can arrive (rule 10).
     pub fn over(&self, life: &Origin, members: &[u32]) -> bool {
         let Some(by) = self.ends.get(life) else {
             return false;
@@ -25,8 +25,8 @@ impl History {
         })
     }
 
-    /// Returns the lives that a settled record of `own` closes: those that have written, have
-    /// surely ended, and are not closed yet.
+    /// Returns the origins that a settled record of `own` closes: those that have written, have certainly ended, and
+    /// are not closed yet.
     pub fn closable(
         &self,
         own: OriginIndex,
@@ -41,8 +41,7 @@ impl History {
         earlier.map(|(_, life)| life).collect()
     }
 
-    /// Whether other members wait for a settled record of `own` before they treat a closed life as
-    /// over.
+    /// Whether other members wait for a settled record of `own` before they treat a closed origin as over.
     pub fn is_settlement_awaited(&self, own: OriginIndex) -> bool {
         let last = self.last.get(own.at());
         let settled = last.and_then(|last| last.settled.as_ref());
@@ -52,8 +51,8 @@ impl History {
             .any(|by| by.origin != own && !is_covered(by))
     }
 
-    /// Lives that were heard and not closed: each speaks for its group. A closed one does not, whatever
-    /// group has its server id now.
+    /// Iterates over the unclosed origins that have written. Each represents its group; a closed origin does not,
+    /// because another group may have its server id by now.
     pub(super) fn living(&self) -> impl Iterator<Item = (OriginIndex, Origin, &Last)> {
         let heard = self.origins.iter().zip(&self.last);
         heard
@@ -61,9 +60,8 @@ impl History {
             .map(|((index, origin), last)| (index, origin, last))
     }
 
-    /// Notes which lives are complete ([`Origins::is_complete`](crate::Origins::is_complete)): none
-    /// while there are holes, and the own one alone while the members are not known. Returns whether
-    /// that changes anything.
+    /// Recomputes which origins are [complete](crate::Origins::is_complete). None is while there are holes, and only
+    /// the local one is while the members are unknown. Returns whether the result has changed.
     pub fn find_complete(&mut self, own: Option<OriginIndex>, members: Option<&[u32]>) -> bool {
         let is_whole = !self.vv.has_holes();
         let lives = self.origins.iter();
@@ -76,8 +74,8 @@ impl History {
         self.origins.set_complete(complete)
     }
 
-    /// Whether a dead contribution of this origin, last removed by this record, may go: its origin
-    /// has seen the removal, or its life is over (rule 9). Never while there are holes.
+    /// Whether a dead contribution of `origin` may be dropped: that origin has observed the `remover`, or is over (rule
+    /// 9). Always false while there are holes.
     pub fn may_drop(
         &self,
         origin: OriginIndex,
@@ -99,7 +97,7 @@ impl History {
                 .is_some_and(|life| self.over(&life, members))
     }
 
-    /// The largest stamp in the last record of any life, of the groups that are asked for.
+    /// Returns the largest stamp among the last records of the groups that `of` selects by server id.
     pub fn latest_stamp(&self, of: impl Fn(u32) -> bool) -> Stamp {
         let lives = self.origins.iter();
         let of_group = lives.filter(|(_, origin)| of(origin.server_id));
@@ -107,7 +105,7 @@ impl History {
         stamps.max().unwrap_or(0)
     }
 
-    /// The newest life of a group that was heard.
+    /// Returns the newest unclosed origin of a group that has written.
     pub fn newest_life(&self, group: u32) -> Option<OriginIndex> {
         let lives = self
             .living()

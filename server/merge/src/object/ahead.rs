@@ -1,4 +1,4 @@
-//! Addresses of the memory that a command will need, for the processor to fetch ahead. Never reads from disk.
+//! Addresses of the memory that a command will need, for prefetching. Never reads from disk.
 
 use super::general::General;
 use super::order::Target;
@@ -9,14 +9,14 @@ use crate::position::Side;
 /// The element of a collection that a command is going to use.
 #[derive(Debug, Clone, Copy)]
 pub enum Wanted<'a> {
-    /// The one with this name.
+    /// The element with this name.
     Named(&'a [u8]),
     /// The member at one end of a sorted set.
     Popped(Side),
 }
 
 impl Object {
-    /// Returns the address and the size of its first allocation.
+    /// Returns the address and size of the object's first allocation.
     #[inline]
     pub fn memory(&self) -> (*const u8, usize) {
         match &self.0 {
@@ -28,8 +28,8 @@ impl Object {
         }
     }
 
-    /// Returns the leaf in which a large hash, set or sorted set would have an element, when `before` similar commands
-    /// have run. Empty for other objects.
+    /// Returns the leaf in which a large hash, set or sorted set would have an element after `before` similar commands.
+    /// Empty for other objects.
     #[inline]
     pub fn element_memory(&self, wanted: Wanted<'_>, before: usize) -> &[u8] {
         let Repr::General(general) = &self.0 else {

@@ -1,4 +1,4 @@
-//! A cell: its live writes, and what origins added to it.
+//! A cell: its live writes, and the contributions of origins that have incremented it.
 
 pub(crate) mod encode;
 
@@ -20,7 +20,7 @@ pub(crate) struct Sibling<'a> {
     pub(crate) value: &'a [u8],
 }
 
-/// Live writes and contributions. Values stay where they are stored.
+/// The live writes and contributions of one element. Values are borrowed from their storage.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Cell<'a> {
     pub(crate) dots: SmallVec<[Sibling<'a>; 1]>,
@@ -28,7 +28,7 @@ pub(crate) struct Cell<'a> {
 }
 
 impl<'a> Cell<'a> {
-    /// A cell with a single write.
+    /// Creates a cell with a single write.
     pub(crate) fn plain(dot: Dot, stamp: Stamp, value: &'a [u8]) -> Self {
         Self {
             dots: smallvec![Sibling { dot, stamp, value }],
@@ -36,7 +36,7 @@ impl<'a> Cell<'a> {
         }
     }
 
-    /// The write, when there is nothing else.
+    /// Returns the write if the cell has exactly one, and no contributions.
     pub(crate) fn as_plain(&self) -> Option<Written> {
         match &self.dots[..] {
             [one] if self.counts.is_empty() => Some((one.dot, one.stamp)),
@@ -44,13 +44,13 @@ impl<'a> Cell<'a> {
         }
     }
 
-    /// Nothing is in it: it may be forgotten.
+    /// Whether the cell is empty and can be dropped.
     pub(crate) fn is_void(&self) -> bool {
         self.dots.is_empty() && self.counts.is_empty()
     }
 
-    /// Takes away what the context covers and is stamped up to `upto`. What has to be remembered of
-    /// contributions has a watermark already.
+    /// Removes the content that the context covers and that is stamped up to `upto`. Watermarks must be applied first,
+    /// so that the contributions which have to be remembered are already dead.
     pub(crate) fn remove(&mut self, context: Context<'_>, upto: Stamp) {
         self.dots
             .retain(|one| !context.covers(one.dot) || one.stamp > upto);
@@ -58,7 +58,7 @@ impl<'a> Cell<'a> {
             .retain(|(origin, entry)| !entry.is_observed(*origin, context) || entry.stamp > upto);
     }
 
-    /// Takes away what the context covers and adds a write; repeating it changes nothing.
+    /// Removes the content that the context covers, and adds a write. Idempotent.
     pub(crate) fn put(&mut self, context: Context<'_>, (dot, stamp): Written, value: &'a [u8]) {
         self.remove(context, NEVER);
         self.dots.retain(|one| one.dot != dot);
@@ -73,8 +73,8 @@ impl<'a> Cell<'a> {
         }
     }
 
-    /// Takes the observed part of a contribution; `is_complete`: of a life that goes on from nothing,
-    /// so that one which is taken whole need not be remembered.
+    /// Removes the observed part of a contribution. If its origin `is_complete`, the contribution cannot grow
+    /// concurrently, so it is dropped once it is dead.
     pub(crate) fn apply_watermark(
         &mut self,
         (origin, is_complete): (OriginIndex, bool),
@@ -91,12 +91,12 @@ impl<'a> Cell<'a> {
         }
     }
 
-    /// Whether a contribution that was removed in full is remembered.
+    /// Whether the cell remembers a contribution that was removed entirely.
     pub(crate) fn has_dead(&self) -> bool {
         self.counts.iter().any(|(_, entry)| !entry.is_alive())
     }
 
-    /// Rule 9 left out: drops the contribution when covered, else subtracts what was observed.
+    /// Variant for tests that disable rule 9: drops a covered contribution, or else subtracts the observed sum.
     pub(crate) fn apply_watermark_naively(
         &mut self,
         origin: OriginIndex,
@@ -119,25 +119,25 @@ impl<'a> Cell<'a> {
         }
     }
 
-    /// The largest stamp in it.
+    /// Returns the largest stamp.
     pub(crate) fn newest(&self) -> Stamp {
         let dots = self.dots.iter().map(|one| one.stamp);
         let entries = self.counts.iter().map(|(_, entry)| entry.stamp);
         dots.chain(entries).max().unwrap_or(0)
     }
 
-    /// Contributions that a reader counts.
+    /// Iterates over the live contributions stamped after `hide`.
     pub(crate) fn live_entries(&self, hide: Stamp) -> impl Iterator<Item = (OriginIndex, Entry)> {
         let live = move |(_, entry): &&(OriginIndex, Entry)| entry.is_alive() && entry.stamp > hide;
         self.counts.iter().filter(live).copied()
     }
 
-    /// Whether a reader who sees only what is stamped after `hide` sees anything.
+    /// Whether the cell has live content stamped after `hide`.
     pub(crate) fn is_visible(&self, hide: Stamp) -> bool {
         self.dots.iter().any(|one| one.stamp > hide) || self.live_entries(hide).next().is_some()
     }
 
-    /// The value of the write that wins a read (rule 1). HyperLogLogs are joined instead.
+    /// Returns the value of the winning write (rule 1), or the union of concurrent HyperLogLogs.
     pub(crate) fn winner(&self, hide: Stamp, origins: &Origins) -> Option<Cow<'a, [u8]>> {
         let mut seen = self.dots.iter().filter(|one| one.stamp > hide);
         let mut best = seen.next()?;

@@ -1,4 +1,4 @@
-//! Both halves of [`Effect::Copy`](crate::Effect::Copy): what the source gives, and how the target takes it.
+//! The two halves of [`Effect::Copy`](crate::Effect::Copy): copying the source, and installing the copy in the target.
 
 use super::Object;
 use super::general::General;
@@ -9,8 +9,9 @@ use crate::stamp::Stamp;
 use crate::vv::VersionVector;
 
 impl Object {
-    /// Returns an object for `key` that has the elements of a type as writes of one record, and shares leaves and pages
-    /// with this one. `seen` covers all dots of this object, and none that the record had not observed.
+    /// Returns an object for `key` with this object's elements of one type, all as writes of one record. The two
+    /// objects share leaves and pages. `seen` must cover all dots of this object, and none that the record had not
+    /// observed.
     pub fn copied(
         &self,
         key: &[u8],
@@ -27,7 +28,7 @@ impl Object {
         Some(Self::from_general(copy))
     }
 
-    /// Takes in what [`copied`](Self::copied) returned, after all writes to this key were removed.
+    /// Installs the result of [`copied`](Self::copied). All writes to this key must have been removed first.
     pub fn adopt(&mut self, copy: Self, origins: &Origins) {
         let mut general = self.take_general();
         for table in copy.into_general().tables {

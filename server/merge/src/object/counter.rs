@@ -1,5 +1,6 @@
-//! Contributions to a counter (MODEL.md, rule 9): what one origin added to a cell and how
-//! much of it removals have taken, joined by a maximum. Never added up on the way.
+//! Contributions to a counter (MODEL.md, rule 9). A contribution is the total that one origin has added to a cell, and
+//! the part of it that removals have taken. Two states of it merge by taking the later one; only readers add
+//! contributions up.
 
 use crate::context::Context;
 use crate::effect::{Kind, Number};
@@ -9,7 +10,7 @@ use smallvec::SmallVec;
 use std::borrow::Cow;
 use tandem_proto::number::{self, DECIMALS};
 
-/// No remover yet.
+/// Placeholder for the remover of a contribution from which nothing was removed.
 pub(crate) const NO_REMOVER: Dot = Dot {
     origin: OriginIndex(0),
     sequence: 0,
@@ -26,11 +27,11 @@ pub struct Entry {
     pub sum: Number,
     /// Stamp of the last change.
     pub stamp: Stamp,
-    /// Up to which sequence removals have taken it; 0 for none.
+    /// Sequence up to which removals have taken the run; 0 for none.
     pub removed_sequence: u64,
     /// The sum that removals have taken.
     pub removed_sum: Number,
-    /// The record that removed last.
+    /// The record of the latest removal.
     pub remover: Dot,
 }
 
@@ -48,21 +49,21 @@ impl Entry {
         }
     }
 
-    /// Whether something of it has not been removed.
+    /// Whether a part of the contribution has not been removed.
     #[inline]
     pub fn is_alive(&self) -> bool {
         self.removed_sequence < self.sequence
     }
 
-    /// Whether all of it is there and was seen by a record with this context: a removal takes it
-    /// whole. Only what may still grow unseen has to be remembered then; watermarks say so (rule 9).
+    /// Whether the contribution is live and the context covers its last change, so that a removal takes all of it. It
+    /// then has to be remembered only if it may grow concurrently, which a watermark indicates (rule 9).
     #[inline]
     pub(crate) fn is_observed(&self, origin: OriginIndex, context: Context<'_>) -> bool {
         let sequence = self.sequence;
         self.is_alive() && context.covers(Dot { origin, sequence })
     }
 
-    /// The join of two states of one origin's contribution.
+    /// Merges two states of one origin's contribution.
     #[must_use]
     pub fn join(&self, other: &Self) -> Self {
         if self.start != other.start {
@@ -90,7 +91,7 @@ impl Entry {
         }
     }
 
-    /// Takes what a removal had observed: only of the run it speaks of, and only what is new.
+    /// Applies a watermark, unless it refers to another run or an earlier removal has gone further.
     pub(crate) fn remove(&mut self, start: u64, sequence: u64, sum: Number, remover: Dot) {
         if self.start == start && sequence > self.removed_sequence {
             self.removed_sequence = sequence;
@@ -100,11 +101,11 @@ impl Entry {
     }
 }
 
-/// One in units of the last decimal that Redis prints of a float.
+/// The number 1, in units of the last decimal that Redis prints.
 const ONE: i128 = 10i128.pow(DECIMALS as u32);
 
-/// A sum under way. A whole number stays an integer, whatever it was added up from: floats lose the last
-/// digits of large ones, and with them increments.
+/// An intermediate sum. A whole number is kept as an integer even if it was added up from floats, because a large float
+/// loses its last digits, and increments with them.
 #[derive(Debug, Clone, Copy)]
 enum Total {
     Int(i128),
@@ -121,9 +122,8 @@ impl From<Number> for Total {
 }
 
 impl Total {
-    /// Adds floats as the decimal numbers that they print as, so that 0.1 + 0.2 is 0.3, 1 - 1.1 is -0.1,
-    /// and roundings do not build up over many additions: Redis adds in long doubles, which have the
-    /// digits to hide them.
+    /// Adds floats as the decimal numbers that they print as, so that 0.1 + 0.2 is 0.3, 1 - 1.1 is -0.1, and rounding
+    /// errors do not accumulate. Redis gets the same results from the extra precision of `long double`.
     fn plus(self, other: Self) -> Self {
         match (self, other) {
             (Self::Int(a), Self::Int(b)) => return Self::Int(a.saturating_add(b)),
@@ -148,8 +148,7 @@ impl Total {
         })
     }
 
-    /// The number in units of the 17th decimal; `None` when it has more decimals, or more digits than
-    /// fit.
+    /// Returns the number in units of the 17th decimal, or `None` if it has more decimals or is too large.
     fn units(self) -> Option<i128> {
         let value = match self {
             Self::Int(value) => return value.checked_mul(ONE),
@@ -175,7 +174,7 @@ fn float_of(number: Number) -> f64 {
     Total::from(number).float()
 }
 
-/// One contribution as a reader counts it: whose, its sum, and what was removed.
+/// One contribution as a reader counts it: `sum - removed`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Share {
     pub(crate) origin: Origin,
@@ -193,8 +192,8 @@ impl Share {
     }
 }
 
-/// The base plus all shares, in the order of origins; `None` when the base is no number, so that
-/// contributions are not shown.
+/// Adds all shares to the base, in the order of their origins. Returns `None` if the base is not a number, which hides
+/// the contributions.
 fn total(kind: Kind, base: Option<&[u8]>, shares: &mut [Share]) -> Option<Number> {
     let base = match base {
         None => Total::Int(0),
@@ -247,11 +246,11 @@ pub(crate) fn value_of(kind: Kind, number: Number) -> Vec<u8> {
 /// Numeric value of a cell's visible content.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Amount {
-    /// Nothing is visible: counts as zero.
+    /// The cell has no visible content, which counts as zero.
     Absent,
     /// A number.
     Number(Number),
-    /// Something that is no number.
+    /// The content is not a number.
     Other,
 }
 
@@ -263,7 +262,7 @@ pub(crate) struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    /// A value without contributions.
+    /// Creates the parts of a value without contributions.
     pub(crate) fn of(value: Option<Cow<'a, [u8]>>) -> Self {
         Self {
             value,
@@ -298,18 +297,18 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// A float that prints as an integer is one.
+/// Converts a float that prints as an integer to an integer.
 fn whole(value: f64) -> Number {
     number::whole(value).map_or(Number::Float(value), Number::Int)
 }
 
 impl Number {
-    /// As a float.
+    /// Converts to a float.
     pub fn as_float(self) -> f64 {
         float_of(self)
     }
 
-    /// The sum, or `None` when it does not fit 64 bits or is not finite.
+    /// Returns the sum, or `None` if it overflows 64 bits or is not finite.
     pub fn checked_add(self, delta: Self) -> Option<Self> {
         if let (Self::Int(a), Self::Int(b)) = (self, delta) {
             return a.checked_add(b).map(Self::Int);

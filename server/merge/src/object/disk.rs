@@ -1,10 +1,10 @@
-//! A large collection on disk. Its state lists its leaves, which stand there as pages by themselves, so that a change is
-//! written with the leaf that it is in, and memory need not hold them all.
+//! A large collection on disk. Each leaf is stored as a separate page, and the key's state lists the pages. A change
+//! therefore rewrites only its leaf, and memory need not hold all leaves.
 //!
 //! ```text
 //! 3 | types | deadlines | number of collections | collection × number
 //! ```
-//! Unlike other states it belongs to one tree, and has no meaning elsewhere.
+//! Unlike other states, this one is valid only within its LSM tree.
 
 use super::encode::{decode_key, encode_key};
 use super::leaf::Leaf;
@@ -26,7 +26,7 @@ pub struct NewPage {
     /// The page's name.
     pub id: PageId,
     leaf: Arc<[u8]>,
-    /// The leaf in the format of the disk, if it has another one in memory.
+    /// The leaf in its disk format, if that differs from its format in memory.
     converted: Option<Arc<[u8]>>,
     place: (Kind, Tree),
 }
@@ -43,7 +43,7 @@ impl NewPage {
     }
 }
 
-/// Whether these bytes, which were written as a page, are a leaf.
+/// Whether the bytes of a page have the layout of a leaf.
 pub fn is_leaf(bytes: &[u8]) -> bool {
     Leaf::is_sound(bytes)
 }
@@ -54,7 +54,7 @@ pub fn is_paged(state: &[u8]) -> bool {
 }
 
 impl Object {
-    /// Reads a state that a tree holds. `pages` are the leaves of the same tree.
+    /// Decodes a state from an LSM tree. `pages` must belong to the same tree.
     pub fn load(key: &[u8], state: &[u8], pages: &Arc<Pages>) -> Result<Self, DecodeError> {
         if !is_paged(state) {
             return Self::decode(key, state, &Some);
@@ -73,14 +73,15 @@ impl Object {
         }
     }
 
-    /// Whether its leaves are written one by one: from a size of `bytes_min` on, and for as long as there are several.
+    /// Whether the object is stored as pages. That begins at a size of `bytes_min`, and lasts while the object has
+    /// several leaves.
     pub fn is_large(&self, bytes_min: usize) -> bool {
         let Repr::General(general) = &self.0 else {
             return false;
         };
         let is_large = general.heap_bytes() >= bytes_min;
         let mut tables = general.tables.iter();
-        // A string is needed as a whole.
+        // A string is always read as a whole.
         let has_leaves = |table: &Table| table.kind != Kind::String && table.shown().is_tree();
         tables.any(|table| table.has_pages() || (is_large && has_leaves(table)))
     }
@@ -113,8 +114,8 @@ impl Object {
         trees * self.table(kind).map_or(0, shared)
     }
 
-    /// Appends the state of a large object as its tree has to hold it. Returns the leaves that have to be written with it,
-    /// to pages that `new_page` names.
+    /// Appends the state of a large object for its LSM tree. Returns the leaves that have to be written with it, under
+    /// the ids that `new_page` allocates.
     pub fn encode_paged(
         &self,
         out: &mut Vec<u8>,
@@ -143,7 +144,7 @@ impl Object {
         pages
     }
 
-    /// The pages of its leaves, in no order.
+    /// Returns the ids of the object's pages, in no particular order.
     pub fn pages(&self) -> Vec<PageId> {
         let mut pages = Vec::new();
         if let Repr::General(general) = &self.0 {
@@ -154,8 +155,8 @@ impl Object {
         pages
     }
 
-    /// Notes that a leaf was written, unless it has changed since: it may be forgotten from now on. `pages` are those of the
-    /// tree that has it.
+    /// Marks a leaf as written, so that it can be evicted, unless it has changed since. `pages` must belong to the LSM
+    /// tree that has the page.
     pub fn note_written(&mut self, new: &NewPage, pages: &Arc<Pages>, origins: &Origins) {
         let (kind, tree) = new.place;
         if let Repr::General(general) = &mut self.0
@@ -165,7 +166,7 @@ impl Object {
         }
     }
 
-    /// Brings all leaves into memory, because the tree that has them will be gone.
+    /// Loads all leaves into memory, before their LSM tree is dropped.
     pub fn detach(&mut self) {
         if let Repr::General(general) = &mut self.0 {
             general.tables.iter_mut().for_each(Table::detach);
@@ -181,7 +182,7 @@ impl Object {
         }
     }
 
-    /// How many elements its largest collection has, visible or not.
+    /// Returns the number of elements, visible or not, of the object's largest collection.
     pub fn element_bound(&self) -> usize {
         match self.form() {
             Form::Packed(_) => 1,

@@ -1,12 +1,12 @@
-//! A key's state as bytes: for trees, state transfers and fingerprints. Without the key; origins as
-//! local indexes.
+//! The encoding of a key's state, for LSM trees, full resyncs and fingerprints. It omits the key, and refers to origins
+//! by local index.
 //!
 //! ```text
 //! 1 | flags | [type dot] | [value dot] | [ttl dot, deadline] | [entry] | value       a string or counter
 //! 2 | types | ttls | tables: kind, count, elements in order                          all others
-//! element = name | cell | [what a reader sees, where that is not the value of a single write]
+//! element = name | cell | [visible value, unless the cell is a single write]
 //! ```
-//! The state of a large collection in a tree is of another form: see `disk`.
+//! A large collection in an LSM tree has another encoding: see `disk`.
 
 use super::cell::Cell;
 use super::cell::encode::{Map, put_entry, put_written, take_entry, take_written};
@@ -52,7 +52,7 @@ impl Object {
         }
     }
 
-    /// Reads a state. `map` translates the origins' numbers; `None` from it is an error.
+    /// Decodes a state. `map` translates origin indexes; if it returns `None`, decoding fails.
     pub fn decode(
         key: &[u8],
         state: &[u8],
@@ -71,12 +71,12 @@ impl Object {
         }
     }
 
-    /// Whether a state may hold contributions: a look at its first bytes.
+    /// Whether an encoded state may have contributions. Reads only its first two bytes.
     pub fn may_be_counted(state: &[u8]) -> bool {
         !matches!(state, [PACKED, flags, ..] if flags & ENTRY == 0)
     }
 
-    /// Changes whenever the state changes.
+    /// Returns a hash of the encoded state.
     pub fn fingerprint(&self) -> u64 {
         let mut state = Vec::new();
         self.encode(&mut state);
@@ -193,7 +193,7 @@ fn encode_row(row: &Row<'_>, out: &mut Vec<u8>) {
     }
 }
 
-/// An element's name and cell, and what a reader sees of it.
+/// An element's name, cell and visible value.
 type Element<'a> = (Cow<'a, [u8]>, Cell<'a>, Option<&'a [u8]>);
 
 fn take_element<'a>(
@@ -309,7 +309,7 @@ fn decode_general(
         for _ in 0..count {
             let (name, cell, value) = take_element(kind, reader, map)?;
             elements.push(&name, &cell, value);
-            // The order of a list depends on its origins. Nothing but a search in it relies on that.
+            // The order of a list depends on the table of origins, so it is not checked. Only searches rely on it.
             if kind != Kind::List {
                 let at = Some((key_of(kind, &name), name));
                 if last >= at {

@@ -97,7 +97,7 @@ impl Object {
                 .is_some_and(|deadline| deadline < now)
     }
 
-    /// Returns the entries of the schedule before `now`. Concurrent writes may have made some of them obsolete.
+    /// Iterates over the schedule's entries before `now`. Concurrent writes may have made some of them obsolete.
     pub(crate) fn due_fields(&self, now: Stamp) -> impl Iterator<Item = (Stamp, &[u8])> {
         let rows = self
             .table(Kind::FieldExpiry)

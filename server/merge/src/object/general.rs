@@ -1,4 +1,4 @@
-//! All cells of one key in full: whatever the packed form cannot hold.
+//! The general form of an object, which can hold any state of a key.
 
 use super::cell::Cell;
 use super::counter::Entry;
@@ -25,7 +25,7 @@ pub(crate) struct TypeDot {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TtlDot {
     pub(crate) dot: Dot,
-    /// That of the record, or of the newest content that it had seen, whichever is later.
+    /// The record's stamp, or that of the newest content it had observed, whichever is later.
     pub(crate) stamp: Stamp,
     pub(crate) deadline: Stamp,
 }
@@ -36,12 +36,13 @@ pub(crate) struct General {
     pub(crate) key: Box<[u8]>,
     pub(crate) types: SmallVec<[TypeDot; 1]>,
     pub(crate) ttl: SmallVec<[TtlDot; 1]>,
-    /// One for each type that has elements; ascending by kind. The value of a string is its element without a name.
+    /// One table for each type that has elements, sorted by kind. The value of a string is the element with the empty
+    /// name.
     pub(crate) tables: SmallVec<[Table; 1]>,
     pub(crate) store_flags: u8,
 }
 
-/// The record an effect belongs to.
+/// Dot, stamp and context of the record that an effect belongs to.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Source<'a> {
     pub(crate) dot: Dot,
@@ -95,7 +96,7 @@ impl General {
         out
     }
 
-    /// The packed form, when it holds everything.
+    /// Returns the packed form, if it can hold the state.
     pub(crate) fn to_scalar(&self) -> Option<Scalar<'_>> {
         let cell = match &self.tables[..] {
             [] => Cell::default(),
@@ -173,7 +174,7 @@ impl General {
             .map_or_else(Cell::default, |row| row.cell())
     }
 
-    /// The largest stamp of any content that is or was held.
+    /// Returns the largest stamp of the content, which may be that of removed content.
     pub(crate) fn newest(&self) -> Stamp {
         let types = self.types.iter().map(|one| one.stamp);
         let tables = self.tables.iter().map(Table::newest);
@@ -185,16 +186,17 @@ impl General {
         self.tables.iter().any(|table| table.is_counted_by(origins))
     }
 
-    /// Whether a contribution that was removed in full is remembered.
+    /// Whether any cell has a dead contribution.
     pub(crate) fn has_dead(&self) -> bool {
         self.tables.iter().any(Table::has_dead)
     }
 
-    /// Applies an effect that has been checked; it cannot fail half way.
+    /// Applies an effect that has passed [`check`], and therefore cannot fail halfway.
     pub(crate) fn apply(&mut self, effect: &Effect<'_>, from: Source<'_>, origins: &Origins) {
         let context = from.context;
         if !effect.watermarks().is_empty() {
-            // Before anything goes: what has a watermark is remembered, all else that was seen is not.
+            // Watermarks come first. They mark the contributions to remember; the removal drops all other observed
+            // ones.
             let is_flush = effect.key().is_none();
             self.apply_watermark(effect.watermarks(), is_flush, from, origins);
         }
@@ -359,7 +361,7 @@ impl General {
         debug_assert!(checked.is_ok(), "watermarks were checked before");
     }
 
-    /// Drops dead contributions of which this says so.
+    /// Drops the dead contributions that `goes` accepts.
     pub(crate) fn drop_dead(&mut self, goes: &mut dyn FnMut(OriginIndex, &Entry) -> bool) {
         for table in &mut self.tables {
             table.drop_dead(goes);
@@ -367,13 +369,13 @@ impl General {
         self.tidy();
     }
 
-    /// Forgets what holds nothing.
+    /// Drops empty tables.
     pub(crate) fn tidy(&mut self) {
         self.tables.retain(|table| !table.is_empty());
     }
 }
 
-/// Checks everything of an effect that could fail, so that applying it cannot.
+/// Validates an effect, so that applying it cannot fail.
 pub(crate) fn check(effect: &Effect<'_>) -> Result<(), DecodeError> {
     let bad = |what| DecodeError { what, offset: 0 };
     match effect {

@@ -24,16 +24,16 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Most elements of a leaf.
+/// Maximum number of elements in a leaf.
 pub(crate) const ROWS_MAX: usize = 64;
-/// Bytes from which on a leaf is full, unless it has a single element.
+/// Size in bytes at which a leaf is full. Only a leaf with a single element may be larger.
 pub(crate) const BYTES_MAX: usize = 4096;
 
-/// Bytes that an allocation takes beside its content: the counts of references.
+/// Overhead of an `Arc` allocation in bytes: its reference counts.
 pub(crate) const SHARED_BYTES: usize = 16;
 
 const HEAD: usize = 2 + WRITTEN_BYTES;
-/// Most bytes of an element's key and end, and of its form, lengths, dot and stamp.
+/// Upper bounds in bytes for an element's key and end offset, and for its form, lengths, dot and stamp.
 const LISTED_BYTES_MAX: usize = 12;
 const ROW_HEAD_MAX: usize = 48;
 /// Cache lines that hold the keys and ends of a full leaf.
@@ -50,10 +50,10 @@ const NEAR: u8 = 1;
 const FAR: u8 = 2;
 /// An encoded cell follows the value.
 const FULL: u8 = 3;
-/// From this length on, the rest of a name's length follows as a number of its own.
+/// Name length from which the remainder follows as a separate varint.
 const SHORT_NAME: usize = 63;
 
-/// An element as it lies in a leaf.
+/// An element, borrowed from a leaf.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Row<'a> {
     pub(crate) name: &'a [u8],
@@ -75,7 +75,7 @@ pub(crate) enum Content<'a> {
 }
 
 impl<'a> Row<'a> {
-    /// Bytes of its value and its cell.
+    /// Returns the size of the value and the encoded cell, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         match self.content {
             Content::Plain(_) => self.value.len(),
@@ -83,7 +83,7 @@ impl<'a> Row<'a> {
         }
     }
 
-    /// All cells of the element.
+    /// Decodes the element's cell.
     pub(crate) fn cell(&self) -> Cell<'a> {
         match self.content {
             Content::Plain((dot, stamp)) => Cell::plain(dot, stamp, self.value),
@@ -198,13 +198,13 @@ impl Encoded<'_> {
 pub(crate) struct Leaf<'a> {
     bytes: &'a [u8],
     len: usize,
-    /// Where the ends of the elements are listed, and how many bytes each takes: none with slots.
+    /// Offset of the array of end offsets, and the width of its entries in bytes; 0 for a leaf with slots.
     ends: usize,
     width: usize,
 }
 
 impl<'a> Leaf<'a> {
-    /// Reads a leaf; one without bytes is empty.
+    /// Wraps the bytes of a leaf. An empty slice is an empty leaf.
     #[inline]
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
         let (flags, len) = match bytes {
@@ -229,8 +229,8 @@ impl<'a> Leaf<'a> {
         (self.width == 0).then_some(Slots(self.bytes))
     }
 
-    /// Whether these bytes have the form of a leaf with elements. The elements themselves are not checked: the code
-    /// that reads them from disk has verified their checksum.
+    /// Whether the bytes have the layout of a non-empty leaf. The elements are not checked, because the code that reads
+    /// a page from disk has verified its checksum.
     pub(crate) fn is_sound(bytes: &'a [u8]) -> bool {
         let leaf = Self::new(bytes);
         let first = leaf.ends + leaf.width * leaf.len;
@@ -270,7 +270,7 @@ impl<'a> Leaf<'a> {
         self.len >= ROWS_MAX || self.used().len() >= BYTES_MAX
     }
 
-    /// Whether it can surely take one more element without being split.
+    /// Whether the leaf can certainly take this element without a split.
     #[inline]
     pub(crate) fn has_room_for(self, row: &Row<'_>) -> bool {
         let most = LISTED_BYTES_MAX + ROW_HEAD_MAX + row.name.len() + row.bytes();
@@ -282,7 +282,7 @@ impl<'a> Leaf<'a> {
         self.ends != HEAD
     }
 
-    /// Where an element ends, counted from the first one's start.
+    /// Returns the offset at which an element ends, relative to the start of the first element.
     #[inline]
     fn end(self, index: usize) -> usize {
         let at = self.ends + self.width * index;
@@ -293,7 +293,7 @@ impl<'a> Leaf<'a> {
         }
     }
 
-    /// The place of these elements in the bytes.
+    /// Returns the byte range of these elements.
     #[expect(
         clippy::inline_always,
         reason = "several calls share most of their work"
@@ -319,7 +319,7 @@ impl<'a> Leaf<'a> {
         Row::read(&self.bytes[self.place(index..index + 1)], self.base())
     }
 
-    /// Returns the name and the value of an element. Mostly they are found from the end, without decoding the dot.
+    /// Returns the name and value of an element. They can usually be located from its end, without decoding the dot.
     #[inline]
     pub(crate) fn pair(self, index: usize) -> Pair<'a> {
         if let Some(slots) = self.slots() {
@@ -358,7 +358,7 @@ impl<'a> Leaf<'a> {
         order.key(name, value)
     }
 
-    /// Compares an element with a position.
+    /// Compares an element with a target.
     #[inline]
     pub(crate) fn compare(self, index: usize, target: &Target<'_>) -> Ordering {
         if target.order.is_queue() && !self.is_keyed() {
@@ -368,7 +368,7 @@ impl<'a> Leaf<'a> {
         target.compare(self.key(index, target.order), || self.name(index))
     }
 
-    /// The index of the element at a position, or of the first one behind it.
+    /// Like [`slice::binary_search`].
     pub(crate) fn search(self, target: &Target<'_>) -> Result<usize, usize> {
         let (mut low, mut high) = (0, self.len);
         let is_queue = target.order.is_queue();
@@ -399,7 +399,7 @@ impl<'a> Leaf<'a> {
         Err(low)
     }
 
-    /// How many elements from the first one on satisfy what holds for none behind them.
+    /// Like [`slice::partition_point`].
     pub(crate) fn partition_point(self, before: &mut impl FnMut(Row<'_>) -> bool) -> usize {
         let (mut low, mut high) = (0, self.len);
         while low < high {
@@ -413,8 +413,8 @@ impl<'a> Leaf<'a> {
         low
     }
 
-    /// Splits a leaf in two of about the same size. A queue that has changed in its second half is split
-    /// there, so that full leaves stay behind as it grows.
+    /// Splits a leaf into two of about equal size. A queue that has changed in its second half is split at the change,
+    /// so that it leaves full leaves behind as it grows.
     pub(crate) fn split(self, changed: usize, order: Order<'_>) -> (Arc<[u8]>, Arc<[u8]>) {
         if let Some(ordinary) = self.without_slots() {
             return Leaf::new(&ordinary).split(changed, order);
@@ -448,7 +448,7 @@ fn allocate(size: usize, fill: impl FnOnce(&mut [u8])) -> Arc<[u8]> {
     leaf
 }
 
-/// Writes the end of an element to its two or four bytes.
+/// Writes an end offset of two or four bytes.
 #[inline]
 fn set_end(to: &mut [u8], end: usize) {
     if to.len() == 2 {
@@ -458,7 +458,7 @@ fn set_end(to: &mut [u8], end: usize) {
     }
 }
 
-/// Makes a leaf of elements that come in order.
+/// Builds a leaf from sorted elements.
 #[derive(Debug, Default)]
 pub(crate) struct Builder {
     base: Option<Written>,
@@ -502,7 +502,7 @@ impl Builder {
         }
     }
 
-    /// Returns the leaf and begins another one.
+    /// Returns the leaf and resets the builder.
     pub(crate) fn finish(&mut self, is_keyed: bool) -> Arc<[u8]> {
         let is_wide = self.elements.len() > usize::from(u16::MAX);
         let (count, width) = (self.rows.len(), if is_wide { 4 } else { 2 });

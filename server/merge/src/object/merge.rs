@@ -1,5 +1,5 @@
-//! Merging two states of one key (MODEL.md, rule 6): a dot on both sides stays; a dot on
-//! one side stays when the other's version vector does not cover it. Needs no history.
+//! Merges two states of one key without their logs (MODEL.md, rule 6). A write on both sides is kept. A write on one
+//! side is kept unless the other side's version vector covers it.
 
 use super::cell::Cell;
 use super::general::General;
@@ -11,7 +11,7 @@ use crate::origin::{Dot, Origins};
 use crate::vv::VersionVector;
 use std::cmp::Ordering;
 
-/// Rule 6 for one key; both sides speak of the same origin table. `None`: nothing is left.
+/// Applies rule 6 to one key. Both sides must use the same table of origins. Returns `None` if nothing is left.
 pub fn merge_objects(
     mine: Option<Object>,
     my_vv: &VersionVector,
@@ -66,7 +66,7 @@ fn merge_general(
     mine
 }
 
-/// Joins two lists of things with dots. The name tells apart what can share a dot.
+/// Applies rule 6 to two lists. `name` returns an item's dot, with a tag that distinguishes items of the same dot.
 fn join<T: Clone, const N: usize>(
     mine: &mut smallvec::SmallVec<[T; N]>,
     my_vv: &VersionVector,

@@ -1,4 +1,4 @@
-//! The orders that elements stand in: by a key of 64 bits, and by name where keys are equal.
+//! The sort orders of elements: by a 64-bit key, then by name.
 
 use crate::effect::Kind;
 use crate::origin::Origins;
@@ -8,10 +8,10 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 const SEED: (u64, u64) = (0x7461_6e64_656d_0002, 0x6873_6361_6e2d_6f72);
-/// Bits of a name's place, so that clients which read a cursor as a float do not round it.
+/// Width of a name's hash. With 53 bits, clients that parse a cursor as a float do not round it.
 const PLACE_BITS: u32 = 53;
 
-/// Returns the place of a name among the elements of a collection, below 2^53.
+/// Returns the hash that orders a name within a hash, set or sorted set. It is below 2^53, and serves as a scan cursor.
 pub fn place(name: &[u8]) -> u64 {
     SipHasher13::new_with_keys(SEED.0, SEED.1).hash(name) >> (u64::BITS - PLACE_BITS)
 }
@@ -30,7 +30,7 @@ pub(crate) enum Order<'o> {
     Score,
     /// By [`position`], as clients see a list.
     Position(&'o Origins),
-    /// By the names themselves, as a stream has its elements.
+    /// By name, as in a stream.
     Name,
 }
 
@@ -66,8 +66,8 @@ impl<'o> Order<'o> {
         }
     }
 
-    /// Returns a name that separates two neighbours with the same key. Members with the same score may be long, and
-    /// separators stay in memory, so theirs is the shortest one.
+    /// Returns a name that separates two neighbours with the same key. For the order by score it is the shortest such
+    /// prefix, because members may be long and separators stay in memory.
     pub(crate) fn separator(self, before: &[u8], name: &[u8]) -> Arc<[u8]> {
         let Self::Score = self else {
             return name.into();
@@ -97,7 +97,7 @@ pub(crate) fn key_of(kind: Kind, name: &[u8]) -> u64 {
     }
 }
 
-/// The first eight bytes of a name, as a number that is in the order of names.
+/// Returns the first eight bytes of a name as a number that sorts like the name.
 fn beginning(name: &[u8]) -> u64 {
     let padded = || std::array::from_fn(|at| name.get(at).copied().unwrap_or(0));
     u64::from_be_bytes(name.first_chunk().copied().unwrap_or_else(padded))
@@ -113,7 +113,7 @@ fn ascending(score: f64) -> u64 {
     }
 }
 
-/// A position in an order: that of the element with this key and name.
+/// A search target: the sort key and name of an element, in one order.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Target<'a> {
     pub(crate) order: Order<'a>,
@@ -128,13 +128,13 @@ impl<'a> Target<'a> {
         Self { order, key, name }
     }
 
-    /// The position of a name in the order of places.
+    /// Returns the target for a name in the order by hash.
     #[inline]
     pub(crate) fn named(name: &'a [u8]) -> Self {
         Self::new(Order::Place, name, &[])
     }
 
-    /// Compares an element with this position. Its name is needed only where the keys are equal.
+    /// Compares an element with this target. Calls `name` only if the keys are equal.
     #[inline]
     pub(crate) fn compare<'n>(&self, key: u64, name: impl FnOnce() -> &'n [u8]) -> Ordering {
         let names = || self.order.compare_names(name(), self.name);

@@ -1,12 +1,12 @@
-//! A key that is one string or one counter, in one allocation: the hot case.
+//! The packed form: a string or counter in one allocation. This is the hot case.
 //!
 //! ```text
 //! flags u8 | store flags u8 | [type: dot, stamp] | [value: dot, stamp] | [ttl: dot, stamp] | [deadline u64]
-//!   | [contribution, [what was removed of it]] | key length u8 or u32 | key | value
+//!   | [contribution, [its removed part]] | key length u8 or u32 | key | value
 //! ```
-//! A dot is origin u32 and sequence u64. SET writes type, value and deadline under one dot, which
-//! then stands once. Without a type there is a contribution alone, as a removal leaves it, or nothing.
-//! Whatever does not fit this form is a `General`.
+//! A dot is an origin u32 and a sequence u64. `SET` writes type, value and deadline under one dot, which is then stored
+//! once. A key without a type is empty, or has only the contribution that a removal has left. Any state that does not
+//! fit this form is a `General`.
 
 mod change;
 
@@ -34,23 +34,22 @@ const LONG_KEY: u8 = 32;
 const TYPELESS: u8 = 64;
 const REMOVED: u8 = 128;
 
-/// Where the stamp of the type's dot lies.
+/// Offset of the type cell's stamp.
 const STAMP_AT: usize = 14;
 const ENTRY_BYTES: usize = 4 + 8 + 8 + 9 + 8;
 const REMOVED_BYTES: usize = 8 + 9 + 4 + 8;
 
-/// The packed form, spread out. Borrowed from the bytes it was read from.
+/// The fields of the packed form, borrowed from its bytes.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Scalar<'a> {
-    /// The type cell's one dot; always of type string. `None`: the key holds a contribution at most.
+    /// The write of the type cell, whose type is string. If `None`, the key has at most a contribution.
     pub(crate) born: Option<Written>,
-    /// The value's one dot.
+    /// The value and its write.
     pub(crate) value: Option<(Dot, Stamp, &'a [u8])>,
-    /// The TTL cell's one dot and its deadline.
+    /// The write of the TTL cell, and its deadline.
     pub(crate) ttl: Option<(Dot, Stamp, Stamp)>,
     /// One origin's contribution.
     pub(crate) entry: Option<(OriginIndex, Entry)>,
-    /// The key.
     pub(crate) key: &'a [u8],
 }
 
@@ -73,7 +72,7 @@ fn number_at(bytes: &[u8], at: usize) -> Number {
     }
 }
 
-/// Places inside packed bytes, found from the flags.
+/// Byte offsets of the fields, which depend on the flags.
 #[derive(Debug, Clone, Copy)]
 struct Places {
     value: usize,
@@ -126,7 +125,7 @@ fn places(bytes: &[u8]) -> Places {
 }
 
 impl<'a> Scalar<'a> {
-    /// A key that holds nothing.
+    /// Returns an empty key.
     pub(crate) fn void(key: &'a [u8]) -> Self {
         Self {
             born: None,
@@ -212,7 +211,7 @@ impl<'a> Scalar<'a> {
         }
     }
 
-    /// The packed bytes: one allocation of exactly their size.
+    /// Encodes the packed form into one allocation of exactly its size.
     pub(crate) fn pack(&self, store_flags: u8) -> Box<[u8]> {
         let flags = self.flags();
         let mut out = Vec::with_capacity(self.size(flags));
@@ -259,7 +258,7 @@ impl<'a> Scalar<'a> {
         out.into_boxed_slice()
     }
 
-    /// Spreads packed bytes out.
+    /// Decodes the packed form.
     pub(crate) fn read(bytes: &'a [u8]) -> Self {
         let flags = bytes[0];
         let places = places(bytes);
@@ -315,7 +314,7 @@ impl<'a> Scalar<'a> {
         }
     }
 
-    /// The string cell.
+    /// Returns the string's cell.
     pub(crate) fn cell(&self) -> Cell<'a> {
         let value = self.value;
         let mut cell = value.map_or_else(Cell::default, |(dot, stamp, value)| {
@@ -325,7 +324,7 @@ impl<'a> Scalar<'a> {
         cell
     }
 
-    /// The newest stamp of type and content.
+    /// Returns the largest stamp of type and content.
     pub(crate) fn newest(&self) -> Stamp {
         let born = self.born.map_or(0, |(_, stamp)| stamp);
         let value = self.value.map_or(0, |(_, stamp, _)| stamp);
@@ -333,13 +332,13 @@ impl<'a> Scalar<'a> {
             .max(self.entry.map_or(0, |(_, entry)| entry.stamp))
     }
 
-    /// The contribution, unless a removal without a watermark for it takes it.
+    /// Returns the contribution that survives a removal with this context and without watermarks.
     fn entry_after(&self, context: Context<'_>) -> Option<(OriginIndex, Entry)> {
         self.entry
             .filter(|(origin, entry)| !entry.is_observed(*origin, context))
     }
 
-    /// Whether the context covers every dot of it, and no contribution has to be kept.
+    /// Whether the context covers every dot, and no contribution has to be kept.
     fn is_covered(&self, context: Context<'_>) -> bool {
         self.entry_after(context).is_none()
             && self.born.is_none_or(|(dot, _)| context.covers(dot))
@@ -348,14 +347,13 @@ impl<'a> Scalar<'a> {
     }
 }
 
-/// The key.
 #[inline]
 pub(crate) fn key(bytes: &[u8]) -> &[u8] {
     let places = places(bytes);
     &bytes[places.key..places.key_end]
 }
 
-/// Whether the key holds nothing.
+/// Whether the key has neither a type nor a contribution.
 #[inline]
 pub(crate) fn is_void(bytes: &[u8]) -> bool {
     bytes[0] & (TYPELESS | HAS_ENTRY) == TYPELESS
@@ -367,13 +365,13 @@ pub(crate) fn is_born(bytes: &[u8]) -> bool {
     bytes[0] & TYPELESS == 0
 }
 
-/// The write that created the key.
+/// Returns the dot that created the key.
 #[inline]
 pub(crate) fn creation(bytes: &[u8]) -> Option<Dot> {
     is_born(bytes).then(|| written_at(bytes, 2).0)
 }
 
-/// The deadline of the TTL cell; 0 when there is none.
+/// Returns the deadline of the TTL cell, or 0 if there is none.
 #[inline]
 pub(crate) fn deadline(bytes: &[u8]) -> Stamp {
     match bytes[0] & TTL_MASK {
@@ -383,7 +381,7 @@ pub(crate) fn deadline(bytes: &[u8]) -> Stamp {
     }
 }
 
-/// The stamp beside the deadline, when the TTL cell has a dot of its own; else 0.
+/// Returns the stamp of the TTL cell if it has its own dot, else 0.
 pub(crate) fn ttl_stamp(bytes: &[u8]) -> Stamp {
     if bytes[0] & TTL_MASK == TTL_OWN_DOT {
         written_at(bytes, places(bytes).ttl).1
@@ -398,7 +396,7 @@ pub(crate) fn holds_content(bytes: &[u8]) -> bool {
     bytes[0] & (HAS_VALUE | HAS_ENTRY) != 0
 }
 
-/// Whether the string cell shows anything when expiry is left aside.
+/// Whether the string has visible content, ignoring expiry.
 #[inline]
 pub(crate) fn has_content(bytes: &[u8]) -> bool {
     if bytes[0] & (HAS_VALUE | VALUE_DOT) == HAS_VALUE && u64_at(bytes, STAMP_AT) > 0 {
@@ -407,13 +405,13 @@ pub(crate) fn has_content(bytes: &[u8]) -> bool {
     Scalar::read(bytes).cell().is_visible(0)
 }
 
-/// Whether the key is exactly what SET without a deadline makes.
+/// Whether the key is exactly the result of a `SET` without a deadline.
 #[inline]
 pub(crate) fn is_lasting_value(bytes: &[u8]) -> bool {
     bytes[0] == HAS_VALUE | TTL_NEVER && u64_at(bytes, STAMP_AT) > 0
 }
 
-/// The value when the key is a plain string without contribution: the fast way of GET.
+/// Returns stamp and value of a plain string without a contribution. This is the fast path of `GET`.
 #[inline]
 pub(crate) fn plain_value(bytes: &[u8]) -> Option<(Stamp, &[u8])> {
     if bytes[0] & (HAS_VALUE | HAS_ENTRY | VALUE_DOT) != HAS_VALUE {
@@ -429,23 +427,23 @@ pub(crate) fn contributor(bytes: &[u8]) -> Option<OriginIndex> {
     (bytes[0] & HAS_ENTRY != 0).then(|| OriginIndex(u32_at(bytes, places(bytes).entry)))
 }
 
-/// Whether something was removed of the contribution that is held.
+/// Whether a removal has taken any part of the stored contribution.
 #[inline]
 pub(crate) fn has_removed(bytes: &[u8]) -> bool {
     bytes[0] & REMOVED != 0
 }
 
-/// A whole number that one origin counts: the fast way of INCR.
+/// An integer that a single origin increments. This is the fast path of `INCR`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Counter<'a> {
     pub(crate) origin: OriginIndex,
     pub(crate) start: u64,
     pub(crate) sum: i64,
-    /// The value it is counted on.
+    /// The value that the contribution is added to.
     pub(crate) base: Option<&'a [u8]>,
 }
 
-/// The counter, when there is one.
+/// Returns the counter, if the key has an integer contribution from which nothing was removed.
 #[inline]
 pub(crate) fn counter(bytes: &[u8]) -> Option<Counter<'_>> {
     if bytes[0] & (HAS_ENTRY | REMOVED) != HAS_ENTRY {

@@ -1,4 +1,4 @@
-//! A large object in parts, each small enough to be copied, sent and merged at once.
+//! Splits a large object into parts, each small enough to be copied, sent and merged at once.
 
 use super::general::General;
 use super::table::{Builder, shown_value};
@@ -8,8 +8,7 @@ use crate::effect::Kind;
 use crate::origin::{OriginIndex, Origins};
 use crate::position;
 
-/// Where a part ends: behind an element of a type. Types follow each other in order, and elements in that of their
-/// collection.
+/// The last element of a part. Elements are ordered by type, then as in their collection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartEnd {
     kind: Kind,
@@ -17,7 +16,7 @@ pub struct PartEnd {
 }
 
 impl PartEnd {
-    /// Appends an end, or that of the whole object.
+    /// Appends an encoded end. `None` is the end of the object.
     pub fn encode(end: Option<&Self>, out: &mut Vec<u8>) {
         match end {
             Some(end) => {
@@ -28,7 +27,7 @@ impl PartEnd {
         }
     }
 
-    /// Reads what [`encode`](Self::encode) wrote. `map` translates the origins' numbers.
+    /// Decodes the output of [`encode`](Self::encode). `map` translates origin indexes.
     pub fn decode(
         reader: &mut Reader<'_>,
         map: &dyn Fn(OriginIndex) -> Option<OriginIndex>,
@@ -47,8 +46,8 @@ impl PartEnd {
 }
 
 impl Object {
-    /// A copy of what lies behind `from` and up to `to`, about `bytes_max` bytes of it. Returns where the copy ends: `None`
-    /// is the end of the object. Types and deadlines belong to the first part.
+    /// Copies about `bytes_max` bytes of the elements from `from` (exclusive) to `to` (inclusive). Also returns where
+    /// the copy ends; `None` is the end of the object. Types and deadlines belong to the first part.
     pub fn part(
         &self,
         (from, to): (Option<&PartEnd>, Option<&PartEnd>),
@@ -104,7 +103,7 @@ impl Object {
         (Self::from_general(part), to.cloned())
     }
 
-    /// Takes in another part of the same object. No element is in both.
+    /// Adds another part of the same object. The parts must have no element in common.
     pub fn absorb(&mut self, part: Self, origins: &Origins) {
         let (mut general, part) = (self.take_general(), part.into_general());
         general.types.extend(part.types);
@@ -116,5 +115,5 @@ impl Object {
     }
 }
 
-/// Bytes that an element takes beside its name and value, about.
+/// Approximate overhead of an element in bytes, besides its name and value.
 const ELEMENT_BYTES: usize = 16;

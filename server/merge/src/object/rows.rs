@@ -1,11 +1,11 @@
-//! Elements in order, as many as there are: a B+tree whose nodes are shared between copies until one is changed.
+//! A copy-on-write B+ tree of sorted elements.
 //!
 //! ```text
-//!  inner:  low key │ low key │ low key      ≤ 64 children, each with the number of elements below it
-//!             ▼         ▼         ▼
-//!  leaf:   elements  elements  elements     ≤ 64, packed: see `leaf`
+//!   inner:  low key │ low key │ low key      ≤ 64 children, each with the number of elements below it
+//!              ▼         ▼         ▼
+//!   leaf:   elements  elements  elements     ≤ 64, packed: see `leaf`
 //! ```
-//! A copy takes constant time. Looking up a name, an index or a rank takes logarithmic time. Leaves may be on disk only.
+//! A copy takes constant time. A lookup by name, index or rank takes logarithmic time. Leaves may be on disk only.
 
 mod builder;
 mod change;
@@ -22,47 +22,47 @@ use super::order::{Order, Target};
 use super::pages::{Page, Pages};
 use std::sync::Arc;
 
-/// Elements in order. All calls have to name the same order.
+/// A tree of sorted elements. All calls on one tree must use the same [`Order`].
 #[derive(Clone, Default)]
 pub(crate) struct Rows {
     len: usize,
     bytes: usize,
     root: Node,
-    /// Where leaves are read from that are not in memory; `None`: no leaf is on disk.
+    /// The source of evicted leaves; `None` if no leaf is on disk.
     pages: Option<Arc<Pages>>,
-    /// The record that made it a copy of another tree.
+    /// The record that copied this tree from another key.
     redot: Option<Arc<Redot>>,
 }
 
-/// A node with what its parent has to know of it.
+/// A node, with the summary that its parent keeps.
 #[derive(Debug, Clone, Default)]
 struct Child {
-    /// No element below it stands before this key, nor before this name with the same key.
+    /// Lower bound of the subtree: a key, and a name if the previous subtree ends with the same key.
     low: u64,
     low_name: Option<Arc<[u8]>>,
-    /// Elements below it.
+    /// Number of elements in the subtree.
     len: usize,
-    /// Bytes of memory below it, without leaves that are on disk as well.
+    /// Heap usage of the subtree in bytes, excluding leaves that are also on disk.
     bytes: usize,
     node: Node,
 }
 
 #[derive(Debug, Clone, Default)]
 enum Node {
-    /// Only the root of a tree without elements.
+    /// The root of an empty tree.
     #[default]
     Empty,
-    /// A leaf that the disk lacks.
+    /// A leaf that is not on disk yet.
     Leaf(Arc<[u8]>),
     /// A leaf that is on disk. Never the root.
     Page(Page),
     Inner(Arc<[Child]>),
 }
 
-/// Most children of an inner node.
+/// Maximum number of children of an inner node.
 const CHILDREN_MAX: usize = 64;
 
-/// The child below which a position lies.
+/// Returns the index of the child whose range contains the target.
 #[inline]
 fn pick(children: &[Child], target: &Target<'_>) -> usize {
     let begins_before = |child: &Child| match &child.low_name {
@@ -77,7 +77,7 @@ fn pick(children: &[Child], target: &Target<'_>) -> usize {
             return 0;
         }
         if matches!(target.order, Order::Place) {
-            // Places are spread evenly, so an estimate is close and touches few cache lines.
+            // Hashes are uniformly distributed, so interpolation lands close and touches few cache lines.
             let share = (target.key - second.low) * (children.len() as u64 - 2);
             let mut at = 1 + (share / (last.low - second.low + 1)) as usize;
             while !begins_before(&children[at]) {
@@ -89,7 +89,7 @@ fn pick(children: &[Child], target: &Target<'_>) -> usize {
             return at;
         }
     }
-    // Names are compared only among equal keys. A stream grows behind the last of those.
+    // Names are compared only among equal keys. Try the last such child first, because a stream grows there.
     let last = children
         .partition_point(|child| child.low <= target.key)
         .max(1)
@@ -100,7 +100,7 @@ fn pick(children: &[Child], target: &Target<'_>) -> usize {
     children[..last].partition_point(begins_before).max(1) - 1
 }
 
-/// Number of elements before a child, of `len` below all children. Counts from the nearer end.
+/// Returns the number of elements before a child, given the total `len`. Counts from the nearer end.
 fn count_before(children: &[Child], at: usize, len: usize) -> usize {
     let sum = |some: &[Child]| some.iter().map(|child| child.len).sum::<usize>();
     if at <= children.len() / 2 {
@@ -116,7 +116,7 @@ impl Rows {
         Child::leaf(leaf.used().into()).into()
     }
 
-    /// Returns the leaf, if there is only one and its dots count.
+    /// Returns the leaf of a tree that has only one, unless a copy has replaced its dots.
     pub(crate) fn only_leaf(&self) -> Option<Leaf<'_>> {
         match &self.root {
             Node::Leaf(leaf) if self.redot.is_none() => Some(Leaf::new(leaf)),
@@ -132,18 +132,18 @@ impl Rows {
         self.len == 0
     }
 
-    /// Bytes of memory behind it, without leaves that are on disk as well. Copies count what they share in full.
+    /// Returns the heap usage in bytes, excluding leaves that are also on disk. Shared nodes count in full.
     pub(crate) fn heap_bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The elements of a leaf.
+    /// Returns the elements of a leaf node, reading its page if necessary.
     #[inline]
     fn leaf<'a>(&'a self, node: &'a Node) -> Leaf<'a> {
         Leaf::new(node.bytes(self.pages.as_ref()))
     }
 
-    /// The element at a position.
+    /// Returns the element at a target.
     #[inline]
     pub(crate) fn find(&self, target: &Target<'_>) -> Option<Row<'_>> {
         let leaf = self.leaf(self.leaf_node(target));
@@ -152,14 +152,14 @@ impl Rows {
             .map(|index| self.dotted(leaf.row(index)))
     }
 
-    /// Returns the value of the element at a position.
+    /// Returns the value of the element at a target.
     #[inline]
     pub(crate) fn value(&self, target: &Target<'_>) -> Option<&[u8]> {
         let leaf = self.leaf(self.leaf_node(target));
         leaf.search(target).ok().map(|index| leaf.pair(index).1)
     }
 
-    /// Returns the bytes of the leaf for a position without touching them; none if they are on disk.
+    /// Returns the bytes of the target's leaf without touching them; empty if the leaf is not in memory.
     #[inline]
     pub(crate) fn memory(&self, target: &Target<'_>) -> &[u8] {
         self.leaf_node(target).held()
@@ -174,7 +174,7 @@ impl Rows {
         node
     }
 
-    /// The index of the element at a position, or of the first one behind it.
+    /// Like [`slice::binary_search`].
     pub(crate) fn rank(&self, target: &Target<'_>) -> Result<usize, usize> {
         let (mut node, mut before, mut len) = (&self.root, 0, self.len);
         while let Node::Inner(children) = node {
@@ -189,7 +189,7 @@ impl Rows {
             .map_err(|index| before + index)
     }
 
-    /// How many elements from the first one on satisfy what holds for none behind them.
+    /// Like [`slice::partition_point`].
     pub(crate) fn partition_point(&self, mut before: impl FnMut(Row<'_>) -> bool) -> usize {
         let (mut node, mut count, mut len) = (&self.root, 0, self.len);
         while let Node::Inner(children) = node {
@@ -203,7 +203,7 @@ impl Rows {
         count + self.leaf(node).partition_point(&mut before)
     }
 
-    /// The first element below a child.
+    /// Returns the first element of a subtree.
     fn first<'a>(&'a self, child: &'a Child) -> Option<Row<'a>> {
         let mut node = &child.node;
         while let Node::Inner(children) = node {
@@ -215,7 +215,7 @@ impl Rows {
 }
 
 impl Node {
-    /// Returns the bytes of a leaf if they are in memory, else none.
+    /// Returns the bytes of a leaf; empty if it is not in memory.
     #[inline]
     fn held(&self) -> &[u8] {
         match self {
@@ -224,7 +224,7 @@ impl Node {
         }
     }
 
-    /// The bytes of a leaf; none when they cannot be read.
+    /// Returns the bytes of a leaf; empty if its page cannot be read.
     #[inline]
     fn bytes<'a>(&'a self, pages: Option<&'a Arc<Pages>>) -> &'a [u8] {
         match self {

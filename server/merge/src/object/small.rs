@@ -17,7 +17,7 @@ use crate::effect::{CellId, Effect, Kind};
 use crate::origin::Origins;
 use crate::stamp::Stamp;
 
-/// The first byte. As flags of a packed string it would mean a value without a type.
+/// First byte of this form. As the flags of a packed string it would mean a value without a type, which cannot occur.
 const MARK: u8 = u8::MAX;
 const KIND_MASK: u8 = 15;
 const TYPE_DOT: u8 = 16;
@@ -31,7 +31,7 @@ const TTL_BYTES: usize = WRITTEN_BYTES + 8;
 fn fits(kind: Kind, len: usize, size: usize) -> bool {
     let len_max = match kind {
         Kind::Hash | Kind::Set | Kind::List => ROWS_MAX,
-        // Each command that needs the order by score sorts the members.
+        // The limit is lower, because each command that needs the order by score sorts the members.
         Kind::Zset => ROWS_MAX / 2,
         _ => 0,
     };
@@ -49,7 +49,7 @@ impl<'a> Small<'a> {
         (bytes[0] == MARK).then_some(Self(bytes))
     }
 
-    /// Packs a key, if this form holds everything.
+    /// Packs an object, if this form can hold its state.
     pub(crate) fn pack(general: &General) -> Option<Box<[u8]>> {
         let General {
             key,
@@ -138,7 +138,7 @@ impl<'a> Small<'a> {
         Kind::ALL[usize::from(self.0[2] & KIND_MASK)]
     }
 
-    /// No element is stamped later.
+    /// Returns an upper bound for the stamps of the elements.
     pub(crate) fn newest(self) -> Stamp {
         if self.0[2] & HAS_NEWEST == 0 {
             self.leaf().base().1
@@ -190,7 +190,7 @@ impl<'a> Small<'a> {
         Some(leaf.row(leaf.scan(name)?))
     }
 
-    /// Number of elements of a type that are stamped after `hide`.
+    /// Returns the number of elements of a type that are stamped after `hide`.
     #[inline]
     pub(crate) fn visible_count(self, kind: Kind, hide: Stamp) -> usize {
         if kind != self.kind() {
@@ -248,7 +248,7 @@ pub(crate) fn apply(
         content,
     });
     let splice = Splice::new(leaf, range, row.as_ref().map(|row| (target.key, row)))?;
-    // A growing collection is converted at few sizes only, because an attempt reads all elements.
+    // Try the conversion to slots only at powers of two, because an attempt reads all elements.
     let tries_slots = splice.len > leaf.len() && splice.len.is_power_of_two();
     if !fits(kind, splice.len, splice.size) {
         return None;

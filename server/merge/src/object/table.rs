@@ -27,36 +27,36 @@ use latest::Latest;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
-/// The elements of one type of one key: of a list by position, of others by place. A copy takes constant time.
+/// The elements of one type of one key, in the [`Order`] of that type. A copy takes constant time.
 #[derive(Debug, Clone)]
 pub(crate) struct Table {
     pub(crate) kind: Kind,
-    /// Those that a reader sees when expiry is left aside.
+    /// The visible elements, ignoring expiry.
     shown: Rows,
-    /// Those of which only dead contributions are left.
+    /// The elements that have only dead contributions left.
     unseen: Option<Box<Rows>>,
     /// Names of the visible elements that have dead contributions. Not stored, so it is incomplete after a load.
     overwritten: Option<Box<Rows>>,
-    /// The members of a sorted set by score. Made on first use, and always there when they are more than a leaf holds:
-    /// it is never made from leaves on disk, whose reading may fail.
+    /// The members of a sorted set, ordered by score. Built on first use, and always present once they exceed one leaf:
+    /// it is never built from pages, because reading them may fail.
     by_score: OnceLock<Box<Rows>>,
-    /// A string with its patches applied. Made on first use.
+    /// A string with its patches applied. Built on first use.
     text: OnceLock<Arc<Vec<u8>>>,
     counters: CounterCounts,
-    /// No element has anything stamped later.
+    /// Upper bound for the stamps of all elements.
     newest: Stamp,
     /// The origins that may have contributions.
     contributors: OriginSet,
-    /// `None` if not known: for a single leaf, and for a collection that an earlier build has stored.
+    /// `None` if unknown: for a single leaf, and for a collection that an earlier release has stored.
     latest: Option<Box<Latest>>,
 }
 
-/// Counts elements that need more than to be forgotten when they are removed.
+/// Numbers of the elements whose removal needs extra work.
 #[derive(Debug, Clone, Copy, Default)]
 struct CounterCounts {
-    /// Those with contributions.
+    /// Elements with contributions.
     counted: u32,
-    /// Those with dead contributions.
+    /// Elements with dead contributions.
     dead: u32,
 }
 
@@ -69,12 +69,12 @@ impl CounterCounts {
     }
 }
 
-/// A cell in the form in which a leaf takes it.
+/// A cell, encoded for storage in a leaf.
 struct Stored {
     counters: CounterCounts,
     /// The visible value.
     value: Option<Vec<u8>>,
-    /// The single write; else the encoded cell, empty when nothing is left.
+    /// The write of a plain cell. Otherwise `cell` has the encoded cell, or is empty if nothing is left.
     written: Option<Written>,
     cell: Vec<u8>,
 }
@@ -143,7 +143,7 @@ impl Table {
             .filter(|_| self.counters.counted == 0 && !self.has_pages())
     }
 
-    /// Whether a write with this context leaves nothing of any cell, so that it need not look at it.
+    /// Whether a write with this context removes all content of any cell, so that the cell need not be read.
     fn is_covered(&self, context: Context<'_>) -> bool {
         matches!(context, Context::Everything) && self.counters.counted == 0
     }
@@ -152,7 +152,7 @@ impl Table {
         self.shown.is_empty() && self.unseen.is_none()
     }
 
-    /// How many elements are held, visible or not.
+    /// Returns the number of elements, visible or not.
     pub(crate) fn len(&self) -> usize {
         self.shown.len() + self.unseen.as_ref().map_or(0, |rows| rows.len())
     }
@@ -171,7 +171,7 @@ impl Table {
         self.counters.dead > 0
     }
 
-    /// Whether a removal of what is stamped up to `upto` is known to leave nothing to be kept or remembered.
+    /// Whether removing the content stamped up to `upto` is known to leave nothing, not even a dead contribution.
     pub(crate) fn goes_whole(&self, context: Context<'_>, upto: Stamp) -> bool {
         self.newest <= upto && self.counters.dead == 0 && self.is_seen_by(context)
     }
@@ -191,15 +191,15 @@ impl Table {
         let shown = self.shown.heap_bytes();
         let by_score = match self.by_score.get() {
             Some(scores) if self.shown.is_tree() => scores.heap_bytes(),
-            // A small order counts as much as the members, made or not: reading must not change the sum.
-            // So does the text of a string.
+            // A small order by score counts as much as the members, whether or not it is built, because a read must not
+            // change the total. The same goes for the text of a patched string.
             _ if self.kind == Kind::Zset || self.is_patched() => shown,
             _ => 0,
         };
         shown + by_score + self.unseen.as_ref().map_or(0, |rows| rows.heap_bytes())
     }
 
-    /// All elements in order, visible or not.
+    /// Iterates over all elements in order, visible or not.
     pub(crate) fn rows(&self) -> impl Iterator<Item = Row<'_>> {
         self.rows_from([0, 0])
     }
@@ -218,7 +218,7 @@ impl Table {
         })
     }
 
-    /// The position of an element with this name.
+    /// Returns the search target for a name.
     #[inline]
     pub(crate) fn target<'a>(&self, name: &'a [u8], origins: &'a Origins) -> Target<'a> {
         Target::new(Order::of(self.kind, origins), name, &[])
@@ -233,7 +233,7 @@ impl Table {
         self.shown.find(target).or_else(unseen)
     }
 
-    /// How many a reader sees who sees only what is stamped after `hide`.
+    /// Returns the number of visible elements stamped after `hide`.
     pub(crate) fn visible_count(&self, hide: Stamp) -> usize {
         if hide == 0 {
             return self.shown.len();
@@ -255,7 +255,7 @@ impl Table {
         self.newest > hide && self.shown.iter().any(|row| row.cell().is_visible(hide))
     }
 
-    /// The members of a sorted set by score and name.
+    /// Returns the members of a sorted set, ordered by score and name.
     pub(crate) fn by_score(&self) -> &Rows {
         self.by_score.get_or_init(|| {
             let mut members: Vec<(u64, Row<'_>)> = self
@@ -274,7 +274,7 @@ impl Table {
         })
     }
 
-    /// Changes what a reader sees of an element, and the order by score with it.
+    /// Sets or removes a visible element, and updates the order by score.
     fn show(&mut self, target: &Target<'_>, new: Option<&Row<'_>>) {
         self.text.take();
         if let Some(scores) = self.by_score.get_mut() {
@@ -299,7 +299,7 @@ impl Table {
         }
     }
 
-    /// Puts a changed cell where it belongs now.
+    /// Stores a changed cell in the tree that matches its visibility.
     fn store(&mut self, target: &Target<'_>, before: CounterCounts, cell: &Stored) {
         self.counters.counted = self.counters.counted + cell.counters.counted - before.counted;
         self.counters.dead = self.counters.dead + cell.counters.dead - before.dead;
@@ -318,7 +318,7 @@ impl Table {
         }
     }
 
-    /// Changes the cell of one element, and forgets it when it holds nothing then.
+    /// Changes the cell of one element, and drops the element if the cell becomes empty.
     fn change(&mut self, name: &[u8], origins: &Origins, change: impl FnOnce(&mut Cell<'_>)) {
         let target = self.target(name, origins);
         let (before, after) = {
@@ -381,7 +381,7 @@ impl Table {
         self.store(&target, before, &after);
     }
 
-    /// Shows a value, or nothing, whatever the element was: for a view that is never stored.
+    /// Sets or removes an element's value regardless of its writes. Only for views, which are never stored.
     pub(crate) fn set_view(&mut self, name: &[u8], value: Option<&[u8]>, origins: &Origins) {
         let content = Content::Plain(UNWRITTEN);
         let row = value.map(|value| Row {
@@ -392,12 +392,12 @@ impl Table {
         self.show(&self.target(name, origins), row.as_ref());
     }
 
-    /// Forgets the elements at these indexes of a list.
+    /// Removes a range of list elements regardless of their writes.
     pub(crate) fn remove_range(&mut self, range: Range<usize>, origins: &Origins) {
         self.shown.remove_range(range, Order::Position(origins));
     }
 
-    /// Removes what the context covers from one position of a list to another.
+    /// Removes the list elements between two positions, inclusive, as far as the context covers them.
     pub(crate) fn cut(
         &mut self,
         (first, last): (&[u8], &[u8]),
@@ -484,7 +484,7 @@ impl Table {
         });
     }
 
-    /// Takes away what the context covers and is stamped up to `upto`, everywhere.
+    /// Removes from all elements the content that the context covers and that is stamped up to `upto`.
     pub(crate) fn remove_all(&mut self, context: Context<'_>, upto: Stamp, origins: &Origins) {
         if self.goes_whole(context, upto) {
             *self = Self::new(self.kind);
@@ -520,7 +520,7 @@ fn name_only(name: &[u8]) -> Row<'_> {
     }
 }
 
-/// Whether an element stands before another one; for types that have elements which are not shown.
+/// Whether one element sorts before another. Only for types that can have invisible elements.
 fn is_before(kind: Kind, one: &Row<'_>, other: &Row<'_>) -> bool {
     if kind == Kind::String {
         return one.name < other.name;
@@ -530,7 +530,7 @@ fn is_before(kind: Kind, one: &Row<'_>, other: &Row<'_>) -> bool {
     order.is_lt()
 }
 
-/// A member as it stands in the order by score, which knows nothing of writes.
+/// Returns a member without its dot, as the order by score stores it.
 fn without_write<'a>(row: &Row<'a>) -> Row<'a> {
     Row {
         content: Content::Plain(UNWRITTEN),

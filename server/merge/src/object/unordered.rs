@@ -1,5 +1,5 @@
-//! Reads the state of a key as builds with manifest format 2 stored and sent it. Strings and counters with a single
-//! writer had today's form. All other keys had this one:
+//! Decodes the state of a key as releases with manifest format 2 stored and sent it. Strings and counters with a single
+//! writer had the current encoding. All other keys had this one:
 //!
 //! ```text
 //! 0 | types | ttls | 0, or 1 and the cell of the string | tables: kind, count, (name, cell) in any order
@@ -23,8 +23,8 @@ pub fn is_unordered(state: &[u8]) -> bool {
 }
 
 impl Object {
-    /// Reads a state for which [`is_unordered`] holds. It does not say which of several concurrent writes is
-    /// visible, so that is decided here. `origins` is the table that `map` translates to.
+    /// Decodes a state for which [`is_unordered`] holds. Such a state does not say which of several concurrent writes
+    /// is visible, so that is decided here. `origins` is the table that `map` translates to.
     pub fn decode_unordered(
         key: &[u8],
         state: &[u8],

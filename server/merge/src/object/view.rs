@@ -1,4 +1,4 @@
-//! The clients' view of a key at a time (MODEL.md, rules 1, 9, 11 and 12).
+//! A key as clients see it at a given time (MODEL.md, rules 1, 9, 11 and 12).
 
 use super::cell::{Cell, Rank, rank};
 use super::counter::Parts;
@@ -15,8 +15,7 @@ use crate::stamp::{NEVER, Stamp};
 use std::borrow::Cow;
 
 impl Object {
-    /// The end of the key: the longest of its live deadlines; [`NEVER`] when one says so, 0 when
-    /// there is none.
+    /// Returns the latest of the live deadlines, which may be [`NEVER`], or 0 if there is none.
     #[inline]
     pub fn deadline(&self) -> Stamp {
         match self.form() {
@@ -31,7 +30,7 @@ impl Object {
         }
     }
 
-    /// Content stamped up to this one has expired at `now`; 0: nothing has.
+    /// Returns the stamp up to which content has expired at `now`, or 0 if nothing has.
     #[inline]
     pub fn hidden_upto(&self, now: Stamp) -> Stamp {
         let end = self.deadline();
@@ -44,8 +43,8 @@ impl Object {
         }
     }
 
-    /// The largest stamp beside a deadline: what was seen when it was set ends with it, whatever clock
-    /// had stamped it.
+    /// Returns the largest stamp in the TTL cell. Content that the writer of a deadline had observed expires with it,
+    /// even if a faster clock has stamped it.
     fn ttl_stamp(&self) -> Stamp {
         match self.form() {
             Form::Packed(bytes) => packed::ttl_stamp(bytes),
@@ -57,13 +56,13 @@ impl Object {
         }
     }
 
-    /// The deadline a client sees: only while it lies ahead, and not [`NEVER`].
+    /// Returns the deadline that clients see: one that has not passed and is not [`NEVER`].
     pub fn visible_deadline(&self, now: Stamp) -> Option<Stamp> {
         let end = self.deadline();
         (end != 0 && now <= end && end < NEVER).then_some(end)
     }
 
-    /// The type the key shows; `None` when nothing is visible.
+    /// Returns the visible type, or `None` if the key is not visible.
     pub fn kind(&self, now: Stamp, origins: &Origins) -> Option<Kind> {
         let kind = self.kind_after(self.hidden_upto(now), origins);
         kind.filter(|kind| *kind != Kind::Hash || !self.has_only_expired_fields(now, origins))
@@ -99,12 +98,12 @@ impl Object {
         found.map(|(kind, _)| kind)
     }
 
-    /// Whether anything is shown that is stamped after this.
+    /// Whether any visible content is stamped after `hide`.
     pub fn shows_after(&self, hide: Stamp) -> bool {
         Kind::ALL.iter().any(|kind| self.has_visible(*kind, hide))
     }
 
-    /// Whether the key was created by this life, later than by its record of this number.
+    /// Whether this origin created the key, with a record after `sequence`.
     #[inline]
     pub fn is_created_after(&self, life: OriginIndex, sequence: u64) -> bool {
         let is_later = |dot: Dot| dot.origin == life && dot.sequence > sequence;
@@ -118,7 +117,7 @@ impl Object {
         }
     }
 
-    /// The largest rank of the live writes that made the key this type.
+    /// Returns the highest rank among the live writes of a type cell.
     pub(crate) fn born(&self, kind: Kind, hide: Stamp, origins: &Origins) -> Option<Rank> {
         self.types()
             .filter(|one| one.kind == kind && one.stamp > hide)
@@ -126,7 +125,7 @@ impl Object {
             .max()
     }
 
-    /// The live writes of the type cells.
+    /// Iterates over the live writes of the type cells.
     fn types(&self) -> impl Iterator<Item = TypeDot> {
         let (one, many) = match self.form() {
             Form::Packed(bytes) => {
@@ -142,7 +141,7 @@ impl Object {
         one.into_iter().chain(many.iter().copied())
     }
 
-    /// Whether the key shows this type and holds nothing else: no other type, nothing expired.
+    /// Whether the key has visible content of this type and nothing else: no other type, and nothing expired.
     pub fn is_only(&self, kind: Kind, now: Stamp) -> bool {
         self.hidden_upto(now) == 0 && self.has_visible(kind, 0) && !self.has_other_than(kind)
     }
@@ -157,7 +156,7 @@ impl Object {
         }
     }
 
-    /// Whether it shows anything when expiry is left aside: what DBSIZE counts.
+    /// Whether the key has visible content, ignoring expiry. `DBSIZE` counts these keys.
     #[inline]
     pub fn has_content(&self) -> bool {
         match self.form() {
@@ -167,12 +166,12 @@ impl Object {
         }
     }
 
-    /// Whether anything is held besides the elements of this type.
+    /// Whether the object has anything besides the elements of this type.
     pub(crate) fn has_other_than(&self, kind: Kind) -> bool {
         self.has_other_type(kind) || self.has_field_expiry()
     }
 
-    /// Whether anything is held of other types than this one, visible or not.
+    /// Whether the object has content of another type, visible or not.
     pub(crate) fn has_other_type(&self, kind: Kind) -> bool {
         match self.form() {
             Form::Packed(bytes) => kind != Kind::String && !packed::is_void(bytes),
@@ -187,7 +186,7 @@ impl Object {
         }
     }
 
-    /// Every live write with the cell it wrote: what replicas of the key must agree on.
+    /// Iterates over every live write with its cell. Instances with equal version vectors must agree on these.
     pub fn dots(&self) -> impl Iterator<Item = (CellId<'_>, Dot)> + '_ {
         let types = self.types().map(|one| (CellId::Type(one.kind), one.dot));
         let ttl = self.ttl_dots().map(|dot| (CellId::Ttl, dot));
@@ -222,7 +221,7 @@ impl Object {
         }
     }
 
-    /// The value, when the key shows a string. Numbers are printed as Redis prints them.
+    /// Returns the value of a key that is a string. Numbers are formatted as in Redis.
     pub fn string<'a>(&'a self, now: Stamp, origins: &Origins) -> Option<Cow<'a, [u8]>> {
         let hide = self.hidden_upto(now);
         if let Form::Packed(bytes) = self.form() {
@@ -238,8 +237,8 @@ impl Object {
         self.element_after(Kind::String, &[], hide, origins)
     }
 
-    /// A hash field's value, a set member's (empty) value, or a score as eight little-endian bytes.
-    /// The caller has asked for the key's [`kind`](Self::kind) before.
+    /// Returns a field's value, an empty slice for a set member, or a score as eight little-endian bytes. The caller
+    /// must have checked the key's [`kind`](Self::kind).
     pub fn element<'a>(
         &'a self,
         kind: Kind,
@@ -272,7 +271,7 @@ impl Object {
         value.map(Cow::Borrowed)
     }
 
-    /// All visible elements of a type with their values: of a list by position, of others by place.
+    /// Iterates over the visible elements of a type with their values, in the order in which they are stored.
     pub fn elements<'a>(
         &'a self,
         kind: Kind,
@@ -320,13 +319,13 @@ impl Object {
         }
     }
 
-    /// Bytes of memory that it takes; an estimate if parts are on disk.
+    /// Returns the memory usage in bytes with all leaves loaded; an estimate if some are on disk.
     pub(crate) fn loaded_bytes(&self, kind: Kind) -> usize {
         let paged = self.table(kind).filter(|table| table.has_pages());
         paged.map_or(0, Table::loaded_bytes).max(self.heap_bytes())
     }
 
-    /// The element at an end of a list when expiry is left aside.
+    /// Returns the element at an end of a list, ignoring expiry.
     pub(crate) fn list_end(&self, side: Side) -> Option<Pair<'_>> {
         let Some(leaf) = self.small(Kind::List).map(Small::leaf) else {
             return self.table(Kind::List)?.shown().end(side);
@@ -335,7 +334,7 @@ impl Object {
         Some(leaf.pair(if side == Side::Left { 0 } else { last }))
     }
 
-    /// The elements of a type, if they are a small collection.
+    /// Returns the object as a small collection of this type.
     fn small(&self, kind: Kind) -> Option<Small<'_>> {
         match self.form() {
             Form::Small(small) if small.kind() == kind => Some(small),
@@ -343,7 +342,7 @@ impl Object {
         }
     }
 
-    /// The value and the patches of a string that has some; `None` for other types.
+    /// Returns the table of a string that has patches.
     #[inline]
     pub(crate) fn patched(&self, kind: Kind) -> Option<&Table> {
         if kind != Kind::String {
@@ -352,7 +351,7 @@ impl Object {
         self.table(kind).filter(|table| table.is_patched())
     }
 
-    /// The parts of an element that count for a reader who sees only what is stamped after `hide`.
+    /// Returns the parts of an element that are stamped after `hide`.
     pub(crate) fn parts(
         &self,
         kind: Kind,
@@ -366,7 +365,7 @@ impl Object {
         }
     }
 
-    /// The elements of a type, if the object has the general form.
+    /// Returns the table of a type, if the object has the general form.
     #[inline]
     pub(super) fn table(&self, kind: Kind) -> Option<&Table> {
         match self.form() {
@@ -375,7 +374,7 @@ impl Object {
         }
     }
 
-    /// The elements of a type that a reader sees at a time.
+    /// Returns the elements of a type that are visible at `now`.
     pub(crate) fn view(&self, kind: Kind, now: Stamp, origins: &Origins) -> Cow<'_, Table> {
         let mut view = self.view_after(kind, self.hidden_upto(now), origins);
         for field in self.expired(kind, now, origins) {
@@ -384,7 +383,7 @@ impl Object {
         view
     }
 
-    /// The elements of a type that are stamped after `hide`.
+    /// Returns the elements of a type that are stamped after `hide`.
     fn view_after(&self, kind: Kind, hide: Stamp, origins: &Origins) -> Cow<'_, Table> {
         if hide == 0
             && let Some(table) = self.table(kind)
@@ -405,7 +404,7 @@ impl Object {
         Cow::Owned(seen.finish())
     }
 
-    /// All cells of a type in order, visible or not.
+    /// Iterates over all cells of a type in order, visible or not.
     pub(crate) fn cells(&self, kind: Kind) -> impl Iterator<Item = (&[u8], Cell<'_>)> {
         let single = match self.form() {
             Form::Packed(bytes) if kind == Kind::String => {
@@ -421,7 +420,7 @@ impl Object {
             .chain(rows.map(|row| (row.name, row.cell())))
     }
 
-    /// How many elements of a type are visible. Takes no time unless a deadline has passed.
+    /// Returns the number of visible elements of a type. Takes constant time unless a deadline has passed.
     pub fn element_count(&self, kind: Kind, now: Stamp, origins: &Origins) -> usize {
         self.count_after(kind, self.hidden_upto(now)) - self.expired(kind, now, origins).count()
     }

@@ -1,4 +1,4 @@
-//! A dot with its stamp: names one write and says when it was made. Also numbers in packed bytes.
+//! A dot with its stamp, which identifies and dates one write, and fixed-width accessors for packed bytes.
 
 use crate::origin::{Dot, OriginIndex};
 use crate::stamp::Stamp;
@@ -6,7 +6,7 @@ use crate::stamp::Stamp;
 /// A dot and its stamp.
 pub(crate) type Written = (Dot, Stamp);
 
-/// No write: where a dot has to stand and means nothing.
+/// Placeholder where a format requires a write but none exists.
 pub(crate) const UNWRITTEN: Written = (
     Dot {
         origin: OriginIndex(0),

@@ -2,12 +2,20 @@
 
 use crate::codec::{DecodeError, Reader, put_varint};
 
-/// The records held of one origin: everything from 1 to `high`, less the holes.
+/// The records held of one origin: all from 1 to `high`, except the holes.
+///
+/// # Invariants
+///
+/// Holes are non-empty, ascending and disjoint. The set operations rely on this, and [`decode_row`] rejects other rows:
+///
+/// ```text
+/// 0 < first₁ ≤ last₁ < first₂ ≤ last₂ < ... ≤ high
+/// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Row {
     /// Highest sequence held or skipped over.
     pub high: u64,
-    /// Ranges not held, both ends inclusive, ascending, not touching, none above `high`.
+    /// Missing ranges of sequences, inclusive.
     pub holes: Vec<(u64, u64)>,
 }
 
@@ -24,7 +32,7 @@ impl Row {
             .any(|(first, last)| (*first..=*last).contains(&sequence))
     }
 
-    /// Takes a range out of the holes.
+    /// Marks an inclusive range of sequences as held.
     pub fn fill(&mut self, first: u64, last: u64) {
         self.holes = subtract(&self.holes, &[(first, last)]);
     }
@@ -38,7 +46,7 @@ impl Row {
         self.high = high;
     }
 
-    /// Whether `other` holds all this row holds.
+    /// Whether `other` holds every record that this row holds.
     pub(super) fn within(&self, other: &Self) -> bool {
         let held = subtract(&[(1, self.high)], &self.holes);
         let lacking = missing_upto(other, self.high.max(other.high));
@@ -127,7 +135,7 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    /// The numbers below 12 in some ranges.
+    /// Returns the numbers in some ranges.
     fn numbers(ranges: &[(u64, u64)]) -> BTreeSet<u64> {
         ranges
             .iter()
@@ -135,7 +143,7 @@ mod tests {
             .collect()
     }
 
-    /// All lists of ranges below 12 that a bit pattern can name.
+    /// Returns the ranges of the set bits among the lowest twelve.
     fn ranges(bits: u32) -> Vec<(u64, u64)> {
         let mut out: Vec<(u64, u64)> = Vec::new();
         for number in (0..12).filter(|number| bits & (1 << number) != 0) {
@@ -161,7 +169,7 @@ mod tests {
         assert_eq!(subtract(&[(1, u64::MAX)], &[(5, u64::MAX)]), [(1, 4)]);
     }
 
-    /// A hello may name as many holes as its bytes hold; looking at each pair would take for ever.
+    /// A hello may list as many holes as fit into a frame, so comparing all pairs would take too long.
     #[test]
     fn many_holes_take_linear_time() {
         let holes = |offset: u64| {

@@ -1,11 +1,11 @@
-//! Vectors that share rows behave as vectors that do not.
+//! Vectors that share rows behave like vectors that do not.
 
 use super::*;
 use std::collections::BTreeMap;
 
 const ORIGINS: u32 = 12;
 
-/// A vector, and what it has to hold.
+/// A vector and its expected rows.
 #[derive(Clone, Default)]
 struct Pair {
     vector: VersionVector,
@@ -86,7 +86,7 @@ fn sharing_rows_changes_nothing_that_can_be_seen() {
     }
 }
 
-/// All but one vector, which stays behind, go over to new shared rows.
+/// Switches the vectors to new shared rows, sometimes leaving one on the old rows.
 fn go_over(random: &mut fastrand::Rng, pairs: &mut [Pair], shared: &mut Option<SharedRows>) {
     let before = shared.clone();
     let mut rows = before.as_deref().unwrap_or_default().to_vec();

@@ -1,4 +1,4 @@
-//! Effects, records and histories as bytes: round trips, every truncation, random bytes.
+//! The encodings of effects, records and histories: round trips, every truncation, and random bytes.
 
 use crate::random::Random;
 use crate::sample::{Owned, Table};
@@ -126,7 +126,7 @@ fn headers_come_back_and_no_shorter_ones_are_taken() {
     }
 }
 
-/// A history with gains, holes, closed lives and losses.
+/// Returns a history with gains, holes, closed origins and lost records.
 fn history() -> History {
     let mut one = Site::new(1, &[1, 2]);
     let mut two = Site::new(2, &[1, 2]);

@@ -1,5 +1,4 @@
-//! Objects: the packed form holds what the full form holds, bytes lead back to the state, and no
-//! damaged bytes make anything panic.
+//! Objects: the packed and general forms are equivalent, encodings round-trip, and damaged bytes cause no panic.
 
 #![expect(clippy::unwrap_used, reason = "helpers of a test fail the test")]
 
@@ -18,7 +17,7 @@ use tandem_merge::{
     VersionVector, Watermarks, merge_objects,
 };
 
-/// All that can be asked of an object.
+/// Formats the result of every query on an object.
 fn everything(object: &Object, origins: &Origins) -> String {
     let mut out = format!(
         "void {} content {} deadline {} dead {} contributions {} holds {}",
@@ -150,7 +149,7 @@ fn an_effect_applied_again_changes_nothing() {
     }
 }
 
-/// A random object, and the table it speaks of.
+/// Returns a random object and its table of origins.
 fn random_object(random: &mut Random) -> (Object, Table) {
     let mut table = Table::new();
     let mut object = Object::new(b"key");

@@ -6,7 +6,7 @@ use tandem_merge::{
     VersionVector, Watermark, Watermarks,
 };
 
-/// Three writers and how far they have got.
+/// Three writers and their last sequences.
 pub(crate) struct Table {
     pub(crate) origins: Origins,
     next: [u64; 3],
@@ -16,7 +16,7 @@ pub(crate) struct Table {
 impl Table {
     pub(crate) fn new() -> Self {
         let mut origins = Origins::default();
-        // The order of origins is not that of their numbers.
+        // The origins do not sort in the order of their indexes.
         for (server_id, incarnation) in [(2, 7), (1, 9), (2, 3)] {
             origins.intern(Origin {
                 server_id,
@@ -31,7 +31,7 @@ impl Table {
         }
     }
 
-    /// The next record of some origin.
+    /// Returns dot and stamp for the next record of a random origin.
     pub(crate) fn next(&mut self, random: &mut Random) -> (Dot, u64) {
         let who = random.below(3);
         self.next[who] += 1;
@@ -64,7 +64,7 @@ impl Table {
     }
 }
 
-/// An effect with its bytes.
+/// An effect that owns its bytes.
 #[derive(Debug, Clone)]
 pub(crate) struct Owned {
     op: u8,
@@ -128,7 +128,7 @@ impl Owned {
         }
     }
 
-    /// An effect that could come next. Removals mostly carry what the object shows them.
+    /// Returns a random effect. Most removals carry the watermarks that the object calls for.
     pub(crate) fn random(random: &mut Random, table: &mut Table, object: &Object) -> Self {
         let strings = random.chance(0.6);
         let op = random.below(10) as u8;

@@ -2,7 +2,7 @@
 
 use tandem_merge::site::Site;
 
-/// Takes over what another site has, by its log or by its state.
+/// Replicates from one site to another, by log or by full resync.
 pub(crate) fn take(sites: &mut [Site], to: usize, from: usize, by_state: bool) {
     let source = sites[from].clone();
     let target = &mut sites[to];

@@ -1,7 +1,7 @@
-//! Random worlds against the oracle; and each rule left out, to show that it is needed.
+//! Compares random worlds with an oracle, and disables each rule in turn to show that it is needed.
 //!
-//! `TANDEM_WORLDS=n` runs more of them, `TANDEM_WORLD_SEED=n` starts at that seed. A failure prints
-//! seed and shortest trace.
+//! `TANDEM_WORLDS=n` sets the number of worlds, and `TANDEM_WORLD_SEED=n` the first seed. A failure prints its seed and
+//! the shortest trace.
 
 #![expect(
     clippy::unwrap_used,
@@ -30,7 +30,7 @@ fn one(seed: u64, steps: Option<u32>, rule: Option<Rule>) -> Result<(), Failure>
     World::new(seed, steps, rule).run()
 }
 
-/// The trace of the shortest run of this seed that fails in this way.
+/// Returns the trace of the shortest run of this seed that fails in the same way.
 fn shortest(seed: u64, failure: &Failure) -> String {
     let most = World::new(seed, None, None).steps;
     for steps in 0..=most {
@@ -63,7 +63,7 @@ fn every_world_converges_to_what_the_oracle_says() {
     });
 }
 
-/// Leaves the rule out until a world goes wrong; garbage alone does not count.
+/// Disables a rule and runs worlds until one fails. Leftover garbage does not count as a failure.
 fn found_within(rule: Rule, seeds: std::ops::Range<u64>) {
     let _out = without(rule);
     for seed in seeds.clone() {

@@ -1,11 +1,11 @@
-//! The expected state, computed by set formulas over the records that any site kept and what their writers really
-//! held. Slow, and shares no code with the merge.
+//! The expected state, computed by set formulas from the surviving records and the version vectors of their writers. It
+//! is slow, and shares no merge logic with the crate.
 
 use std::collections::BTreeMap;
 use tandem_merge::site::{Held, Record, Shown};
 use tandem_merge::{CellId, Effect, EffectReader, End, Kind, NEVER, Number, Origin};
 
-/// A cell's name: key, then what it is.
+/// A cell: a key and one of its parts.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Cell {
     pub(crate) key: Vec<u8>,
@@ -27,11 +27,11 @@ pub(crate) enum Act {
     Others(Vec<u8>, Kind),
     Put(Cell, Vec<u8>),
     Remove(Cell),
-    /// Start of the run, and what this record alone added.
+    /// Start of the run, and the increment of this record alone.
     Add(Cell, u64, f64),
 }
 
-/// A record, and what its writer held when it wrote.
+/// A record, and the version vector of its writer at the time.
 #[derive(Debug, Clone)]
 pub(crate) struct Entry {
     pub(crate) origin: Origin,
@@ -66,11 +66,11 @@ fn float(number: Number) -> f64 {
     }
 }
 
-/// Sums of all runs so far: an addition ships the whole sum of its run, so what a record added alone
-/// is the difference to the record before.
+/// The totals of all runs so far. A record carries the total of its run, so its increment is the difference from the
+/// previous record.
 pub(crate) type Runs = BTreeMap<(Origin, Cell), (u64, f64)>;
 
-/// A record as the oracle knows it.
+/// Converts a record for the oracle.
 pub(crate) fn entry(record: &Record, held: Held, runs: &mut Runs) -> Entry {
     let mut acts = Vec::new();
     let mut reader = EffectReader::new(&record.effects);
@@ -142,7 +142,7 @@ pub(crate) fn entry(record: &Record, held: Held, runs: &mut Runs) -> Entry {
     }
 }
 
-/// Whether this removes what it had seen of the cell.
+/// Whether an action removes the observed content of a cell.
 fn hits(act: &Act, cell: &Cell) -> bool {
     match act {
         Act::Flush => true,
@@ -159,7 +159,7 @@ fn hits(act: &Act, cell: &Cell) -> bool {
     }
 }
 
-/// Whether it does so for content of this stamp: expiry takes only what was written up to the end.
+/// Like [`hits`], for content with this stamp: an expiry removes only content written up to its deadline.
 fn takes(act: &Act, cell: &Cell, stamp: u64) -> bool {
     hits(act, cell)
         && match act {
@@ -175,10 +175,10 @@ fn removed(history: &[Entry], of: &Entry, cell: &Cell) -> bool {
     })
 }
 
-/// One addition: start of its run, stamp, what it added, sequence.
+/// One increment: start of its run, stamp, amount and sequence.
 type Addition = (u64, u64, f64, u64);
 
-/// Up to which sequence the additions of one run are gone.
+/// Returns the sequence up to which the increments of a run were removed.
 fn cut(history: &[Entry], origin: &Origin, cell: &Cell, run: &[Addition]) -> u64 {
     let mut top = 0;
     for one in history
@@ -237,7 +237,7 @@ fn live(history: &[Entry]) -> (Writes, Additions) {
     (writes, additions)
 }
 
-/// Returns the remaining additions to a cell: their sum, and whether any shows.
+/// Returns the sum of the remaining increments of a cell, or `None` if none is visible.
 fn left(
     history: &[Entry],
     cell: &Cell,

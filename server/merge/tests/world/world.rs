@@ -1,5 +1,5 @@
-//! A random world: groups of one or two instances, links, faults; then heal, exchange until quiet,
-//! and compare every instance with the oracle.
+//! A random world: groups of one or two instances, with links and faults. At the end it heals the faults, replicates
+//! until nothing changes, and compares every instance with the oracle.
 
 use crate::oracle::{self, Act, Cell, Entry, Part, covers, within};
 use crate::random::Random;
@@ -95,12 +95,11 @@ struct Tree {
     dst: usize,
     side: Data,
     base: Held,
-    /// The source, when the merge is made in place (rule left out).
+    /// The source, if side trees are disabled and the merge happens in place.
     in_place: Option<usize>,
     held: Held,
 }
 
-/// The world.
 #[expect(clippy::struct_excessive_bools, reason = "each is drawn by itself")]
 pub(crate) struct World {
     random: Random,
@@ -112,9 +111,9 @@ pub(crate) struct World {
     pub(crate) sites: Vec<Site>,
     names: Vec<String>,
     skew: Vec<i64>,
-    /// By group: its instances.
+    /// Instances, by group.
     groups: Vec<Vec<usize>>,
-    /// By group: its writer.
+    /// The primary of each group.
     writer: Vec<usize>,
     down: BTreeSet<usize>,
     zombies: BTreeSet<usize>,
@@ -414,7 +413,7 @@ impl World {
         (src, dst)
     }
 
-    /// Two sites at once; they are never the same.
+    /// Borrows two distinct sites.
     fn pair(&mut self, dst: usize, src: usize) -> (&mut Site, &Site) {
         assert_ne!(dst, src);
         let (head, tail) = self.sites.split_at_mut(dst.max(src));
@@ -468,7 +467,7 @@ impl World {
         let base = vector(&to.data, true);
         let mut in_place = None;
         if self.without == Some(Rule::SideTree) {
-            // In place, key by key: half now, the rest and the vector at the end.
+            // Merge in place: half of the keys now, and the rest with the version vector at the end.
             in_place = Some(src);
             let site = &mut self.sites[dst];
             let keys: BTreeSet<Vec<u8>> = side
@@ -816,7 +815,7 @@ impl World {
         });
     }
 
-    /// All there is, at once.
+    /// Replicates everything from `src` to `dst` at once.
     fn pull(&mut self, dst: usize, src: usize) -> Result<(), Failure> {
         if dst == src {
             return Ok(());
@@ -889,7 +888,7 @@ impl World {
             if lost.is_empty() && (0..self.sites.len()).all(|at| !self.has_holes(at)) {
                 return Ok(());
             }
-            // Nothing passes through a hole: link its neighbours directly.
+            // No record passes through an instance with a hole, so link all instances directly.
             for a in 0..self.sites.len() {
                 for b in 0..self.sites.len() {
                     self.pull(b, a)?;
@@ -1018,7 +1017,7 @@ impl World {
         self.compare(self.time as u64, "after the exchange")?;
         self.time += 1000;
         for _ in 0..3 {
-            // Marks, so that everything is heard of and closed; then sweeps, early and late.
+            // Write heartbeats, so that all origins are confirmed and closed, and sweep at random instances in between.
             for group in 0..self.groups.len() {
                 self.write_heartbeat(self.writer[group])?;
                 let at = self.random.below(self.sites.len());
@@ -1064,7 +1063,8 @@ impl World {
         Ok(())
     }
 
-    /// Without crashes, promotions and holes no sweep takes away what a concurrent TTL lengthened.
+    /// Checks that no sweep has removed a key whose TTL was extended concurrently. This holds only without crashes,
+    /// promotions and holes.
     fn extensions(&self) -> Result<(), Failure> {
         for one in &self.history {
             for act in &one.acts {
@@ -1100,7 +1100,7 @@ impl World {
     }
 }
 
-/// The version vector, or the base, with origins in full.
+/// Returns the version vector or the base, with full origins.
 fn vector(data: &Data, base: bool) -> Held {
     let history = &data.history;
     let vector = if base { &history.base } else { &history.vv };
@@ -1111,7 +1111,7 @@ fn vector(data: &Data, base: bool) -> Held {
         .collect()
 }
 
-/// Every live dot with its cell.
+/// Returns every live dot with its cell.
 fn all_dots(site: &Site) -> BTreeSet<(Vec<u8>, String, Origin, u64)> {
     let history = &site.data.history;
     let mut out = BTreeSet::new();

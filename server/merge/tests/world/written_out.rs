@@ -1,4 +1,4 @@
-//! Two rules that random worlds hardly ever need, each with the story that needs it.
+//! Scripted scenarios for rules that random worlds rarely exercise.
 
 use std::collections::BTreeMap;
 use tandem_merge::history::Refused;
@@ -72,7 +72,7 @@ impl Trio {
     }
 }
 
-/// B has a hole where C removed something; A takes B's state and so never hears of the removal.
+/// B has a hole that contains a write which C has removed. If A merges B's state, it never learns of the removal.
 fn source_with_a_hole() -> bool {
     let mut trio = Trio::new();
     trio.write(A, 1, |draft| {
@@ -89,8 +89,8 @@ fn source_with_a_hole() -> bool {
     trio.meet()
 }
 
-/// A's first life loses its last INCR, which B holds; its second life closes it; C drops the
-/// contribution that C's DEL took in full.
+/// A crashes and loses its last `INCR`, which B holds. A's next origin closes the first one. C then tries to drop the
+/// contribution that its `DEL` removed entirely.
 fn closed_life() -> bool {
     let mut trio = Trio::new();
     let add = |delta| {
@@ -142,7 +142,7 @@ fn a_record_that_closes_the_life_written_here_is_refused_until_that_life_ends() 
     let life = trio.sites[A].life().unwrap();
     trio.sites[A].sync();
     trio.send(A, B);
-    // Another group with the same server id, or a successor that this writer has not heard of.
+    // B acts as another group with the same server id, or as a successor that A does not know of.
     let closing = trio.sites[B].write(2, &mut || 77, None, true, &[life]);
     let closing = closing.unwrap();
     let refused = Refused::ClosedElsewhere { origin: life };
@@ -155,8 +155,8 @@ fn a_record_that_closes_the_life_written_here_is_refused_until_that_life_ends() 
     assert_eq!(trio.sites[A].apply(&closing), Ok(true));
 }
 
-/// Two sites exchange, and one of them restarts again and again. Bytes of the other one's history after
-/// this many lives, which are closed, or not because a replica is away.
+/// Returns the size of B's encoded history after A has restarted this many times. A's earlier origins are either
+/// closed, or left open as if a replica were absent.
 fn history_bytes(lives: u64, is_closed: bool) -> usize {
     let mut trio = Trio::new();
     for life in 0..lives {
@@ -203,7 +203,7 @@ fn an_end_takes_what_its_writer_had_seen_whatever_clock_had_stamped_it() {
         trio.write(A, 100, |draft| {
             draft.expire(b"k", 110);
         });
-        // Written by a site that does not know of the end, later than all that is known to its writer.
+        // C has not observed the expiry, and stamps its write later than everything that A had observed.
         trio.write(C, 600, move |draft| {
             draft.put(b"k", kind, b"", b"late");
         });

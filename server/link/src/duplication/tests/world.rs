@@ -17,7 +17,7 @@ type Log = BTreeMap<u64, Rc<Vec<(String, Option<Vec<u8>>)>>>;
 pub(super) struct Instance {
     pub(super) cluster: usize,
     pub(super) group: u32,
-    /// A group has two masters while the former one is cut off.
+    /// A group has two primaries while the former one is cut off.
     pub(super) is_master: bool,
     pub(super) catalog: Catalog,
     /// Contents of database 0.
@@ -64,7 +64,7 @@ impl Instance {
 #[derive(Default)]
 pub(super) struct World {
     pub(super) instances: Vec<Instance>,
-    /// Breaks a rule: masters report without waiting for the disks of their group.
+    /// Disables a rule: primaries report without waiting for their group to sync the catalog.
     pub(super) is_careless: bool,
     /// Refusals of other clusters.
     pub(super) refusals: BTreeSet<String>,
@@ -189,7 +189,7 @@ impl World {
         own.data.join(&Place::behind(life, self.now));
     }
 
-    /// Lets a master do its regular work.
+    /// Runs the periodic work of a primary.
     pub(super) fn act(&mut self, at: usize) {
         let own = &self.instances[at];
         if !own.is_master {

@@ -1,4 +1,4 @@
-//! Cells as bytes: in a key's state and in leaves.
+//! The encoding of cells, in a key's state and in leaves.
 //!
 //! ```text
 //! count | (dot, stamp, value) × count | count | contribution × count
@@ -12,7 +12,7 @@ use crate::object::written::Written;
 use crate::origin::{Dot, OriginIndex, put_dot};
 use crate::stamp::Stamp;
 
-/// Translates an origin's number in the bytes to the reader's own; `None` is an error.
+/// Translates an encoded origin index to a local one. `None` makes decoding fail.
 pub(crate) type Map<'m> = &'m dyn Fn(OriginIndex) -> Option<OriginIndex>;
 
 pub(crate) fn put_written(out: &mut Vec<u8>, (dot, stamp): Written) {

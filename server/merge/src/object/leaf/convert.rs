@@ -6,9 +6,9 @@ use crate::codec::zigzag;
 use crate::object::written::Written;
 use std::sync::Arc;
 
-/// Fewest elements that are worth the conversion.
+/// Minimum number of elements for which the conversion pays off.
 const ROWS_MIN: usize = 8;
-/// Most unused bytes of a slot.
+/// Maximum padding of a slot, in bytes.
 const PADDING_MAX: usize = 12;
 
 impl<'a> Slots<'a> {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// A change of one element, planned for one leaf.
 pub(crate) struct Splice<'r> {
-    /// The element that goes, or the empty range at which the new one is inserted.
+    /// Index of the replaced or removed element, or the empty range at which the new one is inserted.
     range: Range<usize>,
     new: Option<(u64, Encoded<'r>)>,
     /// Bytes of the new element.
@@ -22,8 +22,8 @@ pub(crate) struct Splice<'r> {
 }
 
 impl<'r> Splice<'r> {
-    /// Plans to put an element with its key, or nothing, in place of at most one other.
-    /// Returns `None` if the leaf has slots and the element does not fit them.
+    /// Plans to replace at most one element by at most one other, given with its key. Returns `None` if the leaf has
+    /// slots and the new element does not fit them.
     #[inline]
     pub(crate) fn new(
         leaf: Leaf<'_>,
@@ -48,7 +48,7 @@ impl<'r> Splice<'r> {
         })
     }
 
-    /// Returns the bytes for as many elements again, or for those that still fit into the leaf.
+    /// Returns the spare capacity in bytes for doubling the number of elements, within the limits of a leaf.
     fn room_ahead(&self) -> usize {
         let more = self.len.min(ROWS_MAX.saturating_sub(self.len));
         (more * (self.added + 2)).min(BYTES_MAX.saturating_sub(self.size))
@@ -83,7 +83,7 @@ impl<'r> Splice<'r> {
         let behind = range.start + usize::from(self.new.is_some());
         let ends = HEAD + keys * self.len;
         let first = ends + width * self.len;
-        // What lies between the element's key, its end, and the element itself, and what follows.
+        // Three regions move: from the element's key to its end offset, from there to the element, and the rest.
         let mut moves = [
             (
                 HEAD + keys * range.end..old.ends + width * range.start,
@@ -143,8 +143,8 @@ fn capacity(size: usize) -> usize {
 }
 
 impl Leaf<'_> {
-    /// Puts an element, or nothing, in place of at most one other. A leaf that is shared is copied.
-    /// Returns the bytes in use afterwards.
+    /// Replaces at most one element by at most one other, copying the leaf if it is shared. Returns the new size in
+    /// bytes.
     pub(crate) fn splice(
         leaf: &mut Arc<[u8]>,
         range: Range<usize>,
@@ -160,7 +160,7 @@ impl Leaf<'_> {
             && old.width == 2
             && splice.size > usize::from(u16::MAX)
         {
-            // The ends need more bytes.
+            // The end offsets no longer fit into two bytes.
             let mut builder = Builder::default();
             builder.extend(old, 0..range.start, target.order);
             builder.push(target.key, row);
@@ -168,7 +168,7 @@ impl Leaf<'_> {
             *leaf = builder.finish(old.is_keyed());
             return leaf.len();
         }
-        // A list grows at its ends until the leaf is full, so that leaf is allocated ahead.
+        // A list grows at its ends until the leaf is full, so a push reserves spare capacity.
         let is_list = matches!(target.order, Order::Position(_));
         let is_push = is_list && range.is_empty() && (range.start == 0 || range.start == old.len);
         match Arc::get_mut(leaf) {
@@ -183,7 +183,7 @@ impl Leaf<'_> {
                 });
             }
         }
-        // A pop after a push must not give back what was allocated ahead.
+        // A pop after a push must not release that spare capacity.
         let unused_max = splice.size / 2 + if is_list { splice.size } else { 0 };
         if !is_push && leaf.len() > splice.size + unused_max + 64 {
             *leaf = leaf[..capacity(splice.size)].into();

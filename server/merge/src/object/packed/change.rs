@@ -1,4 +1,4 @@
-//! Applies effects to a packed key: in place where the size stays, else with one allocation.
+//! Applies effects to a packed key: in place if the size is unchanged, else with one allocation.
 
 use super::{
     HAS_ENTRY, HAS_VALUE, LONG_KEY, Scalar, TTL_MASK, TTL_NEVER, TTL_OWN_DOT, TTL_SAME_DOT,
@@ -11,8 +11,7 @@ use crate::object::written::{Written, set_written, u32_at, u64_at, written_at};
 use crate::origin::{Dot, OriginIndex};
 use crate::stamp::{End, NEVER, Stamp};
 
-/// SET where everything that was there is covered: in place when the size stays.
-/// Returns whether it was done.
+/// Applies a `SET`, in place if the size is unchanged. Returns false unless the context covers all content.
 pub(crate) fn set_string(
     bytes: &mut Box<[u8]>,
     value: &[u8],
@@ -48,7 +47,7 @@ pub(crate) fn set_string(
     true
 }
 
-/// INCR by the origin whose contribution is here already, in place. Returns whether it was done.
+/// Applies an increment in place. Returns false unless it continues the stored contribution.
 pub(crate) fn add(bytes: &mut [u8], origin: OriginIndex, entry: &Entry) -> bool {
     if bytes[0] & HAS_ENTRY == 0 {
         return false;
@@ -65,7 +64,7 @@ pub(crate) fn add(bytes: &mut [u8], origin: OriginIndex, entry: &Entry) -> bool 
     true
 }
 
-/// EXPIRE or PERSIST where the TTL cell has a dot of its own, in place. Returns whether it was done.
+/// Applies `EXPIRE` or `PERSIST` in place. Returns false unless the TTL cell has its own dot, which is covered.
 pub(crate) fn put_deadline(
     bytes: &mut [u8],
     deadline: Stamp,
@@ -77,7 +76,7 @@ pub(crate) fn put_deadline(
     }
     let place = places(bytes);
     let (old, old_stamp) = written_at(bytes, place.ttl);
-    // NOTE a TTL under the type's dot is stored without one: that form has to be rebuilt.
+    // NOTE A TTL that shares the type's dot is stored without one, so the key has to be repacked.
     if (old != dot && !context.covers(old))
         || written_at(bytes, 2) == (dot, stamp)
         || (old, old_stamp) == written_at(bytes, 2)
@@ -89,8 +88,8 @@ pub(crate) fn put_deadline(
     true
 }
 
-/// A string's new value under a dot of its own (APPEND, SETRANGE, SETBIT), in place when the size
-/// stays. Returns whether it was done.
+/// Replaces a value that has its own dot (`APPEND`, `SETRANGE`, `SETBIT`) in place. Returns false unless the size is
+/// unchanged and the old value is covered.
 pub(crate) fn put_value(
     bytes: &mut [u8],
     value: &[u8],
@@ -113,7 +112,7 @@ pub(crate) fn put_value(
     true
 }
 
-/// The packed form after an effect without watermarks, when that form still holds everything.
+/// Returns the state after an effect without watermarks, or `None` if it does not fit the packed form.
 pub(crate) fn changed<'a>(
     old: Scalar<'a>,
     effect: &Effect<'a>,

@@ -1,16 +1,16 @@
-//! Making a tree of elements that come in order, in linear time.
+//! Builds a tree from sorted elements in linear time.
 
 use super::{CHILDREN_MAX, Child, Rows};
 use crate::object::leaf::{self, Leaf, Row};
 use crate::object::order::Order;
 use std::sync::Arc;
 
-/// Takes elements in order.
+/// Builds a tree from sorted elements.
 #[derive(Debug, Default)]
 pub(crate) struct Builder {
     leaf: leaf::Builder,
     leaves: Vec<Child>,
-    /// Where the leaf begins that is being filled.
+    /// Lower bound of the current leaf.
     low: u64,
     low_name: Option<Arc<[u8]>>,
     last: Option<u64>,
@@ -26,7 +26,7 @@ impl Builder {
         }
     }
 
-    /// Adds an element behind all others.
+    /// Appends an element, which must sort after all others.
     pub(crate) fn push(&mut self, key: u64, row: &Row<'_>) {
         if self.leaf.is_full() {
             self.close();
@@ -63,7 +63,7 @@ impl Builder {
     }
 }
 
-/// The root of a tree with these leaves, at least one.
+/// Builds the inner nodes above one or more leaves, and returns the root.
 pub(super) fn above(mut level: Vec<Child>) -> Child {
     loop {
         let mut children = level.into_iter();

@@ -1,4 +1,4 @@
-//! Changing a tree: shared nodes on the way are copied, full ones are split, sparse ones are joined.
+//! Changes to a tree: shared nodes on the path are copied, full nodes are split, and sparse nodes are merged.
 
 use super::{CHILDREN_MAX, Child, Node, Rows, pick};
 use crate::object::leaf::{self, BYTES_MAX, Leaf, ROWS_MAX, Row};
@@ -8,11 +8,11 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Where leaves are read from that are not in memory.
+/// The source of evicted leaves.
 type Source<'a> = Option<&'a Arc<Pages>>;
 
 impl Rows {
-    /// Puts in an element at its position, in place of the one that is there; `None` removes that one.
+    /// Inserts or replaces the element at a target, or removes it if `new` is `None`.
     pub(crate) fn change(&mut self, target: &Target<'_>, new: Option<&Row<'_>>) {
         if matches!(target.order, Order::Position(_)) && self.push_or_pop(target, new) {
             return;
@@ -87,7 +87,7 @@ impl From<Child> for Rows {
 }
 
 impl Child {
-    /// Returns what has to stand behind this child afterwards, when it was split.
+    /// Changes an element in the subtree. Returns the new right sibling if this node was split.
     fn change(
         &mut self,
         target: &Target<'_>,
@@ -109,7 +109,7 @@ impl Child {
                 return right;
             }
             Node::Page(page) => {
-                // One that cannot be read stays as it is. The command fails.
+                // If the page cannot be read, the leaf stays unchanged and the command fails.
                 let old = Arc::clone(page.leaf(pages?)?);
                 let mut leaf = Arc::clone(&old);
                 let right = change_leaf(&mut leaf, target, new);
@@ -168,7 +168,7 @@ impl Child {
         rest
     }
 
-    /// Removes the leaves that lie within a range of its elements. The range must leave out at least one element.
+    /// Removes the leaves that lie entirely within a range of indexes. At least one element must remain.
     fn remove_leaves(&mut self, range: Range<usize>) {
         let Node::Inner(children) = &mut self.node else {
             return;
@@ -191,7 +191,8 @@ impl Child {
         self.begin_at(low, low_name);
     }
 
-    /// Moves the beginning of a node. Its first descendants begin there, too: on disk, only those of leaves are kept.
+    /// Sets the lower bound of a node and of its leftmost descendants, because only the bounds of leaves are stored on
+    /// disk.
     fn begin_at(&mut self, low: u64, low_name: Option<Arc<[u8]>>) {
         if let Node::Inner(children) = &mut self.node {
             Arc::make_mut(children)[0].begin_at(low, low_name.clone());
@@ -199,7 +200,7 @@ impl Child {
         (self.low, self.low_name) = (low, low_name);
     }
 
-    /// The last key and name of a full leaf whose elements all stand before a position.
+    /// Returns the last key and name of a full leaf whose elements all sort before the target.
     fn is_overtaken_by<'a>(
         &'a self,
         target: &Target<'_>,
@@ -212,7 +213,7 @@ impl Child {
         (order == Ordering::Less).then(|| (key, leaf.name(last)))
     }
 
-    /// Whether so little is left that a neighbour should take it.
+    /// Whether the node is small enough to be merged with a neighbour.
     fn is_sparse(&self) -> bool {
         match &self.node {
             Node::Leaf(leaf) => {
@@ -224,7 +225,7 @@ impl Child {
         }
     }
 
-    /// Whether one node can hold what this one and the next one hold, and more.
+    /// Whether this node and the next fit into one, with room to spare.
     fn fits_with(&self, next: &Self, pages: Source<'_>) -> bool {
         const PART: (usize, usize) = (3, 4);
         let fits = |sum: usize, max: usize| sum <= max * PART.0 / PART.1;
@@ -237,14 +238,14 @@ impl Child {
             (one, other) => {
                 let [one, other] =
                     [one, other].map(|node| Leaf::new(node.bytes(pages)).used().len());
-                // One without bytes could not be read.
+                // A leaf without bytes is a page that could not be read.
                 let are_there = one.min(other) > 0;
                 are_there && fits(one + other, BYTES_MAX)
             }
         }
     }
 
-    /// This node with all that the next one holds.
+    /// Merges this node with the next.
     fn joined(self, next: Self, order: Order<'_>, pages: Source<'_>) -> Self {
         let (low, low_name) = (self.low, self.low_name.clone());
         let mut joined = match (self.node, next.node) {
@@ -268,7 +269,7 @@ impl Child {
     }
 }
 
-/// The first of two neighbours that should become one, when the child at this place is one of them.
+/// Returns the left index of two neighbours to merge, if the child at `at` is sparse and fits with one of them.
 fn pair(children: &[Child], at: usize, pages: Source<'_>) -> Option<usize> {
     if !children[at].is_sparse() {
         return None;
@@ -280,14 +281,14 @@ fn pair(children: &[Child], at: usize, pages: Source<'_>) -> Option<usize> {
     at.checked_sub(1).into_iter().chain([at]).find(fits)
 }
 
-/// A leaf with a single element.
+/// Builds a leaf with a single element.
 fn alone(target: &Target<'_>, row: &Row<'_>, is_keyed: bool) -> Arc<[u8]> {
     let mut builder = leaf::Builder::default();
     builder.push(target.key, row);
     builder.finish(is_keyed)
 }
 
-/// Changes a leaf. Returns a second one that has to stand behind it, when one cannot hold all.
+/// Changes an element of a leaf. Returns the new right sibling if the leaf was split.
 fn change_leaf(leaf: &mut Arc<[u8]>, target: &Target<'_>, new: Option<&Row<'_>>) -> Option<Child> {
     let old = Leaf::new(leaf);
     let found = old.search(target);
@@ -300,7 +301,7 @@ fn change_leaf(leaf: &mut Arc<[u8]>, target: &Target<'_>, new: Option<&Row<'_>>)
     let is_keyed = target.order.stores_keys();
     let range = match found {
         Ok(at) => at..at + 1,
-        // A full leaf stays whole when something comes at one of its ends: so it does in a list that grows.
+        // An insertion at an end of a full leaf starts a new leaf, so that a growing list keeps its leaves full.
         Err(0) if old.is_full() => {
             let right = std::mem::replace(leaf, alone(target, row, is_keyed));
             return Some(behind(leaf, right, target.order));
@@ -320,7 +321,7 @@ fn change_leaf(leaf: &mut Arc<[u8]>, target: &Target<'_>, new: Option<&Row<'_>>)
     Some(behind(leaf, right, target.order))
 }
 
-/// The second of two leaves, with the place where it begins.
+/// Makes a node of the right one of two adjacent leaves, with a lower bound that separates them.
 fn behind(left: &[u8], right: Arc<[u8]>, order: Order<'_>) -> Child {
     let (left, first) = (Leaf::new(left), Leaf::new(&right));
     let low = first.key(0, order);

@@ -1,9 +1,9 @@
-//! A tree on disk: its leaves one by one, and a list of them, which is kept with the key.
+//! A tree on disk: each leaf is a page, and the key's state lists the pages.
 //!
 //! ```text
-//! tree = 0 | the only leaf                  none has no bytes
+//! tree = 0 | the only leaf                  without bytes for an empty tree
 //!      | number of leaves | leaf × number
-//! leaf = distance to the low key before | 0, or the low name's length + 1 and the name | elements | page
+//! leaf = distance to the previous low key | 0, or the low name's length + 1 and the name | elements | page
 //! ```
 
 use super::builder::above;
@@ -26,7 +26,7 @@ impl Rows {
         self.pages.is_some() && self.is_tree()
     }
 
-    /// Returns the size of the leaf for a position if the disk lacks it and something else holds it, too; else 0.
+    /// Returns the size of the target's leaf if it is shared and not on disk, so that a change would copy it; else 0.
     pub(crate) fn shared_bytes(&self, target: &Target<'_>) -> usize {
         let (mut node, mut is_shared) = (&self.root, false);
         while let Node::Inner(children) = node {
@@ -48,7 +48,7 @@ impl Rows {
         });
     }
 
-    /// Appends the list of leaves. `write` names a page for each leaf that the disk lacks.
+    /// Appends the list of leaves. `write` allocates a page for each leaf that is not on disk yet.
     pub(crate) fn encode_leaves(
         &self,
         out: &mut Vec<u8>,
@@ -121,7 +121,7 @@ impl Rows {
         })
     }
 
-    /// Notes that a leaf was written to a page, unless it has changed since. `target` is the place of its first element.
+    /// Marks a leaf as written to a page, unless it has changed since. `target` locates its first element.
     pub(crate) fn note_written(
         &mut self,
         target: &Target<'_>,
@@ -162,7 +162,7 @@ impl Node {
         }
     }
 
-    /// Changes the leaf below an inner node that holds a position. Returns by how many bytes it has become smaller.
+    /// Calls `change` on the target's leaf. Returns the number of bytes by which the subtree's heap usage has shrunk.
     fn note_written(
         &mut self,
         target: &Target<'_>,
@@ -185,7 +185,7 @@ impl Node {
         let Self::Inner(children) = self else {
             return 0;
         };
-        // Nodes that are shared with a copy would stay in memory.
+        // Evicting from a node that is shared with a copy would free nothing.
         let Some(children) = Arc::get_mut(children) else {
             return 0;
         };

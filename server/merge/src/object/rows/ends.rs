@@ -1,5 +1,5 @@
-//! Pushes and pops of a list: a shortcut along the edge of the tree, with one comparison. Whatever changes the shape of
-//! the tree is left to [`Rows::change`].
+//! Fast path for pushes and pops of a list: follows the edge of the tree, with a single comparison. Changes to the
+//! shape of the tree are left to [`Rows::change`].
 
 use super::{Node, Rows};
 use crate::object::leaf::{Leaf, Pair, Row};
@@ -24,7 +24,7 @@ impl Rows {
         (leaf.len() > 0).then(|| leaf.pair(outermost(leaf.len())))
     }
 
-    /// Adds an element beyond an end, or removes the one at an end. False if nothing was changed.
+    /// Adds an element beyond an end, or removes the one at an end. Returns false if the fast path does not apply.
     #[inline]
     pub(super) fn push_or_pop(&mut self, target: &Target<'_>, new: Option<&Row<'_>>) -> bool {
         let sides = match position::pushed_at(target.name) {
@@ -38,8 +38,7 @@ impl Rows {
     }
 }
 
-/// Changes the outermost leaf below a node, and the node's numbers of elements and bytes. Returns by how many bytes it
-/// has grown.
+/// Changes the outermost leaf of a subtree, and updates the subtree's length and size. Returns the growth in bytes.
 fn change_end(
     node: &mut Node,
     (len, bytes): (&mut usize, &mut usize),

@@ -1,4 +1,4 @@
-//! Elements one after the other, from both ends.
+//! Iteration over the elements of a tree, from either end.
 
 use super::{Child, Node, Rows};
 use crate::object::leaf::{Leaf, Pair, Row};
@@ -30,12 +30,12 @@ impl<'a> Run<'a> {
 }
 
 impl Rows {
-    /// All elements.
+    /// Iterates over all elements.
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = Row<'_>> + Clone {
         self.iter_range(0..self.len())
     }
 
-    /// The elements at these indexes; bounds beyond the end are cut.
+    /// Iterates over a range of indexes, clamped to the length.
     pub(crate) fn iter_range(
         &self,
         range: Range<usize>,
@@ -88,8 +88,8 @@ impl Rows {
             .map(|(leaf, at)| leaf.name(at))
     }
 
-    /// Calls `each` with the elements at these indexes, beginning on one side, until it returns false. Returns whether it
-    /// never did. Unlike an iterator, this keeps no leaf in memory that it has to read.
+    /// Calls `each` with a range of elements, starting from one side, until it returns false. Returns whether it always
+    /// returned true. Unlike an iterator, this does not cache the pages that it reads.
     pub(crate) fn visit(
         &self,
         range: Range<usize>,
@@ -120,14 +120,14 @@ impl Rows {
                 wanted = next();
             }
             if leaf.len() == 0 {
-                // It could not be read, so the command fails.
+                // The page could not be read, so the command fails.
                 break;
             }
         }
         true
     }
 
-    /// The leaf that holds an index.
+    /// Returns the leaf that contains an index.
     fn run(&self, index: usize) -> Run<'_> {
         let (node, first) = self.holder(index);
         let leaf = self.leaf(node);
@@ -148,8 +148,8 @@ impl Rows {
     }
 }
 
-/// The child that holds an index, and the index of its first element; `first..end` are those of all children. Counts
-/// from the nearer end: lists are mostly used at their ends.
+/// Returns the child that contains an index, and the index of its first element. `first..end` is the range of all
+/// children. Counts from the nearer end, because lists are mostly used at their ends.
 fn holder(children: &[Child], index: usize, mut first: usize, mut end: usize) -> (usize, usize) {
     let last = children.len() - 1;
     if index - first < end - index {

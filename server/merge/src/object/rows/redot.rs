@@ -16,7 +16,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(crate) struct Redot {
     pub(crate) written: Written,
-    /// Covers all dots that the tree had then, and none that the record had not observed.
+    /// Covers all dots that the tree had at the time of the copy, and none that the record had not observed.
     pub(crate) seen: VersionVector,
 }
 
@@ -56,14 +56,14 @@ impl Rows {
         self.redot = Some(Arc::new(redot));
     }
 
-    /// Whether a write is older than the copy, which has removed it. A replay must not store such a write: it would be
-    /// read as a copied element.
+    /// Whether a write is older than the copy, which has removed it. A replay must not store such a write, because it
+    /// would be read as a copied element.
     #[inline]
     pub(crate) fn supersedes(&self, dot: Dot) -> bool {
         self.redot().is_some_and(|redot| redot.seen.covers(dot))
     }
 
-    /// Returns an element of a leaf with the dot that counts. Every element that leaves the tree passes through here.
+    /// Returns an element with its effective dot. Every element that is read with its dot must pass through here.
     #[inline]
     pub(super) fn dotted<'a>(&self, mut row: Row<'a>) -> Row<'a> {
         if let Some(redot) = self.redot()

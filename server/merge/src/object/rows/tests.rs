@@ -1,4 +1,4 @@
-//! The tree beside a `BTreeMap` that holds the same, through random changes.
+//! Compares the tree with a `BTreeMap` under random changes.
 
 use super::{Builder, Node, Rows};
 use crate::codec::{put_varint, zigzag};
@@ -59,7 +59,7 @@ fn check(rows: &Rows, model: &Model, order: Order<'_>) {
     assert_eq!(rows.heap_bytes(), measured(&rows.root));
 }
 
-/// Bytes of memory, counted node by node.
+/// Returns the heap usage of a subtree, counted node by node.
 fn measured(node: &Node) -> usize {
     match node {
         Node::Leaf(leaf) => 16 + leaf.len(),
@@ -87,7 +87,7 @@ fn a_tree_holds_what_a_map_holds_and_copies_stay_as_they_were() {
         let (mut rows, mut model) = (Rows::default(), Model::new());
         let mut copies = Vec::new();
         for step in 1..12_000_u64 {
-            // It grows, shrinks to little, and grows again.
+            // The tree grows, shrinks to a few elements, and grows again.
             let is_removal = random.usize(..10) < if step / 3000 % 2 == 0 { 3 } else { 8 };
             let name = random
                 .usize(..names)
@@ -161,8 +161,8 @@ fn elements_that_come_in_order_fill_their_leaves() {
     }
 }
 
-/// Checks that each inner node begins where its first child does. Otherwise a tree that is read from disk, where only
-/// the beginnings of leaves are kept, would not find what is inserted between the two.
+/// Checks that each inner node has the lower bound of its first child. Only the bounds of leaves are stored, so a
+/// reloaded tree would otherwise miss elements that were inserted between the two bounds.
 fn check_beginnings(node: &Node) {
     let Node::Inner(children) = node else { return };
     for child in &**children {

@@ -1,4 +1,4 @@
-//! Making a table of elements that come in order, in linear time.
+//! Builds a table from sorted elements in linear time.
 
 use super::{CounterCounts, Latest, Table};
 use crate::effect::Kind;
@@ -8,7 +8,7 @@ use crate::object::order::key_of;
 use crate::object::rows;
 use crate::origin::OriginSet;
 
-/// Makes a table of elements that come in order.
+/// Builds a table from sorted elements.
 pub(crate) struct Builder {
     table: Table,
     shown: rows::Builder,
@@ -26,7 +26,7 @@ impl Builder {
         }
     }
 
-    /// Adds an element behind all others; nothing when its cell is empty. `value` is what a reader sees.
+    /// Appends an element, unless its cell is empty. It must sort after all others. `value` is its visible value.
     pub(crate) fn push(&mut self, name: &[u8], cell: &Cell<'_>, value: Option<&[u8]>) {
         if cell.is_void() {
             return;

@@ -1,11 +1,11 @@
-//! A collection as the content of another key (MODEL.md, rule 19).
+//! Copies a collection to another key (MODEL.md, rule 19).
 
 use super::Table;
 use crate::object::rows::Redot;
 use crate::origin::Origins;
 
 impl Table {
-    /// Returns the elements that a reader sees as writes of one record. Takes constant time.
+    /// Returns the visible elements as writes of one record. Takes constant time.
     pub(crate) fn copied(&self, redot: Redot) -> Self {
         let mut copy = Self {
             shown: self.shown.clone(),
@@ -21,7 +21,7 @@ impl Table {
         copy
     }
 
-    /// Replaces a cleared collection by a copy. The dead contributions that the clear has left stay (rule 9).
+    /// Replaces a cleared collection by a copy. Keeps the dead contributions that the clear has left (rule 9).
     pub(crate) fn adopt(&mut self, copy: Self, origins: &Origins) {
         let left = std::mem::replace(self, copy);
         self.contributors.join(left.contributors);

@@ -1,4 +1,4 @@
-//! Forgetting dead contributions (MODEL.md, rule 9). Only the first attempt after a load searches the collection.
+//! Drops dead contributions (MODEL.md, rule 9). Only the first attempt after a load searches the collection.
 
 use super::{CounterCounts, Stored, Table, change_side, name_only};
 use crate::object::counter::Entry;
@@ -8,7 +8,7 @@ use crate::origin::{OriginIndex, Origins};
 use crate::position::Side;
 
 impl Table {
-    /// Drops dead contributions of which this says so. Readers see no difference.
+    /// Drops the dead contributions that `goes` accepts. The visible content does not change.
     pub(crate) fn drop_dead(&mut self, goes: &mut dyn FnMut(OriginIndex, &Entry) -> bool) {
         if self.counters.dead == 0 {
             return;

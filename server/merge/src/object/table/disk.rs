@@ -1,4 +1,4 @@
-//! A large collection on disk: what is known of it as a whole, and the leaves of its trees.
+//! A large collection on disk: its summary, and the leaves of its trees.
 
 use super::part::shown_value;
 use super::{Builder, CounterCounts, Latest, Table, is_before};
@@ -15,17 +15,17 @@ use crate::stamp::Stamp;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Bit beside the type: a [`Redot`] follows.
+/// Flag in the type byte: a [`Redot`] follows.
 const HAS_REDOT: u8 = 0x80;
-/// Bit beside the type: [`Latest`] follows.
+/// Flag in the type byte: [`Latest`] follows.
 const HAS_LATEST: u8 = 0x40;
 
 /// One of the trees of a collection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tree {
-    /// The elements that a reader sees.
+    /// The visible elements.
     Shown,
-    /// All others.
+    /// The elements that have only dead contributions.
     Unseen,
     /// The members of a sorted set by score.
     Scores,
@@ -70,7 +70,7 @@ impl Table {
         }
     }
 
-    /// Appends what is known of it. `write` names a page for each leaf that the disk lacks.
+    /// Appends the summary and the lists of leaves. `write` allocates a page for each leaf that is not on disk yet.
     pub(crate) fn encode_leaves(
         &self,
         out: &mut Vec<u8>,
@@ -144,8 +144,8 @@ impl Table {
         Ok(table)
     }
 
-    /// Calls `each` with the elements in order, visible or not, until it returns false. Leaves of visible ones that have to
-    /// be read for it are not kept in memory.
+    /// Calls `each` with the elements in order, visible or not, until it returns false. Does not cache the pages of
+    /// visible elements.
     pub(super) fn visit(&self, each: &mut dyn FnMut(Row<'_>) -> bool) {
         let unseen = self.unseen.iter().flat_map(|rows| rows.iter());
         let mut unseen = unseen.peekable();
@@ -176,15 +176,15 @@ impl Table {
         }
     }
 
-    /// Takes away what the context covers and is stamped up to `upto`, if that concerns few elements: the leaves of all
-    /// others stay as they are. Returns whether it was done.
+    /// Removes the content that the context covers and that is stamped up to `upto`, without rewriting other leaves.
+    /// Returns false, and changes nothing, if that affects too many elements.
     pub(super) fn remove_few(
         &mut self,
         context: Context<'_>,
         upto: Stamp,
         origins: &Origins,
     ) -> bool {
-        /// Part of the elements that are few.
+        /// At most one in this many elements may be affected.
         const FEW_PART: usize = 8;
         let (mut names, few) = (Vec::new(), self.len() / FEW_PART);
         self.visit(&mut |row| {

@@ -8,7 +8,7 @@ use crate::object::rows::Rows;
 use crate::origin::{Dot, ORIGINS_MAX, put_dot, take_dot};
 use smallvec::SmallVec;
 
-/// One dot for each origin that has written an element. No element has a later one of that origin.
+/// For each origin that has written an element, an upper bound of its dots in the collection.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Latest(SmallVec<[Dot; 2]>);
 

@@ -1,4 +1,4 @@
-//! Elements of a collection behind a place, and the way back: another part of the collection joins it.
+//! Reading a collection from a given element on, and reassembling it from parts.
 
 use super::{CounterCounts, Stored, Table};
 use crate::object::leaf::{Content, Row};
@@ -12,7 +12,7 @@ pub(crate) fn shown_value<'a>(row: &Row<'a>) -> Option<&'a [u8]> {
 }
 
 impl Table {
-    /// All elements in order behind this one, visible or not; `None` is the start.
+    /// Iterates over the elements after `name`, visible or not. `None` starts at the beginning.
     pub(crate) fn rows_behind(
         &self,
         name: Option<&[u8]>,
@@ -27,14 +27,14 @@ impl Table {
         self.rows_from([first(&self.shown), unseen])
     }
 
-    /// Whether one name stands behind another.
+    /// Whether `name` sorts after `other`.
     pub(crate) fn is_behind(&self, name: &[u8], other: &[u8], origins: &Origins) -> bool {
         let target = self.target(other, origins);
         let key = target.order.key(name, &[]);
         target.compare(key, || name).is_gt()
     }
 
-    /// Takes in elements that it does not have.
+    /// Adds the elements of another table. The tables must have no element in common.
     pub(crate) fn absorb(&mut self, other: &Self, origins: &Origins) {
         self.newest = self.newest.max(other.newest);
         self.contributors.join(other.contributors);

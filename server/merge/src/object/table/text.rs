@@ -1,4 +1,4 @@
-//! A string with patches (MODEL.md, rule 18). What a reader sees is built on first use and kept up from then on.
+//! A string with patches (MODEL.md, rule 18). The visible value is built on first use and updated from then on.
 
 use super::Table;
 use crate::context::Context;
@@ -10,7 +10,7 @@ use crate::stamp::{NEVER, Stamp};
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// Most patches that are applied again because a concurrent one stands before them.
+/// Maximum number of patches that are reapplied when a concurrent patch sorts before them.
 const REAPPLIED_MAX: usize = 1_024;
 
 impl Table {
@@ -21,7 +21,7 @@ impl Table {
             && (self.shown.len() > 1 || self.shown.at(0).is_some_and(|(name, _)| !name.is_empty()))
     }
 
-    /// Returns the string for a reader who sees only what is stamped after `hide`.
+    /// Returns the string that results from the value and patches stamped after `hide`.
     pub(crate) fn text(&self, hide: Stamp, origins: &Origins) -> Option<Cow<'_, [u8]>> {
         if let Some(text) = self.text.get().filter(|_| hide == 0) {
             return Some(Cow::Borrowed(text));
@@ -41,14 +41,14 @@ impl Table {
                 patch.apply(&mut text);
             }
         }
-        // Some have expired, or could not be read.
+        // Do not cache the result if elements have expired or could not be read.
         if count < self.shown.len() {
             return Some(Cow::Owned(text));
         }
         Some(Cow::Borrowed(self.text.get_or_init(|| Arc::new(text))))
     }
 
-    /// Writes a patch, or the value, which also replaces the patches that its writer had seen.
+    /// Writes a patch or the value. The value also replaces the patches that its writer had observed.
     pub(crate) fn put_text(
         &mut self,
         name: &[u8],
