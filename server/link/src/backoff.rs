@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_that_worked_starts_over() {
+    fn a_reset_restores_the_shortest_delay() {
         let mut backoff = Backoff::default();
         for _ in 0..10 {
             backoff.next_ms(7);

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_free_again_when_its_holder_is_gone() {
+    fn dropping_a_slot_releases_it() {
         let slots = Slots::new(2);
         let (first, second) = (slots.take(), slots.take());
         assert!(first.is_some() && second.is_some());

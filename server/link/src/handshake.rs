@@ -142,7 +142,7 @@ fn check_server_ids(hello: &Hello, local: &Local<'_>) -> Result<(), Refusal> {
             )
         }
         LinkKind::Handover if theirs != 0 && mine != 0 && theirs != mine => format!(
-            "server id {theirs} is another group than {mine}; only instances of one group hand over"
+            "server id {theirs} is not that of this group ({mine}); only instances of one group hand over"
         ),
         _ => return Ok(()),
     };
@@ -170,7 +170,7 @@ fn check_lead(claimed: u64, known: u64) -> Result<(), Refusal> {
         return Ok(());
     }
     let text = format!(
-        "epoch {claimed} cannot be: epoch {known} is known here, and it rises by one at each promotion; \
+        "epoch {claimed} is implausible: epoch {known} is known here, and it rises by one at each promotion; \
          start the instance that claims it with an empty data directory"
     );
     Err(Refusal::new(RefuseCode::Epoch, text))

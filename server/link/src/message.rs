@@ -27,7 +27,7 @@ pub use opening::{OPENING_BYTES_MAX, Opening, agreed_format};
 pub use packed::{PackedRecords, RecordsFrame};
 
 use crate::proof::{Challenge, Proof};
-use crate::reservations::{Place, Reservations};
+use crate::reservations::{Frontier, Reservations};
 use tandem_merge::{Origin, OriginIndex, SparseVector};
 
 /// Version of the link protocol of this release. Each side sends its version in the hello, and both
@@ -109,7 +109,7 @@ pub enum Message<'a> {
         /// Number of the database.
         database: u32,
         /// The complete frontier, not a difference.
-        held: Place,
+        held: Frontier,
     },
     /// Reservations of the source, which its replicas keep as well.
     Reservations {

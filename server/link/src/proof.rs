@@ -123,34 +123,34 @@ mod tests {
 
     #[test]
     fn the_secret_that_both_have_is_found() {
-        let said = transcript();
-        let proofs = [b"new", b"old"].map(|secret| said.prove(Side::Receiver, secret));
+        let exchange = transcript();
+        let proofs = [b"new", b"old"].map(|secret| exchange.prove(Side::Receiver, secret));
         let shared =
-            |secrets: &[&'static [u8]]| said.shared_secret(secrets.iter().copied(), &proofs);
+            |secrets: &[&'static [u8]]| exchange.shared_secret(secrets.iter().copied(), &proofs);
         assert_eq!(shared(&[b"other", b"old"]), Some(&b"old"[..]));
         assert_eq!(shared(&[b"other", b""]), None);
         assert_eq!(shared(&[]), None);
-        assert_eq!(said.shared_secret([&b"new"[..]], &[]), None);
+        assert_eq!(exchange.shared_secret([&b"new"[..]], &[]), None);
     }
 
     #[test]
-    fn a_proof_is_worth_nothing_in_another_exchange() {
-        let said = transcript();
-        let proof = said.prove(Side::Receiver, b"secret");
-        assert!(said.is_proof(Side::Receiver, b"secret", &proof));
+    fn a_proof_is_invalid_in_another_exchange() {
+        let exchange = transcript();
+        let proof = exchange.prove(Side::Receiver, b"secret");
+        assert!(exchange.is_proof(Side::Receiver, b"secret", &proof));
         assert!(
-            !said.is_proof(Side::Source, b"secret", &proof),
+            !exchange.is_proof(Side::Source, b"secret", &proof),
             "a side cannot send back what it was sent"
         );
         let others: [fn(&mut Transcript); 5] = [
-            |said| said.greeting.nonce[31] ^= 1,
-            |said| said.challenge.nonce[0] ^= 1,
-            |said| said.greeting.format = 3,
-            |said| said.challenge.format = 1,
-            |said| said.challenge.is_required = false,
+            |exchange| exchange.greeting.nonce[31] ^= 1,
+            |exchange| exchange.challenge.nonce[0] ^= 1,
+            |exchange| exchange.greeting.format = 3,
+            |exchange| exchange.challenge.format = 1,
+            |exchange| exchange.challenge.is_required = false,
         ];
         for change in others {
-            let mut other = said;
+            let mut other = exchange;
             change(&mut other);
             assert!(
                 !other.is_proof(Side::Receiver, b"secret", &proof),

@@ -13,7 +13,8 @@ use crate::message::{
     Verdict, Welcome, check_frame,
 };
 use crate::reservations::{
-    Bounds, DurablePlace, End, Moment, Owner, Place, Removed, Reservation, Reservations, Start,
+    Bounds, DurableFrontier, End, Frontier, Owner, Removed, Reservation, Reservations, ReviewInput,
+    Start,
 };
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,26 +27,26 @@ use tandem_store::{Database, Store};
 /// The reservations of one instance.
 #[derive(Debug, Default)]
 pub struct ReservationTable {
-    state: Mutex<State>,
+    state: Mutex<TableState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct TableState {
     all: Reservations,
     /// Data that this instance holds durably, by database.
-    durable: BTreeMap<u32, DurablePlace>,
+    durable: BTreeMap<u32, DurableFrontier>,
     /// Reservations that the source of this instance announced last, and the lead of the local clock over the source's
     /// in milliseconds.
     announced: Option<(Reservations, i64)>,
     /// Reservations as announced to replicas, with a version number.
     outgoing: (u64, Reservations),
     /// Content of the file: the reservations and the removed groups.
-    saved: (Vec<Line>, Removed),
+    saved: (Vec<SavedReservation>, Removed),
 }
 
 /// The fields of a reservation whose change requires rewriting the file.
 #[derive(Debug, PartialEq, Eq)]
-struct Line {
+struct SavedReservation {
     owner: Owner,
     has_ended: bool,
     away_since_ms: Option<u64>,
@@ -72,7 +73,7 @@ pub struct Membership<'a> {
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// The file is shorter than a frame header.
-    #[error("it ends in its head")]
+    #[error("the file is shorter than a frame header")]
     Short,
     /// The file is not a valid frame.
     #[error(transparent)]
@@ -81,7 +82,7 @@ pub enum LoadError {
     #[error(transparent)]
     Message(#[from] MessageError),
     /// The frame contains another kind of message.
-    #[error("it holds something else")]
+    #[error("the file contains another type of message")]
     Other,
 }
 
@@ -101,9 +102,9 @@ impl ReservationTable {
             return Err(LoadError::Other);
         };
         let (own, bases) = (own(instance_id), bases(store));
-        let state = State {
+        let state = TableState {
             all: Reservations::restore(*all, &own, &bases, now.wall_ms),
-            ..State::default()
+            ..TableState::default()
         };
         Ok(Self {
             state: Mutex::new(state),
@@ -128,7 +129,7 @@ impl ReservationTable {
                     held: held_by(hello, answer.number),
                     base: bases.remove(&answer.number).unwrap_or_default(),
                 },
-                Verdict::Full(_) => Start::State(Place::new(&answer.vv, &answer.origins)),
+                Verdict::Full(_) => Start::State(Frontier::new(&answer.vv, &answer.origins)),
                 Verdict::Refused(refusal) if refusal.code == RefuseCode::LostPlace => return None,
                 Verdict::Refused(_) => continue,
             };
@@ -140,7 +141,7 @@ impl ReservationTable {
     }
 
     /// Records what all instances of a receiver's group hold durably.
-    pub fn report(&self, owner: &Owner, instance_id: &str, database: u32, held: Place) {
+    pub fn report(&self, owner: &Owner, instance_id: &str, database: u32, held: Frontier) {
         let mut state = self.state.lock();
         state.all.report(owner, instance_id, database, held);
     }
@@ -152,7 +153,7 @@ impl ReservationTable {
     }
 
     /// Returns what all promotable instances of the local group hold durably, to be reported to a source.
-    pub fn held_by_group(&self, database: &Database, is_writer: bool, now: Now) -> Place {
+    pub fn held_by_group(&self, database: &Database, is_writer: bool, now: Now) -> Frontier {
         let own = self.held_durably(database);
         let state = self.state.lock();
         let number = database.number;
@@ -161,15 +162,15 @@ impl ReservationTable {
             .held_by_group(number, &own, is_writer, now.wall_ms)
     }
 
-    fn held_durably(&self, database: &Database) -> Place {
+    fn held_durably(&self, database: &Database) -> Frontier {
         let (held, head) = {
             let commit = database.commit();
             let history = &commit.history;
-            (Place::new(&history.vv, &history.origins), commit.head())
+            (Frontier::new(&history.vv, &history.origins), commit.head())
         };
         let mut state = self.state.lock();
         let durable = state.durable.entry(database.number).or_default();
-        durable.look(held, head, database.log.durable()).clone()
+        durable.update(held, head, database.log.durable()).clone()
     }
 
     /// Updates all reservations. To be called once a second. `linked` contains the instances that replicate from this
@@ -202,7 +203,7 @@ impl ReservationTable {
                 Some(sum + database.log.written().saturating_sub(from))
             })
         };
-        let ended = state.all.tend(&Moment {
+        let ended = state.all.review(&ReviewInput {
             now_ms: now.wall_ms,
             bounds: membership.bounds,
             is_writer,
@@ -228,7 +229,7 @@ impl ReservationTable {
         write: impl FnOnce(&[u8]) -> io::Result<()>,
     ) -> io::Result<()> {
         let all = self.state.lock().outgoing.1.clone();
-        let line = |(owner, one): (&Owner, &Reservation)| Line {
+        let summary = |(owner, one): (&Owner, &Reservation)| SavedReservation {
             owner: owner.clone(),
             has_ended: one.has_ended(),
             away_since_ms: one.away_since_ms(),
@@ -237,14 +238,14 @@ impl ReservationTable {
                 .map(|database| needed_from(database, one))
                 .collect(),
         };
-        let lines = (all.iter().map(line).collect(), all.removed().clone());
-        if lines == self.state.lock().saved {
+        let summaries = (all.iter().map(summary).collect(), all.removed().clone());
+        if summaries == self.state.lock().saved {
             return Ok(());
         }
         let mut bytes = Vec::new();
         encode(&all, now, &mut bytes);
         write(&bytes)?;
-        self.state.lock().saved = lines;
+        self.state.lock().saved = summaries;
         Ok(())
     }
 
@@ -268,8 +269,8 @@ impl ReservationTable {
     }
 
     /// Removes a group from the data set. `frontiers` are the contents of each database at that moment.
-    pub fn remove_member(&self, server_id: u32, behind: BTreeMap<u32, Place>) {
-        self.state.lock().all.remove_member(server_id, behind);
+    pub fn remove_member(&self, server_id: u32, frontiers: BTreeMap<u32, Frontier>) {
+        self.state.lock().all.remove_member(server_id, frontiers);
     }
 
     /// Refuses a group that was removed from the data set and still has its old data, because it would bring back what
@@ -281,16 +282,16 @@ impl ReservationTable {
         held: impl IntoIterator<Item = (u32, &'h Origins, &'h VersionVector)>,
     ) -> Result<(), Refusal> {
         let state = self.state.lock();
-        let Some(behind) = state.all.removed().get(&server_id) else {
+        let Some(frontiers) = state.all.removed().get(&server_id) else {
             return Ok(());
         };
         let is_old = |(number, origins, vv): (u32, &Origins, &VersionVector)| {
             // A new volume that has only its own writes shares no origin with the frontier.
-            behind.get(&number).is_some_and(|place| {
-                Place::new(vv, origins)
+            frontiers.get(&number).is_some_and(|frontier| {
+                Frontier::new(vv, origins)
                     .rows()
-                    .any(|(life, _)| place.knows(&life))
-                    && !place.is_reached_by(origins, vv)
+                    .any(|(origin, _)| frontier.knows(&origin))
+                    && !frontier.is_reached_by(origins, vv)
             })
         };
         if held.into_iter().any(is_old) {
@@ -336,11 +337,14 @@ impl ReservationTable {
 }
 
 /// Returns what was purged from the log of each database.
-fn bases(store: &Store) -> BTreeMap<u32, Place> {
+fn bases(store: &Store) -> BTreeMap<u32, Frontier> {
     let base = |database: &Arc<Database>| {
         let commit = database.commit();
         let history = &commit.history;
-        (database.number, Place::new(&history.base, &history.origins))
+        (
+            database.number,
+            Frontier::new(&history.base, &history.origins),
+        )
     };
     store.opened().map(base).collect()
 }
@@ -351,9 +355,11 @@ fn own(instance_id: &str) -> Owner {
 }
 
 /// Returns the data that a receiver reported for a database.
-fn held_by(hello: &Hello, number: u32) -> Place {
+fn held_by(hello: &Hello, number: u32) -> Frontier {
     let held = hello.databases.iter().find(|held| held.number == number);
-    held.map_or_else(Place::default, |held| Place::new(&held.vv, &held.origins))
+    held.map_or_else(Frontier::default, |held| {
+        Frontier::new(&held.vv, &held.origins)
+    })
 }
 
 /// Returns the LSN from which a reservation needs a database's log, or `None` if some of that log
@@ -361,7 +367,8 @@ fn held_by(hello: &Hello, number: u32) -> Place {
 fn needed_from(database: &Database, one: &Reservation) -> Option<u64> {
     let held = {
         let commit = database.commit();
-        one.place(database.number).vector(&commit.history.origins)
+        one.frontier(database.number)
+            .vector(&commit.history.origins)
     };
     database.needed_from(&held)
 }

@@ -10,12 +10,12 @@
 //! A frontier may be lower than necessary, which keeps more log. It must never be higher.
 
 mod encode;
-mod place;
+mod frontier;
 
 #[cfg(test)]
 mod tests;
 
-pub use place::{DurablePlace, Place};
+pub use frontier::{DurableFrontier, Frontier};
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,11 +52,11 @@ pub const PRESENCE_MS: u64 = 4_000;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Reservation {
     /// Data that the owner holds durably, by database. A missing entry means no data.
-    places: BTreeMap<u32, Place>,
+    frontiers: BTreeMap<u32, Frontier>,
     /// Databases for which a full resync to the owner is in progress.
     filling: BTreeSet<u32>,
     /// Reports of the owner's linked instances, by instance id and database.
-    reports: BTreeMap<(String, u32), Place>,
+    reports: BTreeMap<(String, u32), Frontier>,
     /// Unix milliseconds since which the owner has no linked instance; `None` while it has one.
     away_since_ms: Option<u64>,
     /// Whether the reservation has exceeded a limit and keeps no log any more.
@@ -68,8 +68,8 @@ pub struct Reservation {
 
 impl Reservation {
     /// Returns the data that the owner holds durably in a database.
-    pub fn place(&self, database: u32) -> &Place {
-        self.places.get(&database).unwrap_or(Place::nothing())
+    pub fn frontier(&self, database: u32) -> &Frontier {
+        self.frontiers.get(&database).unwrap_or(Frontier::nothing())
     }
 
     /// Returns the Unix milliseconds since which the owner has no linked instance, or `None` while
@@ -90,12 +90,12 @@ pub enum Start {
     /// Partial resync.
     Log {
         /// Data of the receiver.
-        held: Place,
+        held: Frontier,
         /// Data that was purged from the log. The receiver has all of it.
-        base: Place,
+        base: Frontier,
     },
     /// Full resync. The value is the data of the source at the start.
-    State(Place),
+    State(Frontier),
 }
 
 /// Limits for absent owners.
@@ -121,7 +121,7 @@ pub enum End {
 }
 
 /// Input for a decision about reservations.
-pub struct Moment<'a> {
+pub struct ReviewInput<'a> {
     /// Current time in Unix milliseconds.
     pub now_ms: u64,
     /// Limits for absent owners.
@@ -139,10 +139,10 @@ pub struct Moment<'a> {
     /// purged.
     pub kept_bytes: &'a dyn Fn(&Reservation) -> Option<u64>,
     /// Returns what was purged from the log of each database.
-    pub bases: &'a dyn Fn() -> BTreeMap<u32, Place>,
+    pub bases: &'a dyn Fn() -> BTreeMap<u32, Frontier>,
 }
 
-impl std::fmt::Debug for Moment<'_> {
+impl std::fmt::Debug for ReviewInput<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Moment")
             .field("now_ms", &self.now_ms)
@@ -159,7 +159,7 @@ pub struct Reservations {
 
 /// Groups that were removed from the data set, by server id, with the contents of each database at that moment. An
 /// instance that holds these records has rejoined since.
-pub type Removed = BTreeMap<u32, BTreeMap<u32, Place>>;
+pub type Removed = BTreeMap<u32, BTreeMap<u32, Frontier>>;
 
 impl Reservations {
     /// Returns all reservations with their owners.
@@ -182,16 +182,19 @@ impl Reservations {
             match start {
                 Start::Log { held, base } => {
                     one.filling.remove(&database);
-                    let place = one.places.entry(database).or_insert_with(|| held.clone());
-                    place.meet(&held);
-                    place.join(&base);
+                    let frontier = one
+                        .frontiers
+                        .entry(database)
+                        .or_insert_with(|| held.clone());
+                    frontier.meet(&held);
+                    frontier.join(&base);
                     // The data in the hello counts as the instance's report, so that other instances cannot advance the
                     // frontier past it.
                     one.reports.insert((instance_id.to_owned(), database), held);
                 }
                 Start::State(source) => {
                     one.filling.insert(database);
-                    one.places.insert(database, source);
+                    one.frontiers.insert(database, source);
                 }
             }
         }
@@ -199,7 +202,7 @@ impl Reservations {
 
     /// Records what an instance of the owner holds durably. The linked instance that holds least determines the
     /// frontier.
-    pub fn report(&mut self, owner: &Owner, instance_id: &str, database: u32, held: Place) {
+    pub fn report(&mut self, owner: &Owner, instance_id: &str, database: u32, held: Frontier) {
         let Some(one) = self.by_owner.get_mut(owner).filter(|one| !one.has_ended) else {
             return;
         };
@@ -211,57 +214,57 @@ impl Reservations {
                 lowest.meet(held);
             }
         }
-        one.places.entry(database).or_default().join(&lowest);
+        one.frontiers.entry(database).or_default().join(&lowest);
     }
 
     /// Updates which owners are linked and ends reservations that exceed a limit. To be called once
     /// a second. Returns the reservations that have ended.
-    pub fn tend(&mut self, moment: &Moment<'_>) -> Vec<(Owner, End)> {
+    pub fn review(&mut self, input: &ReviewInput<'_>) -> Vec<(Owner, End)> {
         let mut ended = Vec::new();
-        let expected = moment.peers.iter().filter(|_| moment.is_writer);
+        let expected = input.peers.iter().filter(|_| input.is_writer);
         for peer in expected {
             // A group that has not connected yet needs the complete log.
             let owner = self.by_owner.entry(Owner::Member(*peer));
             owner.or_insert_with(|| Reservation {
-                places: (moment.bases)(),
+                frontiers: (input.bases)(),
                 ..Reservation::default()
             });
         }
         self.by_owner.retain(|owner, one| {
-            let linked = moment.linked.get(owner);
+            let linked = input.linked.get(owner);
             one.reports
                 .retain(|(id, _), _| linked.is_some_and(|linked| linked.contains(id)));
             if linked.is_some() {
                 one.away_since_ms = None;
                 return true;
             }
-            if one.is_announced && !moment.is_writer {
+            if one.is_announced && !input.is_writer {
                 return true;
             }
             one.is_announced = false;
-            if moment.has_left(owner) {
+            if input.has_left(owner) {
                 return false;
             }
-            let since = *one.away_since_ms.get_or_insert(moment.now_ms);
-            let away_ms = moment.now_ms.saturating_sub(since);
+            let since = *one.away_since_ms.get_or_insert(input.now_ms);
+            let away_ms = input.now_ms.saturating_sub(since);
             if !one.has_ended
-                && let Some(end) = moment.end_of(owner, one, away_ms)
+                && let Some(end) = input.end_of(owner, one, away_ms)
             {
                 one.has_ended = true;
-                one.places.clear();
+                one.frontiers.clear();
                 one.filling.clear();
                 ended.push((owner.clone(), end));
             }
             // Replicas that do not return are forgotten.
-            !(away_ms > moment.bounds.absence_max_ms && matches!(owner, Owner::Replica(_)))
+            !(away_ms > input.bounds.absence_max_ms && matches!(owner, Owner::Replica(_)))
         });
         ended
     }
 
     /// Removes a group from the data set. No log is kept for it any more.
-    pub fn remove_member(&mut self, server_id: u32, behind: BTreeMap<u32, Place>) {
+    pub fn remove_member(&mut self, server_id: u32, frontiers: BTreeMap<u32, Frontier>) {
         self.by_owner.remove(&Owner::Member(server_id));
-        self.removed.insert(server_id, behind);
+        self.removed.insert(server_id, frontiers);
     }
 
     /// Returns the groups that were removed from the data set.
@@ -280,7 +283,7 @@ impl Reservations {
 
     /// Adopts the reservations that the source of this instance has announced. `own` represents
     /// this instance, and `ahead_ms` is how far its clock is ahead of the source's. To be called
-    /// before each [`tend`](Self::tend), because owners that were linked here may have left since.
+    /// before each [`review`](Self::tend), because owners that were linked here may have left since.
     pub fn adopt(&mut self, announced: &Self, own: &Owner, ahead_ms: i64) {
         self.removed.clone_from(&announced.removed);
         self.by_owner
@@ -303,14 +306,14 @@ impl Reservations {
     /// Returns the reservations to be announced and stored. They include this instance as `own`,
     /// because it may be a replica after a failover.
     #[must_use]
-    pub fn with_own(&self, own: Owner, places: BTreeMap<u32, Place>) -> Self {
+    pub fn with_own(&self, own: Owner, frontiers: BTreeMap<u32, Frontier>) -> Self {
         let mut by_owner = self.by_owner.clone();
         for one in by_owner.values_mut() {
             one.reports.clear();
             one.filling.clear();
         }
         let own_reservation = Reservation {
-            places,
+            frontiers,
             ..Reservation::default()
         };
         by_owner.insert(own, own_reservation);
@@ -326,7 +329,7 @@ impl Reservations {
     pub fn restore(
         mut written: Self,
         own: &Owner,
-        bases: &BTreeMap<u32, Place>,
+        bases: &BTreeMap<u32, Frontier>,
         now_ms: u64,
     ) -> Self {
         written.by_owner.remove(own);
@@ -335,7 +338,7 @@ impl Reservations {
                 one.away_since_ms.get_or_insert(now_ms);
             }
             for (database, base) in bases.iter().filter(|_| !one.has_ended) {
-                one.places.entry(*database).or_default().join(base);
+                one.frontiers.entry(*database).or_default().join(base);
             }
         }
         written
@@ -351,7 +354,13 @@ impl Reservations {
     /// Returns what all promotable instances of the local group hold durably of a database, given that this instance
     /// holds `own`. A source keeps the log after this frontier, so that replication can continue after a failover in
     /// this group.
-    pub fn held_by_group(&self, database: u32, own: &Place, is_writer: bool, now_ms: u64) -> Place {
+    pub fn held_by_group(
+        &self,
+        database: u32,
+        own: &Frontier,
+        is_writer: bool,
+        now_ms: u64,
+    ) -> Frontier {
         let mut held = own.clone();
         for (owner, one) in &self.by_owner {
             let away_ms = one
@@ -363,7 +372,7 @@ impl Reservations {
                 && !one.filling.contains(&database)
                 && away_ms <= PRESENCE_MS;
             if may_be_promoted {
-                held.meet(one.place(database));
+                held.meet(one.frontier(database));
             }
         }
         held
@@ -377,7 +386,7 @@ impl Reservation {
     }
 }
 
-impl Moment<'_> {
+impl ReviewInput<'_> {
     /// Returns why a reservation ends after this absence, or `None` if it continues.
     fn end_of(&self, owner: &Owner, one: &Reservation, away_ms: u64) -> Option<End> {
         let (absence_max_ms, bytes_max) = match owner {

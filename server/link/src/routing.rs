@@ -174,11 +174,11 @@ mod tests {
 
     #[test]
     fn only_a_planned_move_drains() {
-        let (mut planned, mut unplanned, mut told) = (holder(), holder(), holder());
+        let (mut planned, mut unplanned, mut informed) = (holder(), holder(), holder());
         planned.adopt(route(4, "b"), true, 0).unwrap();
         unplanned.adopt(route(4, "b"), false, 0).unwrap();
-        assert!(told.learn(&route(4, "b")));
-        let phases = [&planned, &unplanned, &told].map(Routing::phase);
+        assert!(informed.learn(&route(4, "b")));
+        let phases = [&planned, &unplanned, &informed].map(Routing::phase);
         assert_eq!(phases, [Phase::Draining, Phase::Closed, Phase::Closed]);
         assert_eq!(planned.holder(), route(4, "b").address.as_ref());
     }

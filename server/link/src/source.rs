@@ -16,6 +16,6 @@ mod survivors;
 
 pub use answer::{answer_database, answer_databases, check_lives, check_server_ids};
 pub use feed::FeedError;
-pub use receiver::{Confused, Heard, Receiver};
+pub use receiver::{MessageOutcome, ProtocolViolation, Receiver};
 pub use session::SourceSession;
 pub use settings::{BatchSizes, BeginScan, Scan, Scanned, SourceSettings};

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn origins_not_in_the_table_wait_for_their_number() {
+    fn an_unknown_origin_is_kept_until_it_has_an_index() {
         let mut view = View::default();
         view.raise(origin(1), 9, &origins(1));
         assert!(!view.holds(OriginIndex(1), 9));
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn its_own_life_is_held_without_being_told() {
+    fn an_instance_holds_its_current_origin_without_an_ack() {
         let mut view = View::default();
         view.set_own(Some(origin(1)), &origins(1));
         assert!(
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_lacks_is_counted_without_its_own_life() {
+    fn the_lag_excludes_the_current_origin_of_the_instance() {
         let (mut view, table) = (View::default(), origins(3));
         let mut vv = VersionVector::new();
         for (at, high) in [(0, 10), (1, 20), (2, 30)] {

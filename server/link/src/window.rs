@@ -59,11 +59,8 @@ mod tests {
         window.sent(100, 500);
         assert!(window.is_open());
         window.sent(200, 500);
-        assert!(
-            !window.is_open(),
-            "as many bytes as allowed are on their way"
-        );
-        assert!(!window.acknowledged(99), "nothing is whole yet");
+        assert!(!window.is_open(), "the window is full");
+        assert!(!window.acknowledged(99), "no batch is fully acknowledged");
         assert!(window.acknowledged(100));
         window.sent(300, 950);
         assert!(!window.is_open());

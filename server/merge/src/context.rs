@@ -41,7 +41,7 @@ impl Context<'_> {
     }
 
     /// Whether the writer had observed this write and all earlier ones of the same origin.
-    pub(crate) fn covers_upto(&self, dot: Dot) -> bool {
+    pub(crate) fn covers_prefix(&self, dot: Dot) -> bool {
         let has_holes =
             matches!(self, Self::Of { vector, .. } if !vector.row(dot.origin).holes.is_empty());
         self.covers(dot) && !has_holes

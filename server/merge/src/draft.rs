@@ -16,6 +16,7 @@ mod ordered;
 mod pending;
 mod string;
 
+pub use addition::AddError;
 pub use ordered::Elements;
 
 use crate::effect::{Kind, Number};
@@ -38,26 +39,6 @@ pub trait Objects {
     fn may_refer_to(&self, _object: &Object) -> bool {
         false
     }
-}
-
-/// Reason why an increment was rejected. The draft is unchanged.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum AddError {
-    /// The key has another type.
-    #[error("key holds another type")]
-    WrongType,
-    /// The increment is an integer, but the value is not.
-    #[error("value is not an integer")]
-    NotInteger,
-    /// The value is not a number.
-    #[error("value is not a float")]
-    NotFloat,
-    /// The result does not fit 64 bits.
-    #[error("result would overflow")]
-    Overflow,
-    /// The result is not finite.
-    #[error("result would be NaN or infinity")]
-    NanOrInfinity,
 }
 
 /// The writes of a transaction, as an overlay on the current objects.
@@ -204,12 +185,12 @@ impl<'o> Draft<'o> {
                 let pending = Pending::new(self.base(key), self.now, self.origins);
                 self.keys.insert(key.to_vec(), pending);
             }
-            Some(pending) if pending.reference.is_some() => self.spell_out(key),
+            Some(pending) if pending.reference.is_some() => self.expand_reference(key),
             Some(_) => {}
         }
         self.changes += 1;
         let pending = self.keys.get_mut(key).expect("inserted above");
-        if pending.order == 0 || (pending.gone && pending.types == 0) {
+        if pending.order == 0 || (pending.is_cleared && pending.types == 0) {
             pending.order = self.changes;
         }
         self.bytes -= pending.bytes;
@@ -344,7 +325,7 @@ impl<'o> Draft<'o> {
     pub fn put(&mut self, key: &[u8], kind: Kind, element: &[u8], value: &[u8]) -> bool {
         let origins = self.origins;
         let mut pending = self.pending(key);
-        if !pending.own(kind, origins) {
+        if !pending.prepare_write(kind, origins) {
             return false;
         }
         pending.put(kind, element, value, origins);
@@ -370,11 +351,11 @@ impl<'o> Draft<'o> {
             None => Amount::Absent,
         };
         let target = direct::sum(kind, old, delta)?;
-        pending.own(kind, origins);
+        pending.prepare_write(kind, origins);
         let deadline = pending.deadline_for_addition(kind, element, origins);
         let addition = pending
             .addition(kind, element, delta, own, origins)
-            .filter(|_| target.adds);
+            .filter(|_| target.is_contribution);
         let Some(addition) = addition else {
             let value = crate::object::counter::value_of(kind, target.value);
             pending.put(kind, element, &value, origins);
@@ -399,7 +380,7 @@ impl<'o> Draft<'o> {
         }
         let origins = self.origins;
         let mut pending = self.pending(key);
-        pending.own(kind, origins);
+        pending.prepare_write(kind, origins);
         pending.remove(kind, element, origins);
         if pending.kind(origins).is_none() {
             pending.clear();
@@ -465,7 +446,7 @@ impl<'o> Draft<'o> {
             return;
         }
         let mut pending = self.pending(key);
-        if pending.hide > 0 && !pending.gone {
+        if pending.hide > 0 && !pending.is_cleared {
             pending.remove_expired();
         } else {
             pending.clear();

@@ -8,8 +8,8 @@ mod closed;
 mod encode;
 mod expiry;
 mod folded;
+mod garbage;
 mod join;
-mod lives;
 
 pub use expiry::{Expired, Sweep};
 
@@ -115,7 +115,9 @@ pub enum Refused {
         have: u64,
     },
     /// Another process has written under the local origin: the volume was cloned.
-    #[error("own life {origin:?} was written elsewhere up to {got}, have {have}: cloned volume")]
+    #[error(
+        "local origin {origin:?} was written elsewhere up to {got}, have {have}: cloned volume"
+    )]
     Cloned {
         /// The local origin.
         origin: Origin,
@@ -126,7 +128,7 @@ pub enum Refused {
     },
     /// Another instance, which considers itself the group's primary, has closed the local origin.
     #[error(
-        "the life that is written here was closed by another writer of server id {}: this instance was \
+        "the local origin was closed by another writer of server id {}: this instance was \
          replaced as the primary, or another group has the same id; in that case give one of them \
          another number with `CONFIG SET server-id N`",
         origin.server_id
@@ -217,7 +219,7 @@ impl History {
                 got: header.sequence,
             });
         }
-        self.check_own_life(own, |life| header.closes.contains(life))?;
+        self.check_own_life(own, |origin| header.closes.contains(origin))?;
         if !off(Rule::ContextCheck) {
             for (whose, row) in &header.gains {
                 let have = self.vv.high(*whose);
@@ -277,7 +279,7 @@ impl History {
                 }
             };
         };
-        let all = self.vv.unlike(vector).all(|whose| {
+        let all = self.vv.maybe_differing(vector).all(|whose| {
             let (row, seen) = (self.vv.row(whose), vector.row(whose));
             whose == origin
                 || (row.high <= seen.high && (seen.holes.is_empty() || seen.holes == row.holes))

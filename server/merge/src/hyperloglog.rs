@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn it_becomes_dense_when_it_has_to() {
+    fn large_values_and_many_runs_force_the_dense_form() {
         let high = with(&[(5, 1), (5, SPARSE_VALUE_MAX + 1)]);
         assert!(!high.is_sparse());
         assert_eq!(high.registers().unwrap()[5], SPARSE_VALUE_MAX + 1);
@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_none_is_refused() {
+    fn malformed_values_are_rejected() {
         for value in [&b"HYLL"[..], b"HYLL\x02", b"HYLL\x01", b"text", b""] {
             assert_eq!(HyperLogLog::read(value.into()), None);
         }

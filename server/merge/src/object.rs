@@ -3,7 +3,6 @@
 //! An [`Object`] takes two words. A plain string or counter (`packed`) and a small collection (`small`) are each one
 //! allocation that holds key, dots and values. Any other object is a boxed `General`.
 
-mod ahead;
 mod cell;
 mod copy;
 pub(crate) mod counter;
@@ -17,6 +16,7 @@ mod order;
 mod packed;
 mod pages;
 mod part;
+mod prefetch;
 mod rows;
 mod small;
 mod summary;
@@ -25,13 +25,13 @@ mod unordered;
 mod view;
 mod written;
 
-pub use ahead::Wanted;
 pub use counter::Entry;
 pub use disk::{NewPage, is_leaf, is_paged};
 pub use merge::merge_objects;
 pub use order::{place, score};
 pub use pages::{PageId, Pages};
 pub use part::PartEnd;
+pub use prefetch::Wanted;
 pub use summary::Summary;
 pub use unordered::is_unordered;
 
@@ -48,7 +48,7 @@ use crate::origin::{Dot, OriginIndex, OriginSet, Origins};
 use crate::position;
 use crate::rules::{Rule, off};
 use crate::stamp::{End, NEVER, Stamp};
-use general::{General, Source};
+use general::{General, Writer};
 use packed::Scalar;
 use small::Small;
 use std::borrow::Cow;
@@ -187,7 +187,7 @@ impl Object {
         context: Context<'_>,
         origins: &Origins,
     ) -> Result<(), DecodeError> {
-        let from = Source {
+        let from = Writer {
             dot,
             stamp: stamp.max(1),
             context,
@@ -212,7 +212,7 @@ impl Object {
     fn apply_to_collection(
         &mut self,
         effect: &Effect<'_>,
-        from: Source<'_>,
+        from: Writer<'_>,
         origins: &Origins,
     ) -> Result<(), DecodeError> {
         let mut names = [Vec::new(), Vec::new()];
@@ -459,8 +459,8 @@ impl Object {
 /// Applies an effect without leaving the packed form: in place if the size is unchanged, else with one allocation.
 /// Returns false if the effect needs the general form.
 #[inline]
-fn apply_packed(bytes: &mut Box<[u8]>, effect: &Effect<'_>, from: Source<'_>) -> bool {
-    let Source {
+fn apply_packed(bytes: &mut Box<[u8]>, effect: &Effect<'_>, from: Writer<'_>) -> bool {
+    let Writer {
         dot,
         stamp,
         context,

@@ -19,7 +19,7 @@ pub const LONG_BYTES: usize = 8 << 10;
 pub(crate) type Name = [u8; 16];
 
 /// Returns the name of a patch that follows the element `last`.
-pub(crate) fn name_behind(last: &[u8], incarnation: u64) -> Name {
+pub(crate) fn name_after(last: &[u8], incarnation: u64) -> Name {
     let last = last.first_chunk().copied().map_or(0, u64::from_be_bytes);
     (u128::from(last.saturating_add(1)) << 64 | u128::from(incarnation)).to_be_bytes()
 }

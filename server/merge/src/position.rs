@@ -39,7 +39,7 @@ pub enum Side {
 /// A position would have too many steps, because elements were repeatedly inserted between the last two.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "too many elements were inserted one between the other at this place of the list; rewrite it with `SORT key BY \
+    "too many elements were inserted between each other at this point of the list; rewrite it with `SORT key BY \
      nosort STORE key` while no other master writes to it, and set its expiry again"
 )]
 pub struct TooDeep;
@@ -233,7 +233,7 @@ impl Inserter<'_> {
             .flat_map(|(near, way)| self.beside(near, way));
         let path = paths
             .find(fits)
-            .expect("a child of one neighbour stands between them");
+            .expect("a child of one neighbour sorts between the two");
         if path.len() > STEPS_MAX {
             return Err(TooDeep);
         }

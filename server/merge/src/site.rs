@@ -188,7 +188,7 @@ impl Site {
     }
 
     /// Returns the local origin.
-    pub fn life(&self) -> Option<Origin> {
+    pub fn origin(&self) -> Option<Origin> {
         self.own.map(|own| self.data.history.named(own))
     }
 
@@ -205,7 +205,7 @@ impl Site {
         closes: &[Origin],
     ) -> Option<Arc<Record>> {
         self.find_complete();
-        let origin = self.next_life(draw);
+        let origin = self.next_origin(draw);
         let stamp = self.clock.tick(now);
         let known = Some(self.data.history.origins.intern(origin));
         let mut out = EffectWriter::default();
@@ -222,8 +222,8 @@ impl Site {
     }
 
     /// Returns the origin of the next write.
-    pub fn next_life(&self, draw: &mut dyn FnMut() -> u64) -> Origin {
-        self.life().unwrap_or_else(|| Origin {
+    pub fn next_origin(&self, draw: &mut dyn FnMut() -> u64) -> Origin {
+        self.origin().unwrap_or_else(|| Origin {
             server_id: self.server_id,
             epoch: self.epoch,
             incarnation: if off(Rule::Incarnation) { 0 } else { draw() },

@@ -34,7 +34,7 @@ pub struct SteadyClock {
     /// The clock's time minus the machine's uptime.
     offset_us: i64,
     /// Uptime of the last slew.
-    steered_us: i64,
+    slewed_us: i64,
 }
 
 impl SteadyClock {
@@ -48,7 +48,7 @@ impl SteadyClock {
         let offset = former.filter(|offset| near(*offset)).unwrap_or(wall);
         Self {
             offset_us: if near(last) { offset.max(last) } else { offset },
-            steered_us: now.uptime_us,
+            slewed_us: now.uptime_us,
         }
     }
 
@@ -66,8 +66,8 @@ impl SteadyClock {
     /// the jump in microseconds.
     pub fn slew(&mut self, now: Reading) -> Option<i64> {
         let ahead = self.ahead_us(now);
-        let allowed = (now.uptime_us - self.steered_us).max(0) / SLEW_PART;
-        self.steered_us = now.uptime_us;
+        let allowed = (now.uptime_us - self.slewed_us).max(0) / SLEW_PART;
+        self.slewed_us = now.uptime_us;
         if ahead.abs() >= CORRECTION_MIN_US {
             self.offset_us -= ahead;
             return Some(-ahead);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn it_meets_the_wall_clock_again_without_going_back() {
+    fn the_clock_converges_to_the_wall_clock_without_going_back() {
         for step in [-5 * SECOND, 5 * SECOND] {
             let mut machine = Machine::new();
             let mut clock = SteadyClock::begin(machine.0, None, 0);
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_goes_on_where_the_former_process_was() {
+    fn a_restart_continues_the_clock_of_the_former_process() {
         let mut machine = Machine::new();
         let mut clock = SteadyClock::begin(machine.0, None, 0);
         machine.set_by(-60 * SECOND);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn after_the_machine_was_started_anew_it_begins_behind_what_was_given() {
+    fn after_a_reboot_the_clock_starts_no_earlier_than_the_last_stamp() {
         let machine = Machine::new();
         let time = |last_us: i64| {
             let clock = SteadyClock::begin(machine.0, None, (last_us / 1000) as u64);
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn two_clocks_that_agree_are_one() {
+    fn the_steady_time_is_used_while_the_clocks_agree() {
         assert_eq!(wall_beside(1000, 1003), 1000);
         assert_eq!(wall_beside(1000, 7000), 7000);
     }

@@ -52,7 +52,7 @@ pub struct VersionVector {
 impl PartialEq for VersionVector {
     /// Compares by value, regardless of sharing and of empty rows.
     fn eq(&self, other: &Self) -> bool {
-        self.unlike(other)
+        self.maybe_differing(other)
             .all(|index| self.row(index) == other.row(index))
     }
 }
@@ -90,8 +90,8 @@ impl VersionVector {
         if at >= shared.len() {
             return self.rows.get(at - shared.len()).unwrap_or(&EMPTY_ROW);
         }
-        match self.place(origin) {
-            Ok(place) => &self.differing[place].1,
+        match self.slot(origin) {
+            Ok(slot) => &self.differing[slot].1,
             Err(_) => self.shared_row(at),
         }
     }
@@ -107,7 +107,7 @@ impl VersionVector {
     }
 
     #[inline]
-    fn place(&self, origin: OriginIndex) -> Result<usize, usize> {
+    fn slot(&self, origin: OriginIndex) -> Result<usize, usize> {
         self.differing
             .binary_search_by_key(&origin, |(index, _)| *index)
     }
@@ -142,20 +142,20 @@ impl VersionVector {
             self.rows.resize(at + 1, Row::default());
             return &mut self.rows[at];
         }
-        let place = self.place(origin).unwrap_or_else(|place| {
+        let slot = self.slot(origin).unwrap_or_else(|slot| {
             let row = self.shared_row(at).clone();
-            self.differing.insert(place, (origin, row));
-            place
+            self.differing.insert(slot, (origin, row));
+            slot
         });
-        &mut self.differing[place].1
+        &mut self.differing[slot].1
     }
 
     /// Replaces a row.
     pub fn set_row(&mut self, origin: OriginIndex, row: Row) {
         let at = origin.at();
         if at < self.shared().len() && row == *self.shared_row(at) {
-            if let Ok(place) = self.place(origin) {
-                self.differing.remove(place);
+            if let Ok(slot) = self.slot(origin) {
+                self.differing.remove(slot);
             }
             return;
         }
@@ -194,7 +194,10 @@ impl VersionVector {
     }
 
     /// Iterates over the indexes at which two vectors may differ. There are few if both share their rows.
-    pub(crate) fn unlike<'v>(&'v self, other: &'v Self) -> impl Iterator<Item = OriginIndex> + 'v {
+    pub(crate) fn maybe_differing<'v>(
+        &'v self,
+        other: &'v Self,
+    ) -> impl Iterator<Item = OriginIndex> + 'v {
         let end = self.len().max(other.len());
         let (mine, theirs) = (&self.differing[..], &other.differing[..]);
         let (mine, theirs, depths, rest) = if self.has(other.shared.as_ref()) {
@@ -243,7 +246,7 @@ impl VersionVector {
         // The new shared rows may extend over this vector's own rows. `depth` must then grow to include those, and the
         // rows in between, which counted as empty, must be restated as such.
         let is_deeper = !self.rows.is_empty();
-        let behind = if is_deeper {
+        let gap = if is_deeper {
             self.depth..shared.len()
         } else {
             0..0
@@ -251,7 +254,7 @@ impl VersionVector {
         let restated: Vec<(OriginIndex, Row)> = changed
             .iter()
             .copied()
-            .chain(behind.map(index))
+            .chain(gap.map(index))
             .map(|index| (index, self.row(index).clone()))
             .collect();
         let held = restated
@@ -345,11 +348,11 @@ impl VersionVector {
 
     /// Computes the union with `other` (rule 6).
     pub fn join(&mut self, other: &Self) {
-        let unlike: Vec<OriginIndex> = self
-            .unlike(other)
+        let maybe_differing: Vec<OriginIndex> = self
+            .maybe_differing(other)
             .filter(|index| other.high(*index) > 0 && other.row(*index) != self.row(*index))
             .collect();
-        for index in unlike {
+        for index in maybe_differing {
             let mut row = self.row(index).clone();
             row.join(other.row(index));
             self.set_row(index, row);
@@ -358,13 +361,13 @@ impl VersionVector {
 
     /// Whether `other` holds every record that this vector holds.
     pub fn within(&self, other: &Self) -> bool {
-        self.unlike(other)
+        self.maybe_differing(other)
             .all(|index| self.row(index).within(other.row(index)))
     }
 
     /// Whether no highest sequence exceeds that of `other`. Ignores holes.
     pub fn reached_by(&self, other: &Self) -> bool {
-        self.unlike(other)
+        self.maybe_differing(other)
             .all(|index| self.high(index) <= other.high(index))
     }
 

@@ -88,7 +88,7 @@ fn command(random: &mut Random, now: Stamp, only_direct: bool) -> Command {
 }
 
 /// Runs a command and returns its reply.
-fn draft_it(draft: &mut Draft<'_>, objects: &Objects, key: &[u8], command: &Command) -> String {
+fn run_in_draft(draft: &mut Draft<'_>, objects: &Objects, key: &[u8], command: &Command) -> String {
     match command {
         Command::Set(value, deadline) => format!("{:?}", draft.set(key, value, *deadline)),
         Command::Replace(value) => format!("{:?}", draft.replace(key, value)),
@@ -105,7 +105,7 @@ fn draft_it(draft: &mut Draft<'_>, objects: &Objects, key: &[u8], command: &Comm
     }
 }
 
-fn do_directly(
+fn run_directly(
     object: Option<&Object>,
     key: &[u8],
     own: Option<OriginIndex>,
@@ -154,7 +154,7 @@ fn do_directly(
 }
 
 /// Returns a site with a random history: two sites wrote the same keys and replicated occasionally.
-fn past(random: &mut Random) -> (Site, Stamp) {
+fn site_with_history(random: &mut Random) -> (Site, Stamp) {
     let mut sites = [Site::new(1, &[1, 2]), Site::new(2, &[1, 2])];
     let mut now = 10;
     let mut drawn = 0;
@@ -166,7 +166,7 @@ fn past(random: &mut Random) -> (Site, Stamp) {
             .collect();
         let mut run = |draft: &mut Draft<'_>, objects: &Objects| {
             for command in &commands {
-                draft_it(draft, objects, b"key", command);
+                run_in_draft(draft, objects, b"key", command);
             }
         };
         let mut draw = || {
@@ -197,8 +197,8 @@ fn past(random: &mut Random) -> (Site, Stamp) {
 /// Returns the site's objects after a record with these effects.
 fn after(site: &Site, now: Stamp, effects: &EffectWriter) -> Objects {
     let mut site = site.clone();
-    let life = site.next_life(&mut || 99);
-    site.commit(life, now + 1, effects.bytes(), false, &[]);
+    let origin = site.next_origin(&mut || 99);
+    site.commit(origin, now + 1, effects.bytes(), false, &[]);
     site.data.objects
 }
 
@@ -214,27 +214,27 @@ fn own(site: &Site) -> Option<OriginIndex> {
 }
 
 #[test]
-fn a_command_written_directly_is_the_same_record_as_through_the_overlay() {
+fn a_direct_command_has_the_same_result_as_a_draft() {
     for seed in 0..8000 {
         let mut random = Random::new(seed);
-        let (site, now) = past(&mut random);
+        let (site, now) = site_with_history(&mut random);
         let command = command(&mut random, now, true);
         let origins = &site.data.history.origins;
         let objects = &site.data.objects;
-        let (mut laid, mut straight) = (EffectWriter::default(), EffectWriter::default());
+        let (mut drafted, mut direct_effects) = (EffectWriter::default(), EffectWriter::default());
         let mut draft = Draft::new(objects, origins, own(&site), now);
-        let one = draft_it(&mut draft, objects, b"key", &command);
-        draft.finish(&mut laid);
+        let one = run_in_draft(&mut draft, objects, b"key", &command);
+        draft.finish(&mut drafted);
         let object = objects.get(&b"key"[..]);
-        let out = &mut straight;
-        let two = do_directly(object, b"key", own(&site), now, origins, &command, out);
+        let out = &mut direct_effects;
+        let two = run_directly(object, b"key", own(&site), now, origins, &command, out);
         assert_eq!(one, two, "seed {seed} {command:?} {object:?}");
         assert_eq!(
-            state(&after(&site, now, &laid)),
-            state(&after(&site, now, &straight)),
+            state(&after(&site, now, &drafted)),
+            state(&after(&site, now, &direct_effects)),
             "seed {seed} {command:?} {object:?}\n{:?}\n{:?}",
-            listed(&laid),
-            listed(&straight)
+            listed(&drafted),
+            listed(&direct_effects)
         );
     }
 }
@@ -300,11 +300,11 @@ fn draft_shows(draft: &Draft<'_>, key: &[u8]) -> Option<Shown> {
 }
 
 #[test]
-fn a_draft_shows_what_its_record_then_makes() {
+fn a_draft_predicts_the_state_after_its_record() {
     let mut shown = 0;
     for seed in 0..8000 {
         let mut random = Random::new(seed);
-        let (site, now) = past(&mut random);
+        let (site, now) = site_with_history(&mut random);
         let origins = &site.data.history.origins;
         let objects = &site.data.objects;
         let mut draft = Draft::new(objects, origins, own(&site), now);
@@ -313,7 +313,7 @@ fn a_draft_shows_what_its_record_then_makes() {
             .map(|_| command(&mut random, now, false))
             .collect();
         for command in &commands {
-            draft_it(&mut draft, objects, b"key", command);
+            run_in_draft(&mut draft, objects, b"key", command);
             if random.chance(0.5) {
                 // The ordered view must reflect later commands.
                 draft_shows(&draft, b"key");
@@ -323,8 +323,8 @@ fn a_draft_shows_what_its_record_then_makes() {
         let mut effects = EffectWriter::default();
         draft.finish(&mut effects);
         let mut next = site.clone();
-        let life = next.next_life(&mut || 99);
-        next.commit(life, now, effects.bytes(), false, &[]);
+        let origin = next.next_origin(&mut || 99);
+        next.commit(origin, now, effects.bytes(), false, &[]);
         let made = next.visible(now);
         let made = [
             made.get(&b"key"[..]).cloned(),
@@ -338,18 +338,18 @@ fn a_draft_shows_what_its_record_then_makes() {
             listed(&effects)
         );
     }
-    assert!(shown > 1000, "the drafts left something to see: {shown}");
+    assert!(shown > 1000, "too few drafts left a visible key: {shown}");
 }
 
 /// A single writer, which applies each transaction as one record.
-struct Lone {
+struct SingleWriter {
     objects: Objects,
     origins: Origins,
     own: OriginIndex,
     sequence: u64,
 }
 
-impl Lone {
+impl SingleWriter {
     fn new() -> Self {
         let mut origins = Origins::default();
         let origin = tandem_merge::Origin {
@@ -404,9 +404,9 @@ fn add(draft: &mut Draft<'_>, delta: i64) -> Result<Number, AddError> {
 }
 
 #[test]
-fn what_a_transaction_makes_and_removes_leaves_no_effect() {
-    let mut lone = Lone::new();
-    let effects = lone.run(|draft| {
+fn a_key_created_and_removed_in_one_transaction_leaves_no_effect() {
+    let mut writer = SingleWriter::new();
+    let effects = writer.run(|draft| {
         draft.set(b"k", b"v", NEVER);
         draft.delete(b"k");
         draft.put(b"h", Kind::Hash, b"f", b"v");
@@ -417,38 +417,38 @@ fn what_a_transaction_makes_and_removes_leaves_no_effect() {
 
 #[test]
 fn set_is_one_effect_and_increments_add_up_to_one() {
-    let mut lone = Lone::new();
-    let effects = lone.run(|draft| draft.set(b"k", b"5", NEVER));
+    let mut writer = SingleWriter::new();
+    let effects = writer.run(|draft| draft.set(b"k", b"5", NEVER));
     assert_eq!(effects.len(), 1);
-    let effects = lone.run(|draft| {
+    let effects = writer.run(|draft| {
         assert_eq!(add(draft, 2), Ok(Number::Int(7)));
         assert_eq!(add(draft, 3), Ok(Number::Int(10)));
     });
-    assert_eq!((effects.len(), lone.string()), (1, Some(b"10".to_vec())));
+    assert_eq!((effects.len(), writer.string()), (1, Some(b"10".to_vec())));
 }
 
 #[test]
 fn an_increment_after_a_removal_in_one_transaction_counts() {
-    let mut lone = Lone::new();
-    lone.run(|draft| {
+    let mut writer = SingleWriter::new();
+    writer.run(|draft| {
         add(draft, 7).unwrap();
         draft.delete(b"k");
         add(draft, 2).unwrap();
     });
-    assert_eq!(lone.string(), Some(b"2".to_vec()));
-    lone.run(|draft| {
+    assert_eq!(writer.string(), Some(b"2".to_vec()));
+    writer.run(|draft| {
         add(draft, 7).unwrap();
         draft.delete(b"k");
         assert_eq!(add(draft, 3), Ok(Number::Int(3)));
     });
-    assert_eq!(lone.string(), Some(b"3".to_vec()));
+    assert_eq!(writer.string(), Some(b"3".to_vec()));
 }
 
 #[test]
 fn additions_that_do_not_fit_are_refused_and_change_nothing() {
-    let mut lone = Lone::new();
-    lone.run(|draft| draft.set(b"k", b"9223372036854775807", NEVER));
-    let effects = lone.run(|draft| {
+    let mut writer = SingleWriter::new();
+    writer.run(|draft| draft.set(b"k", b"9223372036854775807", NEVER));
+    let effects = writer.run(|draft| {
         assert_eq!(add(draft, 1), Err(AddError::Overflow));
         let float = |delta| Number::Float(delta);
         assert_eq!(
@@ -476,17 +476,17 @@ fn additions_that_do_not_fit_are_refused_and_change_nothing() {
 
 #[test]
 fn keeping_the_deadline_merges_with_a_concurrent_change_of_it() {
-    let mut lone = Lone::new();
-    lone.run(|draft| draft.set(b"k", b"v", 500));
-    let effects = lone.run(|draft| draft.replace(b"k", b"w"));
+    let mut writer = SingleWriter::new();
+    writer.run(|draft| draft.set(b"k", b"v", 500));
+    let effects = writer.run(|draft| draft.replace(b"k", b"w"));
     assert_eq!(effects.len(), 1);
-    let object = &lone.objects[&b"k"[..]];
-    assert_eq!((object.deadline(), lone.string()), (500, None));
+    let object = &writer.objects[&b"k"[..]];
+    assert_eq!((object.deadline(), writer.string()), (500, None));
     assert_eq!(
-        object.string(400, &lone.origins).as_deref(),
+        object.string(400, &writer.origins).as_deref(),
         Some(&b"w"[..])
     );
-    lone.run(|draft| {
+    writer.run(|draft| {
         draft.replace(b"h", b"new");
         assert_eq!(draft.deadline(b"h"), None);
     });
@@ -494,9 +494,9 @@ fn keeping_the_deadline_merges_with_a_concurrent_change_of_it() {
 
 #[test]
 fn a_sum_of_infinite_scores_is_written_as_a_value() {
-    let mut lone = Lone::new();
+    let mut writer = SingleWriter::new();
     let score = |delta| Number::Float(delta);
-    let effects = lone.run(|draft| {
+    let effects = writer.run(|draft| {
         let added = draft.add(b"z", Kind::Zset, b"m", score(f64::INFINITY));
         assert_eq!(added, Ok(score(f64::INFINITY)));
         let added = draft.add(b"z", Kind::Zset, b"m", score(f64::NEG_INFINITY));

@@ -114,7 +114,7 @@ fn watermarks(value: &Value, with_key: bool) -> Vec<u8> {
     out
 }
 
-fn spell(effect: &Value, out: &mut EffectWriter) {
+fn push_recorded_effect(effect: &Value, out: &mut EffectWriter) {
     let op = text(&effect[0]);
     let last = effect.as_array().unwrap().last().unwrap();
     let watermarks = if op == "inc" {
@@ -305,9 +305,9 @@ fn shown(value: &Value) -> BTreeMap<Vec<u8>, Shown> {
         let elements = match &value[1] {
             Value::Array(list) => {
                 let indexed = list.iter().enumerate();
-                let place = |index: usize| index.to_be_bytes().to_vec();
+                let key = |index: usize| index.to_be_bytes().to_vec();
                 indexed
-                    .map(|(at, value)| (place(at), bytes(kind, value)))
+                    .map(|(at, value)| (key(at), bytes(kind, value)))
                     .collect()
             }
             elements => {
@@ -340,7 +340,7 @@ fn tick(site: &mut Site, wall: u64) -> u64 {
 #[derive(Clone, Copy, PartialEq)]
 enum Writes {
     Drafted,
-    Spelled,
+    Recorded,
 }
 
 struct Scene {
@@ -369,12 +369,12 @@ impl Scene {
             *drawn
         };
         let site = self.sites.get_mut(&site).unwrap();
-        let life = site.next_life(&mut draw);
+        let writer = site.next_origin(&mut draw);
         let stamp = tick(site, wall);
         let mut out = EffectWriter::default();
         let effects = step["record"]["effects"].as_array();
         if self.writes == Writes::Drafted && !commands.is_empty() {
-            let own = site.data.history.origins.intern(life);
+            let own = site.data.history.origins.intern(writer);
             let history = &site.data.history;
             let own = Some(own);
             let mut draft = Draft::new(&site.data.objects, &history.origins, own, stamp);
@@ -396,11 +396,11 @@ impl Scene {
             }
         } else {
             for effect in effects.into_iter().flatten() {
-                spell(effect, &mut out);
+                push_recorded_effect(effect, &mut out);
             }
         }
         if effects.is_some() {
-            let record = site.commit(life, stamp, out.bytes(), settled, &[]);
+            let record = site.commit(writer, stamp, out.bytes(), settled, &[]);
             same_header(&record, &step["record"]);
         }
     }
@@ -462,16 +462,16 @@ fn run_all(vectors: &str, writes: Writes) {
 }
 
 #[test]
-fn own_drafts_give_what_the_model_gives() {
+fn drafts_reproduce_the_golden_vectors() {
     run_all(include_str!("golden.jsonl"), Writes::Drafted);
 }
 
 #[test]
-fn lists_give_what_the_model_gives() {
+fn list_commands_reproduce_the_golden_vectors() {
     run_all(include_str!("lists.jsonl"), Writes::Drafted);
 }
 
 #[test]
-fn effects_as_the_model_spells_them_give_what_the_model_gives() {
-    run_all(include_str!("golden.jsonl"), Writes::Spelled);
+fn recorded_effects_reproduce_the_golden_vectors() {
+    run_all(include_str!("golden.jsonl"), Writes::Recorded);
 }

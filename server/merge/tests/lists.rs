@@ -91,7 +91,7 @@ fn write(site: &mut Site, random: &mut Random, count: &mut u64, now: u64) {
     assert_eq!(
         shown(site),
         list,
-        "the record makes what the commands showed"
+        "the record produces the list that the draft showed"
     );
 }
 
@@ -129,8 +129,8 @@ fn every_site_ends_with_the_same_list() {
 /// Returns the list after a record with these effects.
 fn after(site: &Site, effects: &EffectWriter) -> Vec<Vec<u8>> {
     let mut site = site.clone();
-    let life = site.next_life(&mut || 99);
-    site.commit(life, 1000, effects.bytes(), false, &[]);
+    let origin = site.next_origin(&mut || 99);
+    site.commit(origin, 1000, effects.bytes(), false, &[]);
     shown(&site)
 }
 
@@ -143,8 +143,8 @@ fn commands_at_the_ends_written_directly_are_the_same_as_through_a_draft() {
         for _ in 0..random.between(1, 4) {
             write(&mut site, &mut random, &mut count, 10);
         }
-        let life = site.next_life(&mut || 99);
-        let own = site.data.history.origins.intern(life);
+        let origin = site.next_origin(&mut || 99);
+        let own = site.data.history.origins.intern(origin);
         let origins = &site.data.history.origins;
         let (objects, object) = (&site.data.objects, site.data.objects.get(KEY));
         for side in [Side::Left, Side::Right] {

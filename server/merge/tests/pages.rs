@@ -196,12 +196,15 @@ impl World {
         let mut listed = self.load().map_or_else(Vec::new, |object| object.pages());
         listed.sort_unstable();
         let leaves = self.leaves.lock().unwrap();
-        assert!(leaves.keys().copied().eq(listed), "no leaf is lost or left");
+        assert!(
+            leaves.keys().copied().eq(listed),
+            "a page is missing or has leaked"
+        );
     }
 }
 
 #[test]
-fn a_collection_on_disk_is_what_it_would_be_in_memory() {
+fn a_paged_collection_matches_one_in_memory() {
     let mut most = 0;
     for seed in 0..60 {
         let mut random = Random::new(seed);

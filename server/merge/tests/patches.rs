@@ -22,10 +22,10 @@ fn sites() -> [Site; 3] {
 
 /// Runs a transaction. Returns the bytes of its effects.
 fn write(site: &mut Site, now: u64, mut commands: impl FnMut(&mut Draft<'_>)) -> usize {
-    let life = u64::from(site.server_id);
+    let incarnation = u64::from(site.server_id);
     let record = site.write(
         now,
-        &mut || life,
+        &mut || incarnation,
         Some(&mut |draft, _| commands(draft)),
         false,
         &[],
@@ -48,7 +48,10 @@ fn shown(site: &Site, now: u64) -> Vec<u8> {
     object.encode(&mut state);
     let stored = Object::decode(KEY, &state, &Some).unwrap();
     let [kept, built] = [object, &stored].map(|one| one.string(now, &site.data.history.origins));
-    assert!(kept == built, "the text that was kept up is wrong");
+    assert!(
+        kept == built,
+        "the cached text differs from the rebuilt one"
+    );
     kept.unwrap_or_default().into_owned()
 }
 

@@ -5,7 +5,7 @@ use crate::message::{
     FRAME_BYTES_MAX, FRAME_HEAD, Message, PackedRecords, check_frame, frame_length,
 };
 use crate::receiver::CHUNK_BYTES_MAX;
-use crate::reservations::Place;
+use crate::reservations::Frontier;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tandem_merge::codec::Reader;
@@ -123,17 +123,17 @@ impl Restore {
 
     fn begin(&mut self, history: &History, bytes: u64) -> Result<Restored, BackupError> {
         let (here, saved) = (
-            Place::of(&self.database),
-            Place::new(&history.vv, &history.origins),
+            Frontier::of(&self.database),
+            Frontier::new(&history.vv, &history.origins),
         );
-        let (missing, all) = (here.lacks(&saved), Place::nothing().lacks(&saved));
+        let (missing, all) = (here.lacks(&saved), Frontier::nothing().lacks(&saved));
         if missing == 0 && all > 0 {
             return Ok(Restored::Already);
         }
         if missing < all || self.database.cells.reported_counts().keys > 0 {
             return Err(BackupError::InUse(self.database.number));
         }
-        let mut ids = saved.rows().map(|(life, _)| life.server_id);
+        let mut ids = saved.rows().map(|(origin, _)| origin.server_id);
         if let Some(id) = ids.find(|id| *id != 0 && self.groups.contains(id)) {
             return Err(BackupError::ServerId(id));
         }

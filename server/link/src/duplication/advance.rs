@@ -10,7 +10,7 @@
 use super::catalog::{Catalog, Promise};
 use super::facts::{Facts, applied};
 use super::summary::{DatabaseSummary, Definition, State, Summary};
-use crate::reservations::Place;
+use crate::reservations::Frontier;
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_proto::status::duplication::{Direction, Phase};
 
@@ -69,11 +69,11 @@ impl Catalog {
     /// Whether a summary comes from the known cluster, or from one that was rebuilt to replace it.
     fn may_replace(&self, known: &Summary, new: &Summary, is_direct: bool, facts: &Facts) -> bool {
         let neighbours = known.neighbours();
-        let is_in_its_place = neighbours.is_empty()
+        let is_replacement = neighbours.is_empty()
             || (is_direct && neighbours.contains(self.name.as_str()))
             || !neighbours.is_disjoint(&new.neighbours());
         known.identity == new.identity
-            || (is_in_its_place && !facts.remotes.contains_key(&known.name))
+            || (is_replacement && !facts.remotes.contains_key(&known.name))
     }
 
     /// Handles a summary with this cluster's name. Its author may be another gateway whose catalog has not arrived here
@@ -112,7 +112,7 @@ impl Catalog {
         for (id, (phase, partner)) in steps.collect::<Vec<_>>() {
             let progress = self.progress.entry(id).or_default();
             if progress.partner != partner {
-                progress.confirmed = Place::default();
+                progress.confirmed = Frontier::default();
             }
             (progress.phase, progress.partner, progress.goal) = (phase, partner, None);
         }
@@ -234,9 +234,9 @@ impl Catalog {
             nonce: own.nonce,
             identity: self.identity,
             groups: facts.groups.clone(),
-            lives: facts
-                .lives_of(&facts.groups)
-                .map(|life| life.incarnation)
+            incarnations: facts
+                .origins_of(&facts.groups)
+                .map(|origin| origin.incarnation)
                 .collect(),
             pace: facts.pace,
             obstacle,
@@ -288,7 +288,7 @@ impl Catalog {
 }
 
 /// Whether the data that one side had at the start has arrived, as far as that side still has it.
-fn is_copied(side: &Definition, goal: &Place, source: &Place, receiver: &Place) -> bool {
+fn is_copied(side: &Definition, goal: &Frontier, source: &Frontier, receiver: &Frontier) -> bool {
     let mut goal = goal.clone();
     goal.join(&side.start);
     goal.meet(source);

@@ -1,7 +1,7 @@
 //! The records that another cluster lacks when a session begins. Tracks whether sessions deliver any of them, and how
 //! many a copy replaces.
 
-use crate::reservations::Place;
+use crate::reservations::Frontier;
 
 /// Number of consecutive sessions without progress after which the fail mode `skip` tries a copy.
 const FAILURES_MAX: u32 = 10;
@@ -10,7 +10,7 @@ const FAILURES_MAX: u32 = 10;
 #[derive(Debug, Default)]
 pub struct Backlog {
     /// Contents of the local database when the last session began.
-    goal: Place,
+    goal: Frontier,
     /// Number of its records that the other cluster lacked then; 0 once any of them has arrived.
     missing: u64,
     /// Number of consecutive sessions that have ended without delivering a record.
@@ -21,7 +21,7 @@ pub struct Backlog {
 
 impl Backlog {
     /// Records the contents of both databases at the beginning of a session. Call [`Self::observe`] first.
-    pub fn begin_session(&mut self, here: &Place, there: &Place) {
+    pub fn begin_session(&mut self, here: &Frontier, there: &Frontier) {
         self.failures = self.failures.saturating_add(u32::from(self.missing > 0));
         (self.goal, self.missing, self.is_skipping) = (here.clone(), there.lacks(here), false);
     }
@@ -32,7 +32,7 @@ impl Backlog {
     }
 
     /// Records the contents of the other database. Returns the number of records that a copy has just replaced.
-    pub fn observe(&mut self, there: &Place) -> u64 {
+    pub fn observe(&mut self, there: &Frontier) -> u64 {
         if there.lacks(&self.goal) >= self.missing {
             return 0;
         }
@@ -57,22 +57,22 @@ mod tests {
     use super::*;
     use tandem_merge::Origin;
 
-    fn place(sequence: u64) -> Place {
+    fn frontier(sequence: u64) -> Frontier {
         let origin = Origin {
             server_id: 1,
             epoch: 1,
             incarnation: 1,
         };
-        Place::behind(origin, sequence)
+        Frontier::behind(origin, sequence)
     }
 
     /// Returns the sessions, out of 15, that try a copy.
-    fn copies(places: fn(u64) -> (u64, u64)) -> Vec<u64> {
+    fn copies(sequences: fn(u64) -> (u64, u64)) -> Vec<u64> {
         let mut backlog = Backlog::default();
         let tries = |session: &u64| {
-            let (here, there) = places(*session);
-            backlog.observe(&place(there));
-            backlog.begin_session(&place(here), &place(there));
+            let (here, there) = sequences(*session);
+            backlog.observe(&frontier(there));
+            backlog.begin_session(&frontier(here), &frontier(there));
             backlog.wants_copy()
         };
         (1..=15).filter(tries).collect()
@@ -89,14 +89,14 @@ mod tests {
     fn records_count_as_skipped_once_and_only_if_the_copy_arrives() {
         for (is_last_a_copy, expected) in [(true, [0, 6, 0]), (false, [0; 3])] {
             let mut backlog = Backlog::default();
-            backlog.begin_session(&place(9), &place(5));
+            backlog.begin_session(&frontier(9), &frontier(5));
             backlog.skip();
-            backlog.begin_session(&place(11), &place(5));
+            backlog.begin_session(&frontier(11), &frontier(5));
             if is_last_a_copy {
                 backlog.skip();
             }
             assert_eq!(
-                [5, 11, 12].map(|there| backlog.observe(&place(there))),
+                [5, 11, 12].map(|there| backlog.observe(&frontier(there))),
                 expected
             );
         }

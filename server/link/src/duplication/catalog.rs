@@ -5,7 +5,7 @@
 //! a newer one even then, so each appointment has its own field.
 
 use super::summary::{Appointment, Definition, State, Summary, Ticket};
-use crate::reservations::Place;
+use crate::reservations::Frontier;
 use hmac::{Hmac, Mac as _};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -30,7 +30,7 @@ pub struct Catalog {
     pub(super) bindings: BTreeMap<String, String>,
     pub(super) identity: u64,
     pub(super) definitions: BTreeMap<u64, Definition>,
-    pub(super) progress: BTreeMap<u64, Progress>,
+    pub(super) progress: BTreeMap<u64, DuplicationProgress>,
     pub(super) appointments: BTreeMap<u32, Appointment>,
 }
 
@@ -85,7 +85,7 @@ pub struct GroupReport {
     /// Parts of the catalog that every instance of the group has on disk.
     pub promise: Promise,
     /// Contents of the databases that the promise lists as closed.
-    pub closed_at: BTreeMap<u32, Place>,
+    pub closed_at: BTreeMap<u32, Frontier>,
     /// Name of an instance or peer that has no link to the primary.
     pub missing: Option<String>,
 }
@@ -110,16 +110,16 @@ impl Promise {
 
 /// Progress of a duplication.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Progress {
+pub(super) struct DuplicationProgress {
     /// `Init`, `Prepare`, `Copy` or `Log`.
     pub(super) phase: Phase,
     /// Id of the other side's definition that the duplication has started with.
     pub(super) partner: Option<u64>,
     /// Records that both sides had when the copy began; `None` in other phases.
     #[serde(default)]
-    pub(super) goal: Option<Place>,
+    pub(super) goal: Option<Frontier>,
     /// Records that are durable in the other cluster.
-    pub(super) confirmed: Place,
+    pub(super) confirmed: Frontier,
     /// Unix milliseconds since which records are pending and `confirmed` has not moved.
     pub(super) stalled_since_ms: Option<u64>,
 }
@@ -132,7 +132,7 @@ enum Row {
     Summary(Summary),
     Group(u32, GroupReport),
     Definition(Definition),
-    Progress(u64, Progress),
+    Progress(u64, DuplicationProgress),
     Appointment(u32, Appointment),
     Binding(String, String),
 }

@@ -4,7 +4,7 @@
 use super::catalog::{Catalog, Remote};
 use super::facts::{Facts, applied};
 use super::summary::{Definition, State};
-use crate::reservations::Place;
+use crate::reservations::Frontier;
 use tandem_proto::status::duplication::{Direction, FailMode, Phase, Terms};
 
 /// A change of the catalog.
@@ -157,10 +157,10 @@ impl Catalog {
         // A database that was duplicated before and then emptied would empty the other one, too.
         let has_history = start
             .rows()
-            .any(|(life, _)| !facts.groups.contains(&life.server_id))
+            .any(|(origin, _)| !facts.groups.contains(&origin.server_id))
             || self.definitions.values().any(|one| {
                 let was_shared = one.state == State::Removed && self.partner(one.id).is_some();
-                was_shared && one.terms.database == terms.database && start != Place::default()
+                was_shared && one.terms.database == terms.database && start != Frontier::default()
             });
         let has_keys = facts
             .own

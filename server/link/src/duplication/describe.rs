@@ -3,7 +3,7 @@
 use super::catalog::Catalog;
 use super::facts::{Facts, applied};
 use super::summary::{Definition, State};
-use crate::reservations::Place;
+use crate::reservations::Frontier;
 use tandem_proto::status::duplication::{Direction, DuplicationStatus, Phase, Traffic};
 use tandem_store::{Database, Store};
 
@@ -24,15 +24,15 @@ impl Catalog {
 
     /// Returns the LSN from which one duplication needs the log, or `None` if some of that log was purged.
     fn needed_from(&self, one: &Definition, database: &Database) -> Option<u64> {
-        let mut place = one.start.clone();
-        place.join(self.confirmed(one));
-        let held = place.vector(&database.commit().history.origins);
+        let mut frontier = one.start.clone();
+        frontier.join(self.confirmed(one));
+        let held = frontier.vector(&database.commit().history.origins);
         database.needed_from(&held)
     }
 
-    fn confirmed(&self, one: &Definition) -> &Place {
+    fn confirmed(&self, one: &Definition) -> &Frontier {
         let progress = self.progress.get(&one.id);
-        progress.map_or(Place::nothing(), |progress| &progress.confirmed)
+        progress.map_or(Frontier::nothing(), |progress| &progress.confirmed)
     }
 
     fn stalled_ms(&self, one: &Definition, now_ms: u64) -> u64 {
@@ -74,7 +74,7 @@ impl Catalog {
                     .or_else(|| self.surplus(one, facts))
                     .unwrap_or_default(),
                 confirmed: (phase > Phase::Init)
-                    .then(|| Place::nothing().lacks(self.confirmed(one))),
+                    .then(|| Frontier::nothing().lacks(self.confirmed(one))),
                 pending,
                 incoming: if receives { here.lacks(there) } else { 0 },
                 lag_ms: if pending > 0 {
@@ -103,8 +103,8 @@ impl Catalog {
         let here = applied(&facts.own, terms.database);
         let mut sent = applied(there, terms.target)
             .rows()
-            .filter(|(life, _)| writers.contains(&life.server_id));
-        sent.any(|(life, high)| here.lacks(&Place::behind(life, high)) > 0).then(|| {
+            .filter(|(origin, _)| writers.contains(&origin.server_id));
+        sent.any(|(origin, high)| here.lacks(&Frontier::behind(origin, high)) > 0).then(|| {
             format!(
                 "{remote} has writes that this cluster has lost, so its copy differs; start the instance that \
                  has them, or fetch them with a duplication in both directions"

@@ -1,6 +1,6 @@
 //! The observations of an instance, as input for decisions about duplications.
 
-use crate::reservations::Place;
+use crate::reservations::Frontier;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_merge::Origin;
@@ -9,9 +9,9 @@ use tandem_merge::Origin;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holding {
     /// Records that the gateway has applied.
-    pub applied: Place,
+    pub applied: Frontier,
     /// Records that are durable on all promotable instances of its group.
-    pub durable: Place,
+    pub durable: Frontier,
     /// Whether the database has keys.
     pub has_keys: bool,
 }
@@ -53,16 +53,16 @@ pub struct Facts {
 
 impl Facts {
     /// Iterates over the origins of these groups that have written to any local database.
-    pub(super) fn lives_of(&self, groups: &BTreeSet<u32>) -> impl Iterator<Item = Origin> {
+    pub(super) fn origins_of(&self, groups: &BTreeSet<u32>) -> impl Iterator<Item = Origin> {
         let rows = self.own.values().flat_map(|one| one.applied.rows());
-        rows.map(|(life, _)| life)
-            .filter(|life| groups.contains(&life.server_id))
+        rows.map(|(origin, _)| origin)
+            .filter(|origin| groups.contains(&origin.server_id))
     }
 }
 
 /// Returns the applied records of a database; none if it is not in use.
-pub(super) fn applied(holdings: &Holdings, database: u32) -> &Place {
+pub(super) fn applied(holdings: &Holdings, database: u32) -> &Frontier {
     holdings
         .get(&database)
-        .map_or(Place::nothing(), |holding| &holding.applied)
+        .map_or(Frontier::nothing(), |holding| &holding.applied)
 }

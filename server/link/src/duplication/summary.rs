@@ -1,7 +1,7 @@
 //! The summary that a cluster publishes to other clusters. It contains no addresses and no keys.
 
 use super::facts::Pace;
-use crate::reservations::Place;
+use crate::reservations::Frontier;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_proto::status::duplication::Terms;
@@ -22,8 +22,8 @@ pub struct Summary {
     /// Server ids of its groups.
     pub(super) groups: BTreeSet<u32>,
     /// Incarnations of its groups' origins, by which other clusters recognise its backups.
-    #[serde(default)]
-    pub(super) lives: BTreeSet<u64>,
+    #[serde(default, rename = "lives")]
+    pub(super) incarnations: BTreeSet<u64>,
     /// Rate limits for the data that it receives.
     #[serde(default)]
     pub pace: Pace,
@@ -56,7 +56,7 @@ pub(super) struct DatabaseSummary {
     pub(super) appointment: Option<Appointment>,
     /// Present once no instance of the cluster can accept a write before a later appointment. It
     /// includes every write that the cluster has accepted.
-    pub(super) closed_at: Option<Place>,
+    pub(super) closed_at: Option<Frontier>,
 }
 
 /// One side of a duplication.
@@ -82,7 +82,7 @@ pub(super) struct Definition {
     /// Whether the database had keys, or records of other clusters, when the other side was added.
     pub(super) had_data: bool,
     /// Contents of the database when this side was added. The log after it is reserved.
-    pub(super) start: Place,
+    pub(super) start: Frontier,
 }
 
 /// Requested state of a duplication.
@@ -113,7 +113,7 @@ pub(super) struct Appointment {
     pub(super) writer: Option<String>,
     /// Records that a master needs before it accepts writes. `None` until all other clusters have
     /// closed the database.
-    pub(super) opens_at: Option<Place>,
+    pub(super) opens_at: Option<Frontier>,
 }
 
 impl Appointment {

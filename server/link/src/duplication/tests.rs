@@ -195,7 +195,7 @@ fn a_writer_that_is_forced_again_overrides_an_earlier_force_elsewhere() {
 }
 
 #[test]
-fn a_name_can_be_used_again_only_in_the_place_of_its_disconnected_owner() {
+fn a_name_can_be_reused_only_to_replace_its_disconnected_owner() {
     let (world, _) = chain();
     let namesake = [Summary {
         name: "a".into(),
@@ -232,7 +232,7 @@ fn an_echo_without_the_fields_of_a_later_release_changes_nothing() {
     let (world, _) = chain();
     let mut catalog = world.instances[0].catalog.clone();
     let mut echo = catalog.summaries["a"].clone();
-    echo.lives.insert(7);
+    echo.incarnations.insert(7);
     catalog.receive("b", [&echo], &world.facts(0)).unwrap();
     assert_eq!(catalog, world.instances[0].catalog);
 }
@@ -350,7 +350,7 @@ fn switchovers(seed: u64, is_careless: bool) -> Result<usize, &'static str> {
 }
 
 #[test]
-fn never_two_clusters_write_and_in_the_end_one_does() {
+fn at_most_one_cluster_accepts_writes_and_eventually_one_does() {
     let run =
         |seed| switchovers(seed, false).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     let completed: usize = (0..400).map(run).sum();

@@ -196,9 +196,9 @@ impl Catalog {
     pub(super) fn check_server_ids(&self, theirs: &Summary, facts: &Facts) -> Result<(), String> {
         let mut taken = facts.groups.clone();
         let is_new = !self.summaries.contains_key(&theirs.name);
-        let lives = || facts.lives_of(&theirs.groups);
-        if is_new && !lives().any(|life| theirs.lives.contains(&life.incarnation)) {
-            taken.extend(lives().map(|life| life.server_id));
+        let origins = || facts.origins_of(&theirs.groups);
+        if is_new && !origins().any(|origin| theirs.incarnations.contains(&origin.incarnation)) {
+            taken.extend(origins().map(|origin| origin.server_id));
         }
         let shared = taken.intersection(&theirs.groups).next();
         shared.map_or(Ok(()), |id| Err(id_taken(*id, &theirs.name, &self.name)))

@@ -15,13 +15,13 @@
 use super::catalog::Catalog;
 use super::facts::{Facts, applied};
 use super::summary::{Appointment, Ticket};
-use crate::reservations::Place;
+use crate::reservations::Frontier;
 use tandem_proto::status::duplication::{Direction, Phase, WriterStatus};
 
 impl Catalog {
     /// Whether an instance has to refuse writes to a database. `holds` says whether the instance has reached a
     /// frontier.
-    pub fn is_closed(&self, database: u32, holds: impl FnOnce(&Place) -> bool) -> bool {
+    pub fn is_closed(&self, database: u32, holds: impl FnOnce(&Frontier) -> bool) -> bool {
         let mut duplications = self.active_in(database);
         duplications.any(|one| one.terms.direction == Direction::In)
             || self.appointments.get(&database).is_some_and(|one| {
@@ -61,7 +61,7 @@ impl Catalog {
         let appointment = Appointment {
             ticket,
             writer: writer.map(str::to_owned),
-            opens_at: is_complete.then(Place::default),
+            opens_at: is_complete.then(Frontier::default),
         };
         self.adopt(database, appointment);
     }
@@ -150,8 +150,8 @@ impl Catalog {
 
     /// Returns the last writes of all clusters except the appointed one, or the name of a cluster that
     /// has not closed the database yet.
-    fn last_writes(&self, database: u32, appointment: &Appointment) -> Result<Place, &str> {
-        let mut all = Place::default();
+    fn last_writes(&self, database: u32, appointment: &Appointment) -> Result<Frontier, &str> {
+        let mut all = Frontier::default();
         let nodes = self.co_writers(database).into_iter();
         let nodes = nodes.chain([(self.name.as_str(), database)]);
         for node in nodes.filter(|node| Some(node.0) != appointment.writer.as_deref()) {
@@ -167,9 +167,9 @@ impl Catalog {
     }
 
     /// Returns the last writes of this cluster, once all its groups have closed the database.
-    pub(super) fn closed_at(&self, database: u32, facts: &Facts) -> Option<Place> {
+    pub(super) fn closed_at(&self, database: u32, facts: &Facts) -> Option<Frontier> {
         let ticket = self.pending_appointment(database)?.ticket;
-        let mut all = Place::default();
+        let mut all = Frontier::default();
         for server_id in &facts.groups {
             let report = self.groups.get(server_id);
             let report = report.filter(|one| one.promise.closed.get(&database) == Some(&ticket))?;

@@ -14,7 +14,7 @@ pub struct Overlap {
     source_id: u32,
     receiver_id: u32,
     /// Whether the sides have an origin in common.
-    met: bool,
+    has_common_origin: bool,
     /// Whether the receiver holds an origin with the source's id that the source does not know.
     at_receiver: bool,
     /// Whether the source holds an origin with the receiver's id that the receiver does not know.
@@ -27,7 +27,7 @@ impl Overlap {
         Self {
             source_id,
             receiver_id,
-            met: false,
+            has_common_origin: false,
             at_receiver: false,
             at_source: false,
         }
@@ -36,28 +36,28 @@ impl Overlap {
     /// Adds the version vectors of one database.
     pub fn add(&mut self, source: &History, origins: &Origins, vv: &VersionVector) {
         for (index, _) in vv.rows() {
-            let Some(life) = origins.origin(index) else {
+            let Some(origin) = origins.origin(index) else {
                 continue;
             };
-            let here = source.origins.get(&life);
+            let here = source.origins.get(&origin);
             if here.is_some_and(|index| source.vv.high(index) > 0) {
-                self.met = true;
+                self.has_common_origin = true;
             } else {
-                self.at_receiver |= life.server_id == self.source_id;
+                self.at_receiver |= origin.server_id == self.source_id;
             }
         }
         for (index, _) in source.vv.rows() {
-            let life = source.origins.origin(index);
-            let there = life.and_then(|life| origins.get(&life));
+            let origin = source.origins.origin(index);
+            let there = origin.and_then(|origin| origins.get(&origin));
             let is_unknown = there.is_none_or(|index| vv.high(index) == 0);
-            let is_theirs = life.is_some_and(|life| life.server_id == self.receiver_id);
+            let is_theirs = origin.is_some_and(|origin| origin.server_id == self.receiver_id);
             self.at_source |= is_unknown && is_theirs;
         }
     }
 
     /// Returns a refusal if the server ids overlap.
     pub fn refusal(&self) -> Option<Refusal> {
-        (self.at_receiver && self.at_source && !self.met).then(|| {
+        (self.at_receiver && self.at_source && !self.has_common_origin).then(|| {
             let text = format!(
                 "both data sets have masters with the server ids {} and {}, and they were never linked: \
                  give each of the two masters a number that neither data set has used (`CONFIG SET \
@@ -75,11 +75,11 @@ mod tests {
     use tandem_merge::Origin;
 
     /// Server id and incarnation of each origin in a data set.
-    type Lives = &'static [(u32, u64)];
+    type Writers = &'static [(u32, u64)];
 
-    fn held(lives: &[(u32, u64)]) -> History {
+    fn held(writers: &[(u32, u64)]) -> History {
         let mut history = History::new();
-        for (server_id, incarnation) in lives {
+        for (server_id, incarnation) in writers {
             let index = history.origins.intern(Origin {
                 server_id: *server_id,
                 epoch: 1,
@@ -91,7 +91,7 @@ mod tests {
     }
 
     /// Compares a source with server id 1 and a receiver with server id 2.
-    fn is_refused(source: Lives, receiver: Lives) -> bool {
+    fn is_refused(source: Writers, receiver: Writers) -> bool {
         let (source, receiver) = (held(source), held(receiver));
         let mut overlap = Overlap::new(1, 2);
         overlap.add(&source, &receiver.origins, &receiver.vv);
@@ -99,8 +99,8 @@ mod tests {
     }
 
     #[test]
-    fn only_strangers_with_the_same_ids_are_refused() {
-        let cases: [(&str, Lives, Lives, bool); 7] = [
+    fn only_unrelated_data_sets_with_the_same_ids_are_refused() {
+        let cases: [(&str, Writers, Writers, bool); 7] = [
             ("two fresh masters", &[], &[], false),
             ("each has written", &[(1, 10)], &[(2, 20)], false),
             ("two pairs", &[(1, 10), (2, 20)], &[(1, 11), (2, 21)], true),
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn an_announced_life_without_records_is_nobodys() {
+    fn an_announced_origin_without_records_is_ignored() {
         let mut source = held(&[(1, 10)]);
         source.origins.intern(Origin {
             server_id: 2,

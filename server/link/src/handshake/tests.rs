@@ -112,7 +112,7 @@ fn server_ids_fit_the_kind_of_link() {
         peers: &[],
         ..local()
     };
-    let told = Local {
+    let with_members = Local {
         peers: &[],
         members: &[1, 2, 3],
         ..local()
@@ -131,7 +131,7 @@ fn server_ids_fit_the_kind_of_link() {
             Some(RefuseCode::ServerId),
         ),
         (with(LinkKind::Peer, 2), alone, Some(RefuseCode::ServerId)),
-        (with(LinkKind::Peer, 3), told, None),
+        (with(LinkKind::Peer, 3), with_members, None),
         (with(LinkKind::Replica, 1), local(), None),
         (with(LinkKind::Replica, 0), local(), None),
         (with(LinkKind::Replica, 9), local(), None),
@@ -270,7 +270,7 @@ fn a_replica_takes_its_primarys_id_and_a_peer_keeps_an_agreed_one() {
 }
 
 #[test]
-fn who_collects_changes_no_data_set_of_the_source() {
+fn a_handover_never_changes_the_cluster_id_of_the_source() {
     let decided = |theirs, mine| {
         let hello = Hello {
             cluster_agreed: theirs,
@@ -285,7 +285,8 @@ fn who_collects_changes_no_data_set_of_the_source() {
         let decision = decide(&hello, &local).ok()?;
         assert!(!decision.agree);
         let welcome = welcome(&decision.cluster_id, 1, 5);
-        let taken = check_welcome(&hello, &welcome, None).expect("is taken by who asked");
+        let taken =
+            check_welcome(&hello, &welcome, None).expect("the receiver accepts the welcome");
         Some(taken.cluster_id)
     };
     let some = |id: &str| Some(id.to_owned());
@@ -296,7 +297,7 @@ fn who_collects_changes_no_data_set_of_the_source() {
 }
 
 #[test]
-fn a_peer_is_who_it_was_said_to_be() {
+fn a_peer_with_an_unexpected_server_id_is_refused() {
     let refusal = check_welcome(&hello(LinkKind::Peer), &welcome("aaa", 3, 5), Some(1));
     assert_eq!(refusal.expect_err("refused").code, RefuseCode::ServerId);
 }
@@ -342,7 +343,7 @@ type Expected = Result<Option<FullMode>, RefuseCode>;
 type Case<'c> = (LinkKind, &'c [(u32, u64)], Option<FullMode>, bool, Expected);
 
 #[test]
-fn each_database_is_judged_by_what_is_held() {
+fn the_verdict_depends_on_the_records_that_the_receiver_holds() {
     use FullMode::{Merge, Overwrite, Replace};
     use LinkKind::{Handover, Peer, Replica};
     let source = source(&[(1, 100), (2, 50)], &[(1, 20)]);
@@ -404,7 +405,7 @@ fn each_database_is_judged_by_what_is_held() {
 }
 
 #[test]
-fn a_source_with_holes_refuses_whoever_needs_them_and_gives_no_state() {
+fn a_source_with_holes_refuses_full_resyncs_and_receivers_that_need_the_holes() {
     let mut source = source(&[(1, 100)], &[]);
     source.vv.set_row(
         OriginIndex(0),
@@ -460,7 +461,7 @@ fn holes_are_repaired_only_by_a_source_that_holds_all_else() {
 }
 
 #[test]
-fn an_instance_with_holes_asks_for_the_state_by_itself() {
+fn an_instance_with_holes_gets_a_full_resync_without_requesting_it() {
     let source = source(&[(1, 100)], &[]);
     let mut held = held(&[(1, 100)], &source);
     let row = Row {
@@ -488,7 +489,7 @@ fn an_instance_that_holds_only_holes_counts_as_empty() {
 }
 
 #[test]
-fn only_an_empty_receiver_is_given_the_state_for_a_long_log() {
+fn only_an_empty_receiver_gets_a_full_resync_instead_of_a_long_log() {
     use LinkKind::{Handover, Peer, Replica};
     let source = source(&[(1, 100)], &[]);
     let (empty, some) = (held(&[], &source), held(&[(1, 1)], &source));

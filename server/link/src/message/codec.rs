@@ -7,7 +7,7 @@ use super::hello::{
 use super::text::{take_host, take_id, take_reason};
 use super::{Ack, DATABASES_MAX, Message, MessageError, Rows};
 use crate::proof::{Challenge, PROOFS_MAX, Proof};
-use crate::reservations::{Place, Reservations};
+use crate::reservations::{Frontier, Reservations};
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use tandem_merge::{ORIGINS_MAX, Origin, OriginIndex, Origins, SparseVector, VersionVector};
 use tandem_proto::status::LinkKind;
@@ -209,7 +209,7 @@ impl Message<'_> {
                 let database = r.varint32("database")?;
                 let first = r.varint32("first origin")?;
                 let count = r.varint("origin count")?;
-                if u64::from(first) + count > ORIGINS_MAX as u64 {
+                if count.saturating_add(first.into()) > ORIGINS_MAX as u64 {
                     return Err(r.error("origin count within bounds").into());
                 }
                 let origins = (0..count)
@@ -253,7 +253,7 @@ impl Message<'_> {
             }),
             kind::HELD => Message::Held {
                 database: r.varint32("database")?,
-                held: Place::decode(r)?,
+                held: Frontier::decode(r)?,
             },
             kind::RESERVATIONS => Message::Reservations {
                 clock_ms: r.varint("clock")?,
@@ -440,7 +440,7 @@ fn take_hello(r: &mut Reader<'_>) -> Result<Hello, MessageError> {
     let server_id = r.varint32("server id")?;
     let instance_id = take_id(r, "instance id")?;
     let run = r.fixed64("run")?;
-    let own = if r.byte("own life")? == 0 {
+    let own = if r.byte("origin flag")? == 0 {
         None
     } else {
         Some(Origin::decode(r)?)

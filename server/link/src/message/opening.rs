@@ -61,7 +61,7 @@ impl<'a> Opening<'a> {
         r.varint32("server id")?;
         r.prefixed("instance id")?;
         r.fixed64("run")?;
-        if r.byte("own life")? != 0 {
+        if r.byte("origin flag")? != 0 {
             Origin::decode(r)?;
         }
         r.varint("epoch")?;
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_greeting_survives_a_round_trip_and_no_truncation() {
+    fn a_greeting_round_trips_and_fails_to_decode_if_truncated() {
         let frame = frame();
         assert_eq!(Opening::decode(&frame), Ok(Opening::Greeting(GREETING)));
         for cut in 0..frame.len() - 1 {

@@ -81,10 +81,10 @@ fn welcome() -> Welcome {
 /// A linked member and an absent replica.
 fn reservations() -> Reservations {
     let mut all = Reservations::default();
-    let place = Place::new(&vector(), &origins());
-    all.attach(Owner::Member(2), "i", [(3, Start::State(place.clone()))]);
+    let frontier = Frontier::new(&vector(), &origins());
+    all.attach(Owner::Member(2), "i", [(3, Start::State(frontier.clone()))]);
     let own = Owner::Replica("j".to_owned());
-    all.with_own(own, [(0, place)].into())
+    all.with_own(own, [(0, frontier)].into())
 }
 
 fn all() -> Vec<Message<'static>> {
@@ -125,7 +125,7 @@ fn all() -> Vec<Message<'static>> {
         }),
         Message::Held {
             database: 2,
-            held: Place::new(&vector(), &origins()),
+            held: Frontier::new(&vector(), &origins()),
         },
         Message::Reservations {
             clock_ms: 1_700_000_000_000,
@@ -197,7 +197,7 @@ fn every_message_survives_a_round_trip() {
 }
 
 #[test]
-fn every_truncation_is_an_error_or_shorter_free_bytes() {
+fn a_truncated_message_never_decodes_as_the_original() {
     for message in all() {
         let mut frame = Vec::new();
         message.encode(&mut frame);
@@ -250,7 +250,7 @@ fn random_bytes_never_panic() {
 
 /// Each of these short messages announces more data than it contains.
 #[test]
-fn counts_and_numbers_are_checked_against_what_is_there() {
+fn counts_and_indexes_are_checked_against_the_input() {
     use tandem_merge::codec::put_varint;
     let numbers = |which: u8, numbers: &[u64]| {
         let mut out = vec![which];
@@ -259,7 +259,7 @@ fn counts_and_numbers_are_checked_against_what_is_there() {
         }
         out
     };
-    let origins = numbers(4, &[0, 0, u64::MAX]);
+    let origins = numbers(4, &[0, 1, u64::MAX]);
     let later_origins = numbers(4, &[0, u64::from(u32::MAX), 1, 0, 0]);
     let rows = numbers(7, &[0, u64::MAX]);
     let proofs = [&[17, 5][..], &[0; 5 * 32]].concat();
@@ -275,7 +275,7 @@ fn counts_and_numbers_are_checked_against_what_is_there() {
 }
 
 #[test]
-fn a_hello_speaks_of_no_origin_outside_of_its_table() {
+fn a_hello_with_an_unknown_origin_too_many_databases_or_a_bad_host_is_rejected() {
     let mut bad = hello();
     bad.databases[0].vv.raise(OriginIndex(2), 1);
     let many = Hello {
@@ -336,7 +336,7 @@ fn records_packed_in_place_are_a_records_message() {
 }
 
 #[test]
-fn an_empty_records_frame_is_taken_back() {
+fn an_empty_records_frame_is_removed() {
     let mut out = b"before".to_vec();
     let frame = RecordsFrame::begin(&mut out, 4);
     assert_eq!(frame.finish(&mut out, 99), 0);

@@ -4,7 +4,7 @@ use crate::clock::Now;
 use crate::endpoint::Endpoint;
 use crate::message::{Ack, Message, Rows};
 use crate::origins::announce_origins;
-use crate::reservations::Place;
+use crate::reservations::Frontier;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ const PENDING_MAX: usize = 4_096;
 /// # Invariants
 ///
 /// `durable_lsn ≤ applied_lsn`, both in the source's log, and neither decreases.
-struct Account {
+struct DatabaseAcks {
     database: Arc<Database>,
     /// Number of origins that were announced to the source.
     announced: usize,
@@ -39,16 +39,16 @@ struct Account {
     /// Whether a full resync is in progress. Its records do not count as held until the switch.
     is_filling: bool,
     /// Last report of what the local group holds durably.
-    reported: Option<Place>,
+    reported: Option<Frontier>,
 }
 
 /// Acknowledgements for all databases of a link. The applying thread and the timer share it.
 pub struct Acks {
-    accounts: Mutex<BTreeMap<u32, Account>>,
+    accounts: Mutex<BTreeMap<u32, DatabaseAcks>>,
     /// Times of the last `Held` report and of the last ping.
-    said: Mutex<(u64, u64)>,
+    last_sent_ms: Mutex<(u64, u64)>,
     /// Whether the source has a reservation for this receiver.
-    has_place: bool,
+    has_reservation: bool,
 }
 
 impl std::fmt::Debug for Acks {
@@ -58,17 +58,17 @@ impl std::fmt::Debug for Acks {
 }
 
 impl Acks {
-    pub(super) fn new(has_place: bool, now: Now) -> Self {
+    pub(super) fn new(has_reservation: bool, now: Now) -> Self {
         Self {
             accounts: Mutex::default(),
-            said: Mutex::new((now.uptime_ms, now.uptime_ms)),
-            has_place,
+            last_sent_ms: Mutex::new((now.uptime_ms, now.uptime_ms)),
+            has_reservation,
         }
     }
 
     /// Adds a database. The source knows `announced` origins from the hello.
     pub(super) fn open(&self, database: &Arc<Database>, announced: usize, is_filling: bool) {
-        let account = Account {
+        let account = DatabaseAcks {
             database: Arc::clone(database),
             announced,
             acked: VersionVector::new(),
@@ -153,20 +153,20 @@ impl Acks {
 
     /// Whether records have become durable that were not acknowledged yet.
     pub fn has_news(&self) -> bool {
-        self.accounts.lock().values().any(Account::has_news)
+        self.accounts.lock().values().any(DatabaseAcks::has_news)
     }
 
     /// Appends all messages that are due: acks of durable records, a report of what the local group holds durably, and
     /// a ping. `is_writer` says whether this instance is the primary of its group.
     pub fn tick(&self, endpoint: &Endpoint, is_writer: bool, now: Now, out: &mut Vec<u8>) {
         self.durable(out);
-        let mut said = self.said.lock();
-        if self.has_place && now.since(said.0) >= ACK_PERIOD_MS {
-            said.0 = now.uptime_ms;
+        let mut last_sent_ms = self.last_sent_ms.lock();
+        if self.has_reservation && now.since(last_sent_ms.0) >= ACK_PERIOD_MS {
+            last_sent_ms.0 = now.uptime_ms;
             self.held(endpoint, is_writer, now, out);
         }
-        if now.since(said.1) >= PING_PERIOD_MS {
-            said.1 = now.uptime_ms;
+        if now.since(last_sent_ms.1) >= PING_PERIOD_MS {
+            last_sent_ms.1 = now.uptime_ms;
             Message::Ping {
                 clock_ms: now.wall_ms,
             }
@@ -217,7 +217,7 @@ impl Acks {
     }
 }
 
-impl Account {
+impl DatabaseAcks {
     fn has_news(&self) -> bool {
         let durable = self.database.log.durable();
         let oldest = self.pending.front();

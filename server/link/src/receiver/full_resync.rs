@@ -24,19 +24,19 @@ use tandem_store::{Database, StoreError};
 /// Largest slice that is assembled from parts, in bytes.
 pub(crate) const CHUNK_BYTES_MAX: usize = 1 << 30;
 /// Number of received bytes between updates of the status.
-const SHOWN_BYTES: u64 = 4 << 20;
+const STATUS_INTERVAL_BYTES: u64 = 4 << 20;
 
 const NOT_AGREED: ReceiveError = ReceiveError::Unexpected("a full resync that was not agreed on");
 
 fn begun(resync: &mut Resync) -> Result<&mut FullResync, ReceiveError> {
     resync.full.as_mut().ok_or(ReceiveError::Unexpected(
-        "a part of a state that it did not begin",
+        "part of a full resync before its beginning",
     ))
 }
 
 /// Marks an empty instance as unfinished until its first full resync is complete, so that it is not
 /// promoted. An instance with older data can be promoted until the switch.
-fn note_first_state(host: &dyn Host) -> Result<(), ReceiveError> {
+fn mark_unfinished_if_empty(host: &dyn Host) -> Result<(), ReceiveError> {
     let holds_nothing = |database: &Arc<Database>| {
         let commit = database.commit();
         !commit.history.vv.rows().any(|(_, row)| row.high > 0)
@@ -64,12 +64,12 @@ impl ReceiverSession {
         let resync = self.full_resync(number)?;
         if resync.mode != mode || resync.full.is_some() {
             return Err(ReceiveError::Unexpected(
-                "another full resync than was agreed on",
+                "a full resync that differs from the agreed one",
             ));
         }
         let history = History::decode(&mut Reader::new(history)).map_err(StoreError::from)?;
         if mode == FullMode::Replace {
-            note_first_state(host)?;
+            mark_unfinished_if_empty(host)?;
         }
         let kept = match mode {
             FullMode::Merge => Mode::Merge,
@@ -85,7 +85,7 @@ impl ReceiverSession {
         tracing::info!(database = number, ?mode, bytes, "full resync begins");
         let vv = map.vector(history.vv.rows()).map_err(StoreError::from)?;
         incoming.source_holds(&vv);
-        self.show();
+        self.update_status();
         Ok(())
     }
 
@@ -108,12 +108,12 @@ impl ReceiverSession {
         let resync = self.full_resync(number)?;
         let mut whole = std::mem::take(&mut resync.part);
         whole.extend_from_slice(packed);
-        let before = resync.bytes / SHOWN_BYTES;
+        let before = resync.bytes / STATUS_INTERVAL_BYTES;
         resync.bytes += whole.len() as u64;
-        let is_news = resync.bytes / SHOWN_BYTES != before;
+        let is_news = resync.bytes / STATUS_INTERVAL_BYTES != before;
         begun(resync)?.chunk(chunk, whole)?;
         if is_news {
-            self.show();
+            self.update_status();
         }
         Ok(())
     }
@@ -132,7 +132,7 @@ impl ReceiverSession {
         let resync = self.full_resync(number)?;
         begun(resync)?.end_scan()?;
         resync.goal = Some(goal);
-        self.show();
+        self.update_status();
         self.switch_when_ready(host, number, now, out)
     }
 
@@ -233,7 +233,7 @@ impl ReceiverSession {
             host.set_unfinished_resync(false)
                 .map_err(|error| ReceiveError::role(&error))?;
         }
-        self.show();
+        self.update_status();
         Ok(())
     }
 

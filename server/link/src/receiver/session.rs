@@ -86,14 +86,14 @@ impl ReceiverSession {
         (hello, welcome): (&Hello, &Welcome),
         now: Now,
     ) -> Result<Self, ReceiveError> {
-        let has_place = hello.kind != LinkKind::Handover && hello.format > FORMAT_FORMER;
+        let has_reservation = hello.kind != LinkKind::Handover && hello.format > FORMAT_FORMER;
         let mut session = Self {
             endpoint: Arc::clone(endpoint),
             source_run: welcome.run,
             source_id: welcome.instance_id.clone(),
             databases: BTreeMap::new(),
             refused: BTreeMap::new(),
-            acks: Arc::new(Acks::new(has_place, now)),
+            acks: Arc::new(Acks::new(has_reservation, now)),
             progress: Progress::default(),
         };
         for answer in &welcome.databases {
@@ -111,7 +111,7 @@ impl ReceiverSession {
         {
             return Err(refusal.clone().into());
         }
-        session.show();
+        session.update_status();
         Ok(session)
     }
 
@@ -203,7 +203,7 @@ impl ReceiverSession {
     }
 
     /// Sets the link's status to that of the database with the most severe state.
-    pub(super) fn show(&mut self) {
+    pub(super) fn update_status(&mut self) {
         let states = self.databases.values().map(|incoming| incoming.state);
         let refusals = self
             .refused
@@ -267,7 +267,7 @@ impl ReceiverSession {
         self.databases
             .get_mut(&number)
             .ok_or(ReceiveError::Unexpected(
-                "records of a database that it did not begin",
+                "a message for a database that it has not announced",
             ))
     }
 

@@ -1,7 +1,7 @@
 //! The encoding of reservations, in messages to replicas and in the file. It contains full origins, so it does not
 //! depend on a table of origins.
 
-use super::place::Place;
+use super::frontier::Frontier;
 use super::{Owner, Removed, Reservation, Reservations};
 use std::collections::BTreeMap;
 use tandem_merge::Origin;
@@ -10,7 +10,7 @@ use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 const MEMBER: u8 = 1;
 const REPLICA: u8 = 2;
 
-impl Place {
+impl Frontier {
     /// Appends the encoded form.
     pub fn encode(&self, out: &mut Vec<u8>) {
         put_varint(out, self.0.len() as u64);
@@ -28,18 +28,18 @@ impl Place {
     }
 }
 
-fn encode_places(places: &BTreeMap<u32, Place>, out: &mut Vec<u8>) {
-    put_varint(out, places.len() as u64);
-    for (database, place) in places {
+fn encode_frontiers(frontiers: &BTreeMap<u32, Frontier>, out: &mut Vec<u8>) {
+    put_varint(out, frontiers.len() as u64);
+    for (database, frontier) in frontiers {
         put_varint(out, u64::from(*database));
-        place.encode(out);
+        frontier.encode(out);
     }
 }
 
-fn decode_places(r: &mut Reader<'_>) -> Result<BTreeMap<u32, Place>, DecodeError> {
+fn decode_frontiers(r: &mut Reader<'_>) -> Result<BTreeMap<u32, Frontier>, DecodeError> {
     let count = r.varint("place count")?;
-    let place = |_| Ok((r.varint32("database")?, Place::decode(r)?));
-    (0..count).map(place).collect()
+    let frontier = |_| Ok((r.varint32("database")?, Frontier::decode(r)?));
+    (0..count).map(frontier).collect()
 }
 
 impl Reservations {
@@ -61,12 +61,12 @@ impl Reservations {
             out.push(u8::from(one.is_announced));
             // 0: the owner is linked.
             put_varint(out, one.away_since_ms.map_or(0, |since| since.max(1)));
-            encode_places(&one.places, out);
+            encode_frontiers(&one.frontiers, out);
         }
         put_varint(out, self.removed.len() as u64);
-        for (server_id, places) in &self.removed {
+        for (server_id, frontiers) in &self.removed {
             put_varint(out, u64::from(*server_id));
-            encode_places(places, out);
+            encode_frontiers(frontiers, out);
         }
     }
 
@@ -84,9 +84,9 @@ impl Reservations {
             };
             let (has_ended, is_announced) = (r.byte("end")? != 0, r.byte("source")? != 0);
             let away_since_ms = Some(r.varint("absence")?).filter(|since| *since > 0);
-            let places = decode_places(r)?;
+            let frontiers = decode_frontiers(r)?;
             let one = Reservation {
-                places,
+                frontiers,
                 away_since_ms,
                 has_ended,
                 is_announced,
@@ -96,7 +96,7 @@ impl Reservations {
         }
         let mut removed = Removed::new();
         for _ in 0..r.varint("removed count")? {
-            removed.insert(r.varint32("removed server id")?, decode_places(r)?);
+            removed.insert(r.varint32("removed server id")?, decode_frontiers(r)?);
         }
         Ok(Self { by_owner, removed })
     }

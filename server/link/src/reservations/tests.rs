@@ -5,25 +5,25 @@ use tandem_merge::Origin;
 use tandem_merge::codec::Reader;
 
 /// Returns the frontier after the first `high` records of group 1.
-fn upto(high: u64) -> Place {
+fn upto(high: u64) -> Frontier {
     let origin = Origin {
         server_id: 1,
         epoch: 1,
         incarnation: 7,
     };
-    let mut place = Place::default();
+    let mut frontier = Frontier::default();
     if high > 0 {
-        place.0.insert(origin, high);
+        frontier.0.insert(origin, high);
     }
-    place
+    frontier
 }
 
-fn high(place: &Place) -> u64 {
-    place.0.values().copied().max().unwrap_or(0)
+fn high(frontier: &Frontier) -> u64 {
+    frontier.0.values().copied().max().unwrap_or(0)
 }
 
 fn from_log(held: u64) -> [(u32, Start); 1] {
-    let (held, base) = (upto(held), Place::default());
+    let (held, base) = (upto(held), Frontier::default());
     [(0, Start::Log { held, base })]
 }
 
@@ -72,9 +72,9 @@ impl Source {
         self.all.report(owner, id, 0, upto(held));
     }
 
-    fn tend(&mut self, now_ms: u64) -> Vec<(Owner, End)> {
+    fn review(&mut self, now_ms: u64) -> Vec<(Owner, End)> {
         let (purged, written) = (self.purged, self.written);
-        self.all.tend(&Moment {
+        self.all.review(&ReviewInput {
             now_ms,
             bounds: BOUNDS,
             is_writer: !self.is_replica,
@@ -82,7 +82,7 @@ impl Source {
             peers: &self.peers,
             linked: &self.linked,
             kept_bytes: &|one| {
-                let from = high(one.place(0));
+                let from = high(one.frontier(0));
                 (from >= purged).then(|| written.saturating_sub(from))
             },
             bases: &|| [(0, upto(purged))].into(),
@@ -91,7 +91,7 @@ impl Source {
 
     /// Returns the first record that is kept in the log, or `None` if no receiver needs any.
     fn kept_from(&self) -> Option<u64> {
-        self.all.lowest(|one| Some(high(one.place(0))))
+        self.all.lowest(|one| Some(high(one.frontier(0))))
     }
 }
 
@@ -118,7 +118,7 @@ fn after_a_failover_of_the_receiver_its_new_primary_alone_decides() {
     a.report(&PEER, "b1", 500);
     assert_eq!(a.kept_from(), Some(100), "both are linked, one is behind");
     a.unlink(&PEER, "b0");
-    a.tend(1);
+    a.review(1);
     a.report(&PEER, "b1", 500);
     assert_eq!(a.kept_from(), Some(500), "b0 never pulls again");
 }
@@ -138,25 +138,25 @@ fn a_receiver_reports_what_each_replica_holds_that_may_be_promoted() {
     b.report(&replica("b2"), "b2", 60);
     assert_eq!(held(&b, 1), 60);
     b.linked.clear();
-    b.tend(5);
+    b.review(5);
     assert_eq!(held(&b, 5 + PRESENCE_MS), 60, "it may come back at once");
     assert_eq!(
         held(&b, 6 + PRESENCE_MS),
         100,
-        "the own log has it for them"
+        "the local log covers absent replicas"
     );
     assert_eq!(b.kept_from(), Some(60));
 }
 
 #[test]
-fn a_promoted_replica_keeps_the_places_that_its_primary_told() {
+fn a_promoted_replica_keeps_the_reservations_that_its_primary_announced() {
     let (mut a0, mut a1) = (Source::default(), Source::default());
     a1.is_replica = true;
     a0.link(&PEER, "b0", 40);
     a0.link(&replica("a1"), "a1", 0);
     a0.report(&replica("a1"), "a1", 90);
     a0.unlink(&PEER, "b0");
-    a0.tend(1_000);
+    a0.review(1_000);
     let announced = a0.all.with_own(replica("a0"), [(0, upto(95))].into());
     a1.all.adopt(&announced, &replica("a1"), 500);
     let owners: Vec<_> = a1.all.iter().map(|(owner, _)| owner.clone()).collect();
@@ -164,14 +164,14 @@ fn a_promoted_replica_keeps_the_places_that_its_primary_told() {
     assert_eq!(a1.kept_from(), Some(40));
     // As a replica it leaves the decision to its primary. After a promotion it decides itself.
     let over = 1_500 + ABSENCE_MS + 1;
-    assert_eq!(a1.tend(over), []);
+    assert_eq!(a1.review(over), []);
     a1.is_replica = false;
-    assert_eq!(a1.tend(over), [(PEER, End::Absence)]);
+    assert_eq!(a1.review(over), [(PEER, End::Absence)]);
     assert_eq!(a1.kept_from(), Some(95), "the old primary left just now");
 }
 
 #[test]
-fn a_replica_forgets_what_its_source_no_longer_tells_but_not_its_own_receivers() {
+fn a_replica_drops_unannounced_reservations_except_those_of_its_own_receivers() {
     let mut middle = Source {
         is_replica: true,
         ..Source::default()
@@ -183,15 +183,15 @@ fn a_replica_forgets_what_its_source_no_longer_tells_but_not_its_own_receivers()
     let both = announced.all.with_own(replica("first"), BTreeMap::new());
     middle.all.adopt(&both, &replica("middle"), 0);
     assert_eq!(
-        middle.all.by_owner[&PEER].place(0),
+        middle.all.by_owner[&PEER].frontier(0),
         &upto(30),
         "linked here"
     );
     // This instance was the primary until now. Its peer has connected to the new one.
     middle.unlink(&PEER, "b0");
-    middle.tend(1);
+    middle.review(1);
     middle.all.adopt(&both, &replica("middle"), 0);
-    assert_eq!(middle.all.by_owner[&PEER].place(0), &upto(80));
+    assert_eq!(middle.all.by_owner[&PEER].frontier(0), &upto(80));
     middle
         .all
         .adopt(&Reservations::default(), &replica("middle"), 0);
@@ -204,13 +204,13 @@ fn a_reservation_ends_once_at_its_bound_and_begins_again_when_its_owner_is_back(
     let mut a = Source::default();
     a.link(&PEER, "b0", 10);
     a.link(&replica("a1"), "a1", 20);
-    a.tend(1);
+    a.review(1);
     a.linked.clear();
-    assert_eq!(a.tend(100), []);
-    assert_eq!(a.tend(100 + ABSENCE_MS), []);
+    assert_eq!(a.review(100), []);
+    assert_eq!(a.review(100 + ABSENCE_MS), []);
     let ended = [(PEER, End::Absence), (replica("a1"), End::Absence)];
-    assert_eq!(a.tend(101 + ABSENCE_MS), ended);
-    assert_eq!(a.tend(102 + ABSENCE_MS), []);
+    assert_eq!(a.review(101 + ABSENCE_MS), ended);
+    assert_eq!(a.review(102 + ABSENCE_MS), []);
     assert_eq!(a.kept_from(), None);
     let left: Vec<_> = a.all.iter().collect();
     assert_eq!(left.len(), 1, "a member is remembered, a replica is not");
@@ -220,40 +220,40 @@ fn a_reservation_ends_once_at_its_bound_and_begins_again_when_its_owner_is_back(
 }
 
 #[test]
-fn a_peer_that_has_not_come_yet_has_a_place() {
+fn a_peer_has_a_reservation_before_it_connects() {
     let mut a = Source {
         peers: vec![2],
         purged: 7,
         ..Source::default()
     };
-    assert_eq!(a.tend(1), []);
+    assert_eq!(a.review(1), []);
     assert_eq!(a.kept_from(), Some(7));
-    assert_eq!(a.tend(2 + ABSENCE_MS), [(PEER, End::Absence)]);
-    assert_eq!(a.tend(3 + ABSENCE_MS), []);
+    assert_eq!(a.review(2 + ABSENCE_MS), [(PEER, End::Absence)]);
+    assert_eq!(a.review(3 + ABSENCE_MS), []);
     assert_eq!(a.kept_from(), None);
 }
 
 #[test]
-fn a_reservation_whose_log_is_gone_holds_no_more_of_it() {
+fn a_reservation_ends_when_its_log_was_purged() {
     let mut a = Source::default();
     a.link(&PEER, "b0", 10);
     a.purged = 11;
-    assert_eq!(a.tend(1), [], "its link will say so");
+    assert_eq!(a.review(1), [], "its link will say so");
     a.linked.clear();
-    assert_eq!(a.tend(2), [(PEER, End::Room)]);
-    assert_eq!(a.tend(3), []);
+    assert_eq!(a.review(2), [(PEER, End::Room)]);
+    assert_eq!(a.review(3), []);
     assert_eq!(a.kept_from(), None);
 }
 
 #[test]
-fn an_absent_peer_is_kept_a_bounded_log_and_a_linked_one_all_that_it_needs() {
+fn the_size_limit_applies_only_to_absent_peers() {
     let mut a = Source::default();
     a.link(&PEER, "b0", 10);
     a.link(&replica("a1"), "a1", 10);
     a.written = 600;
-    assert_eq!(a.tend(1), [], "it is linked, and slow");
+    assert_eq!(a.review(1), [], "it is linked, and slow");
     a.linked.clear();
-    assert_eq!(a.tend(2), [(PEER, End::Size)]);
+    assert_eq!(a.review(2), [(PEER, End::Size)]);
     assert_eq!(a.kept_from(), Some(10), "the replica has no such bound");
 }
 
@@ -261,15 +261,15 @@ fn an_absent_peer_is_kept_a_bounded_log_and_a_linked_one_all_that_it_needs() {
 fn a_removed_group_is_remembered_by_every_instance() {
     let (mut a0, mut a1) = (Source::default(), Source::default());
     a0.link(&PEER, "b0", 10);
-    let behind = BTreeMap::from([(0, upto(7))]);
-    a0.all.remove_member(2, behind.clone());
+    let frontiers = BTreeMap::from([(0, upto(7))]);
+    a0.all.remove_member(2, frontiers.clone());
     assert_eq!(a0.kept_from(), None);
     let announced = a0.all.with_own(replica("a0"), BTreeMap::new());
     let mut bytes = Vec::new();
     announced.encode(&mut bytes);
     let announced = Reservations::decode(&mut Reader::new(&bytes)).expect("decodes");
     a1.all.adopt(&announced, &replica("a1"), 0);
-    assert_eq!(a1.all.removed(), &Removed::from([(2, behind)]));
+    assert_eq!(a1.all.removed(), &Removed::from([(2, frontiers)]));
 }
 
 #[test]
@@ -279,16 +279,16 @@ fn members_and_replicas_that_left_are_not_waited_for() {
         a.link(&owner, id, 1);
     }
     a.linked.clear();
-    a.tend(1);
+    a.review(1);
     let left: Vec<_> = a.all.iter().map(|(owner, _)| owner.clone()).collect();
-    assert_eq!(left, [PEER, replica("a1")], "3 is no member");
+    assert_eq!(left, [PEER, replica("a1")], "3 is not a member");
     a.all.retain_replicas(&["a2".to_owned()]);
     let left: Vec<_> = a.all.iter().map(|(owner, _)| owner.clone()).collect();
     assert_eq!(left, [PEER]);
 }
 
 #[test]
-fn a_restart_keeps_every_place_and_loses_none_to_a_purge_that_was_ahead_of_the_file() {
+fn reservations_survive_a_restart_even_if_the_file_predates_a_purge() {
     let mut a = Source::default();
     a.link(&PEER, "b0", 10);
     a.link(&replica("a1"), "a1", 90);
@@ -305,17 +305,17 @@ fn a_restart_keeps_every_place_and_loses_none_to_a_purge_that_was_ahead_of_the_f
     a.all = Reservations::restore(read, &replica("a0"), &[(0, upto(25))].into(), 7);
     a.purged = 25;
     a.linked.clear();
-    assert_eq!(a.tend(8), []);
+    assert_eq!(a.review(8), []);
     assert_eq!(a.kept_from(), Some(25));
     assert_eq!(a.all.by_owner[&PEER].away_since_ms(), Some(7));
 }
 
 #[test]
-fn what_is_held_counts_once_the_log_is_durable_up_to_it() {
-    let mut durable = DurablePlace::default();
-    assert_eq!(durable.look(upto(1), 100, 0), &upto(0));
-    assert_eq!(durable.look(upto(2), 200, 99), &upto(0));
-    assert_eq!(durable.look(upto(3), 300, 100), &upto(1));
-    assert_eq!(durable.look(upto(4), 400, 299), &upto(1));
-    assert_eq!(durable.look(upto(4), 400, 400), &upto(4));
+fn a_sample_counts_once_the_log_is_durable_up_to_it() {
+    let mut durable = DurableFrontier::default();
+    assert_eq!(durable.update(upto(1), 100, 0), &upto(0));
+    assert_eq!(durable.update(upto(2), 200, 99), &upto(0));
+    assert_eq!(durable.update(upto(3), 300, 100), &upto(1));
+    assert_eq!(durable.update(upto(4), 400, 299), &upto(1));
+    assert_eq!(durable.update(upto(4), 400, 400), &upto(4));
 }

@@ -48,7 +48,7 @@ pub fn answer_databases(
         let mut theirs = theirs.clone();
         if removed
             .get(&number)
-            .is_some_and(|place| !place.is_reached_by(&theirs.origins, &theirs.vv))
+            .is_some_and(|frontier| !frontier.is_reached_by(&theirs.origins, &theirs.vv))
         {
             theirs.requested_resync.get_or_insert(FullMode::Merge);
         }
@@ -129,7 +129,7 @@ pub fn check_lives<'a>(
         });
         if theirs > mine {
             let text = format!(
-                "the life of server id {} that is written here now reaches {theirs} elsewhere and {mine} \
+                "the current origin of server id {} has sequence {theirs} elsewhere and {mine} \
                  here in database {number}: one of the two volumes is a clone; start one of them empty",
                 own.server_id
             );

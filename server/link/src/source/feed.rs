@@ -303,7 +303,7 @@ impl Feed {
         let ReadError::Damaged { position, damage } = error else {
             return Err(error.into());
         };
-        let survivors = Survivors::behind(&self.database, self.reader.lsn());
+        let survivors = Survivors::after(&self.database, self.reader.lsn());
         if survivors.is_some() && self.reader.skip_damage()? {
             self.survivors = survivors;
             return Ok(());

@@ -4,7 +4,7 @@
 use crate::clock::Now;
 use crate::endpoint::Endpoint;
 use crate::message::{Ack, Hello, Message};
-use crate::reservations::{Owner, Place};
+use crate::reservations::{Frontier, Owner};
 use crate::state::state_weight;
 use crate::view::SharedView;
 use crate::window::Window;
@@ -25,7 +25,7 @@ const HEAD_SAMPLES_MAX: usize = 256;
 ///
 /// `applied_lsn` and `durable_lsn` never decrease. A correct receiver also keeps `durable_lsn ≤ applied_lsn ≤ sent
 /// LSN`. That is not asserted here, because both values come from the network.
-pub(super) struct Progress {
+pub(super) struct DatabaseProgress {
     pub(super) database: Arc<Database>,
     pub(super) view: SharedView,
     pub(super) window: Window,
@@ -43,7 +43,7 @@ pub(super) struct Progress {
     durable_ms: u64,
 }
 
-impl Progress {
+impl DatabaseProgress {
     /// Creates the progress of a receiver that needs the log from `start_lsn`. `numbering` is its
     /// table of origins.
     pub(super) fn new(
@@ -68,7 +68,7 @@ impl Progress {
         }
     }
 
-    fn acked(&mut self, ack: &Ack) -> Result<bool, Confused> {
+    fn acked(&mut self, ack: &Ack) -> Result<bool, ProtocolViolation> {
         if !ack.applied.is_empty() {
             let commit = self.database.commit();
             let mut view = self.view.lock();
@@ -90,7 +90,7 @@ impl Progress {
     }
 
     /// Notes that the receiver holds at least this data, perhaps from another source.
-    fn holds_place(&self, held: &Place) {
+    fn holds_frontier(&self, held: &Frontier) {
         let commit = self.database.commit();
         let mut view = self.view.lock();
         for (origin, high) in held.rows() {
@@ -98,7 +98,7 @@ impl Progress {
         }
     }
 
-    fn announced(&mut self, first: u32, origins: &[Origin]) -> Result<(), Confused> {
+    fn announced(&mut self, first: u32, origins: &[Origin]) -> Result<(), ProtocolViolation> {
         let count = self.numbering.len();
         if count != first as usize || count + origins.len() > ORIGINS_MAX {
             return Err(NEVER_ANNOUNCED);
@@ -108,7 +108,7 @@ impl Progress {
     }
 
     /// Notes that the receiver has switched to another state, with this version vector.
-    fn switched(&mut self, vv: &SparseVector) -> Result<(), Confused> {
+    fn switched(&mut self, vv: &SparseVector) -> Result<(), ProtocolViolation> {
         let commit = self.database.commit();
         let mut view = self.view.lock();
         for (index, row) in vv.rows() {
@@ -138,7 +138,7 @@ pub struct Receiver {
     pub owner: Option<Owner>,
     /// Number of records that were sent back to the origin that wrote them.
     echoes: AtomicU64,
-    progress: Mutex<BTreeMap<u32, Progress>>,
+    progress: Mutex<BTreeMap<u32, DatabaseProgress>>,
     last_received_ms: AtomicU64,
 }
 
@@ -154,13 +154,14 @@ impl std::fmt::Debug for Receiver {
 /// A message that violates the protocol. The link ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the receiver sent {0}")]
-pub struct Confused(pub &'static str);
+pub struct ProtocolViolation(pub &'static str);
 
-const NEVER_ANNOUNCED: Confused = Confused("an ack of what was never announced");
+const NEVER_ANNOUNCED: ProtocolViolation =
+    ProtocolViolation("an ack for a database or origin that was never announced");
 
 /// Consequences of a receiver's message.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Heard {
+pub struct MessageOutcome {
     /// Whether the receiver has acknowledged something, so that `WAIT` should count again.
     pub is_ack: bool,
     /// Whether the sending task can continue.
@@ -186,7 +187,7 @@ impl Receiver {
         }
     }
 
-    pub(super) fn enter(&self, progress: Progress) {
+    pub(super) fn enter(&self, progress: DatabaseProgress) {
         let number = progress.database.number;
         self.progress.lock().insert(number, progress);
     }
@@ -195,7 +196,7 @@ impl Receiver {
     pub(super) fn progress<R>(
         &self,
         database: u32,
-        with: impl FnOnce(&mut Progress) -> R,
+        with: impl FnOnce(&mut DatabaseProgress) -> R,
     ) -> Option<R> {
         self.progress.lock().get_mut(&database).map(with)
     }
@@ -215,47 +216,48 @@ impl Receiver {
         endpoint: &Endpoint,
         message: Message<'_>,
         now: Now,
-    ) -> Result<Heard, Confused> {
-        let mut heard = Heard::default();
+    ) -> Result<MessageOutcome, ProtocolViolation> {
+        let mut outcome = MessageOutcome::default();
         match message {
             Message::Ack(ack) => {
                 let acked = self.progress(ack.database, |progress| progress.acked(&ack));
-                heard.may_send = acked.unwrap_or(Err(NEVER_ANNOUNCED))?;
-                heard.is_ack = true;
+                outcome.may_send = acked.unwrap_or(Err(NEVER_ANNOUNCED))?;
+                outcome.is_ack = true;
             }
             Message::Held { database, held } => {
                 // Update the view before the reservation. Otherwise the log could be purged while the view still lacks
                 // these records.
-                self.progress(database, |progress| progress.holds_place(&held));
+                self.progress(database, |progress| progress.holds_frontier(&held));
                 if let Some(owner) = &self.owner {
                     let reservations = &endpoint.reservations;
                     reservations.report(owner, &self.instance_id, database, held);
                 }
-                return Ok(heard);
+                return Ok(outcome);
             }
             Message::Origins {
                 database,
                 first,
                 origins,
             } => {
-                let announced = |progress: &mut Progress| progress.announced(first, &origins);
+                let announced =
+                    |progress: &mut DatabaseProgress| progress.announced(first, &origins);
                 self.progress(database, announced)
                     .unwrap_or(Err(NEVER_ANNOUNCED))?;
-                return Ok(heard);
+                return Ok(outcome);
             }
             Message::FullDone { database, vv } => {
                 self.progress(database, |progress| progress.switched(&vv))
                     .unwrap_or(Err(NEVER_ANNOUNCED))?;
-                heard.may_send = true;
-                return Ok(heard);
+                outcome.may_send = true;
+                return Ok(outcome);
             }
             Message::Ping { .. } | Message::Pong { .. } => {}
-            Message::Bye { .. } => heard.has_ended = true,
-            _ => return Err(Confused("a message that a receiver does not send")),
+            Message::Bye { .. } => outcome.has_ended = true,
+            _ => return Err(ProtocolViolation("a message that a receiver does not send")),
         }
         self.last_received_ms
             .store(now.uptime_ms, Ordering::Relaxed);
-        Ok(heard)
+        Ok(outcome)
     }
 
     /// Samples the ends of the logs. To be called once a second.
@@ -281,7 +283,7 @@ impl Receiver {
     /// Whether the receiver has acknowledged everything that this instance holds of a database.
     pub fn reaches(&self, database: &Database) -> bool {
         let vv = database.commit().history.vv.clone();
-        let reaches = |progress: &mut Progress| progress.view.lock().reaches(&vv);
+        let reaches = |progress: &mut DatabaseProgress| progress.view.lock().reaches(&vv);
         self.progress(database.number, reaches)
             .unwrap_or_else(|| vv.rows().next().is_none())
     }
@@ -309,18 +311,18 @@ impl Receiver {
     /// Describes the receiver for `TANDEM STATUS` and `INFO`.
     pub fn status(&self, now: Now) -> ReceiverStatus {
         let all = self.progress.lock();
-        let lag = |progress: &Progress| {
+        let lag = |progress: &DatabaseProgress| {
             let written = progress.database.log.written();
             written.saturating_sub(progress.applied_lsn)
         };
-        let durable_age = |progress: &Progress| {
+        let durable_age = |progress: &DatabaseProgress| {
             if progress.durable_lsn >= progress.database.log.written() {
                 0
             } else {
                 now.since(progress.durable_ms)
             }
         };
-        let lag_records = |progress: &Progress| {
+        let lag_records = |progress: &DatabaseProgress| {
             let commit = progress.database.commit();
             progress.view.lock().lacks(&commit.history.vv)
         };

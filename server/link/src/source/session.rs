@@ -1,7 +1,7 @@
 //! Sends all databases to one receiver, each within its window.
 
 use super::feed::{Feed, FeedError};
-use super::receiver::{Progress, Receiver};
+use super::receiver::{DatabaseProgress, Receiver};
 use super::settings::SourceSettings;
 use crate::clock::Now;
 use crate::endpoint::{Endpoint, count};
@@ -116,7 +116,8 @@ impl SourceSession {
             held.origins.iter().map(|(_, origin)| origin).collect()
         });
         let window = Window::new(self.settings.window_bytes);
-        let mut progress = Progress::new(database, view, window, numbering, feed.lsn(), now);
+        let mut progress =
+            DatabaseProgress::new(database, view, window, numbering, feed.lsn(), now);
         progress.state = state_of(verdict);
         self.receiver.enter(progress);
         if *verdict == Verdict::Partial {
@@ -156,11 +157,11 @@ impl SourceSession {
         for database in new {
             self.begin_database(&database, &Verdict::Partial, 0, now)?;
         }
-        let behind = self.last.saturating_add(1);
+        let next = self.last.saturating_add(1);
         let order: Vec<u32> = self
             .feeds
-            .range(behind..)
-            .chain(self.feeds.range(..behind))
+            .range(next..)
+            .chain(self.feeds.range(..next))
             .map(|(number, _)| *number)
             .collect();
         for number in order {

@@ -15,7 +15,7 @@ pub(super) struct Survivors {
 
 impl Survivors {
     /// Returns the survivors after `lsn`, or `None` if the database has no holes.
-    pub(super) fn behind(database: &Database, lsn: u64) -> Option<Self> {
+    pub(super) fn after(database: &Database, lsn: u64) -> Option<Self> {
         let (head, held) = {
             let commit = database.commit();
             (commit.head(), commit.history.vv.clone())

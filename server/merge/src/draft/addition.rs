@@ -5,8 +5,28 @@ use crate::object::{Cell, Object, Parts, Share};
 use crate::origin::{Origin, OriginIndex, Origins};
 use crate::stamp::Stamp;
 
+/// Reason why an increment was rejected. The draft is unchanged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum AddError {
+    /// The key has another type.
+    #[error("key holds another type")]
+    WrongType,
+    /// The increment is an integer, but the value is not.
+    #[error("value is not an integer")]
+    NotInteger,
+    /// The value is not a number.
+    #[error("value is not a float")]
+    NotFloat,
+    /// The result does not fit 64 bits.
+    #[error("result would overflow")]
+    Overflow,
+    /// The result is not finite.
+    #[error("result would be NaN or infinity")]
+    NanOrInfinity,
+}
+
 /// Stands in for a local origin that has not written yet. Sorts after every real origin.
-const UNBORN: Origin = Origin {
+const FUTURE_ORIGIN: Origin = Origin {
     server_id: u32::MAX,
     epoch: u64::MAX,
     incarnation: u64::MAX,
@@ -78,10 +98,14 @@ pub(crate) fn parts_with_addition<'a>(
             .map(|(whose, entry)| Share::of(whose, &entry, origins))
             .collect(),
     };
-    parts.shares.extend(addition.map(|addition| Share {
-        origin: own.and_then(|own| origins.origin(own)).unwrap_or(UNBORN),
-        sum: addition.sum,
-        removed: addition.removed,
+    parts.shares.extend(addition.map(|addition| {
+        Share {
+            origin: own
+                .and_then(|own| origins.origin(own))
+                .unwrap_or(FUTURE_ORIGIN),
+            sum: addition.sum,
+            removed: addition.removed,
+        }
     }));
     parts
 }

@@ -124,7 +124,7 @@ impl Draft<'_> {
 
     /// Replaces a reference by the elements it refers to, so that the transaction can change them. List elements get
     /// new positions. Does nothing if the key is not a reference.
-    pub(super) fn spell_out(&mut self, key: &[u8]) {
+    pub(super) fn expand_reference(&mut self, key: &[u8]) {
         if self.is_reference(key) {
             self.transfer(key, key, false);
         }

@@ -1,8 +1,7 @@
 //! The hot path: single commands without a [`Draft`](super::Draft). They produce the same effects straight from the
 //! stored object, and avoid allocations unless a watermark is needed.
 
-use super::AddError;
-use super::addition::{Addition, addition, parts_with_addition};
+use super::addition::{AddError, Addition, addition, parts_with_addition};
 use crate::effect::{CellId, Effect, EffectWriter, Kind, Number, Watermarks};
 use crate::object::{Amount, Object, Observed};
 use crate::origin::{OriginIndex, Origins};
@@ -11,14 +10,14 @@ use crate::stamp::{End, NEVER, Stamp};
 use tandem_proto::number::parse_i64;
 
 /// The key that a command operates on, with its stored object.
-struct Site<'a> {
+struct Operand<'a> {
     object: Option<&'a Object>,
     key: &'a [u8],
     now: Stamp,
     origins: &'a Origins,
 }
 
-impl Site<'_> {
+impl Operand<'_> {
     fn watermarks(&self, scope: Observed<'_>) -> Vec<u8> {
         let mut watermarks = Vec::new();
         if let Some(object) = self.object {
@@ -48,7 +47,12 @@ impl Site<'_> {
 
     /// Emits the effects that must precede a write of type `kind`. The key must have that type (`shown`) or be
     /// invisible. Returns the object unless it was cleared, and the stamp up to which its content has expired.
-    fn own(&self, kind: Kind, shown: bool, out: &mut EffectWriter) -> (Option<&Object>, Stamp) {
+    fn prepare_write(
+        &self,
+        kind: Kind,
+        shown: bool,
+        out: &mut EffectWriter,
+    ) -> (Option<&Object>, Stamp) {
         let key = self.key;
         let mut left = self.object;
         let hide = left.map_or(0, |object| object.hidden_upto(self.now));
@@ -158,15 +162,15 @@ pub fn put_elements(
     if shown.is_some_and(|shown| shown != kind) {
         return false;
     }
-    let site = Site {
+    let operand = Operand {
         object,
         key,
         now,
         origins,
     };
-    let (left, _) = site.own(kind, shown.is_some(), out);
+    let (left, _) = operand.prepare_write(kind, shown.is_some(), out);
     for (name, value) in elements {
-        site.put(left, CellId::Element(kind, name), value, out);
+        operand.put(left, CellId::Element(kind, name), value, out);
     }
     true
 }
@@ -190,13 +194,13 @@ pub fn push(
     if shown.is_some_and(|shown| shown != Kind::List) {
         return None;
     }
-    let site = Site {
+    let operand = Operand {
         object,
         key,
         now,
         origins,
     };
-    let (left, hide) = site.own(Kind::List, shown.is_some(), out);
+    let (left, hide) = operand.prepare_write(Kind::List, shown.is_some(), out);
     let end = left.and_then(|object| object.list_end(side));
     for (index, value) in (0..).zip(values) {
         let inserter = Inserter {
@@ -205,7 +209,7 @@ pub fn push(
             origins,
         };
         let name = inserter.pushed(end.map(|(name, _)| name), side);
-        site.put(None, CellId::Element(Kind::List, &name), value, out);
+        operand.put(None, CellId::Element(Kind::List, &name), value, out);
     }
     Some(left.map_or(0, |object| object.count_after(Kind::List, hide)) + values.len())
 }
@@ -232,14 +236,14 @@ pub fn remove(
     out: &mut EffectWriter,
 ) {
     let key = object.key();
-    let site = Site {
+    let operand = Operand {
         object: Some(object),
         key,
         now,
         origins,
     };
     if object.count_after(kind, 0) == 1 {
-        site.clear(out);
+        operand.clear(out);
     } else if kind == Kind::List {
         let mut position = Vec::new();
         position::to_record(name, origins, &mut position);
@@ -249,7 +253,7 @@ pub fn remove(
         out.push(&Effect::Remove {
             key,
             cell: CellId::Element(kind, name),
-            watermarks: Watermarks(&site.watermarks(Observed::Element(kind, name))),
+            watermarks: Watermarks(&operand.watermarks(Observed::Element(kind, name))),
         });
     }
 }
@@ -271,7 +275,7 @@ pub fn add(
     out: &mut EffectWriter,
 ) -> Result<Number, AddError> {
     if let (Kind::String, Number::Int(delta)) = (kind, delta)
-        && let Some((start, sum, value)) = count_on(object, delta, own, now)
+        && let Some((start, sum, value)) = increment_packed(object, delta, own, now)
     {
         let sum = Number::Int(sum);
         out.push(&Effect::Add {
@@ -293,17 +297,18 @@ pub fn add(
         object.parts(kind, element, hide, origins).amount(kind)
     });
     let target = sum(kind, old, delta)?;
-    let site = Site {
+    let operand = Operand {
         object,
         key,
         now,
         origins,
     };
-    let (left, hide) = site.own(kind, shown.is_some(), out);
-    let addition = addition(left, kind, element, delta, own, hide, origins).filter(|_| target.adds);
+    let (left, hide) = operand.prepare_write(kind, shown.is_some(), out);
+    let addition =
+        addition(left, kind, element, delta, own, hide, origins).filter(|_| target.is_contribution);
     let Some(addition) = addition else {
         let value = crate::object::counter::value_of(kind, target.value);
-        site.put(left, CellId::Element(kind, element), &value, out);
+        operand.put(left, CellId::Element(kind, element), &value, out);
         return Ok(target.value);
     };
     let Addition { start, sum, .. } = addition;
@@ -329,7 +334,7 @@ pub fn add(
 /// Fast path of `INCR`, for a packed counter whose only contribution is the local origin's. Returns the start and new
 /// sum of the contribution and the new visible value, or `None` for other keys and on overflow.
 #[inline]
-fn count_on(
+fn increment_packed(
     object: Option<&Object>,
     delta: i64,
     own: Option<OriginIndex>,
@@ -359,7 +364,7 @@ pub fn delete(
     {
         return false;
     }
-    Site {
+    Operand {
         object,
         key,
         now,
@@ -381,42 +386,42 @@ pub fn expire(
     let Some(shown) = object.filter(|object| object.kind(now, origins).is_some()) else {
         return false;
     };
-    let site = Site {
+    let operand = Operand {
         object,
         key,
         now,
         origins,
     };
     if deadline < now {
-        site.clear(out);
+        operand.clear(out);
     } else {
-        site.remove_expired(shown.hidden_upto(now), out);
+        operand.remove_expired(shown.hidden_upto(now), out);
         let (value, length) = End::of(deadline, shown.newest()).encode();
-        site.put(None, CellId::Ttl, &value[..length], out);
+        operand.put(None, CellId::Ttl, &value[..length], out);
     }
     true
 }
 
 /// Removes the expired content of a key (rule 11), or type and TTL cells that have no content left.
 pub fn sweep(object: &Object, now: Stamp, origins: &Origins, out: &mut EffectWriter) {
-    let site = Site {
+    let operand = Operand {
         object: Some(object),
         key: object.key(),
         now,
         origins,
     };
     match object.hidden_upto(now) {
-        0 => site.clear(out),
-        hide => site.remove_expired(hide, out),
+        0 => operand.clear(out),
+        hide => operand.remove_expired(hide, out),
     }
 }
 
 /// Result of an increment.
-pub(crate) struct Target {
+pub(crate) struct Increment {
     /// The new visible value.
     pub(crate) value: Number,
     /// Whether the increment can be a contribution. Otherwise the result has to be written as a value.
-    pub(crate) adds: bool,
+    pub(crate) is_contribution: bool,
 }
 
 /// Returns the value after a float increment as every reader will compute it, which may differ from `expected`.
@@ -428,7 +433,7 @@ pub(crate) fn float_after(amount: Amount, expected: f64) -> Number {
 }
 
 /// Adds `delta` to the visible value, with the checks that Redis makes.
-pub(crate) fn sum(kind: Kind, old: Amount, delta: Number) -> Result<Target, AddError> {
+pub(crate) fn sum(kind: Kind, old: Amount, delta: Number) -> Result<Increment, AddError> {
     let refused = match delta {
         Number::Int(_) if kind != Kind::Zset => AddError::NotInteger,
         _ => AddError::NotFloat,
@@ -441,9 +446,9 @@ pub(crate) fn sum(kind: Kind, old: Amount, delta: Number) -> Result<Target, AddE
     };
     if let (Number::Int(old), Number::Int(delta)) = (old, delta) {
         let value = old.checked_add(delta).ok_or(AddError::Overflow)?;
-        return Ok(Target {
+        return Ok(Increment {
             value: Number::Int(value),
-            adds: true,
+            is_contribution: true,
         });
     }
     if refused == AddError::NotInteger {
@@ -455,8 +460,8 @@ pub(crate) fn sum(kind: Kind, old: Amount, delta: Number) -> Result<Target, AddE
     if value.is_nan() || (!finite && kind != Kind::Zset) {
         return Err(AddError::NanOrInfinity);
     }
-    Ok(Target {
+    Ok(Increment {
         value: Number::Float(value),
-        adds: finite,
+        is_contribution: finite,
     })
 }

@@ -52,7 +52,7 @@ impl Draft<'_> {
         };
         let origins = self.origins;
         let mut pending = self.pending(key);
-        pending.own(Kind::Hash, origins);
+        pending.prepare_write(Kind::Hash, origins);
         // Rewrite the value, so that it survives a concurrent removal for the old deadline. A counter is not rewritten,
         // because that would lose concurrent increments.
         if pending.parts(Kind::Hash, field, origins).shares.is_empty() {
@@ -69,9 +69,9 @@ impl Draft<'_> {
         };
         let mut pending = self.pending(key);
         let pending = &mut *pending;
-        let mut has_removed = pending.gone;
+        let mut has_removed = pending.is_cleared;
         for (deadline, field) in base.due_fields(now).take(SWEPT_FIELDS_MAX) {
-            if pending.gone || pending.bytes > SWEPT_BYTES_MAX {
+            if pending.is_cleared || pending.bytes > SWEPT_BYTES_MAX {
                 break;
             }
             let actual = base.field_deadline(field, now, origins).unwrap_or(NEVER);

@@ -29,7 +29,7 @@ impl Draft<'_> {
         value: &[u8],
     ) -> Result<bool, TooDeep> {
         // Expanding a reference inserts elements, so it must happen before `inserted` is read.
-        self.spell_out(key);
+        self.expand_reference(key);
         let origins = self.origins;
         let inserter = Inserter {
             // An origin that writes is always in the table of origins.
@@ -38,7 +38,7 @@ impl Draft<'_> {
             origins,
         };
         let mut pending = self.pending(key);
-        if !pending.own(Kind::List, origins) {
+        if !pending.prepare_write(Kind::List, origins) {
             return Ok(false);
         }
         let list = pending.view(Kind::List, origins).shown();
@@ -56,7 +56,7 @@ impl Draft<'_> {
 
     /// `LSET`. Returns false if the index is out of range or the key has another type.
     pub fn set_at(&mut self, key: &[u8], index: usize, value: &[u8]) -> bool {
-        self.spell_out(key);
+        self.expand_reference(key);
         let position = self
             .by_position(key)
             .at(index)
@@ -74,7 +74,7 @@ impl Draft<'_> {
         }
         let origins = self.origins;
         let mut pending = self.pending(key);
-        pending.own(Kind::List, origins);
+        pending.prepare_write(Kind::List, origins);
         if range.len() == length {
             pending.clear();
         } else {

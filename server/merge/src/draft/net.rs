@@ -29,7 +29,7 @@ impl Draft<'_> {
         }
         let mut watermarks = Vec::new();
         for (key, pending) in keys {
-            let mut writer = Net {
+            let mut writer = KeyEffects {
                 key,
                 pending,
                 origins: self.origins,
@@ -64,7 +64,7 @@ impl Pending<'_> {
             .iter()
             .map(std::collections::BTreeMap::len)
             .sum::<usize>();
-        if !self.gone || self.types != 1 << Kind::String as u8 || others != 1 {
+        if !self.is_cleared || self.types != 1 << Kind::String as u8 || others != 1 {
             return None;
         }
         let value = strings.get(&[][..])?.put.as_deref()?;
@@ -72,7 +72,7 @@ impl Pending<'_> {
     }
 }
 
-struct Net<'a, 'o> {
+struct KeyEffects<'a, 'o> {
     key: &'a [u8],
     pending: &'a Pending<'o>,
     origins: &'a Origins,
@@ -80,7 +80,7 @@ struct Net<'a, 'o> {
     out: &'a mut EffectWriter,
 }
 
-impl Net<'_, '_> {
+impl KeyEffects<'_, '_> {
     /// Collects the watermarks for a scope from the state before the record.
     fn observe(&mut self, scope: Observed<'_>) {
         self.watermarks.clear();
@@ -104,7 +104,7 @@ impl Net<'_, '_> {
             self.write_adds();
             return;
         }
-        if pending.gone && pending.base.is_some() && !flushed {
+        if pending.is_cleared && pending.base.is_some() && !flushed {
             self.observe(Observed::All);
             self.out.push(&Effect::Clear {
                 key,
@@ -142,7 +142,7 @@ impl Net<'_, '_> {
             }
         }
         if let Some(deadline) = pending.ttl {
-            let base = pending.base.filter(|_| !pending.gone);
+            let base = pending.base.filter(|_| !pending.is_cleared);
             let newest = base.map_or(0, Object::newest);
             let (value, length) = End::of(deadline, newest).encode();
             let value = &value[..length];
@@ -202,7 +202,7 @@ impl Net<'_, '_> {
             }
             for (name, touched) in cells {
                 let cell = CellId::Element(kind, name);
-                let left = !pending.gone && pending.swept & !(1 << kind.owner() as u8) == 0;
+                let left = !pending.is_cleared && pending.swept & !(1 << kind.owner() as u8) == 0;
                 let base = pending.base.filter(|_| left);
                 let is_held = || base.is_some_and(|base| base.has_cell(&cell, self.origins));
                 if !touched.replaced || (touched.put.is_none() && !is_held()) {

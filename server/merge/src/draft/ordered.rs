@@ -49,7 +49,7 @@ impl<'a> Elements<'a> {
 
     fn rows(&self) -> &Rows {
         match self.order {
-            Order::Place | Order::Position(_) | Order::Name => self.table.shown(),
+            Order::Hash | Order::Position(_) | Order::Name => self.table.shown(),
             Order::Score => self.table.by_score(),
         }
     }
@@ -73,7 +73,7 @@ impl<'a> Elements<'a> {
     pub fn rank(&self, name: &[u8]) -> Option<usize> {
         let value = match self.order {
             Order::Score => self.table.shown().value(&Target::named(name))?,
-            Order::Place | Order::Position(_) | Order::Name => &[],
+            Order::Hash | Order::Position(_) | Order::Name => &[],
         };
         let target = Target::new(self.order, name, value);
         self.rows().rank(&target).ok()
@@ -108,7 +108,7 @@ impl Draft<'_> {
         let table = self.view(key, kind);
         Elements {
             table,
-            order: Order::Place,
+            order: Order::Hash,
         }
     }
 

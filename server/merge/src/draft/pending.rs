@@ -34,7 +34,7 @@ pub(crate) struct Pending<'o> {
     /// Stamp up to which the base's content has expired; 0 if nothing has.
     pub(crate) hide: Stamp,
     /// Whether the base is absent or was removed entirely.
-    pub(crate) gone: bool,
+    pub(crate) is_cleared: bool,
     /// Whether expired content and the deadlines of the base have been removed.
     pub(crate) has_removed_expired: bool,
     /// Bit set of the types for which all other types were removed from the base.
@@ -87,7 +87,7 @@ impl<'o> Pending<'o> {
             hide: base.map_or(0, |base| base.hidden_upto(now)),
             reference: None,
             order: 0,
-            gone: base.is_none_or(|base| base.has_only_expired_fields(now, origins)),
+            is_cleared: base.is_none_or(|base| base.has_only_expired_fields(now, origins)),
             has_removed_expired: false,
             swept: 0,
             types: 0,
@@ -105,7 +105,7 @@ impl<'o> Pending<'o> {
 
     /// Returns the base unless its cells of this type were removed.
     pub(super) fn base_of(&self, kind: Kind) -> Option<&'o Object> {
-        if self.gone || self.swept & !bit(kind) != 0 {
+        if self.is_cleared || self.swept & !bit(kind) != 0 {
             None
         } else {
             self.base
@@ -191,7 +191,7 @@ impl<'o> Pending<'o> {
         if self.view.get().is_none()
             && self.types == 0
             && self.swept == 0
-            && !self.gone
+            && !self.is_cleared
             && self.gain.iter().all(|gain| *gain >= 0)
         {
             return self.base?.kind_after(self.hide, origins);
@@ -233,7 +233,7 @@ impl<'o> Pending<'o> {
         match self.ttl {
             Some(NEVER) => None,
             Some(deadline) => Some(deadline),
-            None if self.gone || self.has_removed_expired => None,
+            None if self.is_cleared || self.has_removed_expired => None,
             None => self.base?.visible_deadline(now),
         }
     }
@@ -284,7 +284,7 @@ impl<'o> Pending<'o> {
 
     /// Removes the key: all observed content, and the pending writes.
     pub(crate) fn clear(&mut self) {
-        self.gone = true;
+        self.is_cleared = true;
         self.has_removed_expired = false;
         self.swept = 0;
         self.types = 0;
@@ -299,7 +299,7 @@ impl<'o> Pending<'o> {
 
     /// Removes the expired content, so that a new deadline cannot make it visible again.
     pub(crate) fn remove_expired(&mut self) {
-        if self.hide > 0 && !self.gone {
+        if self.hide > 0 && !self.is_cleared {
             self.has_removed_expired = true;
         }
     }
@@ -311,7 +311,7 @@ impl<'o> Pending<'o> {
 
     /// Prepares a write of this type: creates the key if needed, and removes hidden content of other types. Returns
     /// false if the key has another visible type.
-    pub(crate) fn own(&mut self, kind: Kind, origins: &Origins) -> bool {
+    pub(crate) fn prepare_write(&mut self, kind: Kind, origins: &Origins) -> bool {
         let shown = self.kind(origins);
         if shown.is_some_and(|shown| shown != kind) {
             return false;

@@ -57,12 +57,12 @@ impl Draft<'_> {
         self.admit(key, length)?;
         if before.is_some() {
             let origins = self.origins;
-            let life = self.own.and_then(|own| origins.origin(own));
+            let origin = self.own.and_then(|own| origins.origin(own));
             let mut pending = self.pending(key);
-            pending.own(Kind::String, origins);
+            pending.prepare_write(Kind::String, origins);
             if pending.patch_written(patch)
-                || life.is_some_and(|life| {
-                    pending.patch_base(patch, length, life.incarnation, origins)
+                || origin.is_some_and(|origin| {
+                    pending.patch_base(patch, length, origin.incarnation, origins)
                 })
             {
                 return Ok(length);
@@ -101,7 +101,7 @@ impl Pending<'_> {
         origins: &Origins,
     ) -> bool {
         let is_as_stored =
-            !self.gone && self.hide == 0 && self.cells[Kind::String as usize].is_empty();
+            !self.is_cleared && self.hide == 0 && self.cells[Kind::String as usize].is_empty();
         let Some(base) = self.base.filter(|_| is_as_stored && length >= LONG_BYTES) else {
             return false;
         };
@@ -121,7 +121,7 @@ impl Pending<'_> {
         }
         let last = self.patches.last().map(|(name, _)| &name[..]);
         let last = last.or_else(|| Some(stored?.iter().next_back()?.name));
-        let name = patch::name_behind(last.unwrap_or_default(), incarnation);
+        let name = patch::name_after(last.unwrap_or_default(), incarnation);
         self.bytes += encoded.len();
         self.patches.push((name, encoded));
         true

@@ -10,28 +10,28 @@ use crate::vv::{Row, SharedRows, VersionVector};
 impl History {
     /// Marks origins as closed by the record `by`.
     #[inline]
-    pub(super) fn close(&mut self, lives: &[Origin], by: Dot) {
-        if lives.is_empty() {
+    pub(super) fn close(&mut self, closed: &[Origin], by: Dot) {
+        if closed.is_empty() {
             return;
         }
-        for life in lives {
-            self.ends.entry(*life).or_insert(by);
+        for origin in closed {
+            self.ends.entry(*origin).or_insert(by);
         }
-        self.mark_closed(lives);
+        self.mark_closed(closed);
         self.share_rows();
     }
 
     /// Marks all origins in `ends` as closed, after a history was loaded or merged.
     pub(super) fn close_all(&mut self) {
-        let lives: Vec<Origin> = self.ends.keys().copied().collect();
-        self.mark_closed(&lives);
+        let closed: Vec<Origin> = self.ends.keys().copied().collect();
+        self.mark_closed(&closed);
         self.share_rows();
     }
 
     /// Drops the settled contexts of closed origins, which no longer represent their groups.
-    fn mark_closed(&mut self, lives: &[Origin]) {
-        for life in lives {
-            if let Some(index) = self.origins.get(life) {
+    fn mark_closed(&mut self, closed: &[Origin]) {
+        for origin in closed {
+            if let Some(index) = self.origins.get(origin) {
                 let last = self.last_mut(index);
                 last.is_closed = true;
                 last.settled = None;

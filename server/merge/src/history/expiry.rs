@@ -46,15 +46,16 @@ impl<'h> Sweep<'h> {
         members: &[u32],
         is_presumed_settled: &dyn Fn(Origin) -> bool,
     ) -> Self {
-        let is_settled = |life: &OriginIndex| {
-            history.is_settled(*life) || is_presumed_settled(history.named(*life))
+        let is_settled = |writer: &OriginIndex| {
+            history.is_settled(*writer) || is_presumed_settled(history.named(*writer))
         };
         let others = members.iter().filter(|member| **member != own_group);
-        let newest: Option<Vec<OriginIndex>> =
-            others.map(|member| history.newest_life(*member)).collect();
-        let witnesses = newest.filter(|lives| {
+        let newest: Option<Vec<OriginIndex>> = others
+            .map(|member| history.newest_origin(*member))
+            .collect();
+        let witnesses = newest.filter(|writers| {
             off(Rule::Unclosed)
-                || (own.as_ref().is_some_and(is_settled) && lives.iter().all(is_settled))
+                || (own.as_ref().is_some_and(is_settled) && writers.iter().all(is_settled))
         });
         Self {
             history,
@@ -66,7 +67,7 @@ impl<'h> Sweep<'h> {
     /// Whether no write to the key from before its expiry can still arrive.
     pub fn may_remove(&self, key: &Expired<'_>) -> bool {
         let have_passed =
-            |lives: &Vec<OriginIndex>| lives.iter().all(|life| self.has_passed(*life, key));
+            |writers: &Vec<OriginIndex>| writers.iter().all(|writer| self.has_passed(*writer, key));
         key.is_only_here || off(Rule::Heard) || self.witnesses.as_ref().is_some_and(have_passed)
     }
 
@@ -76,10 +77,10 @@ impl<'h> Sweep<'h> {
     }
 
     /// Whether an origin's last record was written after the expiry time, by a writer that had observed the expiry.
-    fn has_passed(&self, life: OriginIndex, key: &Expired<'_>) -> bool {
-        self.history.last.get(life.at()).is_some_and(|last| {
+    fn has_passed(&self, writer: OriginIndex, key: &Expired<'_>) -> bool {
+        self.history.last.get(writer.at()).is_some_and(|last| {
             let context = last.context.as_ref();
-            let knew = |dot: &Dot| dot.origin == life || context.is_some_and(|c| c.covers(*dot));
+            let knew = |dot: &Dot| dot.origin == writer || context.is_some_and(|c| c.covers(*dot));
             last.stamp > key.end && key.by.iter().all(knew)
         })
     }
@@ -88,21 +89,23 @@ impl<'h> Sweep<'h> {
 impl History {
     /// Whether an origin has written a settled record that covers all other unclosed origins of its group. Until then,
     /// another instance of the group may have writes that were never replicated.
-    pub fn is_settled(&self, life: OriginIndex) -> bool {
-        let last = self.last.get(life.at());
+    pub fn is_settled(&self, writer: OriginIndex) -> bool {
+        let last = self.last.get(writer.at());
         let Some(settled) = last.and_then(|last| last.settled.as_ref()) else {
             return false;
         };
-        let group = self.named(life).server_id;
-        self.living()
-            .filter(|(index, origin, _)| *index != life && origin.server_id == group)
+        let group = self.named(writer).server_id;
+        self.open_origins()
+            .filter(|(index, origin, _)| *index != writer && origin.server_id == group)
             .all(|(index, _, _)| settled.high(index) >= self.vv.high(index))
     }
 
     /// Returns the unsettled ones among the local origin and the newest origin of each member.
     pub fn unsettled_lives(&self, own: Option<OriginIndex>, members: &[u32]) -> Vec<Origin> {
-        let newest = members.iter().filter_map(|group| self.newest_life(*group));
-        let lives = newest.chain(own).filter(|life| !self.is_settled(*life));
-        lives.map(|life| self.named(life)).collect()
+        let newest = members
+            .iter()
+            .filter_map(|group| self.newest_origin(*group));
+        let writers = newest.chain(own).filter(|writer| !self.is_settled(*writer));
+        writers.map(|writer| self.named(writer)).collect()
     }
 }

@@ -23,13 +23,15 @@ impl History {
         let folded = groups.into_values().map(|mut closed| {
             closed.sort_unstable();
             let (old, listed) = closed.split_at(closed.len().saturating_sub(STEP) / STEP * STEP);
-            let is_implied = |life: &OriginIndex| {
-                let row = self.vv.row(*life);
+            let is_implied = |index: &OriginIndex| {
+                let row = self.vv.row(*index);
                 let mut contexts = listed.iter().filter_map(|one| self.last_context(one.1));
-                row.holes.is_empty() && contexts.any(|context| context.row(*life) == row)
+                row.holes.is_empty() && contexts.any(|context| context.row(*index) == row)
             };
             old.iter().map(|one| one.1).filter(is_implied).collect()
         });
-        folded.filter(|lives: &Vec<_>| !lives.is_empty()).collect()
+        folded
+            .filter(|indexes: &Vec<_>| !indexes.is_empty())
+            .collect()
     }
 }

@@ -99,8 +99,8 @@ impl History {
 
     /// Adds the origins that `theirs` knows as closed.
     fn join_ends(&mut self, theirs: &Self, map: &[OriginIndex]) {
-        for (life, by) in &theirs.ends {
-            self.ends.entry(*life).or_insert(Dot {
+        for (origin, by) in &theirs.ends {
+            self.ends.entry(*origin).or_insert(Dot {
                 origin: map[by.origin.at()],
                 ..*by
             });
@@ -129,7 +129,7 @@ impl History {
                 got,
             });
         }
-        self.check_own_life(own, |life| side.ends.contains_key(life))?;
+        self.check_own_life(own, |origin| side.ends.contains_key(origin))?;
         for (origin, row) in side.vv.rows() {
             let before = self.vv.row(origin);
             if row.high > before.high {

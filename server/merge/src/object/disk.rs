@@ -28,7 +28,7 @@ pub struct NewPage {
     leaf: Arc<[u8]>,
     /// The leaf in its disk format, if that differs from its format in memory.
     converted: Option<Arc<[u8]>>,
-    place: (Kind, Tree),
+    location: (Kind, Tree),
 }
 
 impl NewPage {
@@ -136,7 +136,7 @@ impl Object {
                     id,
                     leaf: Arc::clone(leaf),
                     converted: Leaf::new(leaf).without_slots(),
-                    place: (table.kind, tree),
+                    location: (table.kind, tree),
                 });
                 id
             });
@@ -158,7 +158,7 @@ impl Object {
     /// Marks a leaf as written, so that it can be evicted, unless it has changed since. `pages` must belong to the LSM
     /// tree that has the page.
     pub fn note_written(&mut self, new: &NewPage, pages: &Arc<Pages>, origins: &Origins) {
-        let (kind, tree) = new.place;
+        let (kind, tree) = new.location;
         if let Repr::General(general) = &mut self.0
             && let Some(table) = general.tables.iter_mut().find(|table| table.kind == kind)
         {

@@ -11,10 +11,10 @@
 use super::cell::Cell;
 use super::cell::encode::{Map, put_entry, put_written, take_entry, take_written};
 use super::general::{General, TtlDot, TypeDot};
-use super::leaf::Row;
+use super::leaf::LeafRow;
 use super::order::key_of;
 use super::packed::{self, Scalar};
-use super::table;
+use super::table::TableBuilder;
 use super::{Form, Object, Repr};
 use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use crate::effect::Kind;
@@ -184,7 +184,7 @@ fn take_deadline(deadline: Stamp, reader: &Reader<'_>) -> Result<Stamp, DecodeEr
     }
 }
 
-fn encode_row(row: &Row<'_>, out: &mut Vec<u8>) {
+fn encode_row(row: &LeafRow<'_>, out: &mut Vec<u8>) {
     put_prefixed(out, row.name);
     let cell = row.cell();
     cell.encode(out);
@@ -304,7 +304,7 @@ fn decode_general(
         if general.tables.last().is_some_and(|last| last.kind >= kind) || count == 0 {
             return Err(reader.error("table"));
         }
-        let mut elements = table::Builder::new(kind);
+        let mut elements = TableBuilder::new(kind);
         let mut last = None;
         for _ in 0..count {
             let (name, cell, value) = take_element(kind, reader, map)?;

@@ -3,7 +3,7 @@
 use super::cell::Cell;
 use super::counter::Entry;
 use super::packed::Scalar;
-use super::table::{self, Table};
+use super::table::{Table, TableBuilder};
 use crate::codec::DecodeError;
 use crate::context::Context;
 use crate::effect::{CellId, Effect, Kind, Watermark, Watermarks};
@@ -44,7 +44,7 @@ pub(crate) struct General {
 
 /// Dot, stamp and context of the record that an effect belongs to.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Source<'a> {
+pub(crate) struct Writer<'a> {
     pub(crate) dot: Dot,
     pub(crate) stamp: Stamp,
     pub(crate) context: Context<'a>,
@@ -89,7 +89,7 @@ impl General {
         if !cell.is_void() {
             // With a single contribution the order of origins does not matter.
             let value = cell.read(Kind::String, 0, &Origins::default());
-            let mut string = table::Builder::new(Kind::String);
+            let mut string = TableBuilder::new(Kind::String);
             string.push(&[], &cell, value.as_deref());
             out.tables.push(string.finish());
         }
@@ -192,7 +192,7 @@ impl General {
     }
 
     /// Applies an effect that has passed [`check`], and therefore cannot fail halfway.
-    pub(crate) fn apply(&mut self, effect: &Effect<'_>, from: Source<'_>, origins: &Origins) {
+    pub(crate) fn apply(&mut self, effect: &Effect<'_>, from: Writer<'_>, origins: &Origins) {
         let context = from.context;
         if !effect.watermarks().is_empty() {
             // Watermarks come first. They mark the contributions to remember; the removal drops all other observed
@@ -267,8 +267,8 @@ impl General {
         }
     }
 
-    fn put(&mut self, cell: &CellId<'_>, value: &[u8], from: Source<'_>, origins: &Origins) {
-        let Source {
+    fn put(&mut self, cell: &CellId<'_>, value: &[u8], from: Writer<'_>, origins: &Origins) {
+        let Writer {
             dot,
             stamp,
             context,
@@ -330,7 +330,7 @@ impl General {
         &mut self,
         watermarks: Watermarks<'_>,
         flush: bool,
-        from: Source<'_>,
+        from: Writer<'_>,
         origins: &Origins,
     ) {
         let naive = off(Rule::Watermarks);

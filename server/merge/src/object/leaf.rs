@@ -55,7 +55,7 @@ const SHORT_NAME: usize = 63;
 
 /// An element, borrowed from a leaf.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Row<'a> {
+pub(crate) struct LeafRow<'a> {
     pub(crate) name: &'a [u8],
     /// The visible value, ignoring expiry.
     pub(crate) value: &'a [u8],
@@ -74,7 +74,7 @@ pub(crate) enum Content<'a> {
     Full(&'a [u8]),
 }
 
-impl<'a> Row<'a> {
+impl<'a> LeafRow<'a> {
     /// Returns the size of the value and the encoded cell, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         match self.content {
@@ -240,7 +240,7 @@ impl<'a> Leaf<'a> {
         is_known
             && leaf.len > 0
             && first <= bytes.len()
-            && leaf.place(0..leaf.len).end == bytes.len()
+            && leaf.byte_range(0..leaf.len).end == bytes.len()
     }
 
     #[inline]
@@ -252,7 +252,7 @@ impl<'a> Leaf<'a> {
     #[inline]
     pub(crate) fn used(self) -> &'a [u8] {
         self.bytes
-            .get(..self.place(0..self.len).end)
+            .get(..self.byte_range(0..self.len).end)
             .unwrap_or_default()
     }
 
@@ -272,7 +272,7 @@ impl<'a> Leaf<'a> {
 
     /// Whether the leaf can certainly take this element without a split.
     #[inline]
-    pub(crate) fn has_room_for(self, row: &Row<'_>) -> bool {
+    pub(crate) fn has_room_for(self, row: &LeafRow<'_>) -> bool {
         let most = LISTED_BYTES_MAX + ROW_HEAD_MAX + row.name.len() + row.bytes();
         self.len < ROWS_MAX && self.slots().is_none() && self.used().len() + most <= BYTES_MAX
     }
@@ -299,9 +299,9 @@ impl<'a> Leaf<'a> {
         reason = "several calls share most of their work"
     )]
     #[inline(always)]
-    fn place(self, rows: Range<usize>) -> Range<usize> {
+    fn byte_range(self, rows: Range<usize>) -> Range<usize> {
         if let Some(slots) = self.slots() {
-            return slots.place(rows);
+            return slots.byte_range(rows);
         }
         let first = self.ends + self.width * self.len;
         let start = |index: usize| match index {
@@ -312,11 +312,11 @@ impl<'a> Leaf<'a> {
     }
 
     #[inline]
-    pub(crate) fn row(self, index: usize) -> Row<'a> {
+    pub(crate) fn row(self, index: usize) -> LeafRow<'a> {
         if let Some(slots) = self.slots() {
             return slots.row(index);
         }
-        Row::read(&self.bytes[self.place(index..index + 1)], self.base())
+        LeafRow::read(&self.bytes[self.byte_range(index..index + 1)], self.base())
     }
 
     /// Returns the name and value of an element. They can usually be located from its end, without decoding the dot.
@@ -326,7 +326,7 @@ impl<'a> Leaf<'a> {
             let [_, name, value] = slots.parts(index);
             return (name, value);
         }
-        let bytes = &self.bytes[self.place(index..index + 1)];
+        let bytes = &self.bytes[self.byte_range(index..index + 1)];
         let length = usize::from(bytes[0]) & SHORT_NAME;
         if length == SHORT_NAME || bytes[0] >> 6 == FULL {
             let row = self.row(index);
@@ -400,7 +400,7 @@ impl<'a> Leaf<'a> {
     }
 
     /// Like [`slice::partition_point`].
-    pub(crate) fn partition_point(self, before: &mut impl FnMut(Row<'_>) -> bool) -> usize {
+    pub(crate) fn partition_point(self, before: &mut impl FnMut(LeafRow<'_>) -> bool) -> usize {
         let (mut low, mut high) = (0, self.len);
         while low < high {
             let middle = usize::midpoint(low, high);
@@ -419,7 +419,7 @@ impl<'a> Leaf<'a> {
         if let Some(ordinary) = self.without_slots() {
             return Leaf::new(&ordinary).split(changed, order);
         }
-        let bytes = self.place(0..self.len).len();
+        let bytes = self.byte_range(0..self.len).len();
         let middle = (1..self.len).find(|index| self.end(*index) > bytes / 2);
         let middle = middle.unwrap_or(self.len - 1);
         let at = if order.is_queue() {
@@ -428,12 +428,12 @@ impl<'a> Leaf<'a> {
             middle
         };
         // The first part keeps the base, so its elements are copied as they are.
-        let mut builder = Builder {
+        let mut builder = LeafBuilder {
             base: Some(self.base()),
             rows: (0..at)
                 .map(|index| (self.key(index, order), self.end(index)))
                 .collect(),
-            elements: self.bytes[self.place(0..at)].to_vec(),
+            elements: self.bytes[self.byte_range(0..at)].to_vec(),
         };
         let first = builder.finish(order.stores_keys());
         builder.extend(self, at..self.len, order);
@@ -460,14 +460,14 @@ fn set_end(to: &mut [u8], end: usize) {
 
 /// Builds a leaf from sorted elements.
 #[derive(Debug, Default)]
-pub(crate) struct Builder {
+pub(crate) struct LeafBuilder {
     base: Option<Written>,
     /// Key and end of each element.
     rows: Vec<(u64, usize)>,
     elements: Vec<u8>,
 }
 
-impl Builder {
+impl LeafBuilder {
     pub(crate) fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
@@ -481,7 +481,7 @@ impl Builder {
         matches!(&self.rows[..], [(first, _), .., (last, _)] if first == last)
     }
 
-    pub(crate) fn push(&mut self, key: u64, row: &Row<'_>) {
+    pub(crate) fn push(&mut self, key: u64, row: &LeafRow<'_>) {
         if self.is_empty() {
             self.rows.reserve(ROWS_MAX);
             self.elements.reserve(BYTES_MAX / 4);

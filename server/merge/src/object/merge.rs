@@ -3,8 +3,8 @@
 
 use super::cell::Cell;
 use super::general::General;
-use super::leaf::Row;
-use super::table::{Builder, Table};
+use super::leaf::LeafRow;
+use super::table::{Table, TableBuilder};
 use super::{Object, Repr};
 use crate::effect::Kind;
 use crate::origin::{Dot, Origins};
@@ -128,7 +128,7 @@ fn merge_tables(
     origins: &Origins,
 ) -> Table {
     let (mut mine_left, mut theirs_left) = (mine.rows().peekable(), theirs.rows().peekable());
-    let mut merged = Builder::new(mine.kind);
+    let mut merged = TableBuilder::new(mine.kind);
     loop {
         let next = (mine_left.peek().copied(), theirs_left.peek().copied());
         let order = match next {
@@ -142,7 +142,7 @@ fn merge_tables(
         };
         let one = mine_left.next_if(|_| order.is_le());
         let other = theirs_left.next_if(|_| order.is_ge());
-        let Some(Row { name, .. }) = one.or(other) else {
+        let Some(LeafRow { name, .. }) = one.or(other) else {
             continue;
         };
         let mut cell = cell_of(one);
@@ -151,6 +151,6 @@ fn merge_tables(
     }
 }
 
-fn cell_of(row: Option<Row<'_>>) -> Cell<'_> {
+fn cell_of(row: Option<LeafRow<'_>>) -> Cell<'_> {
     row.map_or_else(Cell::default, |row| row.cell())
 }

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 const SEED: (u64, u64) = (0x7461_6e64_656d_0002, 0x6873_6361_6e2d_6f72);
 /// Width of a name's hash. With 53 bits, clients that parse a cursor as a float do not round it.
-const PLACE_BITS: u32 = 53;
+const HASH_BITS: u32 = 53;
 
 /// Returns the hash that orders a name within a hash, set or sorted set. It is below 2^53, and serves as a scan cursor.
 pub fn place(name: &[u8]) -> u64 {
-    SipHasher13::new_with_keys(SEED.0, SEED.1).hash(name) >> (u64::BITS - PLACE_BITS)
+    SipHasher13::new_with_keys(SEED.0, SEED.1).hash(name) >> (u64::BITS - HASH_BITS)
 }
 
 /// Returns the score that an element of a sorted set has as its value.
@@ -25,7 +25,7 @@ pub fn score(value: &[u8]) -> f64 {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Order<'o> {
     /// By [`place`].
-    Place,
+    Hash,
     /// By [`score`], as clients see a sorted set.
     Score,
     /// By [`position`], as clients see a list.
@@ -41,7 +41,7 @@ impl<'o> Order<'o> {
         match kind {
             Kind::List => Self::Position(origins),
             Kind::Stream | Kind::String | Kind::FieldExpiry => Self::Name,
-            _ => Self::Place,
+            _ => Self::Hash,
         }
     }
 
@@ -59,10 +59,10 @@ impl<'o> Order<'o> {
     #[inline]
     pub(crate) fn key(self, name: &[u8], value: &[u8]) -> u64 {
         match self {
-            Self::Place => place(name),
+            Self::Hash => place(name),
             Self::Score => ascending(score(value)),
             Self::Position(_) => position::key(name),
-            Self::Name => beginning(name),
+            Self::Name => prefix_key(name),
         }
     }
 
@@ -82,7 +82,7 @@ impl<'o> Order<'o> {
     #[inline]
     fn compare_names(self, one: &[u8], other: &[u8]) -> Ordering {
         match self {
-            Self::Place | Self::Score | Self::Name => one.cmp(other),
+            Self::Hash | Self::Score | Self::Name => one.cmp(other),
             Self::Position(origins) => position::compare(one, other, origins),
         }
     }
@@ -92,13 +92,13 @@ impl<'o> Order<'o> {
 pub(crate) fn key_of(kind: Kind, name: &[u8]) -> u64 {
     match kind {
         Kind::List => position::key(name),
-        Kind::Stream | Kind::String | Kind::FieldExpiry => beginning(name),
+        Kind::Stream | Kind::String | Kind::FieldExpiry => prefix_key(name),
         _ => place(name),
     }
 }
 
 /// Returns the first eight bytes of a name as a number that sorts like the name.
-fn beginning(name: &[u8]) -> u64 {
+fn prefix_key(name: &[u8]) -> u64 {
     let padded = || std::array::from_fn(|at| name.get(at).copied().unwrap_or(0));
     u64::from_be_bytes(name.first_chunk().copied().unwrap_or_else(padded))
 }
@@ -131,7 +131,7 @@ impl<'a> Target<'a> {
     /// Returns the target for a name in the order by hash.
     #[inline]
     pub(crate) fn named(name: &'a [u8]) -> Self {
-        Self::new(Order::Place, name, &[])
+        Self::new(Order::Hash, name, &[])
     }
 
     /// Compares an element with this target. Calls `name` only if the keys are equal.

@@ -74,7 +74,7 @@ fn number_at(bytes: &[u8], at: usize) -> Number {
 
 /// Byte offsets of the fields, which depend on the flags.
 #[derive(Debug, Clone, Copy)]
-struct Places {
+struct Offsets {
     value: usize,
     ttl: usize,
     deadline: usize,
@@ -84,7 +84,7 @@ struct Places {
 }
 
 #[inline]
-fn places(bytes: &[u8]) -> Places {
+fn offsets(bytes: &[u8]) -> Offsets {
     let flags = bytes[0];
     let mut at = 2;
     if flags & TYPELESS == 0 {
@@ -114,7 +114,7 @@ fn places(bytes: &[u8]) -> Places {
     } else {
         (at + 4, u32_at(bytes, at) as usize)
     };
-    Places {
+    Offsets {
         value,
         ttl,
         deadline,
@@ -261,33 +261,33 @@ impl<'a> Scalar<'a> {
     /// Decodes the packed form.
     pub(crate) fn read(bytes: &'a [u8]) -> Self {
         let flags = bytes[0];
-        let places = places(bytes);
+        let offsets = offsets(bytes);
         let born = (flags & TYPELESS == 0).then(|| written_at(bytes, 2));
         let value = (flags & HAS_VALUE != 0).then(|| {
             let at = if flags & VALUE_DOT == 0 {
                 2
             } else {
-                places.value
+                offsets.value
             };
             let (dot, stamp) = written_at(bytes, at);
-            (dot, stamp, &bytes[places.key_end..])
+            (dot, stamp, &bytes[offsets.key_end..])
         });
         let ttl = (flags & TTL_MASK != TTL_NONE).then(|| {
             let own = flags & TTL_MASK == TTL_OWN_DOT;
-            let (dot, stamp) = written_at(bytes, if own { places.ttl } else { 2 });
+            let (dot, stamp) = written_at(bytes, if own { offsets.ttl } else { 2 });
             let timed = flags & TTL_SAME_DOT != 0;
             (
                 dot,
                 stamp,
                 if timed {
-                    u64_at(bytes, places.deadline)
+                    u64_at(bytes, offsets.deadline)
                 } else {
                     NEVER
                 },
             )
         });
         let entry = (flags & HAS_ENTRY != 0).then(|| {
-            let at = places.entry;
+            let at = offsets.entry;
             let mut entry = Entry::new(
                 u64_at(bytes, at + 4),
                 u64_at(bytes, at + 12),
@@ -310,7 +310,7 @@ impl<'a> Scalar<'a> {
             value,
             ttl,
             entry,
-            key: &bytes[places.key..places.key_end],
+            key: &bytes[offsets.key..offsets.key_end],
         }
     }
 
@@ -349,8 +349,8 @@ impl<'a> Scalar<'a> {
 
 #[inline]
 pub(crate) fn key(bytes: &[u8]) -> &[u8] {
-    let places = places(bytes);
-    &bytes[places.key..places.key_end]
+    let offsets = offsets(bytes);
+    &bytes[offsets.key..offsets.key_end]
 }
 
 /// Whether the key has neither a type nor a contribution.
@@ -377,14 +377,14 @@ pub(crate) fn deadline(bytes: &[u8]) -> Stamp {
     match bytes[0] & TTL_MASK {
         TTL_NONE => 0,
         TTL_NEVER => NEVER,
-        _ => u64_at(bytes, places(bytes).deadline),
+        _ => u64_at(bytes, offsets(bytes).deadline),
     }
 }
 
 /// Returns the stamp of the TTL cell if it has its own dot, else 0.
 pub(crate) fn ttl_stamp(bytes: &[u8]) -> Stamp {
     if bytes[0] & TTL_MASK == TTL_OWN_DOT {
-        written_at(bytes, places(bytes).ttl).1
+        written_at(bytes, offsets(bytes).ttl).1
     } else {
         0
     }
@@ -417,14 +417,14 @@ pub(crate) fn plain_value(bytes: &[u8]) -> Option<(Stamp, &[u8])> {
     if bytes[0] & (HAS_VALUE | HAS_ENTRY | VALUE_DOT) != HAS_VALUE {
         return None;
     }
-    let places = places(bytes);
-    Some((u64_at(bytes, STAMP_AT), &bytes[places.key_end..]))
+    let offsets = offsets(bytes);
+    Some((u64_at(bytes, STAMP_AT), &bytes[offsets.key_end..]))
 }
 
 /// Returns the origin of the stored contribution.
 #[inline]
 pub(crate) fn contributor(bytes: &[u8]) -> Option<OriginIndex> {
-    (bytes[0] & HAS_ENTRY != 0).then(|| OriginIndex(u32_at(bytes, places(bytes).entry)))
+    (bytes[0] & HAS_ENTRY != 0).then(|| OriginIndex(u32_at(bytes, offsets(bytes).entry)))
 }
 
 /// Whether a removal has taken any part of the stored contribution.
@@ -449,14 +449,14 @@ pub(crate) fn counter(bytes: &[u8]) -> Option<Counter<'_>> {
     if bytes[0] & (HAS_ENTRY | REMOVED) != HAS_ENTRY {
         return None;
     }
-    let place = places(bytes);
-    let Number::Int(sum) = number_at(bytes, place.entry + 20) else {
+    let offset = offsets(bytes);
+    let Number::Int(sum) = number_at(bytes, offset.entry + 20) else {
         return None;
     };
     Some(Counter {
-        origin: OriginIndex(u32_at(bytes, place.entry)),
-        start: u64_at(bytes, place.entry + 4),
+        origin: OriginIndex(u32_at(bytes, offset.entry)),
+        start: u64_at(bytes, offset.entry + 4),
         sum,
-        base: (bytes[0] & HAS_VALUE != 0).then(|| &bytes[place.key_end..]),
+        base: (bytes[0] & HAS_VALUE != 0).then(|| &bytes[offset.key_end..]),
     })
 }

@@ -1,7 +1,7 @@
 //! Splits a large object into parts, each small enough to be copied, sent and merged at once.
 
 use super::general::General;
-use super::table::{Builder, shown_value};
+use super::table::{TableBuilder, shown_value};
 use super::{Form, Object};
 use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use crate::effect::Kind;
@@ -76,11 +76,11 @@ impl Object {
             }
             let end_in = |end: Option<&'_ PartEnd>| end.filter(|end| end.kind == kind).cloned();
             let (from, to) = (end_in(from), end_in(to));
-            let (mut some, mut full) = (Builder::new(kind), None);
-            for row in table.rows_behind(from.as_ref().map(|end| &end.name[..]), origins) {
+            let (mut some, mut full) = (TableBuilder::new(kind), None);
+            for row in table.rows_after(from.as_ref().map(|end| &end.name[..]), origins) {
                 if to
                     .as_ref()
-                    .is_some_and(|to| table.is_behind(row.name, &to.name, origins))
+                    .is_some_and(|to| table.is_after(row.name, &to.name, origins))
                 {
                     break;
                 }

@@ -14,10 +14,10 @@ mod ends;
 mod iter;
 mod redot;
 
-pub(crate) use builder::Builder;
+pub(crate) use builder::RowsBuilder;
 pub(crate) use redot::Redot;
 
-use super::leaf::{Leaf, Row, SHARED_BYTES};
+use super::leaf::{Leaf, LeafRow, SHARED_BYTES};
 use super::order::{Order, Target};
 use super::pages::{Page, Pages};
 use std::sync::Arc;
@@ -76,7 +76,7 @@ fn pick(children: &[Child], target: &Target<'_>) -> usize {
         if !begins_before(second) {
             return 0;
         }
-        if matches!(target.order, Order::Place) {
+        if matches!(target.order, Order::Hash) {
             // Hashes are uniformly distributed, so interpolation lands close and touches few cache lines.
             let share = (target.key - second.low) * (children.len() as u64 - 2);
             let mut at = 1 + (share / (last.low - second.low + 1)) as usize;
@@ -145,7 +145,7 @@ impl Rows {
 
     /// Returns the element at a target.
     #[inline]
-    pub(crate) fn find(&self, target: &Target<'_>) -> Option<Row<'_>> {
+    pub(crate) fn find(&self, target: &Target<'_>) -> Option<LeafRow<'_>> {
         let leaf = self.leaf(self.leaf_node(target));
         leaf.search(target)
             .ok()
@@ -190,12 +190,12 @@ impl Rows {
     }
 
     /// Like [`slice::partition_point`].
-    pub(crate) fn partition_point(&self, mut before: impl FnMut(Row<'_>) -> bool) -> usize {
+    pub(crate) fn partition_point(&self, mut before: impl FnMut(LeafRow<'_>) -> bool) -> usize {
         let (mut node, mut count, mut len) = (&self.root, 0, self.len);
         while let Node::Inner(children) = node {
-            let behind =
+            let after =
                 children.partition_point(|child| self.first(child).is_some_and(&mut before));
-            let at = behind.max(1) - 1;
+            let at = after.max(1) - 1;
             count += count_before(children, at, len);
             len = children[at].len;
             node = &children[at].node;
@@ -204,7 +204,7 @@ impl Rows {
     }
 
     /// Returns the first element of a subtree.
-    fn first<'a>(&'a self, child: &'a Child) -> Option<Row<'a>> {
+    fn first<'a>(&'a self, child: &'a Child) -> Option<LeafRow<'a>> {
         let mut node = &child.node;
         while let Node::Inner(children) = node {
             node = &children[0].node;

@@ -8,8 +8,8 @@
 //! element, and no contribution.
 //! Changes other than those of [`apply`] go through a `General`.
 
-use super::general::{General, Source, TtlDot, TypeDot};
-use super::leaf::{BYTES_MAX, Content, Leaf, ROWS_MAX, Row, Splice};
+use super::general::{General, TtlDot, TypeDot, Writer};
+use super::leaf::{BYTES_MAX, Content, Leaf, LeafRow, ROWS_MAX, Splice};
 use super::order::{Order, Target};
 use super::table::Table;
 use super::written::{WRITTEN_BYTES, put_written, u64_at, written_at};
@@ -180,12 +180,12 @@ impl<'a> Small<'a> {
         Table::of_leaf(self.kind(), self.leaf(), self.newest())
     }
 
-    pub(crate) fn rows(self) -> impl Iterator<Item = Row<'a>> {
+    pub(crate) fn rows(self) -> impl Iterator<Item = LeafRow<'a>> {
         let leaf = self.leaf();
         (0..leaf.len()).map(move |index| leaf.row(index))
     }
 
-    pub(crate) fn find(self, kind: Kind, name: &[u8]) -> Option<Row<'a>> {
+    pub(crate) fn find(self, kind: Kind, name: &[u8]) -> Option<LeafRow<'a>> {
         let leaf = (kind == self.kind()).then(|| self.leaf())?;
         Some(leaf.row(leaf.scan(name)?))
     }
@@ -210,7 +210,7 @@ impl<'a> Small<'a> {
 pub(crate) fn apply(
     bytes: &mut Box<[u8]>,
     effect: &Effect<'_>,
-    from: Source<'_>,
+    from: Writer<'_>,
     origins: &Origins,
 ) -> Option<()> {
     let (kind, name, value) = match *effect {
@@ -242,7 +242,7 @@ pub(crate) fn apply(
         Err(at) => at..at,
     };
     let content = Content::Plain((from.dot, from.stamp));
-    let row = value.map(|value| Row {
+    let row = value.map(|value| LeafRow {
         name,
         value,
         content,

@@ -8,15 +8,15 @@ mod latest;
 mod part;
 mod text;
 
-pub(crate) use builder::Builder;
+pub(crate) use builder::TableBuilder;
 pub(crate) use disk::Tree;
 pub(crate) use part::shown_value;
 
 use super::cell::Cell;
 use super::counter::Entry;
-use super::leaf::{Content, Leaf, Row};
+use super::leaf::{Content, Leaf, LeafRow};
 use super::order::{Order, Target};
-use super::rows::{self, Rows};
+use super::rows::{Rows, RowsBuilder};
 use super::written::{UNWRITTEN, Written};
 use crate::context::Context;
 use crate::effect::{Kind, Watermark};
@@ -94,8 +94,8 @@ impl Stored {
         }
     }
 
-    fn row<'a>(&'a self, name: &'a [u8]) -> Row<'a> {
-        Row {
+    fn row<'a>(&'a self, name: &'a [u8]) -> LeafRow<'a> {
+        LeafRow {
             name,
             value: self.value.as_deref().unwrap_or_default(),
             content: match self.written {
@@ -200,12 +200,12 @@ impl Table {
     }
 
     /// Iterates over all elements in order, visible or not.
-    pub(crate) fn rows(&self) -> impl Iterator<Item = Row<'_>> {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = LeafRow<'_>> {
         self.rows_from([0, 0])
     }
 
     /// Returns the elements in order, skipping `shown` visible and `unseen` hidden ones.
-    fn rows_from(&self, [shown, unseen]: [usize; 2]) -> impl Iterator<Item = Row<'_>> {
+    fn rows_from(&self, [shown, unseen]: [usize; 2]) -> impl Iterator<Item = LeafRow<'_>> {
         let mut shown = self.shown.iter_range(shown..usize::MAX);
         let rows = self.unseen.iter();
         let unseen = rows.flat_map(move |rows| rows.iter_range(unseen..usize::MAX));
@@ -224,11 +224,11 @@ impl Table {
         Target::new(Order::of(self.kind, origins), name, &[])
     }
 
-    pub(crate) fn find(&self, name: &[u8], origins: &Origins) -> Option<Row<'_>> {
+    pub(crate) fn find(&self, name: &[u8], origins: &Origins) -> Option<LeafRow<'_>> {
         self.at(&self.target(name, origins))
     }
 
-    fn at(&self, target: &Target<'_>) -> Option<Row<'_>> {
+    fn at(&self, target: &Target<'_>) -> Option<LeafRow<'_>> {
         let unseen = || self.unseen.as_ref()?.find(target);
         self.shown.find(target).or_else(unseen)
     }
@@ -258,7 +258,7 @@ impl Table {
     /// Returns the members of a sorted set, ordered by score and name.
     pub(crate) fn by_score(&self) -> &Rows {
         self.by_score.get_or_init(|| {
-            let mut members: Vec<(u64, Row<'_>)> = self
+            let mut members: Vec<(u64, LeafRow<'_>)> = self
                 .shown
                 .iter()
                 .map(|row| (Order::Score.key(row.name, row.value), without_write(&row)))
@@ -266,7 +266,7 @@ impl Table {
             members.sort_unstable_by(|(key, one), (other_key, other)| {
                 key.cmp(other_key).then_with(|| one.name.cmp(other.name))
             });
-            let mut builder = rows::Builder::by_score();
+            let mut builder = RowsBuilder::by_score();
             for (key, row) in &members {
                 builder.push(*key, row);
             }
@@ -275,7 +275,7 @@ impl Table {
     }
 
     /// Sets or removes a visible element, and updates the order by score.
-    fn show(&mut self, target: &Target<'_>, new: Option<&Row<'_>>) {
+    fn show(&mut self, target: &Target<'_>, new: Option<&LeafRow<'_>>) {
         self.text.take();
         if let Some(scores) = self.by_score.get_mut() {
             let old = self.shown.value(target);
@@ -364,7 +364,7 @@ impl Table {
             let content = Content::Plain(written);
             self.show(
                 &target,
-                Some(&Row {
+                Some(&LeafRow {
                     name,
                     value,
                     content,
@@ -384,7 +384,7 @@ impl Table {
     /// Sets or removes an element's value regardless of its writes. Only for views, which are never stored.
     pub(crate) fn set_view(&mut self, name: &[u8], value: Option<&[u8]>, origins: &Origins) {
         let content = Content::Plain(UNWRITTEN);
-        let row = value.map(|value| Row {
+        let row = value.map(|value| LeafRow {
             name,
             value,
             content,
@@ -409,10 +409,10 @@ impl Table {
             return;
         }
         let rank = |name| self.shown.rank(&self.target(name, origins));
-        let start = rank(first).unwrap_or_else(|behind| behind);
-        let end = rank(last).map_or_else(|behind| behind, |index| index + 1);
+        let start = rank(first).unwrap_or_else(|after| after);
+        let end = rank(last).map_or_else(|after| after, |index| index + 1);
         let range = start..end.max(start);
-        let mut is_seen = |row: Row<'_>| {
+        let mut is_seen = |row: LeafRow<'_>| {
             let dots = row.cell().dots;
             dots.iter().all(|one| context.covers(one.dot))
         };
@@ -493,7 +493,7 @@ impl Table {
         if self.has_pages() && self.remove_few(context, upto, origins) {
             return;
         }
-        let mut left = Builder::new(self.kind);
+        let mut left = TableBuilder::new(self.kind);
         self.visit(&mut |row| {
             let mut cell = row.cell();
             cell.remove(context, upto);
@@ -505,15 +505,15 @@ impl Table {
 }
 
 /// Changes a tree that exists only while it has elements.
-fn change_side(side: &mut Option<Box<Rows>>, target: &Target<'_>, new: Option<&Row<'_>>) {
+fn change_side(side: &mut Option<Box<Rows>>, target: &Target<'_>, new: Option<&LeafRow<'_>>) {
     if new.is_some() || side.is_some() {
         side.get_or_insert_default().change(target, new);
         side.take_if(|rows| rows.is_empty());
     }
 }
 
-fn name_only(name: &[u8]) -> Row<'_> {
-    Row {
+fn name_only(name: &[u8]) -> LeafRow<'_> {
+    LeafRow {
         name,
         value: &[],
         content: Content::Plain(UNWRITTEN),
@@ -521,18 +521,18 @@ fn name_only(name: &[u8]) -> Row<'_> {
 }
 
 /// Whether one element sorts before another. Only for types that can have invisible elements.
-fn is_before(kind: Kind, one: &Row<'_>, other: &Row<'_>) -> bool {
+fn is_before(kind: Kind, one: &LeafRow<'_>, other: &LeafRow<'_>) -> bool {
     if kind == Kind::String {
         return one.name < other.name;
     }
     let target = Target::named(other.name);
-    let order = target.compare(Order::Place.key(one.name, &[]), || one.name);
+    let order = target.compare(Order::Hash.key(one.name, &[]), || one.name);
     order.is_lt()
 }
 
 /// Returns a member without its dot, as the order by score stores it.
-fn without_write<'a>(row: &Row<'a>) -> Row<'a> {
-    Row {
+fn without_write<'a>(row: &LeafRow<'a>) -> LeafRow<'a> {
+    LeafRow {
         content: Content::Plain(UNWRITTEN),
         ..*row
     }

@@ -10,7 +10,7 @@ use super::cell::Cell;
 use super::cell::encode::Map;
 use super::encode::decode_key;
 use super::order::key_of;
-use super::table::{self, Table};
+use super::table::{Table, TableBuilder};
 use crate::codec::{DecodeError, Reader};
 use crate::effect::Kind;
 use crate::origin::{OriginIndex, Origins};
@@ -60,14 +60,14 @@ impl Object {
     }
 }
 
-type Element<'a> = (&'a [u8], Cell<'a>);
+type NamedCell<'a> = (&'a [u8], Cell<'a>);
 
 /// Reads the elements of a table, and sorts them.
 fn take_elements<'a>(
     kind: Kind,
     reader: &mut Reader<'a>,
     map: Map<'_>,
-) -> Result<Vec<Element<'a>>, DecodeError> {
+) -> Result<Vec<NamedCell<'a>>, DecodeError> {
     let mut elements = Vec::new();
     for _ in 0..reader.varint("element count")? {
         let (name, cell) = (reader.prefixed("element")?, Cell::decode(reader, map)?);
@@ -77,15 +77,15 @@ fn take_elements<'a>(
         elements.push((name, cell));
     }
     elements.sort_by_cached_key(|(name, _)| (key_of(kind, name), *name));
-    let repeats = |pair: &[Element<'_>]| pair[0].0 == pair[1].0;
+    let repeats = |pair: &[NamedCell<'_>]| pair[0].0 == pair[1].0;
     if elements.is_empty() || elements.windows(2).any(repeats) {
         return Err(reader.error("distinct elements"));
     }
     Ok(elements)
 }
 
-fn build(kind: Kind, elements: &[Element<'_>], origins: &Origins) -> Table {
-    let mut table = table::Builder::new(kind);
+fn build(kind: Kind, elements: &[NamedCell<'_>], origins: &Origins) -> Table {
+    let mut table = TableBuilder::new(kind);
     for (name, cell) in elements {
         table.push(name, cell, cell.read(kind, 0, origins).as_deref());
     }

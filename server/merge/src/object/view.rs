@@ -5,7 +5,7 @@ use super::counter::Parts;
 use super::general::{General, TypeDot};
 use super::leaf::Pair;
 use super::small::Small;
-use super::table::{Builder, Table};
+use super::table::{Table, TableBuilder};
 use super::{Form, Object, packed};
 use crate::effect::{CellId, Kind};
 use crate::origin::{Dot, OriginIndex, Origins};
@@ -105,8 +105,8 @@ impl Object {
 
     /// Whether this origin created the key, with a record after `sequence`.
     #[inline]
-    pub fn is_created_after(&self, life: OriginIndex, sequence: u64) -> bool {
-        let is_later = |dot: Dot| dot.origin == life && dot.sequence > sequence;
+    pub fn is_created_after(&self, origin: OriginIndex, sequence: u64) -> bool {
+        let is_later = |dot: Dot| dot.origin == origin && dot.sequence > sequence;
         match self.form() {
             Form::Packed(bytes) => packed::creation(bytes).is_some_and(is_later),
             Form::Small(small) => is_later(small.born().dot),
@@ -395,7 +395,7 @@ impl Object {
         {
             return Cow::Owned(small.table());
         }
-        let mut seen = Builder::new(kind);
+        let mut seen = TableBuilder::new(kind);
         for (name, cell) in self.cells(kind) {
             if let Some(value) = cell.read(kind, hide, origins) {
                 seen.push(name, &cell, Some(&value));

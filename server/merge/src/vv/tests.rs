@@ -49,7 +49,7 @@ fn random_row(random: &mut fastrand::Rng) -> Row {
 }
 
 #[test]
-fn sharing_rows_changes_nothing_that_can_be_seen() {
+fn sharing_rows_does_not_change_the_value_of_a_vector() {
     for seed in 0..400 {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut pairs = vec![Pair::default(); 4];
@@ -78,7 +78,7 @@ fn sharing_rows_changes_nothing_that_can_be_seen() {
                     let rows = plain.rows().map(|(index, row)| (index.0, row.clone()));
                     pairs[at].model = rows.collect();
                 }
-                _ => go_over(&mut random, &mut pairs, &mut shared),
+                _ => switch_shared_rows(&mut random, &mut pairs, &mut shared),
             }
             pairs[at].check();
         }
@@ -87,7 +87,11 @@ fn sharing_rows_changes_nothing_that_can_be_seen() {
 }
 
 /// Switches the vectors to new shared rows, sometimes leaving one on the old rows.
-fn go_over(random: &mut fastrand::Rng, pairs: &mut [Pair], shared: &mut Option<SharedRows>) {
+fn switch_shared_rows(
+    random: &mut fastrand::Rng,
+    pairs: &mut [Pair],
+    shared: &mut Option<SharedRows>,
+) {
     let before = shared.clone();
     let mut rows = before.as_deref().unwrap_or_default().to_vec();
     let mut changed = Vec::new();

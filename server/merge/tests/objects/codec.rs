@@ -1,7 +1,7 @@
 //! The encodings of effects, records and histories: round trips, every truncation, and random bytes.
 
 use crate::random::Random;
-use crate::sample::{Owned, Table};
+use crate::sample::{OwnedEffect, Table};
 use tandem_merge::codec::Reader;
 use tandem_merge::site::Site;
 use tandem_merge::{
@@ -20,14 +20,14 @@ fn read_all(bytes: &[u8]) -> Result<Vec<String>, DecodeError> {
 }
 
 #[test]
-fn effects_come_back_as_they_were_written() {
+fn effects_round_trip() {
     for seed in 0..500 {
         let mut random = Random::new(seed);
         let mut table = Table::new();
         let object = Object::new(b"key");
-        let list: Vec<Owned> = (0..random.between(1, 8))
+        let list: Vec<OwnedEffect> = (0..random.between(1, 8))
             .map(|_| {
-                let mut owned = Owned::random(&mut random, &mut table, &object);
+                let mut owned = OwnedEffect::random(&mut random, &mut table, &object);
                 owned.key = random
                     .pick(&["key", "key", "other", ""])
                     .as_bytes()
@@ -79,7 +79,7 @@ fn random_bytes_never_make_a_reader_panic() {
         good += usize::from(Object::decode(b"key", &bytes, &Some).is_ok());
         good += usize::from(VersionVector::decode(&mut Reader::new(&bytes), 300).is_ok());
     }
-    assert!(good > 0, "some random bytes mean something");
+    assert!(good > 0, "no random input was decoded");
 }
 
 fn random_header(random: &mut Random) -> RecordHeader {
@@ -110,7 +110,7 @@ fn random_header(random: &mut Random) -> RecordHeader {
 }
 
 #[test]
-fn headers_come_back_and_no_shorter_ones_are_taken() {
+fn headers_round_trip_and_truncated_ones_are_rejected() {
     for seed in 0..500 {
         let header = random_header(&mut Random::new(seed));
         let mut bytes = Vec::new();
@@ -155,7 +155,7 @@ fn history() -> History {
 }
 
 #[test]
-fn a_history_comes_back_and_no_shorter_one_is_taken() {
+fn a_history_round_trips_and_a_truncated_one_is_rejected() {
     let history = history();
     assert!(history.vv.has_holes() && !history.ends.is_empty() && !history.lost.is_empty());
     let mut bytes = Vec::new();
@@ -174,7 +174,7 @@ fn a_history_comes_back_and_no_shorter_one_is_taken() {
 }
 
 #[test]
-fn an_unordered_state_gets_the_order_and_the_winners_of_today() {
+fn an_unordered_state_is_sorted_and_its_winners_are_chosen() {
     let mut origins = Origins::default();
     for server_id in [2, 9, 4] {
         origins.intern(Origin {

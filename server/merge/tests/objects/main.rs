@@ -8,7 +8,7 @@ mod random;
 mod sample;
 
 use random::Random;
-use sample::{Owned, Table};
+use sample::{OwnedEffect, Table};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use tandem_merge::rules::{Rule, without};
@@ -58,7 +58,7 @@ fn encoded(object: &Object) -> Vec<u8> {
 }
 
 #[test]
-fn packed_and_full_forms_hold_the_same_whatever_is_done_to_them() {
+fn packed_and_general_forms_agree_under_random_effects() {
     for seed in 0..3000 {
         let mut random = Random::new(seed);
         let mut table = Table::new();
@@ -70,12 +70,12 @@ fn packed_and_full_forms_hold_the_same_whatever_is_done_to_them() {
         for step in 0..random.between(1, 25) {
             // Every other key is a small hash for most of the time.
             let owned = match (seed % 2, step) {
-                (0, 0) => Owned::hash(b"key"),
+                (0, 0) => OwnedEffect::hash(b"key"),
                 (0, _) if random.chance(0.6) => {
                     let [name, value] = [(); 2].map(|()| random.pick(&["", "a", "b", "22"]));
-                    Owned::field(b"key", name.as_bytes(), value.as_bytes())
+                    OwnedEffect::field(b"key", name.as_bytes(), value.as_bytes())
                 }
-                _ => Owned::random(&mut random, &mut table, &packed),
+                _ => OwnedEffect::random(&mut random, &mut table, &packed),
             };
             let (dot, stamp) = table.next(&mut random);
             let vector = table.vector(&mut random);
@@ -131,7 +131,7 @@ fn an_effect_applied_again_changes_nothing() {
         let mut table = Table::new();
         let mut object = Object::new(b"key");
         for _ in 0..random.between(1, 15) {
-            let owned = Owned::random(&mut random, &mut table, &object);
+            let owned = OwnedEffect::random(&mut random, &mut table, &object);
             let (dot, stamp) = table.next(&mut random);
             let vector = table.vector(&mut random);
             let context = Context::Of {
@@ -154,7 +154,7 @@ fn random_object(random: &mut Random) -> (Object, Table) {
     let mut table = Table::new();
     let mut object = Object::new(b"key");
     for _ in 0..random.between(1, 12) {
-        let owned = Owned::random(random, &mut table, &object);
+        let owned = OwnedEffect::random(random, &mut table, &object);
         let (dot, stamp) = table.next(random);
         let vector = table.vector(random);
         let context = Context::Of {
@@ -172,7 +172,7 @@ fn random_object(random: &mut Random) -> (Object, Table) {
 }
 
 #[test]
-fn bytes_lead_back_to_the_state_and_no_shorter_ones_are_taken() {
+fn objects_round_trip_and_truncated_ones_are_rejected() {
     for seed in 0..500 {
         let (object, table) = random_object(&mut Random::new(seed));
         let bytes = encoded(&object);
@@ -226,7 +226,7 @@ fn damaged_bytes_give_an_error_or_an_object_that_works() {
         let mut watermarks = Vec::new();
         damaged.observed_watermarks(Observed::All, true, &table.origins, &mut watermarks);
         for _ in 0..4 {
-            let owned = Owned::random(&mut random, &mut table, &damaged);
+            let owned = OwnedEffect::random(&mut random, &mut table, &damaged);
             let (dot, stamp) = table.next(&mut random);
             let done: Result<(), DecodeError> = owned.with(|effect| {
                 damaged.apply(effect, dot, stamp, Context::Everything, &table.origins)
@@ -244,7 +244,7 @@ fn a_plain_string_is_one_allocation_and_is_overwritten_in_place() {
     let mut table = Table::new();
     let mut random = Random::new(1);
     let (key, value) = ([b'k'; 16], [b'v'; 100]);
-    let set = |value: &[u8], deadline| Owned::set(&key, value, deadline);
+    let set = |value: &[u8], deadline| OwnedEffect::set(&key, value, deadline);
     let (dot, stamp) = table.next(&mut random);
     let mut object = set(&value, NEVER).with(|effect| {
         Object::create(
@@ -258,7 +258,7 @@ fn a_plain_string_is_one_allocation_and_is_overwritten_in_place() {
         .unwrap()
     });
     assert_eq!(object.heap_bytes(), 16 + 100 + 23);
-    let mut place = object.string(stamp, &table.origins).unwrap().as_ptr();
+    let mut address = object.string(stamp, &table.origins).unwrap().as_ptr();
     for _ in 0..3 {
         let (dot, stamp) = table.next(&mut random);
         set(&[b'w'; 100], NEVER).with(|effect| {
@@ -267,8 +267,8 @@ fn a_plain_string_is_one_allocation_and_is_overwritten_in_place() {
                 .unwrap();
         });
         let seen = object.string(stamp, &table.origins).unwrap();
-        assert_eq!((seen.as_ptr(), &*seen), (place, &[b'w'; 100][..]));
-        place = seen.as_ptr();
+        assert_eq!((seen.as_ptr(), &*seen), (address, &[b'w'; 100][..]));
+        address = seen.as_ptr();
     }
     let (dot, stamp) = table.next(&mut random);
     set(&value, 1 << 40).with(|effect| {
@@ -290,7 +290,7 @@ fn a_counter_is_packed_and_grows_in_place() {
         origin: first.origin,
         sequence: first.sequence + n,
     };
-    let mut apply = |owned: &Owned, n: u64| {
+    let mut apply = |owned: &OwnedEffect, n: u64| {
         let origins = &table.origins;
         let (dot, stamp) = (dot(n), 50 + n);
         owned.with(|effect| {
@@ -305,8 +305,8 @@ fn a_counter_is_packed_and_grows_in_place() {
                 .map(std::borrow::Cow::into_owned),
         )
     };
-    apply(&Owned::born(b"hits"), 0);
-    let add = |start, sum| Owned::add(b"hits", start, Number::Int(sum));
+    apply(&OwnedEffect::born(b"hits"), 0);
+    let add = |start, sum| OwnedEffect::add(b"hits", start, Number::Int(sum));
     let size = 4 + 3 + 20 + 37;
     assert_eq!(apply(&add(0, 1), 0), (size, Some(b"1".to_vec())));
     for n in 1..10 {
@@ -321,8 +321,8 @@ fn a_small_hash_costs_little() {
     let mut table = Table::new();
     let mut random = Random::new(1);
     let mut object = Object::new(b"hash");
-    let fields = [b"a", b"b", b"c"].map(|name| Owned::field(b"hash", name, &[b'v'; 10]));
-    for put in [Owned::hash(b"hash")].iter().chain(&fields) {
+    let fields = [b"a", b"b", b"c"].map(|name| OwnedEffect::field(b"hash", name, &[b'v'; 10]));
+    for put in [OwnedEffect::hash(b"hash")].iter().chain(&fields) {
         let (dot, stamp) = table.next(&mut random);
         put.with(|effect| {
             object
@@ -335,11 +335,11 @@ fn a_small_hash_costs_little() {
 }
 
 #[test]
-fn what_is_written_with_a_deadline_never_outlives_it() {
+fn a_value_written_with_a_deadline_never_outlives_it() {
     let mut table = Table::new();
     let (dot, stamp) = table.next(&mut Random::new(1));
     let mut object = Object::new(b"key");
-    Owned::set(b"key", b"late", stamp - 1).with(|effect| {
+    OwnedEffect::set(b"key", b"late", stamp - 1).with(|effect| {
         object
             .apply(effect, dot, stamp, Context::Everything, &table.origins)
             .unwrap();

@@ -66,7 +66,7 @@ impl Table {
 
 /// An effect that owns its bytes.
 #[derive(Debug, Clone)]
-pub(crate) struct Owned {
+pub(crate) struct OwnedEffect {
     op: u8,
     pub(crate) key: Vec<u8>,
     kind: Kind,
@@ -77,7 +77,7 @@ pub(crate) struct Owned {
     watermarks: Vec<u8>,
 }
 
-impl Owned {
+impl OwnedEffect {
     fn plain(op: u8, key: &[u8]) -> Self {
         Self {
             op,

@@ -67,7 +67,7 @@ fn keys_after_the_return(creator: usize, sweeper: usize) -> Vec<(String, u64)> {
     story.sweep(sweeper, 300);
 
     story.exchange(FAILED, SUCCESSOR);
-    let failed = story.0[FAILED].life().unwrap();
+    let failed = story.0[FAILED].origin().unwrap();
     story.heartbeat(SUCCESSOR, 400, true, &[failed]);
     story.exchange(SUCCESSOR, OTHER);
     story.sweep(sweeper, 500);
@@ -79,7 +79,7 @@ fn keys_after_the_return(creator: usize, sweeper: usize) -> Vec<(String, u64)> {
 }
 
 #[test]
-fn expired_keys_wait_for_a_failed_master_of_any_group_even_if_it_was_never_heard() {
+fn expired_keys_wait_for_a_failed_master_of_any_group_even_an_unknown_one() {
     let wanted = [("lease".to_owned(), EXTENDED)];
     for creator in [FAILED, OTHER] {
         for sweeper in [SUCCESSOR, OTHER] {

@@ -93,11 +93,11 @@ needed! {
     holes_are_needed: Holes within 0..5_000;
     repairing_holes_in_order_is_needed: RepairOrder within 22_000..40_000;
     contexts_in_states_are_needed: Contexts within 0..20_000;
-    unique_lives_are_needed: Incarnation within 0..5_000;
+    unique_incarnations_are_needed: Incarnation within 0..5_000;
     watermarks_are_needed: Watermarks within 0..1_000;
     waiting_for_the_owner_is_needed: Owner within 0..10_000;
-    hearing_every_member_is_needed: Heard within 0..10_000;
+    waiting_for_every_member_is_needed: Heard within 0..10_000;
     keeping_late_content_is_needed: LateContent within 0..5_000;
-    taking_other_types_away_is_needed: Types within 0..10_000;
+    removing_other_types_is_needed: Types within 0..10_000;
     a_side_tree_is_needed: SideTree within 0..5_000;
 }

@@ -200,7 +200,7 @@ impl World {
         }
     }
 
-    fn say(&mut self, text: impl FnOnce(&Self) -> String) {
+    fn log(&mut self, text: impl FnOnce(&Self) -> String) {
         if self.verbose {
             let line = text(self);
             let _written = writeln!(self.trace, "t={} {line}", self.time);
@@ -332,7 +332,7 @@ impl World {
         let Some(record) = record else { return Ok(()) };
         self.history
             .push(oracle::entry(&record, held, &mut self.runs));
-        self.say(|world| {
+        self.log(|world| {
             let shown = world.sites[at].visible(record.stamp);
             let (sequence, stamp) = (record.sequence, record.stamp);
             format!(
@@ -442,7 +442,7 @@ impl World {
             if self.random.chance(0.5) {
                 records.retain(|one| one.origin != lost.origin || one.sequence < lost.sequence);
             }
-            self.say(|world| {
+            self.log(|world| {
                 let (src, dst) = (&world.names[src], &world.names[dst]);
                 format!(
                     "link {src}->{dst} will lose {:?}:{}",
@@ -482,7 +482,7 @@ impl World {
                 site.data.objects.extend(new.map(|object| (key, object)));
             }
         }
-        self.say(|world| {
+        self.log(|world| {
             format!(
                 "{} takes the state of {}: begins",
                 world.names[dst], world.names[src]
@@ -513,13 +513,13 @@ impl World {
             let (src, dst) = (session.src, session.dst);
             match self.sites[dst].apply(&record) {
                 Ok(false) => {}
-                Ok(true) => self.say(|world| {
+                Ok(true) => self.log(|world| {
                     let shown = print(&world.sites[dst].visible(record.stamp));
                     let (to, from) = (&world.names[dst], &world.names[src]);
                     format!("{to} applies {} from {from}: {shown}", brief(&record))
                 }),
                 Err(refused) => {
-                    self.say(|world| {
+                    self.log(|world| {
                         let (to, from) = (&world.names[dst], &world.names[src]);
                         format!("link {from}->{to} refused: {refused}")
                     });
@@ -557,7 +557,7 @@ impl World {
         }
         let _begun = tree.base;
         self.sites[dst].switch(side)?;
-        self.say(|world| {
+        self.log(|world| {
             let shown = print(&world.sites[dst].visible(world.time as u64));
             format!("{} switches: {shown}", world.names[dst])
         });
@@ -587,8 +587,8 @@ impl World {
                 closes.extend(self.sites[*one].lives.iter().copied());
             }
             let site = &self.sites[at];
-            closes.retain(|life| {
-                Some(*life) != site.life() && !site.data.history.ends.contains_key(life)
+            closes.retain(|origin| {
+                Some(*origin) != site.origin() && !site.data.history.ends.contains_key(origin)
             });
         }
         let closes: Vec<Origin> = closes.into_iter().collect();
@@ -618,10 +618,10 @@ impl World {
             .collect();
         self.write(at, &[Command::Sweep(keys)], false, &[])?;
         let site = &self.sites[at];
-        if let (Some(life), Some(own)) = (site.life(), site.own) {
+        if let (Some(origin), Some(own)) = (site.origin(), site.own) {
             let sequence = site.data.history.vv.high(own);
             self.swept
-                .extend(full.into_iter().map(|key| (life, sequence, key)));
+                .extend(full.into_iter().map(|key| (origin, sequence, key)));
         }
         Ok(())
     }
@@ -668,13 +668,13 @@ impl World {
                 return self.write_heartbeat(at);
             }
         }
-        self.rare(x, at, &up)
+        self.rare_event(x, at, &up)
     }
 
-    fn rare(&mut self, x: f64, at: usize, up: &[usize]) -> Result<(), Failure> {
+    fn rare_event(&mut self, x: f64, at: usize, up: &[usize]) -> Result<(), Failure> {
         if x < 0.83 {
             self.sites[at].sync();
-            self.say(|world| format!("{} syncs", world.names[at]));
+            self.log(|world| format!("{} syncs", world.names[at]));
         } else if x < 0.87 {
             return self.sweep(at);
         } else if x < 0.90 {
@@ -687,7 +687,7 @@ impl World {
             let keep = self.random.chance(0.3);
             self.forget(at, keep);
             self.sites[at].crash();
-            self.say(|world| {
+            self.log(|world| {
                 let shown = print(&world.sites[at].visible(world.time as u64));
                 format!("{} crashes: {shown}", world.names[at])
             });
@@ -696,19 +696,19 @@ impl World {
             self.promote(group)?;
         } else if x < 0.95 && !self.down.is_empty() {
             let at = *self.down.iter().next().unwrap();
-            self.comeback(at);
+            self.bring_back(at);
         } else if x < 0.96 && !self.zombies.is_empty() {
             let at = *self.zombies.iter().next().unwrap();
-            self.comeback(at);
+            self.bring_back(at);
         } else if x < 0.97 {
             self.time += self.random.between(3, 30);
         } else if x < 0.975 {
             self.skew[at] += self.random.between(-20, 40);
-            self.say(|world| format!("clock of {} jumps", world.names[at]));
+            self.log(|world| format!("clock of {} jumps", world.names[at]));
         } else if self.faults && !self.calm {
             if x < 0.99 {
                 self.sites[at].purge();
-                self.say(|world| format!("{} purges its log", world.names[at]));
+                self.log(|world| format!("{} purges its log", world.names[at]));
             } else {
                 self.start_from_now();
             }
@@ -731,8 +731,8 @@ impl World {
         if !within(&base, &self.sites[src].synced().held()) {
             return;
         }
-        if let Some(life) = self.sites[dst].life() {
-            let high = |at: usize| self.held(at).get(&life).map_or(0, |row| row.high);
+        if let Some(origin) = self.sites[dst].origin() {
+            let high = |at: usize| self.held(at).get(&origin).map_or(0, |row| row.high);
             if high(src) > high(dst) {
                 return;
             }
@@ -741,7 +741,7 @@ impl World {
         to.start_from_now(from);
         to.sync();
         self.forget(dst, false);
-        self.say(|world| {
+        self.log(|world| {
             let holes = world.sites[dst].data.history.vv.holes().count();
             format!(
                 "{} starts from now at {}: {holes} holes",
@@ -789,7 +789,7 @@ impl World {
         site.epoch = epoch.unwrap_or_default() + 1;
         site.own = None;
         self.writer[group] = new;
-        self.say(|world| {
+        self.log(|world| {
             let fate = if world.down.contains(&old) {
                 "down"
             } else if world.zombies.contains(&old) {
@@ -802,14 +802,14 @@ impl World {
         Ok(())
     }
 
-    fn comeback(&mut self, at: usize) {
+    fn bring_back(&mut self, at: usize) {
         self.forget(at, false);
         self.down.remove(&at);
         self.zombies.remove(&at);
         if !self.is_writer(at) {
             self.sites[at].own = None;
         }
-        self.say(|world| {
+        self.log(|world| {
             let shown = print(&world.sites[at].visible(world.time as u64));
             format!("{} is back: {shown}", world.names[at])
         });
@@ -827,7 +827,7 @@ impl World {
             if to.may_take(from) {
                 let side = to.side_tree(from);
                 to.switch(side)?;
-                self.say(|world| {
+                self.log(|world| {
                     let shown = print(&world.sites[dst].visible(world.time as u64));
                     format!("{} merges {}: {shown}", world.names[dst], world.names[src])
                 });
@@ -845,7 +845,7 @@ impl World {
     fn take(&mut self, dst: usize, src: usize, records: &[Arc<Record>]) {
         for record in records {
             if let Err(refused) = self.sites[dst].apply(record) {
-                self.say(|world| {
+                self.log(|world| {
                     let (to, from) = (&world.names[dst], &world.names[src]);
                     format!("{from}->{to} refused: {refused}")
                 });
@@ -853,7 +853,7 @@ impl World {
             }
         }
         if !records.is_empty() {
-            self.say(|world| {
+            self.log(|world| {
                 let shown = print(&world.sites[dst].visible(world.time as u64));
                 let (to, from) = (&world.names[dst], &world.names[src]);
                 format!("{to} pulls {} of {from}: {shown}", records.len())
@@ -897,7 +897,7 @@ impl World {
             if before != self.all_held() || lost.is_empty() {
                 continue;
             }
-            self.say(|_| format!("declared lost, nobody holds them: {}", lost.len()));
+            self.log(|_| format!("records declared lost: {}", lost.len()));
             for (origin, sequence) in lost {
                 for site in &mut self.sites {
                     site.declare_lost(origin, sequence);
@@ -997,7 +997,7 @@ impl World {
             .copied()
             .collect::<Vec<_>>()
         {
-            self.comeback(at);
+            self.bring_back(at);
         }
         self.sessions.clear();
         self.trees.clear();
@@ -1007,7 +1007,7 @@ impl World {
             dots.filter(|(origin, n)| held.iter().any(|one| covers(one, origin, *n)))
                 .collect()
         };
-        self.say(|_| "heal".into());
+        self.log(|_| "heal".into());
         self.exchange()?;
         let held = self.held(0);
         if let Some(gone) = safe.iter().find(|(origin, n)| !covers(&held, origin, *n)) {
@@ -1041,12 +1041,12 @@ impl World {
         self.time = self.late();
         self.compare(self.time as u64, "after the sweep")?;
         if self.calm {
-            self.extensions()?;
+            self.check_extensions()?;
         }
-        self.nothing_stays()
+        self.check_no_garbage()
     }
 
-    fn nothing_stays(&self) -> Result<(), Failure> {
+    fn check_no_garbage(&self) -> Result<(), Failure> {
         let first = all_dots(&self.sites[0]);
         for (at, site) in self.sites.iter().enumerate() {
             for (key, object) in &site.data.objects {
@@ -1065,7 +1065,7 @@ impl World {
 
     /// Checks that no sweep has removed a key whose TTL was extended concurrently. This holds only without crashes,
     /// promotions and holes.
-    fn extensions(&self) -> Result<(), Failure> {
+    fn check_extensions(&self) -> Result<(), Failure> {
         for one in &self.history {
             for act in &one.acts {
                 let Act::Expire(key, end) = act else { continue };

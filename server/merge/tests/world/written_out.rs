@@ -50,7 +50,7 @@ impl Trio {
     }
 
     /// Syncs every pair of sites twice. Returns whether all have converged without holes.
-    fn meet(&mut self) -> bool {
+    fn converge(&mut self) -> bool {
         for _ in 0..2 {
             for (x, y) in [(A, B), (A, C), (B, A), (B, C), (C, A), (C, B)] {
                 let served = self.sites[x].serve(&self.sites[y].data.held());
@@ -86,12 +86,12 @@ fn source_with_a_hole() -> bool {
     });
     trio.send(C, B);
     trio.take(B, A);
-    trio.meet()
+    trio.converge()
 }
 
 /// A crashes and loses its last `INCR`, which B holds. A's next origin closes the first one. C then tries to drop the
 /// contribution that its `DEL` removed entirely.
-fn closed_life() -> bool {
+fn closed_origin() -> bool {
     let mut trio = Trio::new();
     let add = |delta| {
         move |draft: &mut Draft<'_>| {
@@ -106,7 +106,7 @@ fn closed_life() -> bool {
     trio.send(A, C);
     trio.write(A, 2, add(1));
     trio.send(A, B);
-    let first: Origin = trio.sites[A].life().unwrap();
+    let first: Origin = trio.sites[A].origin().unwrap();
     trio.write(C, 3, |draft| {
         draft.delete(b"k");
     });
@@ -115,63 +115,69 @@ fn closed_life() -> bool {
     trio.send(A, C);
     trio.sites[C].drop_dead();
     trio.send(B, C);
-    trio.meet()
+    trio.converge()
 }
 
 #[test]
-fn a_source_with_a_hole_is_never_taken() {
+fn the_state_of_a_source_with_a_hole_is_never_merged() {
     assert!(source_with_a_hole());
     let _out = without(Rule::HoleSource);
     assert!(!source_with_a_hole());
 }
 
 #[test]
-fn a_closed_life_is_over_only_when_all_members_have_settled_past_it() {
-    assert!(closed_life());
+fn a_closed_origin_is_over_only_when_all_members_have_settled_past_it() {
+    assert!(closed_origin());
     let _out = without(Rule::ClosedLives);
-    assert!(!closed_life());
+    assert!(!closed_origin());
 }
 
 #[test]
-fn a_record_that_closes_the_life_written_here_is_refused_until_that_life_ends() {
+fn a_record_that_closes_the_local_origin_is_refused_until_that_origin_ends() {
     let mut trio = Trio::new();
     let put = |draft: &mut Draft<'_>| {
         draft.put(b"s", Kind::Set, b"e", b"");
     };
     trio.write(A, 1, put);
-    let life = trio.sites[A].life().unwrap();
+    let origin = trio.sites[A].origin().unwrap();
     trio.sites[A].sync();
     trio.send(A, B);
     // B acts as another group with the same server id, or as a successor that A does not know of.
-    let closing = trio.sites[B].write(2, &mut || 77, None, true, &[life]);
+    let closing = trio.sites[B].write(2, &mut || 77, None, true, &[origin]);
     let closing = closing.unwrap();
-    let refused = Refused::ClosedElsewhere { origin: life };
+    let refused = Refused::ClosedElsewhere { origin };
     assert_eq!(trio.sites[A].apply(&closing), Err(refused.clone()));
     let source = trio.sites[B].clone();
     let side = trio.sites[A].side_tree(&source);
     assert_eq!(trio.sites[A].switch(side), Err(refused));
-    assert!(!trio.sites[A].data.history.ends.contains_key(&life));
+    assert!(!trio.sites[A].data.history.ends.contains_key(&origin));
     trio.sites[A].crash();
     assert_eq!(trio.sites[A].apply(&closing), Ok(true));
 }
 
 /// Returns the size of B's encoded history after A has restarted this many times. A's earlier origins are either
 /// closed, or left open as if a replica were absent.
-fn history_bytes(lives: u64, is_closed: bool) -> usize {
+fn history_bytes(restarts: u64, is_closed: bool) -> usize {
     let mut trio = Trio::new();
-    for life in 0..lives {
+    for restart in 0..restarts {
         let put = |draft: &mut Draft<'_>| {
             draft.put(b"s", Kind::Set, b"e", b"");
         };
-        trio.write(A, 2 * life, put);
-        trio.write(B, 2 * life, put);
+        trio.write(A, 2 * restart, put);
+        trio.write(B, 2 * restart, put);
         trio.send(A, B);
         trio.send(B, A);
-        let earlier = trio.sites[A].life().unwrap();
+        let earlier = trio.sites[A].origin().unwrap();
         trio.sites[A].sync();
         trio.sites[A].crash();
         let closes = if is_closed { &[earlier][..] } else { &[] };
-        let closing = trio.sites[A].write(2 * life + 1, &mut || life << 8, None, is_closed, closes);
+        let closing = trio.sites[A].write(
+            2 * restart + 1,
+            &mut || restart << 8,
+            None,
+            is_closed,
+            closes,
+        );
         assert!(closing.is_some());
         trio.send(A, B);
         trio.sites[A].sync();
@@ -184,16 +190,16 @@ fn history_bytes(lives: u64, is_closed: bool) -> usize {
 }
 
 #[test]
-fn a_history_grows_by_some_bytes_for_each_life_however_many_there_were() {
+fn a_history_grows_linearly_with_the_number_of_origins() {
     for is_closed in [true, false] {
-        let [few, more, many] = [100, 200, 400].map(|lives| history_bytes(lives, is_closed));
+        let [few, more, many] = [100, 200, 400].map(|restarts| history_bytes(restarts, is_closed));
         assert!((more - few) / 100 < 80, "{few}, {more}");
         assert!((many - more) / 200 < 80, "{more}, {many}");
     }
 }
 
 #[test]
-fn an_end_takes_what_its_writer_had_seen_whatever_clock_had_stamped_it() {
+fn an_expiry_covers_observed_content_regardless_of_its_stamp() {
     for kind in [Kind::String, Kind::Hash] {
         let mut trio = Trio::new();
         trio.write(B, 500, move |draft| {

@@ -2,7 +2,7 @@
 //! decisions depend on: order, durability and reachability.
 
 use crate::duplication::{Catalog, Command, CommandError, Facts, Holding, Holdings, Remote};
-use crate::reservations::Place;
+use crate::reservations::Frontier;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tandem_merge::Origin;
@@ -21,14 +21,14 @@ pub(super) struct Instance {
     pub(super) is_master: bool,
     pub(super) catalog: Catalog,
     /// Contents of database 0.
-    pub(super) data: Place,
+    pub(super) data: Frontier,
     log: Log,
     durable: Log,
 }
 
 impl Instance {
     pub(super) fn is_open(&self) -> bool {
-        let holds = |place: &Place| self.data.lacks(place) == 0;
+        let holds = |frontier: &Frontier| self.data.lacks(frontier) == 0;
         self.is_master && !self.catalog.is_closed(0, holds)
     }
 
@@ -55,7 +55,7 @@ impl Instance {
         let holding = Holding {
             applied: self.data.clone(),
             durable: self.data.clone(),
-            has_keys: self.data != Place::default(),
+            has_keys: self.data != Frontier::default(),
         };
         Holdings::from([(0, holding)])
     }
@@ -181,12 +181,12 @@ impl World {
     pub(super) fn write(&mut self, at: usize) {
         self.now += 1;
         let own = &mut self.instances[at];
-        let life = Origin {
+        let origin = Origin {
             server_id: own.group,
             epoch: 1,
             incarnation: at as u64,
         };
-        own.data.join(&Place::behind(life, self.now));
+        own.data.join(&Frontier::behind(origin, self.now));
     }
 
     /// Runs the periodic work of a primary.

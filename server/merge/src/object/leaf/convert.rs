@@ -1,7 +1,7 @@
 //! Converts elements and leaves to and from [`Slots`].
 
 use super::slots::{HEAD, Slots, VARIES, expected_counter, read_write};
-use super::{Builder, Content, Encoded, Leaf, Row, SLOTTED};
+use super::{Content, Encoded, Leaf, LeafBuilder, LeafRow, SLOTTED};
 use crate::codec::zigzag;
 use crate::object::written::Written;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ const PADDING_MAX: usize = 12;
 
 impl<'a> Slots<'a> {
     #[inline]
-    pub(super) fn row(self, index: usize) -> Row<'a> {
+    pub(super) fn row(self, index: usize) -> LeafRow<'a> {
         let [differences, name, value] = self.parts(index);
-        Row {
+        LeafRow {
             name,
             value,
             content: Content::Plain(read_write(differences, self.base())),
@@ -23,7 +23,7 @@ impl<'a> Slots<'a> {
     }
 
     /// Encodes an element, if it fits a slot of this leaf.
-    pub(super) fn encode<'r>(self, row: &Row<'r>) -> Option<Encoded<'r>> {
+    pub(super) fn encode<'r>(self, row: &LeafRow<'r>) -> Option<Encoded<'r>> {
         let mut slot = unpadded(row, [self.0[3], self.0[4]], self.base())?;
         let padding = usize::from(self.0[2]).checked_sub(slot.size())?;
         slot.head_len += padding;
@@ -33,7 +33,7 @@ impl<'a> Slots<'a> {
 
 /// Encodes an element, unless it has concurrent writes or conflicts with the `lengths` of the leaf.
 #[inline]
-fn unpadded<'r>(row: &Row<'r>, lengths: [u8; 2], base: Written) -> Option<Encoded<'r>> {
+fn unpadded<'r>(row: &LeafRow<'r>, lengths: [u8; 2], base: Written) -> Option<Encoded<'r>> {
     let Content::Plain((dot, stamp)) = row.content else {
         return None;
     };
@@ -77,7 +77,7 @@ impl Leaf<'_> {
             return None;
         }
         // Rejects most unsuitable leaves without decoding an element.
-        let size = |index| self.place(index..index + 1).len();
+        let size = |index| self.byte_range(index..index + 1).len();
         if (1..self.len).any(|index| size(index).abs_diff(size(0)) > PADDING_MAX) {
             return None;
         }
@@ -114,9 +114,9 @@ impl Leaf<'_> {
 
     /// Converts a leaf with slots to the ordinary form with the same base. Returns `None` if it has that form.
     pub(crate) fn without_slots(self) -> Option<Arc<[u8]>> {
-        let mut builder = Builder {
+        let mut builder = LeafBuilder {
             base: Some(self.slots()?.base()),
-            ..Builder::default()
+            ..LeafBuilder::default()
         };
         for index in 0..self.len {
             builder.push(0, &self.row(index));
@@ -141,18 +141,18 @@ mod tests {
     use crate::origin::{Dot, OriginIndex};
     use fastrand::Rng;
 
-    type Element = (Vec<u8>, Vec<u8>, Written);
+    type Sample = (Vec<u8>, Vec<u8>, Written);
 
-    fn row((name, value, written): &Element) -> Row<'_> {
+    fn row((name, value, written): &Sample) -> LeafRow<'_> {
         let content = Content::Plain(*written);
-        Row {
+        LeafRow {
             name,
             value,
             content,
         }
     }
 
-    fn elements(bytes: &[u8]) -> Vec<Element> {
+    fn elements(bytes: &[u8]) -> Vec<Sample> {
         let leaf = Leaf::new(bytes);
         let element = |index| {
             let row = leaf.row(index);
@@ -164,7 +164,7 @@ mod tests {
     }
 
     /// Returns a source of elements whose lengths and writes vary by a random degree.
-    fn generator(mut random: Rng) -> impl FnMut() -> Element {
+    fn generator(mut random: Rng) -> impl FnMut() -> Sample {
         let lengths = [(); 2].map(|()| {
             let least = random.choice([0, 0, 6, 20, 125, 254]).unwrap();
             least..=least + random.choice([0, 0, 1, 5]).unwrap()
@@ -191,7 +191,7 @@ mod tests {
             let mut random = Rng::with_seed(seed);
             let mut next = generator(random.fork());
             let mut model: Vec<_> = (0..random.usize(8..30)).map(|_| next()).collect();
-            let mut builder = Builder::default();
+            let mut builder = LeafBuilder::default();
             for element in &model {
                 builder.push(0, &row(element));
             }

@@ -33,7 +33,7 @@ impl<'a> Slots<'a> {
 
     /// Returns the byte range of these elements.
     #[inline]
-    pub(super) fn place(self, rows: Range<usize>) -> Range<usize> {
+    pub(super) fn byte_range(self, rows: Range<usize>) -> Range<usize> {
         let size = usize::from(self.0[2]);
         HEAD + size * rows.start..HEAD + size * rows.end
     }
@@ -41,7 +41,7 @@ impl<'a> Slots<'a> {
     /// Returns the differences, the name and the value of an element.
     #[inline]
     pub(super) fn parts(self, index: usize) -> [&'a [u8]; 3] {
-        let mut slot = &self.0[self.place(index..index + 1)];
+        let mut slot = &self.0[self.byte_range(index..index + 1)];
         let mut length = |mut length: u8| {
             if length == VARIES {
                 (length, slot) = (slot[0], &slot[1..]);

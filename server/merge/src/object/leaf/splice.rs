@@ -1,7 +1,8 @@
 //! Inserts, replaces or removes one element of a leaf in place.
 
 use super::{
-    BYTES_MAX, Builder, Encoded, HEAD, KEYED, Leaf, ROWS_MAX, Row, SHARED_BYTES, allocate, set_end,
+    BYTES_MAX, Encoded, HEAD, KEYED, Leaf, LeafBuilder, LeafRow, ROWS_MAX, SHARED_BYTES, allocate,
+    set_end,
 };
 use crate::object::order::{Order, Target};
 use crate::object::written::u32_at;
@@ -28,7 +29,7 @@ impl<'r> Splice<'r> {
     pub(crate) fn new(
         leaf: Leaf<'_>,
         range: Range<usize>,
-        new: Option<(u64, &Row<'r>)>,
+        new: Option<(u64, &LeafRow<'r>)>,
     ) -> Option<Self> {
         let new = match (new, leaf.slots()) {
             (Some((key, row)), Some(slots)) => Some((key, slots.encode(row)?)),
@@ -37,7 +38,7 @@ impl<'r> Splice<'r> {
         let added = new.as_ref().map_or(0, |(_, row)| row.size());
         let len = leaf.len - range.len() + usize::from(new.is_some());
         let listed = key_width(leaf.bytes) + leaf.width;
-        let kept = leaf.used().len() - listed * leaf.len - leaf.place(range.clone()).len();
+        let kept = leaf.used().len() - listed * leaf.len - leaf.byte_range(range.clone()).len();
         let size = kept + listed * len + added;
         Some(Self {
             range,
@@ -58,7 +59,7 @@ impl<'r> Splice<'r> {
     pub(crate) fn apply(&self, bytes: &mut [u8]) {
         let old = Leaf::new(bytes);
         let mut at = if old.slots().is_some() {
-            let (removed, end) = (old.place(self.range.clone()), old.used().len());
+            let (removed, end) = (old.byte_range(self.range.clone()), old.used().len());
             bytes.copy_within(removed.end..end, removed.start + self.added);
             removed.start
         } else {
@@ -78,20 +79,20 @@ impl<'r> Splice<'r> {
     #[inline]
     fn make_room(&self, bytes: &mut [u8]) -> usize {
         let (old, range, keys) = (Leaf::new(bytes), &self.range, key_width(bytes));
-        let (width, removed) = (old.width, old.place(range.clone()));
-        let left = old.place(0..range.start).len();
-        let behind = range.start + usize::from(self.new.is_some());
+        let (width, removed) = (old.width, old.byte_range(range.clone()));
+        let left = old.byte_range(0..range.start).len();
+        let after = range.start + usize::from(self.new.is_some());
         let ends = HEAD + keys * self.len;
         let first = ends + width * self.len;
         // Three regions move: from the element's key to its end offset, from there to the element, and the rest.
         let mut moves = [
             (
                 HEAD + keys * range.end..old.ends + width * range.start,
-                HEAD + keys * behind,
+                HEAD + keys * after,
             ),
             (
                 old.ends + width * range.end..removed.start,
-                ends + width * behind,
+                ends + width * after,
             ),
             (removed.end..old.used().len(), first + left + self.added),
         ];
@@ -104,7 +105,7 @@ impl<'r> Splice<'r> {
             }
         }
         let growth = self.added.wrapping_sub(removed.len());
-        let later_ends = &mut bytes[ends + width * behind..first];
+        let later_ends = &mut bytes[ends + width * after..first];
         if width == 2 {
             for end in later_ends.as_chunks_mut().0 {
                 *end = u16::from_le_bytes(*end)
@@ -149,7 +150,7 @@ impl Leaf<'_> {
         leaf: &mut Arc<[u8]>,
         range: Range<usize>,
         target: &Target<'_>,
-        new: Option<&Row<'_>>,
+        new: Option<&LeafRow<'_>>,
     ) -> usize {
         let old = Leaf::new(leaf);
         let Some(splice) = Splice::new(old, range.clone(), new.map(|row| (target.key, row))) else {
@@ -161,7 +162,7 @@ impl Leaf<'_> {
             && splice.size > usize::from(u16::MAX)
         {
             // The end offsets no longer fit into two bytes.
-            let mut builder = Builder::default();
+            let mut builder = LeafBuilder::default();
             builder.extend(old, 0..range.start, target.order);
             builder.push(target.key, row);
             builder.extend(old, range.end..old.len, target.order);

@@ -2,7 +2,7 @@
 
 use super::{
     HAS_ENTRY, HAS_VALUE, LONG_KEY, Scalar, TTL_MASK, TTL_NEVER, TTL_OWN_DOT, TTL_SAME_DOT,
-    VALUE_DOT, number_bytes, places,
+    VALUE_DOT, number_bytes, offsets,
 };
 use crate::context::Context;
 use crate::effect::{CellId, Effect, Kind};
@@ -26,16 +26,17 @@ pub(crate) fn set_string(
         TTL_SAME_DOT
     };
     if flags & !LONG_KEY == HAS_VALUE | same_shape {
-        let place = places(bytes);
-        if bytes.len() - place.key_end == value.len() {
+        let offset = offsets(bytes);
+        if bytes.len() - offset.key_end == value.len() {
             if !context.covers(written_at(bytes, 2).0) {
                 return false;
             }
             set_written(bytes, 2, (dot, stamp));
             if deadline != NEVER {
-                bytes[place.deadline..place.deadline + 8].copy_from_slice(&deadline.to_le_bytes());
+                bytes[offset.deadline..offset.deadline + 8]
+                    .copy_from_slice(&deadline.to_le_bytes());
             }
-            bytes[place.key_end..].copy_from_slice(value);
+            bytes[offset.key_end..].copy_from_slice(value);
             return true;
         }
     }
@@ -52,7 +53,7 @@ pub(crate) fn add(bytes: &mut [u8], origin: OriginIndex, entry: &Entry) -> bool 
     if bytes[0] & HAS_ENTRY == 0 {
         return false;
     }
-    let at = places(bytes).entry;
+    let at = offsets(bytes).entry;
     if OriginIndex(u32_at(bytes, at)) != origin || u64_at(bytes, at + 4) != entry.start {
         return false;
     }
@@ -74,8 +75,8 @@ pub(crate) fn put_deadline(
     if bytes[0] & TTL_MASK != TTL_OWN_DOT {
         return false;
     }
-    let place = places(bytes);
-    let (old, old_stamp) = written_at(bytes, place.ttl);
+    let offset = offsets(bytes);
+    let (old, old_stamp) = written_at(bytes, offset.ttl);
     // NOTE A TTL that shares the type's dot is stored without one, so the key has to be repacked.
     if (old != dot && !context.covers(old))
         || written_at(bytes, 2) == (dot, stamp)
@@ -83,8 +84,8 @@ pub(crate) fn put_deadline(
     {
         return false;
     }
-    set_written(bytes, place.ttl, (dot, stamp));
-    bytes[place.deadline..place.deadline + 8].copy_from_slice(&deadline.to_le_bytes());
+    set_written(bytes, offset.ttl, (dot, stamp));
+    bytes[offset.deadline..offset.deadline + 8].copy_from_slice(&deadline.to_le_bytes());
     true
 }
 
@@ -99,16 +100,16 @@ pub(crate) fn put_value(
     if bytes[0] & (HAS_VALUE | VALUE_DOT | HAS_ENTRY) != HAS_VALUE | VALUE_DOT {
         return false;
     }
-    let place = places(bytes);
-    let old = written_at(bytes, place.value).0;
-    if bytes.len() - place.key_end != value.len()
+    let offset = offsets(bytes);
+    let old = written_at(bytes, offset.value).0;
+    if bytes.len() - offset.key_end != value.len()
         || (old != dot && !context.covers(old))
         || written_at(bytes, 2) == (dot, stamp)
     {
         return false;
     }
-    set_written(bytes, place.value, (dot, stamp));
-    bytes[place.key_end..].copy_from_slice(value);
+    set_written(bytes, offset.value, (dot, stamp));
+    bytes[offset.key_end..].copy_from_slice(value);
     true
 }
 

@@ -1,14 +1,14 @@
 //! Builds a tree from sorted elements in linear time.
 
 use super::{CHILDREN_MAX, Child, Rows};
-use crate::object::leaf::{self, Leaf, Row};
+use crate::object::leaf::{Leaf, LeafBuilder, LeafRow};
 use crate::object::order::Order;
 use std::sync::Arc;
 
 /// Builds a tree from sorted elements.
 #[derive(Debug, Default)]
-pub(crate) struct Builder {
-    leaf: leaf::Builder,
+pub(crate) struct RowsBuilder {
+    leaf: LeafBuilder,
     leaves: Vec<Child>,
     /// Lower bound of the current leaf.
     low: u64,
@@ -18,7 +18,7 @@ pub(crate) struct Builder {
     order: Option<Order<'static>>,
 }
 
-impl Builder {
+impl RowsBuilder {
     pub(crate) fn by_score() -> Self {
         Self {
             order: Some(Order::Score),
@@ -27,7 +27,7 @@ impl Builder {
     }
 
     /// Appends an element, which must sort after all others.
-    pub(crate) fn push(&mut self, key: u64, row: &Row<'_>) {
+    pub(crate) fn push(&mut self, key: u64, row: &LeafRow<'_>) {
         if self.leaf.is_full() {
             self.close();
             self.low = key;
@@ -59,12 +59,12 @@ impl Builder {
             return Child::leaf(self.leaf.finish(false)).into();
         }
         self.close();
-        above(self.leaves).into()
+        build_root(self.leaves).into()
     }
 }
 
 /// Builds the inner nodes above one or more leaves, and returns the root.
-pub(super) fn above(mut level: Vec<Child>) -> Child {
+pub(super) fn build_root(mut level: Vec<Child>) -> Child {
     loop {
         let mut children = level.into_iter();
         let next = std::iter::from_fn(|| {

@@ -1,7 +1,7 @@
 //! Changes to a tree: shared nodes on the path are copied, full nodes are split, and sparse nodes are merged.
 
 use super::{CHILDREN_MAX, Child, Node, Rows, pick};
-use crate::object::leaf::{self, BYTES_MAX, Leaf, ROWS_MAX, Row};
+use crate::object::leaf::{BYTES_MAX, Leaf, LeafBuilder, LeafRow, ROWS_MAX};
 use crate::object::order::{Order, Target};
 use crate::object::pages::Pages;
 use std::cmp::Ordering;
@@ -9,11 +9,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// The source of evicted leaves.
-type Source<'a> = Option<&'a Arc<Pages>>;
+type PageSource<'a> = Option<&'a Arc<Pages>>;
 
 impl Rows {
     /// Inserts or replaces the element at a target, or removes it if `new` is `None`.
-    pub(crate) fn change(&mut self, target: &Target<'_>, new: Option<&Row<'_>>) {
+    pub(crate) fn change(&mut self, target: &Target<'_>, new: Option<&LeafRow<'_>>) {
         if matches!(target.order, Order::Position(_)) && self.push_or_pop(target, new) {
             return;
         }
@@ -91,14 +91,14 @@ impl Child {
     fn change(
         &mut self,
         target: &Target<'_>,
-        new: Option<&Row<'_>>,
-        pages: Source<'_>,
+        new: Option<&LeafRow<'_>>,
+        pages: PageSource<'_>,
     ) -> Option<Self> {
         let shared = match &mut self.node {
             Node::Inner(shared) => shared,
             Node::Empty => {
                 if let Some(row) = new {
-                    *self = Self::leaf(alone(target, row, false));
+                    *self = Self::leaf(single_leaf(target, row, false));
                 }
                 return None;
             }
@@ -125,9 +125,9 @@ impl Child {
         let mut at = pick(shared, target);
         let children = Arc::make_mut(shared);
         if new.is_some()
-            && !matches!(target.order, Order::Place)
+            && !matches!(target.order, Order::Hash)
             && let [left, next, ..] = &mut children[at..]
-            && let Some((last_key, last_name)) = left.is_overtaken_by(target, pages)
+            && let Some((last_key, last_name)) = left.last_if_full_before(target, pages)
         {
             // An element after a full leaf goes to the next one, so that inserting at one point fills leaves.
             next.low = target.key;
@@ -141,7 +141,7 @@ impl Child {
         self.len = self.len + child.len - len;
         self.bytes = self.bytes + child.bytes - bytes;
         let joined = if new.is_none() {
-            pair(children, at, pages)
+            mergeable_pair(children, at, pages)
         } else {
             None
         };
@@ -188,23 +188,23 @@ impl Child {
         }
         let (low, low_name) = (self.low, self.low_name.take());
         *self = Self::inner(kept);
-        self.begin_at(low, low_name);
+        self.set_lower_bound(low, low_name);
     }
 
     /// Sets the lower bound of a node and of its leftmost descendants, because only the bounds of leaves are stored on
     /// disk.
-    fn begin_at(&mut self, low: u64, low_name: Option<Arc<[u8]>>) {
+    fn set_lower_bound(&mut self, low: u64, low_name: Option<Arc<[u8]>>) {
         if let Node::Inner(children) = &mut self.node {
-            Arc::make_mut(children)[0].begin_at(low, low_name.clone());
+            Arc::make_mut(children)[0].set_lower_bound(low, low_name.clone());
         }
         (self.low, self.low_name) = (low, low_name);
     }
 
     /// Returns the last key and name of a full leaf whose elements all sort before the target.
-    fn is_overtaken_by<'a>(
+    fn last_if_full_before<'a>(
         &'a self,
         target: &Target<'_>,
-        pages: Source<'a>,
+        pages: PageSource<'a>,
     ) -> Option<(u64, &'a [u8])> {
         let leaf = Leaf::new(self.node.bytes(pages));
         let last = leaf.len().checked_sub(1).filter(|_| leaf.is_full())?;
@@ -226,7 +226,7 @@ impl Child {
     }
 
     /// Whether this node and the next fit into one, with room to spare.
-    fn fits_with(&self, next: &Self, pages: Source<'_>) -> bool {
+    fn fits_with(&self, next: &Self, pages: PageSource<'_>) -> bool {
         const PART: (usize, usize) = (3, 4);
         let fits = |sum: usize, max: usize| sum <= max * PART.0 / PART.1;
         if self.len == 0 || next.len == 0 {
@@ -246,7 +246,7 @@ impl Child {
     }
 
     /// Merges this node with the next.
-    fn joined(self, next: Self, order: Order<'_>, pages: Source<'_>) -> Self {
+    fn joined(self, next: Self, order: Order<'_>, pages: PageSource<'_>) -> Self {
         let (low, low_name) = (self.low, self.low_name.clone());
         let mut joined = match (self.node, next.node) {
             (node, _) if next.len == 0 => Self { node, ..self },
@@ -257,20 +257,20 @@ impl Child {
                 Self::inner(children.map(std::mem::take).collect())
             }
             (one, other) => {
-                let mut builder = leaf::Builder::default();
+                let mut builder = LeafBuilder::default();
                 for leaf in [&one, &other].map(|node| Leaf::new(node.bytes(pages))) {
                     builder.extend(leaf, 0..leaf.len(), order);
                 }
                 Self::leaf(builder.finish(order.stores_keys()))
             }
         };
-        joined.begin_at(low, low_name);
+        joined.set_lower_bound(low, low_name);
         joined
     }
 }
 
 /// Returns the left index of two neighbours to merge, if the child at `at` is sparse and fits with one of them.
-fn pair(children: &[Child], at: usize, pages: Source<'_>) -> Option<usize> {
+fn mergeable_pair(children: &[Child], at: usize, pages: PageSource<'_>) -> Option<usize> {
     if !children[at].is_sparse() {
         return None;
     }
@@ -282,14 +282,18 @@ fn pair(children: &[Child], at: usize, pages: Source<'_>) -> Option<usize> {
 }
 
 /// Builds a leaf with a single element.
-fn alone(target: &Target<'_>, row: &Row<'_>, is_keyed: bool) -> Arc<[u8]> {
-    let mut builder = leaf::Builder::default();
+fn single_leaf(target: &Target<'_>, row: &LeafRow<'_>, is_keyed: bool) -> Arc<[u8]> {
+    let mut builder = LeafBuilder::default();
     builder.push(target.key, row);
     builder.finish(is_keyed)
 }
 
 /// Changes an element of a leaf. Returns the new right sibling if the leaf was split.
-fn change_leaf(leaf: &mut Arc<[u8]>, target: &Target<'_>, new: Option<&Row<'_>>) -> Option<Child> {
+fn change_leaf(
+    leaf: &mut Arc<[u8]>,
+    target: &Target<'_>,
+    new: Option<&LeafRow<'_>>,
+) -> Option<Child> {
     let old = Leaf::new(leaf);
     let found = old.search(target);
     let Some(row) = new else {
@@ -303,11 +307,15 @@ fn change_leaf(leaf: &mut Arc<[u8]>, target: &Target<'_>, new: Option<&Row<'_>>)
         Ok(at) => at..at + 1,
         // An insertion at an end of a full leaf starts a new leaf, so that a growing list keeps its leaves full.
         Err(0) if old.is_full() => {
-            let right = std::mem::replace(leaf, alone(target, row, is_keyed));
-            return Some(behind(leaf, right, target.order));
+            let right = std::mem::replace(leaf, single_leaf(target, row, is_keyed));
+            return Some(right_sibling(leaf, right, target.order));
         }
         Err(at) if old.is_full() && at == old.len() => {
-            return Some(behind(leaf, alone(target, row, is_keyed), target.order));
+            return Some(right_sibling(
+                leaf,
+                single_leaf(target, row, is_keyed),
+                target.order,
+            ));
         }
         Err(at) => at..at,
     };
@@ -318,11 +326,11 @@ fn change_leaf(leaf: &mut Arc<[u8]>, target: &Target<'_>, new: Option<&Row<'_>>)
     }
     let (left, right) = changed.split(range.start, target.order);
     *leaf = left;
-    Some(behind(leaf, right, target.order))
+    Some(right_sibling(leaf, right, target.order))
 }
 
 /// Makes a node of the right one of two adjacent leaves, with a lower bound that separates them.
-fn behind(left: &[u8], right: Arc<[u8]>, order: Order<'_>) -> Child {
+fn right_sibling(left: &[u8], right: Arc<[u8]>, order: Order<'_>) -> Child {
     let (left, first) = (Leaf::new(left), Leaf::new(&right));
     let low = first.key(0, order);
     let is_same = left.key(left.len() - 1, order) == low;

@@ -6,7 +6,7 @@
 //! leaf = distance to the previous low key | 0, or the low name's length + 1 and the name | elements | page
 //! ```
 
-use super::builder::above;
+use super::builder::build_root;
 use super::{Child, Node, Rows, pick};
 use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use crate::object::leaf::Leaf;
@@ -117,7 +117,7 @@ impl Rows {
         }
         Ok(Self {
             pages: Some(Arc::clone(pages)),
-            ..above(leaves).into()
+            ..build_root(leaves).into()
         })
     }
 

@@ -2,7 +2,7 @@
 //! shape of the tree are left to [`Rows::change`].
 
 use super::{Node, Rows};
-use crate::object::leaf::{Leaf, Pair, Row};
+use crate::object::leaf::{Leaf, LeafRow, Pair};
 use crate::object::order::Target;
 use crate::position::{self, Side};
 use std::cmp::Ordering;
@@ -26,7 +26,7 @@ impl Rows {
 
     /// Adds an element beyond an end, or removes the one at an end. Returns false if the fast path does not apply.
     #[inline]
-    pub(super) fn push_or_pop(&mut self, target: &Target<'_>, new: Option<&Row<'_>>) -> bool {
+    pub(super) fn push_or_pop(&mut self, target: &Target<'_>, new: Option<&LeafRow<'_>>) -> bool {
         let sides = match position::pushed_at(target.name) {
             Side::Left => [Side::Left, Side::Right],
             Side::Right => [Side::Right, Side::Left],
@@ -44,7 +44,7 @@ fn change_end(
     (len, bytes): (&mut usize, &mut usize),
     side: Side,
     target: &Target<'_>,
-    new: Option<&Row<'_>>,
+    new: Option<&LeafRow<'_>>,
 ) -> Option<isize> {
     let growth = match node {
         Node::Inner(children) => {
@@ -69,7 +69,7 @@ fn change_leaf(
     bytes: &mut Arc<[u8]>,
     side: Side,
     target: &Target<'_>,
-    new: Option<&Row<'_>>,
+    new: Option<&LeafRow<'_>>,
 ) -> Option<isize> {
     let (leaf, before) = (Leaf::new(bytes), bytes.len());
     let last = leaf.len().checked_sub(1)?;

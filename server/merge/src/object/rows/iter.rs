@@ -1,7 +1,7 @@
 //! Iteration over the elements of a tree, from either end.
 
 use super::{Child, Node, Rows};
-use crate::object::leaf::{Leaf, Pair, Row};
+use crate::object::leaf::{Leaf, LeafRow, Pair};
 use crate::position::Side;
 use std::ops::Range;
 
@@ -10,18 +10,18 @@ use std::ops::Range;
 struct Iter<'a> {
     rows: &'a Rows,
     left: Range<usize>,
-    front: Run<'a>,
-    back: Run<'a>,
+    front: LeafSpan<'a>,
+    back: LeafSpan<'a>,
 }
 
 /// A leaf with the index of its first element.
 #[derive(Debug, Clone, Copy)]
-struct Run<'a> {
+struct LeafSpan<'a> {
     leaf: Leaf<'a>,
     first: usize,
 }
 
-impl<'a> Run<'a> {
+impl<'a> LeafSpan<'a> {
     #[inline]
     fn find(&self, index: usize) -> Option<(Leaf<'a>, usize)> {
         let index = index.wrapping_sub(self.first);
@@ -31,7 +31,7 @@ impl<'a> Run<'a> {
 
 impl Rows {
     /// Iterates over all elements.
-    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = Row<'_>> + Clone {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = LeafRow<'_>> + Clone {
         self.iter_range(0..self.len())
     }
 
@@ -39,7 +39,7 @@ impl Rows {
     pub(crate) fn iter_range(
         &self,
         range: Range<usize>,
-    ) -> impl DoubleEndedIterator<Item = Row<'_>> + Clone {
+    ) -> impl DoubleEndedIterator<Item = LeafRow<'_>> + Clone {
         self.walk(range).map(|(leaf, at)| self.dotted(leaf.row(at)))
     }
 
@@ -55,7 +55,7 @@ impl Rows {
     #[inline]
     fn walk(&self, range: Range<usize>) -> Iter<'_> {
         let end = range.end.min(self.len());
-        let none = Run {
+        let none = LeafSpan {
             leaf: Leaf::new(&[]),
             first: 0,
         };
@@ -69,8 +69,8 @@ impl Rows {
 
     /// Returns the name and the value of the element at an index.
     pub(crate) fn at(&self, index: usize) -> Option<Pair<'_>> {
-        let run = (index < self.len).then(|| self.run(index))?;
-        run.find(index).map(|(leaf, at)| leaf.pair(at))
+        let span = (index < self.len).then(|| self.span(index))?;
+        span.find(index).map(|(leaf, at)| leaf.pair(at))
     }
 
     /// Returns the name of the element at a distance from one end, if its leaf is in memory.
@@ -81,9 +81,9 @@ impl Rows {
         } else {
             mirrored
         };
-        let (node, first) = self.holder(index);
+        let (node, first) = self.leaf_at(index);
         let leaf = Leaf::new(node.held());
-        Run { leaf, first }
+        LeafSpan { leaf, first }
             .find(index)
             .map(|(leaf, at)| leaf.name(at))
     }
@@ -94,7 +94,7 @@ impl Rows {
         &self,
         range: Range<usize>,
         from: Side,
-        each: &mut dyn FnMut(Row<'_>) -> bool,
+        each: &mut dyn FnMut(LeafRow<'_>) -> bool,
     ) -> bool {
         let mut left = range.start..range.end.min(self.len);
         let mut next = || {
@@ -106,14 +106,14 @@ impl Rows {
         };
         let mut wanted = next();
         while let Some(index) = wanted {
-            let (node, first) = self.holder(index);
+            let (node, first) = self.leaf_at(index);
             let peeked = match (node, &self.pages) {
                 (Node::Page(page), Some(pages)) => page.peek(pages),
                 _ => None,
             };
             let leaf = Leaf::new(peeked.as_deref().unwrap_or_else(|| node.bytes(None)));
-            let run = Run { leaf, first };
-            while let Some((leaf, at)) = wanted.and_then(|index| run.find(index)) {
+            let span = LeafSpan { leaf, first };
+            while let Some((leaf, at)) = wanted.and_then(|index| span.find(index)) {
                 if !each(self.dotted(leaf.row(at))) {
                     return false;
                 }
@@ -128,19 +128,19 @@ impl Rows {
     }
 
     /// Returns the leaf that contains an index.
-    fn run(&self, index: usize) -> Run<'_> {
-        let (node, first) = self.holder(index);
+    fn span(&self, index: usize) -> LeafSpan<'_> {
+        let (node, first) = self.leaf_at(index);
         let leaf = self.leaf(node);
-        Run { leaf, first }
+        LeafSpan { leaf, first }
     }
 
     /// Returns the node of the leaf that holds an index, and the index of its first element.
     #[inline]
-    fn holder(&self, index: usize) -> (&Node, usize) {
+    fn leaf_at(&self, index: usize) -> (&Node, usize) {
         let (mut node, mut first, mut end) = (&self.root, 0, self.len);
         while let Node::Inner(children) = node {
             let at;
-            (at, first) = holder(children, index, first, end);
+            (at, first) = child_at(children, index, first, end);
             end = first + children[at].len;
             node = &children[at].node;
         }
@@ -150,7 +150,7 @@ impl Rows {
 
 /// Returns the child that contains an index, and the index of its first element. `first..end` is the range of all
 /// children. Counts from the nearer end, because lists are mostly used at their ends.
-fn holder(children: &[Child], index: usize, mut first: usize, mut end: usize) -> (usize, usize) {
+fn child_at(children: &[Child], index: usize, mut first: usize, mut end: usize) -> (usize, usize) {
     let last = children.len() - 1;
     if index - first < end - index {
         for (at, child) in children[..last].iter().enumerate() {
@@ -177,7 +177,7 @@ impl<'a> Iterator for Iter<'a> {
     fn next(&mut self) -> Option<Self::Item> {
         let index = self.left.next()?;
         if self.front.find(index).is_none() {
-            self.front = self.rows.run(index);
+            self.front = self.rows.span(index);
         }
         self.front.find(index)
     }
@@ -191,7 +191,7 @@ impl DoubleEndedIterator for Iter<'_> {
     fn next_back(&mut self) -> Option<Self::Item> {
         let index = self.left.next_back()?;
         if self.back.find(index).is_none() {
-            self.back = self.rows.run(index);
+            self.back = self.rows.span(index);
         }
         self.back.find(index)
     }

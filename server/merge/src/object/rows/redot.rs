@@ -6,7 +6,7 @@
 use super::Rows;
 use crate::codec::{DecodeError, Reader};
 use crate::object::cell::encode::{put_written, take_written};
-use crate::object::leaf::{Content, Row};
+use crate::object::leaf::{Content, LeafRow};
 use crate::object::written::Written;
 use crate::origin::{Dot, ORIGINS_MAX};
 use crate::vv::VersionVector;
@@ -33,7 +33,7 @@ impl Redot {
         })
     }
 
-    fn replaces(&self, row: &Row<'_>) -> bool {
+    fn replaces(&self, row: &LeafRow<'_>) -> bool {
         if let Content::Plain((dot, _)) = row.content {
             return self.seen.covers(dot);
         }
@@ -65,7 +65,7 @@ impl Rows {
 
     /// Returns an element with its effective dot. Every element that is read with its dot must pass through here.
     #[inline]
-    pub(super) fn dotted<'a>(&self, mut row: Row<'a>) -> Row<'a> {
+    pub(super) fn dotted<'a>(&self, mut row: LeafRow<'a>) -> LeafRow<'a> {
         if let Some(redot) = self.redot()
             && redot.replaces(&row)
         {

@@ -1,8 +1,8 @@
 //! Compares the tree with a `BTreeMap` under random changes.
 
-use super::{Builder, Node, Rows};
+use super::{Node, Rows, RowsBuilder};
 use crate::codec::{put_varint, zigzag};
-use crate::object::leaf::{Content, Row};
+use crate::object::leaf::{Content, LeafRow};
 use crate::object::order::{Order, Target};
 use crate::origin::{Dot, OriginIndex, Origins};
 use crate::position::Side;
@@ -10,16 +10,16 @@ use std::collections::{BTreeMap, VecDeque};
 
 type Model = BTreeMap<(u64, Vec<u8>), (Vec<u8>, u64)>;
 
-fn row<'a>(name: &'a [u8], value: &'a [u8], sequence: u64) -> Row<'a> {
+fn row<'a>(name: &'a [u8], value: &'a [u8], sequence: u64) -> LeafRow<'a> {
     let origin = OriginIndex((sequence % 3) as u32);
-    Row {
+    LeafRow {
         name,
         value,
         content: Content::Plain((Dot { origin, sequence }, sequence << 20 | 7)),
     }
 }
 
-fn sequence(row: &Row<'_>) -> u64 {
+fn sequence(row: &LeafRow<'_>) -> u64 {
     match row.content {
         Content::Plain((dot, stamp)) => {
             assert_eq!(stamp, dot.sequence << 20 | 7);
@@ -52,7 +52,8 @@ fn check(rows: &Rows, model: &Model, order: Order<'_>) {
         assert_eq!(target.key, *key);
         assert_eq!(rows.rank(&target), Ok(index));
         assert_eq!(rows.at(index).map(|(name, _)| name), Some(&name[..]));
-        let before = |row: Row<'_>| (order.key(row.name, row.value), row.name) < (*key, &name[..]);
+        let before =
+            |row: LeafRow<'_>| (order.key(row.name, row.value), row.name) < (*key, &name[..]);
         assert_eq!(rows.partition_point(before), index);
     }
     assert!(rows.at(model.len()).is_none());
@@ -74,12 +75,12 @@ fn measured(node: &Node) -> usize {
 }
 
 #[test]
-fn a_tree_holds_what_a_map_holds_and_copies_stay_as_they_were() {
+fn a_tree_matches_a_map_and_its_copies_are_unaffected() {
     for (order, names, long) in [
-        (Order::Place, 3000, 5000),
-        (Order::Place, 40, 5000),
-        (Order::Place, 30, 150_000),
-        (Order::Place, 900, 20),
+        (Order::Hash, 3000, 5000),
+        (Order::Hash, 40, 5000),
+        (Order::Hash, 30, 150_000),
+        (Order::Hash, 900, 20),
         (Order::Name, 2000, 5000),
         (Order::Score, 2000, 9),
     ] {
@@ -100,18 +101,18 @@ fn a_tree_holds_what_a_map_holds_and_copies_stay_as_they_were() {
                 random.usize(..9)
             };
             let value = match order {
-                Order::Place | Order::Name => vec![b'v'; length],
+                Order::Hash | Order::Name => vec![b'v'; length],
                 _ => (random.usize(..5) as f64).to_le_bytes().to_vec(),
             };
             let old = model
                 .iter()
                 .find(|((_, one), _)| *one == name)
-                .map(|(place, (value, _))| (place.clone(), value.clone()));
-            if let Some((place, value)) = old
+                .map(|(key, (value, _))| (key.clone(), value.clone()));
+            if let Some((key, value)) = old
                 && (is_removal || matches!(order, Order::Score))
             {
                 rows.change(&Target::new(order, &name, &value), None);
-                model.remove(&place);
+                model.remove(&key);
             }
             if !is_removal {
                 let target = Target::new(order, &name, &value);
@@ -125,7 +126,7 @@ fn a_tree_holds_what_a_map_holds_and_copies_stay_as_they_were() {
         }
         for (rows, model) in &copies {
             check(rows, model, order);
-            let mut builder = Builder::default();
+            let mut builder = RowsBuilder::default();
             for row in rows.iter() {
                 builder.push(order.key(row.name, row.value), &row);
             }
@@ -163,7 +164,7 @@ fn elements_that_come_in_order_fill_their_leaves() {
 
 /// Checks that each inner node has the lower bound of its first child. Only the bounds of leaves are stored, so a
 /// reloaded tree would otherwise miss elements that were inserted between the two bounds.
-fn check_beginnings(node: &Node) {
+fn check_lower_bounds(node: &Node) {
     let Node::Inner(children) = node else { return };
     for child in &**children {
         if let Node::Inner(below) = &child.node {
@@ -172,7 +173,7 @@ fn check_beginnings(node: &Node) {
                 (below[0].low, &below[0].low_name)
             );
         }
-        check_beginnings(&child.node);
+        check_lower_bounds(&child.node);
     }
 }
 
@@ -181,7 +182,7 @@ fn removals_of_long_ranges_leave_a_tree_that_finds_what_is_inserted_later() {
     const COUNT: usize = 64 * 64 * 64 + 64 * 64 * 3;
     let order = Order::Name;
     let name = |n: usize| (n as u64).to_be_bytes();
-    let mut builder = Builder::default();
+    let mut builder = RowsBuilder::default();
     for n in 0..COUNT {
         builder.push(n as u64, &row(&name(n), &[], 1));
     }
@@ -191,7 +192,7 @@ fn removals_of_long_ranges_leave_a_tree_that_finds_what_is_inserted_later() {
     for n in 64 * 64 * 64..64 * 64 * 65 {
         rows.change(&Target::new(order, &name(n), &[]), None);
     }
-    check_beginnings(&rows.root);
+    check_lower_bounds(&rows.root);
 
     let mut random = fastrand::Rng::with_seed(1);
     for _ in 0..20 {
@@ -202,7 +203,7 @@ fn removals_of_long_ranges_leave_a_tree_that_finds_what_is_inserted_later() {
             range.sort_unstable();
             rows.remove_range(range[0]..range[1], order);
             left.drain(range[0]..range[1]);
-            check_beginnings(&rows.root);
+            check_lower_bounds(&rows.root);
         }
         for n in (0..COUNT).step_by(997) {
             rows.change(
@@ -219,7 +220,7 @@ fn removals_of_long_ranges_leave_a_tree_that_finds_what_is_inserted_later() {
 }
 
 #[test]
-fn a_list_that_changes_at_its_ends_holds_what_a_deque_holds() {
+fn a_list_that_changes_at_its_ends_matches_a_deque() {
     let origins = Origins::default();
     let order = Order::Position(&origins);
     let check = |rows: &Rows, model: &VecDeque<(Vec<u8>, Vec<u8>)>| {

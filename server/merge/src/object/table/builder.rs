@@ -3,25 +3,25 @@
 use super::{CounterCounts, Latest, Table};
 use crate::effect::Kind;
 use crate::object::cell::Cell;
-use crate::object::leaf::{Content, Row};
+use crate::object::leaf::{Content, LeafRow};
 use crate::object::order::key_of;
-use crate::object::rows;
+use crate::object::rows::RowsBuilder;
 use crate::origin::OriginSet;
 
 /// Builds a table from sorted elements.
-pub(crate) struct Builder {
+pub(crate) struct TableBuilder {
     table: Table,
-    shown: rows::Builder,
-    unseen: rows::Builder,
+    shown: RowsBuilder,
+    unseen: RowsBuilder,
     latest: Latest,
 }
 
-impl Builder {
+impl TableBuilder {
     pub(crate) fn new(kind: Kind) -> Self {
         Self {
             table: Table::new(kind),
-            shown: rows::Builder::default(),
-            unseen: rows::Builder::default(),
+            shown: RowsBuilder::default(),
+            unseen: RowsBuilder::default(),
             latest: Latest::default(),
         }
     }
@@ -55,7 +55,7 @@ impl Builder {
         let value = value.unwrap_or_default();
         rows.push(
             key_of(table.kind, name),
-            &Row {
+            &LeafRow {
                 name,
                 value,
                 content,

@@ -1,11 +1,11 @@
 //! A large collection on disk: its summary, and the leaves of its trees.
 
 use super::part::shown_value;
-use super::{Builder, CounterCounts, Latest, Table, is_before};
+use super::{CounterCounts, Latest, Table, TableBuilder, is_before};
 use crate::codec::{DecodeError, Reader, put_varint};
 use crate::context::Context;
 use crate::effect::Kind;
-use crate::object::leaf::{Leaf, Row};
+use crate::object::leaf::{Leaf, LeafRow};
 use crate::object::order::{Order, Target};
 use crate::object::pages::{PageId, Pages};
 use crate::object::rows::{Redot, Rows};
@@ -146,7 +146,7 @@ impl Table {
 
     /// Calls `each` with the elements in order, visible or not, until it returns false. Does not cache the pages of
     /// visible elements.
-    pub(super) fn visit(&self, each: &mut dyn FnMut(Row<'_>) -> bool) {
+    pub(super) fn visit(&self, each: &mut dyn FnMut(LeafRow<'_>) -> bool) {
         let unseen = self.unseen.iter().flat_map(|rows| rows.iter());
         let mut unseen = unseen.peekable();
         let mut goes_on = true;
@@ -167,7 +167,7 @@ impl Table {
     /// Brings all leaves into memory.
     pub(crate) fn detach(&mut self) {
         if self.has_pages() {
-            let mut all = Builder::new(self.kind);
+            let mut all = TableBuilder::new(self.kind);
             self.visit(&mut |row| {
                 all.push(row.name, &row.cell(), shown_value(&row));
                 true

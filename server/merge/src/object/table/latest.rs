@@ -24,7 +24,7 @@ impl Latest {
     }
 
     pub(super) fn is_seen_by(&self, context: Context<'_>) -> bool {
-        self.0.iter().all(|dot| context.covers_upto(*dot))
+        self.0.iter().all(|dot| context.covers_prefix(*dot))
     }
 
     #[inline]

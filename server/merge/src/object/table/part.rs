@@ -1,34 +1,34 @@
 //! Reading a collection from a given element on, and reassembling it from parts.
 
 use super::{CounterCounts, Stored, Table};
-use crate::object::leaf::{Content, Row};
+use crate::object::leaf::{Content, LeafRow};
 use crate::object::rows::Rows;
 use crate::origin::Origins;
 
 /// Returns the visible value of an element, ignoring expiry.
-pub(crate) fn shown_value<'a>(row: &Row<'a>) -> Option<&'a [u8]> {
+pub(crate) fn shown_value<'a>(row: &LeafRow<'a>) -> Option<&'a [u8]> {
     let is_shown = matches!(row.content, Content::Plain(_)) || row.cell().is_visible(0);
     is_shown.then_some(row.value)
 }
 
 impl Table {
     /// Iterates over the elements after `name`, visible or not. `None` starts at the beginning.
-    pub(crate) fn rows_behind(
+    pub(crate) fn rows_after(
         &self,
         name: Option<&[u8]>,
         origins: &Origins,
-    ) -> impl Iterator<Item = Row<'_>> {
+    ) -> impl Iterator<Item = LeafRow<'_>> {
         let target = name.map(|name| self.target(name, origins));
         let first = |rows: &Rows| {
             let rank = target.as_ref().map(|target| rows.rank(target));
-            rank.map_or(0, |rank| rank.map_or_else(|behind| behind, |at| at + 1))
+            rank.map_or(0, |rank| rank.map_or_else(|after| after, |at| at + 1))
         };
         let unseen = self.unseen.as_ref().map_or(0, |rows| first(rows));
         self.rows_from([first(&self.shown), unseen])
     }
 
     /// Whether `name` sorts after `other`.
-    pub(crate) fn is_behind(&self, name: &[u8], other: &[u8], origins: &Origins) -> bool {
+    pub(crate) fn is_after(&self, name: &[u8], other: &[u8], origins: &Origins) -> bool {
         let target = self.target(other, origins);
         let key = target.order.key(name, &[]);
         target.compare(key, || name).is_gt()

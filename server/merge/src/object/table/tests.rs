@@ -1,6 +1,6 @@
 //! Tests of the latest writes that a table tracks.
 
-use super::{Builder, Table};
+use super::{Table, TableBuilder};
 use crate::context::Context;
 use crate::effect::Kind;
 use crate::object::rows::Redot;
@@ -28,7 +28,7 @@ fn written(sequences: RangeInclusive<u64>) -> Table {
 
 #[test]
 fn each_way_to_make_a_collection_tracks_its_latest_write() {
-    let mut builder = Builder::new(Kind::Set);
+    let mut builder = TableBuilder::new(Kind::Set);
     for row in written(1..=200).rows() {
         builder.push(row.name, &row.cell(), Some(row.value));
     }

@@ -61,9 +61,9 @@ impl Table {
         if name.is_empty() && self.is_patched() {
             self.remove_all(context, NEVER, origins);
         }
-        let place = self.shown.rank(&self.target(name, origins));
+        let rank = self.shown.rank(&self.target(name, origins));
         self.put(name, context, written, value, origins);
-        if let (Some(mut text), Err(at)) = (text, place)
+        if let (Some(mut text), Err(at)) = (text, rank)
             && self.shown.len() - at <= REAPPLIED_MAX
             && let Some(patch) = Patch::decode(value)
         {

@@ -8,18 +8,18 @@ use tandem_store::Database;
 /// The highest sequence of each origin in a set of records: a version vector with full origins and without holes. A
 /// receiver that has reached a frontier needs only the log after it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Place(pub(super) BTreeMap<Origin, u64>);
+pub struct Frontier(pub(super) BTreeMap<Origin, u64>);
 
-impl Serialize for Place {
+impl Serialize for Frontier {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         out.collect_seq(
             self.rows()
-                .map(|(life, high)| (life.server_id, life.epoch, life.incarnation, high)),
+                .map(|(origin, high)| (origin.server_id, origin.epoch, origin.incarnation, high)),
         )
     }
 }
 
-impl<'de> Deserialize<'de> for Place {
+impl<'de> Deserialize<'de> for Frontier {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
         let row = |(server_id, epoch, incarnation, high)| {
             (
@@ -40,10 +40,10 @@ impl<'de> Deserialize<'de> for Place {
     }
 }
 
-impl Place {
+impl Frontier {
     /// Returns the frontier before all records.
     pub fn nothing() -> &'static Self {
-        static NOTHING: Place = Place(BTreeMap::new());
+        static NOTHING: Frontier = Frontier(BTreeMap::new());
         &NOTHING
     }
 
@@ -87,8 +87,8 @@ impl Place {
     }
 
     /// Whether the frontier includes any record of an origin.
-    pub fn knows(&self, life: &Origin) -> bool {
-        self.0.contains_key(life)
+    pub fn knows(&self, origin: &Origin) -> bool {
+        self.0.contains_key(origin)
     }
 
     /// Whether a version vector has reached the frontier.
@@ -130,17 +130,17 @@ impl Place {
 ///
 /// The result never exceeds the current data. Otherwise a source could purge records that this instance lacks.
 #[derive(Debug, Default)]
-pub struct DurablePlace {
-    held: Place,
-    pending: Option<(u64, Place)>,
+pub struct DurableFrontier {
+    held: Frontier,
+    pending: Option<(u64, Frontier)>,
 }
 
-impl DurablePlace {
+impl DurableFrontier {
     /// Updates and returns the durable frontier. `now` is the current data, durable or not, `head` is the LSN after it,
     /// and `durable` is the LSN up to which the log is durable.
-    pub fn look(&mut self, now: Place, head: u64, durable: u64) -> &Place {
-        if let Some((_, place)) = self.pending.take_if(|(end, _)| *end <= durable) {
-            self.held = place;
+    pub fn update(&mut self, now: Frontier, head: u64, durable: u64) -> &Frontier {
+        if let Some((_, frontier)) = self.pending.take_if(|(end, _)| *end <= durable) {
+            self.held = frontier;
         }
         // A full resync may have reduced the data.
         self.held.meet(&now);

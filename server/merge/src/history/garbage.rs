@@ -8,8 +8,8 @@ use crate::stamp::Stamp;
 impl History {
     /// Whether an origin is over: it is closed, and the settled context of every member covers the record that closed
     /// it. No further record of it can arrive (rule 10).
-    pub fn over(&self, life: &Origin, members: &[u32]) -> bool {
-        let Some(by) = self.ends.get(life) else {
+    pub fn is_over(&self, origin: &Origin, members: &[u32]) -> bool {
+        let Some(by) = self.ends.get(origin) else {
             return false;
         };
         if off(Rule::ClosedLives) {
@@ -20,7 +20,7 @@ impl History {
             index == by.origin || settled.is_some_and(|context| context.covers(*by))
         };
         members.iter().all(|member| {
-            self.living()
+            self.open_origins()
                 .any(|(index, origin, last)| origin.server_id == *member && covers(index, last))
         })
     }
@@ -32,13 +32,13 @@ impl History {
         own: OriginIndex,
         has_ended: impl Fn(OriginIndex, &Origin) -> bool,
     ) -> Vec<Origin> {
-        let earlier = self.origins.iter().filter(|(index, life)| {
+        let earlier = self.origins.iter().filter(|(index, origin)| {
             *index != own
                 && self.vv.high(*index) > 0
-                && !self.ends.contains_key(life)
-                && has_ended(*index, life)
+                && !self.ends.contains_key(origin)
+                && has_ended(*index, origin)
         });
-        earlier.map(|(_, life)| life).collect()
+        earlier.map(|(_, origin)| origin).collect()
     }
 
     /// Whether other members wait for a settled record of `own` before they treat a closed origin as over.
@@ -53,7 +53,7 @@ impl History {
 
     /// Iterates over the unclosed origins that have written. Each represents its group; a closed origin does not,
     /// because another group may have its server id by now.
-    pub(super) fn living(&self) -> impl Iterator<Item = (OriginIndex, Origin, &Last)> {
+    pub(super) fn open_origins(&self) -> impl Iterator<Item = (OriginIndex, Origin, &Last)> {
         let heard = self.origins.iter().zip(&self.last);
         heard
             .filter(|(_, last)| !last.is_closed && last.context.is_some())
@@ -64,11 +64,12 @@ impl History {
     /// the local one is while the members are unknown. Returns whether the result has changed.
     pub fn find_complete(&mut self, own: Option<OriginIndex>, members: Option<&[u32]>) -> bool {
         let is_whole = !self.vv.has_holes();
-        let lives = self.origins.iter();
-        let complete: Vec<bool> = lives
-            .map(|(index, life)| {
-                let is_over = || members.is_some_and(|members| self.over(&life, members));
-                is_whole && (own == Some(index) || is_over())
+        let complete: Vec<bool> = self
+            .origins
+            .iter()
+            .map(|(index, origin)| {
+                let has_ended = || members.is_some_and(|members| self.is_over(&origin, members));
+                is_whole && (own == Some(index) || has_ended())
             })
             .collect();
         self.origins.set_complete(complete)
@@ -94,23 +95,25 @@ impl History {
             || self
                 .origins
                 .origin(origin)
-                .is_some_and(|life| self.over(&life, members))
+                .is_some_and(|named| self.is_over(&named, members))
     }
 
     /// Returns the largest stamp among the last records of the groups that `of` selects by server id.
     pub fn latest_stamp(&self, of: impl Fn(u32) -> bool) -> Stamp {
-        let lives = self.origins.iter();
-        let of_group = lives.filter(|(_, origin)| of(origin.server_id));
+        let of_group = self
+            .origins
+            .iter()
+            .filter(|(_, origin)| of(origin.server_id));
         let stamps = of_group.filter_map(|(index, _)| Some(self.last.get(index.at())?.stamp));
         stamps.max().unwrap_or(0)
     }
 
     /// Returns the newest unclosed origin of a group that has written.
-    pub fn newest_life(&self, group: u32) -> Option<OriginIndex> {
-        let lives = self
-            .living()
+    pub fn newest_origin(&self, group: u32) -> Option<OriginIndex> {
+        let of_group = self
+            .open_origins()
             .filter(|(_, origin, _)| origin.server_id == group);
-        let newest = lives.max_by_key(|(_, origin, last)| (origin.epoch, last.stamp, *origin));
+        let newest = of_group.max_by_key(|(_, origin, last)| (origin.epoch, last.stamp, *origin));
         newest.map(|(index, _, _)| index)
     }
 }
