@@ -40,39 +40,33 @@
 //! reservations/   how much log each receiver still needs
 //! ```
 
-pub mod backoff;
 pub mod backup;
 pub mod clock;
 pub mod duplication;
-pub mod endpoint;
-pub mod handshake;
-pub mod host;
 pub mod message;
 pub mod proof;
-pub mod receiver;
-pub mod reservation_table;
 pub mod reservations;
 pub mod routing;
-pub mod source;
-pub mod state;
 pub mod tenure;
-pub mod throttle;
-pub mod view;
-pub mod window;
 
-mod origins;
+mod session;
 
-pub use backoff::Backoff;
+pub use session::{
+    backoff, endpoint, handshake, host, receiver, reservation_table, source, state, throttle, view,
+    window,
+};
+
 pub use clock::Now;
-pub use endpoint::Endpoint;
-pub use handshake::{Decision, Local, Verdict};
-pub use host::Host;
 pub use message::{Ack, FullMode, Hello, HelloDatabase, Message, Refusal, RefuseCode, Welcome};
-pub use receiver::ReceiverSession;
-pub use reservation_table::ReservationTable;
 pub use reservations::Frontier as Place;
 pub use reservations::{DurableFrontier, Frontier, Owner, Reservation, Reservations};
-pub use source::SourceSession;
-pub use throttle::Throttle;
-pub use view::View;
-pub use window::Window;
+pub use session::backoff::Backoff;
+pub use session::endpoint::Endpoint;
+pub use session::handshake::{Decision, Local, Verdict};
+pub use session::host::Host;
+pub use session::receiver::ReceiverSession;
+pub use session::reservation_table::ReservationTable;
+pub use session::source::SourceSession;
+pub use session::throttle::Throttle;
+pub use session::view::View;
+pub use session::window::Window;

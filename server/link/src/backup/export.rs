@@ -2,8 +2,8 @@
 
 use super::error::BackupError;
 use crate::message::{FullMode, Message, RecordsFrame};
-use crate::origins::announce_origins;
-use crate::source::BatchSizes;
+use crate::session::origins::announce_origins;
+use crate::session::source::BatchSizes;
 use std::sync::Arc;
 use tandem_merge::RecordHeader;
 use tandem_merge::effect::has_copies;

@@ -4,8 +4,8 @@ use super::error::BackupError;
 use crate::message::{
     FRAME_BYTES_MAX, FRAME_HEAD, Message, PackedRecords, check_frame, frame_length,
 };
-use crate::receiver::CHUNK_BYTES_MAX;
 use crate::reservations::Frontier;
+use crate::session::receiver::CHUNK_BYTES_MAX;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tandem_merge::codec::Reader;

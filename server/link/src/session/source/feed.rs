@@ -8,10 +8,10 @@
 use super::receiver::Receiver;
 use super::settings::{BatchSizes, BeginScan, Scan, Scanned};
 use super::survivors::Survivors;
-use crate::endpoint::{Endpoint, Slot, count};
 use crate::message::{FRAME_BYTES_MAX, FullMode, Message, RecordsFrame, Verdict};
-use crate::origins::announce_origins;
-use crate::view::{SharedView, View};
+use crate::session::endpoint::{Endpoint, Slot, count};
+use crate::session::origins::announce_origins;
+use crate::session::view::{SharedView, View};
 use std::sync::Arc;
 use tandem_merge::record::peek;
 use tandem_merge::{Dot, OriginIndex, VersionVector};

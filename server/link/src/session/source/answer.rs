@@ -1,11 +1,11 @@
 //! The source's decision about each database, and checks for instances that must not be linked.
 
-use crate::handshake::{Held, Overlap, judge, shorten};
 use crate::message::{
     FullMode, Hello, HelloDatabase, Refusal, RefuseCode, Verdict, WelcomeDatabase,
 };
-use crate::reservation_table::ReservationTable;
-use crate::state::state_of;
+use crate::session::handshake::{Held, Overlap, judge, shorten};
+use crate::session::reservation_table::ReservationTable;
+use crate::session::state::state_of;
 use std::collections::BTreeMap;
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::status::{LinkKind, LinkState};

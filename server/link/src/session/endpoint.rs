@@ -1,8 +1,8 @@
 //! State that all links of a process share: the views of other instances, the reservations, and the
 //! limit of concurrent full resyncs.
 
-use crate::reservation_table::ReservationTable;
-use crate::view::{SharedView, View};
+use crate::session::reservation_table::ReservationTable;
+use crate::session::view::{SharedView, View};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};

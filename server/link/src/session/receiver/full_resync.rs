@@ -11,8 +11,8 @@
 use super::incoming::Resync;
 use super::session::{ReceiveError, ReceiverSession};
 use crate::clock::Now;
-use crate::host::Host;
 use crate::message::{FullMode, PackedRecords};
+use crate::session::host::Host;
 use std::sync::Arc;
 use tandem_merge::codec::Reader;
 use tandem_merge::record::peek;

@@ -1,10 +1,10 @@
 //! Acknowledgements of applied and of durable records.
 
 use crate::clock::Now;
-use crate::endpoint::Endpoint;
 use crate::message::{Ack, Message, Rows};
-use crate::origins::announce_origins;
 use crate::reservations::Frontier;
+use crate::session::endpoint::Endpoint;
+use crate::session::origins::announce_origins;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -2,12 +2,12 @@
 //! such as `WAIT` and `INFO` share it.
 
 use crate::clock::Now;
-use crate::endpoint::Endpoint;
 use crate::message::{Ack, Hello, Message};
 use crate::reservations::{Frontier, Owner};
-use crate::state::state_weight;
-use crate::view::SharedView;
-use crate::window::Window;
+use crate::session::endpoint::Endpoint;
+use crate::session::state::state_weight;
+use crate::session::view::SharedView;
+use crate::session::window::Window;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use crate::clock::Now;
 use crate::message::FullMode;
-use crate::view::SharedView;
+use crate::session::view::SharedView;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_merge::VersionVector;

@@ -3,12 +3,12 @@
 use super::acks::Acks;
 use super::incoming::{Incoming, Resync, Switched};
 use crate::clock::Now;
-use crate::endpoint::Endpoint;
-use crate::host::Host;
 use crate::message::{
     FORMAT_FORMER, Hello, Message, PackedRecords, Refusal, Rows, Verdict, Welcome, WelcomeDatabase,
 };
-use crate::state::{state_of, state_weight};
+use crate::session::endpoint::Endpoint;
+use crate::session::host::Host;
+use crate::session::state::{state_of, state_weight};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;

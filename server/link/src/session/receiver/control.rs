@@ -1,8 +1,8 @@
 //! Messages of a source that do not wait for the records before them.
 
 use crate::clock::Now;
-use crate::endpoint::Endpoint;
 use crate::message::Message;
+use crate::session::endpoint::Endpoint;
 
 /// The source has ended the link, with this reason.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
