@@ -17,7 +17,7 @@ const LINES_MAX: usize = 600;
 /// Longer files.
 const LONG_FILES: &[&str] = &[
     // One simulated world with all its faults; its oracle and its random numbers are in other files.
-    "server/merge/tests/world/world.rs",
+    "server/merge/tests/model/worlds/world.rs",
 ];
 
 /// Words that say nothing about what a file or an item does or holds.
@@ -177,20 +177,12 @@ const MAY_USE_FILES: &[&str] = &[
 ];
 
 /// Imports from a lower file to an upper one.
-const UPWARD: &[Upward] = &[
-    upward(
-        "server/merge",
-        "draft/direct",
-        "draft",
-        "`AddError` is defined in the parent",
-    ),
-    upward(
-        "server/store",
-        "database/checkpoint",
-        "database",
-        "`impl Database` in parts, which share `Upkeep`",
-    ),
-];
+const UPWARD: &[Upward] = &[upward(
+    "server/store",
+    "database/checkpoint",
+    "database",
+    "`impl Database` in parts, which share `Upkeep`",
+)];
 
 const fn upward(
     package: &'static str,

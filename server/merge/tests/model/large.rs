@@ -1,15 +1,8 @@
 //! Large hashes, sets and sorted sets under concurrent writes, merges and removals. All sites converge, and
 //! incrementally maintained data equals that of a fresh copy.
 
-#![expect(clippy::unwrap_used, reason = "helpers of a test fail the test")]
-
-#[path = "world/exchange.rs"]
-mod exchange;
-#[path = "world/random.rs"]
-mod random;
-
-use exchange::take;
-use random::Random;
+use crate::exchange::take;
+use crate::random::Random;
 use std::collections::BTreeMap;
 use tandem_merge::site::Site;
 use tandem_merge::{Draft, Kind, Number, Object, score};

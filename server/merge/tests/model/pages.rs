@@ -1,12 +1,7 @@
 //! Compares a collection whose leaves are written, evicted and read again with one that stays in memory. Checkpoints
 //! write a copy while the collection changes; some of them fail, and some processes crash.
 
-#![expect(clippy::unwrap_used, reason = "helpers of a test fail the test")]
-
-#[path = "world/random.rs"]
-mod random;
-
-use random::Random;
+use crate::random::Random;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tandem_merge::{

@@ -1,14 +1,7 @@
 //! Lists at several sites: each site behaves like a plain list, and all sites converge.
 
-#![expect(clippy::unwrap_used, reason = "helpers of a test fail the test")]
-
-#[path = "world/exchange.rs"]
-mod exchange;
-#[path = "world/random.rs"]
-mod random;
-
-use exchange::take;
-use random::Random;
+use crate::exchange::take;
+use crate::random::Random;
 use std::collections::BTreeMap;
 use tandem_merge::site::Site;
 use tandem_merge::{

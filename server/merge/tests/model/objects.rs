@@ -1,13 +1,9 @@
 //! Objects: the packed and general forms are equivalent, encodings round-trip, and damaged bytes cause no panic.
 
-#![expect(clippy::unwrap_used, reason = "helpers of a test fail the test")]
-
 mod codec;
-#[path = "../world/random.rs"]
-mod random;
 mod sample;
 
-use random::Random;
+use crate::random::Random;
 use sample::{OwnedEffect, Table};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

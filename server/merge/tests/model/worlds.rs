@@ -3,18 +3,10 @@
 //! `TANDEM_WORLDS=n` sets the number of worlds, and `TANDEM_WORLD_SEED=n` the first seed. A failure prints its seed and
 //! the shortest trace.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::print_stdout,
-    reason = "helpers of a test fail the test"
-)]
-
 mod late_writes;
 mod oracle;
-mod random;
+mod scripted;
 mod world;
-mod written_out;
 
 use tandem_merge::rules::{Rule, without};
 use world::{Failure, World};

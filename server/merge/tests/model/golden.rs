@@ -5,13 +5,6 @@
 //! model is not part of the repository, so they cannot be regenerated. Do not edit them: a mismatch means that the
 //! behaviour of the merge has changed.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::print_stdout,
-    reason = "helpers of a test fail the test"
-)]
-
 use serde_json::Value;
 use std::collections::BTreeMap;
 use tandem_merge::site::{Record, Shown, Site};

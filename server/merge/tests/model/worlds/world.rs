@@ -1,7 +1,7 @@
 //! A random world: groups of one or two instances, with links and faults. At the end it heals the faults, replicates
 //! until nothing changes, and compares every instance with the oracle.
 
-use crate::oracle::{self, Act, Cell, Entry, Part, covers, within};
+use super::oracle::{self, Act, Cell, Entry, Part, covers, within};
 use crate::random::Random;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

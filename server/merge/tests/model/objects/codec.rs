@@ -1,7 +1,7 @@
 //! The encodings of effects, records and histories: round trips, every truncation, and random bytes.
 
+use super::sample::{OwnedEffect, Table};
 use crate::random::Random;
-use crate::sample::{OwnedEffect, Table};
 use tandem_merge::codec::Reader;
 use tandem_merge::site::Site;
 use tandem_merge::{

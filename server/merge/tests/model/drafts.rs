@@ -1,12 +1,7 @@
 //! Drafts: direct commands produce the same state as the overlay, the overlay predicts the state after its record, and
 //! a transaction's effects are net.
 
-#![expect(clippy::unwrap_used, reason = "helpers of a test fail the test")]
-
-#[path = "world/random.rs"]
-mod random;
-
-use random::Random;
+use crate::random::Random;
 use std::collections::BTreeMap;
 use tandem_merge::draft::direct;
 use tandem_merge::site::{Shown, Site};

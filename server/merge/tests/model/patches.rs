@@ -1,14 +1,7 @@
 //! Long strings at several sites: each site behaves like a plain string, and all sites converge.
 
-#![expect(clippy::unwrap_used, reason = "helpers of a test fail the test")]
-
-#[path = "world/exchange.rs"]
-mod exchange;
-#[path = "world/random.rs"]
-mod random;
-
-use exchange::take;
-use random::Random;
+use crate::exchange::take;
+use crate::random::Random;
 use tandem_merge::hyperloglog::HyperLogLog;
 use tandem_merge::patch::LONG_BYTES;
 use tandem_merge::site::Site;
