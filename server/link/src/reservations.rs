@@ -48,7 +48,8 @@ pub const PRESENCE_MS: u64 = 4_000;
 ///
 /// - A report never moves a frontier back, because the log before it may have been purged. Only
 ///   [`Reservations::attach`] lowers one, and never below the base of the log.
-/// - A reservation keeps log until it ends, and it ends only while its owner is absent.
+/// - A frontier never advances past the data of a linked instance of the owner, except to the base of the log.
+/// - A reservation ends only while its owner is absent.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Reservation {
     /// Data that the owner holds durably, by database. A missing entry means no data.
@@ -188,6 +189,12 @@ impl Reservations {
                         .or_insert_with(|| held.clone());
                     frontier.meet(&held);
                     frontier.join(&base);
+                    assert!(
+                        frontier.rows().all(
+                            |(origin, high)| high <= held.high(&origin).max(base.high(&origin))
+                        ),
+                        "a reservation must keep all unpurged log that a new receiver lacks"
+                    );
                     // The data in the hello counts as the instance's report, so that other instances cannot advance the
                     // frontier past it.
                     one.reports.insert((instance_id.to_owned(), database), held);
@@ -214,7 +221,20 @@ impl Reservations {
                 lowest.meet(held);
             }
         }
-        one.frontiers.entry(database).or_default().join(&lowest);
+        let frontier = one.frontiers.entry(database).or_default();
+        let before = frontier.clone();
+        frontier.join(&lowest);
+        assert!(
+            frontier.lacks(&before) == 0,
+            "a report must not move a frontier back"
+        );
+        assert!(
+            one.reports
+                .iter()
+                .filter(|((_, other), _)| *other == database)
+                .all(|(_, held)| held.lacks(&lowest) == 0),
+            "a report must not advance a frontier past a linked instance"
+        );
     }
 
     /// Updates which owners are linked and ends reservations that exceed a limit. To be called once

@@ -103,14 +103,13 @@ impl Routing {
         if known > Some(route.rank()) {
             return Err(self.stale(route.term));
         }
-        if known < Some(route.rank()) {
-            self.phase = match self.phase {
-                _ if route.holder == self.instance_id => Phase::Opening { since_ms: now_ms },
-                Phase::Open if is_planned => Phase::Draining,
-                _ => Phase::Closed,
-            };
-        }
-        self.route = Some(route);
+        let phase = match self.phase {
+            _ if known == Some(route.rank()) => self.phase,
+            _ if route.holder == self.instance_id => Phase::Opening { since_ms: now_ms },
+            Phase::Open if is_planned => Phase::Draining,
+            _ => Phase::Closed,
+        };
+        self.set_route(route, phase);
         Ok(())
     }
 
@@ -119,7 +118,7 @@ impl Routing {
         let is_newer = self.route.as_ref().map(Route::rank) < Some(route.rank());
         let is_news = is_newer && route.holder != self.instance_id;
         if is_news {
-            (self.route, self.phase) = (Some(route.clone()), Phase::Closed);
+            self.set_route(route.clone(), Phase::Closed);
         }
         is_news
     }
@@ -127,7 +126,7 @@ impl Routing {
     /// Ends the draining of a former holder.
     pub fn drained(&mut self) {
         if self.phase == Phase::Draining {
-            self.phase = Phase::Closed;
+            self.set_phase(Phase::Closed);
         }
     }
 
@@ -136,7 +135,7 @@ impl Routing {
         if self.route.as_ref().map(Route::rank) != Some((term, &self.instance_id)) {
             return Err(self.stale(term));
         }
-        self.phase = Phase::Open;
+        self.set_phase(Phase::Open);
         Ok(())
     }
 
@@ -144,9 +143,30 @@ impl Routing {
     pub fn open_if_abandoned(&mut self, now_ms: u64) -> bool {
         let is_abandoned = matches!(self.phase, Phase::Opening { since_ms } if now_ms >= since_ms + OPENING_MS_MAX);
         if is_abandoned {
-            self.phase = Phase::Open;
+            self.set_phase(Phase::Open);
         }
         is_abandoned
+    }
+
+    fn set_route(&mut self, route: Route, phase: Phase) {
+        assert!(
+            self.route.as_ref().map(Route::rank) <= Some(route.rank()),
+            "a route must not be replaced by an older one"
+        );
+        self.route = Some(route);
+        self.set_phase(phase);
+    }
+
+    fn set_phase(&mut self, phase: Phase) {
+        let is_holder = self
+            .route
+            .as_ref()
+            .is_some_and(|route| route.holder == self.instance_id);
+        assert!(
+            is_holder == matches!(phase, Phase::Opening { .. } | Phase::Open),
+            "the port must be opening or open exactly on the holder"
+        );
+        self.phase = phase;
     }
 
     fn stale(&self, asked: u64) -> StaleRoute {

@@ -51,8 +51,9 @@ pub enum Verdict {
 ///
 /// # Invariants
 ///
-/// A check that finds a successor revokes all earlier evidence: the instance is not current again before another check
-/// confirms it, or new contacts have lasted for a timeout.
+/// - A confirmation never shortens the tenure, even if its check began before the latest contact.
+/// - A check that finds a successor revokes all earlier evidence. The instance is not current again until another check
+///   confirms it, or new contacts have lasted for a timeout.
 #[derive(Debug, Clone)]
 pub struct Tenure {
     timeout_ms: u64,
@@ -104,11 +105,20 @@ impl Tenure {
 
     /// Notes the result of a check that began at `asked_ms`.
     pub fn checked(&mut self, asked_ms: u64, finding: Finding) {
+        let before_ms = self.vouched_ms;
         self.check = Some((asked_ms, finding));
         match finding {
             Finding::Confirmed => self.vouched_ms = self.vouched_ms.max(Some(asked_ms)),
             Finding::Replaced => (self.vouched_ms, self.contacts_ms) = (None, None),
         }
+        debug_assert!(
+            finding == Finding::Replaced || self.vouched_ms >= before_ms,
+            "a late confirmation must not shorten the tenure"
+        );
+        debug_assert!(
+            finding == Finding::Confirmed || !self.is_current(asked_ms),
+            "a replaced instance must not be current"
+        );
     }
 
     /// Notes a promotion, which invalidates earlier checks.

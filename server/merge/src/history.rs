@@ -311,9 +311,18 @@ impl History {
     }
 
     /// Adds an admitted record to the history, after its effects were applied.
+    ///
+    /// # Panics
+    ///
+    /// If the record is not the next one of its origin, which [`admit`](Self::admit) has checked.
     pub fn note(&mut self, header: &RecordHeader) {
         let origin = header.origin;
-        self.vv.raise(origin, header.sequence);
+        let row = self.vv.row_mut(origin);
+        assert!(
+            header.sequence == row.high + 1 || off(Rule::Dense) || off(Rule::Idempotence),
+            "a noted record must be the next one of its origin"
+        );
+        row.high = row.high.max(header.sequence);
         self.mark_changed(origin);
         let dot = Dot {
             origin,
@@ -371,6 +380,10 @@ impl History {
         for origin in self.changed.drain(..) {
             self.is_changed[origin.at()] = false;
         }
+        debug_assert!(
+            !self.is_changed.contains(&true),
+            "every origin that is marked as changed must be listed"
+        );
         self.last_mut(own).context = Some(context);
         gains
     }
@@ -390,7 +403,16 @@ impl History {
         settled: bool,
         closes: &[Origin],
     ) {
-        self.vv.raise(own, sequence);
+        debug_assert!(
+            own.at() < self.origins.len(),
+            "the local origin must be in the table"
+        );
+        let row = self.vv.row_mut(own);
+        assert!(
+            sequence == row.high + 1,
+            "local sequences must have no gaps and no repetitions"
+        );
+        row.high = sequence;
         self.seen = self.seen.max(stamp);
         let dot = Dot {
             origin: own,

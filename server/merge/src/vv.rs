@@ -270,6 +270,25 @@ impl VersionVector {
             self.set_row(index, row);
         }
         self.differing.shrink_to_fit();
+        self.check_invariants();
+    }
+
+    fn check_invariants(&self) {
+        let shared = self.shared().len();
+        debug_assert!(
+            self.depth <= shared,
+            "the depth must not exceed the shared rows"
+        );
+        debug_assert!(
+            self.differing.is_sorted_by(|one, next| one.0 < next.0),
+            "differing rows must be sorted by index"
+        );
+        debug_assert!(
+            self.differing
+                .last()
+                .is_none_or(|(index, _)| index.at() < shared),
+            "a differing row must replace a shared one"
+        );
     }
 
     /// Slow path of [`share`](Self::share): rebuilds the vector on the given shared rows.
@@ -286,6 +305,7 @@ impl VersionVector {
             out.set_row(index, self.row(index).clone());
         }
         out.differing.shrink_to_fit();
+        out.check_invariants();
         *self = out;
     }
 

@@ -13,6 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use tandem_proto::status::duplication::{Direction, FailMode, Phase};
 
 /// The duplications of a cluster.
+///
+/// # Invariants
+///
+/// The appointment of a database is only ever replaced by one of a higher rank, so its ticket never goes back.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Catalog {
     /// Name of this cluster; empty until `DUP CLUSTER`.

@@ -53,12 +53,16 @@ impl Frontier {
         Self::new(&history.vv, &history.origins)
     }
 
+    /// Returns the highest sequence of an origin, or 0 if the frontier includes none of its records.
+    pub(super) fn high(&self, origin: &Origin) -> u64 {
+        self.0.get(origin).copied().unwrap_or(0)
+    }
+
     /// Returns the number of records that `other` includes and this frontier does not.
     pub fn lacks(&self, other: &Self) -> u64 {
-        let held = |origin| self.0.get(&origin).copied().unwrap_or(0);
         let missing = other
             .rows()
-            .map(|(origin, high)| high.saturating_sub(held(origin)));
+            .map(|(origin, high)| high.saturating_sub(self.high(&origin)));
         missing.fold(0, u64::saturating_add)
     }
 
@@ -115,7 +119,7 @@ impl Frontier {
     /// Moves the frontier back to the intersection with `other`.
     pub fn meet(&mut self, other: &Self) {
         self.0.retain(|origin, high| {
-            *high = (*high).min(other.0.get(origin).copied().unwrap_or(0));
+            *high = (*high).min(other.high(origin));
             *high > 0
         });
     }
@@ -144,6 +148,10 @@ impl DurableFrontier {
         }
         // A full resync may have reduced the data.
         self.held.meet(&now);
+        debug_assert!(
+            now.lacks(&self.held) == 0,
+            "the durable frontier must not exceed the current data"
+        );
         if head <= durable {
             self.held = now;
             self.pending = None;

@@ -35,6 +35,14 @@ impl Window {
 
     /// Notes a batch that ends at `lsn`.
     pub fn sent(&mut self, lsn: u64, bytes: u64) {
+        debug_assert!(
+            self.is_open(),
+            "a batch must not be sent into a full window"
+        );
+        debug_assert!(
+            self.sent.back().is_none_or(|(last, _)| *last < lsn),
+            "batches must be sent in log order"
+        );
         self.bytes += bytes;
         self.sent.push_back((lsn, bytes));
     }
@@ -45,6 +53,10 @@ impl Window {
         while let Some((_, bytes)) = self.sent.pop_front_if(|(end, _)| *end <= lsn) {
             self.bytes -= bytes;
         }
+        debug_assert!(
+            !self.sent.is_empty() || self.bytes == 0,
+            "an empty window must have no bytes in flight"
+        );
         !was_open && self.is_open()
     }
 }

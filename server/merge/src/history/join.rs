@@ -80,7 +80,16 @@ impl History {
         }
         let mut vv = theirs.vv.translate(|index| map[index.at()]);
         self.share(&mut vv);
+        let before = self.vv.clone();
         self.vv.join(&vv);
+        assert!(
+            before.within(&self.vv),
+            "a merge must keep the local records"
+        );
+        assert!(
+            vv.within(&self.vv),
+            "a merge must add the records of the source"
+        );
         self.join_ends(theirs, &map);
         self.seen = self.seen.max(theirs.seen);
         self.mark_all_changed();

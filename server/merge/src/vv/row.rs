@@ -35,6 +35,24 @@ impl Row {
     /// Marks an inclusive range of sequences as held.
     pub fn fill(&mut self, first: u64, last: u64) {
         self.holes = subtract(&self.holes, &[(first, last)]);
+        self.check_invariants();
+    }
+
+    fn check_invariants(&self) {
+        debug_assert!(
+            self.holes
+                .iter()
+                .all(|(first, last)| 0 < *first && first <= last),
+            "a hole must contain a sequence"
+        );
+        debug_assert!(
+            self.holes.is_sorted_by(|one, next| one.1 < next.0),
+            "holes must be ascending and disjoint"
+        );
+        debug_assert!(
+            self.holes.last().is_none_or(|(_, last)| *last <= self.high),
+            "a hole must not exceed the highest sequence"
+        );
     }
 
     /// Computes the union with `other`: the sequences missing in both stay missing.
@@ -44,6 +62,7 @@ impl Row {
         let theirs = missing_upto(other, high);
         self.holes = intersect(&mine, &theirs);
         self.high = high;
+        self.check_invariants();
     }
 
     /// Whether `other` holds every record that this row holds.

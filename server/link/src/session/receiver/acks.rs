@@ -236,9 +236,9 @@ impl DatabaseAcks {
     }
 
     fn ack(&self, applied: Rows, out: &mut Vec<u8>) {
-        debug_assert!(
+        assert!(
             self.durable_lsn <= self.applied_lsn,
-            "durable before it was applied"
+            "a record must be applied before it is acknowledged as durable"
         );
         Message::Ack(Ack {
             database: self.database.number,

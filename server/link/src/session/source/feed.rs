@@ -70,11 +70,7 @@ enum Stage {
 ///
 /// # Invariants
 ///
-/// Only written log is sent, in order, and a record's origin is announced before the record:
-///
-/// ```text
-/// passed_lsn ≤ reader.lsn() ≤ log.written()
-/// ```
+/// Records are sent in log order, only while the window is open, and after their origins were announced.
 pub(super) struct Feed {
     database: Arc<Database>,
     view: SharedView,
