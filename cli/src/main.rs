@@ -158,7 +158,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
             }
             let config = tandem_config::Config::load(&words)?;
             telemetry::for_server(&config)?;
-            tandem_node::start::run(config)?;
+            tandem_node::process::start::run(config)?;
         }
         Command::Hub { mut words } => {
             if let Some(password) = deployment::password() {

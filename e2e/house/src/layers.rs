@@ -1,4 +1,5 @@
-//! Import cycles between the files of one crate. Files form layers, and only this check keeps them.
+//! Import cycles between the files of one crate, and between its folders. Both form layers, and only this check
+//! keeps them. A folder is a file together with all modules below it.
 //!
 //! A re-export is followed to the file that defines the item, so that a parent which only declares and re-exports its
 //! children depends on them, and they do not depend on it.
@@ -61,18 +62,42 @@ pub fn cycles<'s>(sources: impl IntoIterator<Item = &'s Source>, upward: &[Upwar
                 ));
             }
         }
-        for (from, to) in &graph {
-            for to in to
-                .iter()
-                .filter(|to| from < *to && reach(&graph, to).contains(from.as_str()))
-            {
-                findings.push(format!(
-                    "{package}/src: `{from}` and `{to}` need each other; move what both need into a file of its own"
-                ));
+        let mut pairs = pairs_in_cycles(&graph);
+        pairs.extend(pairs_in_cycles(&between_folders(&graph)));
+        findings.extend(pairs.iter().map(|(from, to)| {
+            format!(
+                "{package}/src: `{from}` and `{to}` need each other; move what both need into a file of its own"
+            )
+        }));
+    }
+    findings
+}
+
+/// Returns the imports that are part of a cycle, each pair in alphabetical order.
+fn pairs_in_cycles(graph: &Graph) -> BTreeSet<(String, String)> {
+    let imports = graph
+        .iter()
+        .flat_map(|(from, uses)| uses.iter().map(move |to| (from, to)));
+    imports
+        .filter(|(from, to)| reach(graph, to).contains(from.as_str()))
+        .map(|(from, to)| (from.min(to).clone(), from.max(to).clone()))
+        .collect()
+}
+
+/// Attributes each import to the two sibling folders that contain its ends: `a/b/c → a/d/e` becomes `a/b → a/d`.
+fn between_folders(files: &Graph) -> Graph {
+    let mut folders = Graph::new();
+    for (from, uses) in files {
+        for to in uses {
+            let (from, to): (Vec<_>, Vec<_>) = (from.split('/').collect(), to.split('/').collect());
+            if let Some(fork) = from.iter().zip(&to).position(|(a, b)| a != b) {
+                let uses = folders.entry(from[..=fork].join("/")).or_default();
+                uses.insert(to[..=fork].join("/"));
             }
         }
     }
-    findings
+    folders.remove("lib");
+    folders
 }
 
 fn uses(modules: &BTreeMap<String, &Module>, name: &str, module: &Module) -> BTreeSet<String> {
@@ -167,6 +192,23 @@ mod tests {
         to: "b",
         reason: "a test",
     };
+
+    #[test]
+    fn folders_that_need_each_other_are_found_although_their_files_form_layers() {
+        let sources = [
+            source("lib.rs", "mod b; mod c;"),
+            source("b.rs", "mod high; mod low;"),
+            source("b/high.rs", "use crate::c::C;"),
+            source("b/low.rs", "pub struct Low;"),
+            source("c.rs", "use crate::b::low::Low;"),
+        ];
+        let found = cycles(&sources, &[]);
+        assert_eq!(found.len(), 1, "{found:?}");
+        assert!(
+            found[0].contains("`b` and `c` need each other"),
+            "{found:?}"
+        );
+    }
 
     #[test]
     fn a_cycle_is_found_and_layers_are_not() {

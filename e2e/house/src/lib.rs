@@ -2,7 +2,7 @@
 //! exceptions.
 //!
 //! ```text
-//! source ─▶ module (names, paths and imports of one file) ─▶ layers (import cycles between files)
+//! source ─▶ module (names, paths and imports of one file) ─▶ layers (import cycles between files and folders)
 //! crates    dependencies between the crates of the workspace
 //! ```
 //!

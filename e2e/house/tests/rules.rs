@@ -288,7 +288,7 @@ fn names_say_something() {
 }
 
 #[test]
-fn files_of_a_crate_form_layers() {
+fn files_and_folders_of_a_crate_form_layers() {
     assert_none(layers::cycles(&sources(), UPWARD), "import cycles");
 }
 

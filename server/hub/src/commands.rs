@@ -5,8 +5,8 @@ use crate::node::Node;
 use crate::registry::{Member, Outcome, not_found};
 use crate::{info, topology};
 use std::net::SocketAddr;
-use tandem_node::config::{SERVER_ID_MAX, Secret, is_host};
-use tandem_node::meta::Target;
+use tandem_config::{SERVER_ID_MAX, Secret, is_host};
+use tandem_node::instance::identity::Target;
 use tandem_proto::reply::{Protocol, Reply};
 
 /// A client of the ports.

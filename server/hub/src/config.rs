@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
-use tandem_node::config::{
+use tandem_config::{
     BindAddress, BootRole, Config, ConfigError, KeyRefusal, LogLevel, OnLostPlace, SERVER_ID_MAX,
     Secret, is_host,
 };
-use tandem_node::meta::Target;
+use tandem_node::instance::identity::Target;
 
 /// Port of the server, if `port` is not set.
 const SERVER_PORT: u16 = 7868;

@@ -29,14 +29,14 @@ pub use relay::{Candidate, has_to_relay};
 
 use node::Node;
 use std::time::Duration;
-use tandem_node::start::Running;
+use tandem_node::process::start::Running;
 
 /// How long tasks may take to end.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a node until it is told to stop.
 pub fn run(config: HubConfig) -> anyhow::Result<()> {
-    tandem_node::service::run(&config.server.clone(), || serve(config))
+    tandem_node::process::service::run(&config.server.clone(), || serve(config))
 }
 
 fn serve(config: HubConfig) -> anyhow::Result<()> {

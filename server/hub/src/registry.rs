@@ -10,8 +10,8 @@
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
-use tandem_node::config::Secret;
-use tandem_node::meta::Target;
+use tandem_config::Secret;
+use tandem_node::instance::identity::Target;
 
 /// Number of replaced masters that are remembered for a member, besides the last one.
 const EARLIER_MAX: usize = 8;

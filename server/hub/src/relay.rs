@@ -16,9 +16,9 @@ use plan::{Order, Round};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tandem_node::caller::Caller;
-use tandem_node::config::{OnLostPlace, Secret};
-use tandem_node::meta::{StoredRole, Target};
+use tandem_config::{OnLostPlace, Secret};
+use tandem_node::instance::caller::Caller;
+use tandem_node::instance::identity::{StoredRole, Target};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 

@@ -8,8 +8,8 @@ use crate::relay::give;
 use crate::relay::plan::{Round, is_writer, promote};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
-use tandem_node::caller::{CallError, Caller};
-use tandem_node::meta::Target;
+use tandem_node::instance::caller::{CallError, Caller};
+use tandem_node::instance::identity::Target;
 use tandem_proto::status::{InstanceStatus, Role};
 use tokio::time::sleep;
 

@@ -7,9 +7,9 @@ use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tandem_node::caller::Caller;
-use tandem_node::instance::random_u64;
-use tandem_node::meta::Target;
+use tandem_node::base::random::random_u64;
+use tandem_node::instance::caller::Caller;
+use tandem_node::instance::identity::Target;
 use tokio::time::sleep;
 
 /// How long a node forms no hub after a node of an existing one has looked for it.

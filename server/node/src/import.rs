@@ -17,5 +17,4 @@ pub mod file;
 mod follow;
 mod replay;
 mod snapshot;
-pub(crate) mod state;
 mod writer;

@@ -253,7 +253,8 @@ fn checkout(names: &mut Names) -> Result<()> {
     names.add("event", between(&events, "\n| `", '`'));
     let labels = read("operator/api/src/labels.rs")?;
     names.add("label", between(&labels, "= \"tandem.dev/", '"'));
-    let source = read("operator/kubernetes/src/controller/metrics.rs")?.replace(char::is_whitespace, "");
+    let source =
+        read("operator/kubernetes/src/controller/metrics.rs")?.replace(char::is_whitespace, "");
     for call in [".register(\"", ".register_with_unit(\""] {
         names.add("operator metric", between(&source, call, '"'));
     }

@@ -61,7 +61,7 @@ pub enum IdentityError {
     },
     /// The parts do not go together.
     #[error(transparent)]
-    Rejected(#[from] tandem_node::tls::TlsError),
+    Rejected(#[from] tandem_node::base::tls::TlsError),
 }
 
 impl Identity {
@@ -87,9 +87,13 @@ impl Identity {
         for authority in certificates(AUTHORITIES_KEY)? {
             roots
                 .add(authority)
-                .map_err(tandem_node::tls::TlsError::from)?;
+                .map_err(tandem_node::base::tls::TlsError::from)?;
         }
-        Ok(Self(tandem_node::tls::dial(chain, key, &Arc::new(roots))?))
+        Ok(Self(tandem_node::base::tls::dial(
+            chain,
+            key,
+            &Arc::new(roots),
+        )?))
     }
 }
 

@@ -19,7 +19,7 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
-use tandem_node::meta::Target;
+use tandem_node::instance::identity::Target;
 
 const KEEPS_CHANGES: &str = "a chosen version contains all changes that were chosen before";
 const READS_LATEST: &str = "no majority confirms an outdated version";

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tandem_node::instance::random_u64;
+use tandem_node::base::random::random_u64;
 use tandem_store::disk::Disk;
 use tokio::task::block_in_place;
 

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tandem_node::meta::Target;
+use tandem_node::instance::identity::Target;
 
 struct World {
     acceptors: BTreeMap<u64, Mutex<Voter>>,

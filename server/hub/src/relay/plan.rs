@@ -21,8 +21,8 @@ pub use round::{Order, Round};
 use crate::registry::Member;
 use round::{peer_links, source, tandem};
 use std::collections::{BTreeMap, BTreeSet};
-use tandem_node::config::Secret;
-use tandem_node::meta::Target;
+use tandem_config::Secret;
+use tandem_node::instance::identity::Target;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, LinkStatus};
 
 /// Plans the next commands. Those for one instance are to be given in this order.

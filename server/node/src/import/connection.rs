@@ -1,8 +1,8 @@
 //! A blocking connection to the source that can be cancelled, and sends heartbeats while it is read.
 
-use super::state::Source;
-use crate::instance::Instance;
-use crate::socket::{self, Socket};
+use crate::instance::import_state::Source;
+use crate::instance::socket::Socket;
+use crate::instance::{Instance, socket};
 use bytes::{Buf, BytesMut};
 use std::io::{self, Read};
 use std::time::{Duration, Instant};

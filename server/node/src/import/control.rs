@@ -3,13 +3,12 @@
 use super::connection::Blocking;
 use super::error::ImportError;
 use super::follow::Follower;
-use super::state::{Marker, Phase, Position, Progress, Source, Task};
 use super::writer::Writer;
-use crate::instance::Instance;
-use crate::log_limiter::LogLimiter;
-use crate::meta::{StoredRole, Target};
-use crate::server::Server;
-use crate::socket;
+use crate::base::log_limiter::LogLimiter;
+use crate::instance::identity::{StoredRole, Target};
+use crate::instance::import_state::{Marker, Phase, Position, Progress, Source, Task};
+use crate::instance::{Instance, socket};
+use crate::state::server::Server;
 use parking_lot::MutexGuard;
 use serde::{Deserialize, Serialize};
 use std::io;

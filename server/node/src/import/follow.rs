@@ -8,11 +8,11 @@
 
 use super::connection::{Blocking, Connection};
 use super::error::ImportError;
-use super::state::{Marker, Phase, Position, Progress, Source};
 use super::writer::Writer;
 use super::{replay, snapshot};
-use crate::io::Durability;
-use crate::server::Server;
+use crate::base::writes::Durability;
+use crate::instance::import_state::{Marker, Phase, Position, Progress, Source};
+use crate::state::server::Server;
 use bytes::Buf;
 use parking_lot::MutexGuard;
 use std::convert::Infallible;

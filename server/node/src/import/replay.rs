@@ -3,10 +3,10 @@
 
 use super::error::ImportError;
 use super::writer::{Writer, draft, finish};
-use crate::functions;
-use crate::info::REDIS_VERSION;
-use crate::interpreter::{Interpreter, Limit};
-use crate::publication::Topic;
+use crate::base::publication::Topic;
+use crate::base::version::REDIS_VERSION;
+use crate::state::functions;
+use crate::state::interpreter::{Interpreter, Limit};
 use std::time::{Duration, Instant};
 use tandem_execute::{CopyRequest, copy_across, execute, is_data_command, read_libraries};
 use tandem_merge::{Draft, Kind};
@@ -124,7 +124,7 @@ pub(super) fn apply(
     for (topic, args) in messages {
         writer
             .server
-            .instance
+            .frontend
             .pubsub
             .publish(topic, args[1], args[2]);
         if let Some(links) = writer.server.links() {

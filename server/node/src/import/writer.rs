@@ -4,9 +4,9 @@
 //! drafts of an import see expired keys, as a Redis replica does for its master. Clients do not see them.
 
 use super::error::ImportError;
-use super::state::{MARKER_KEY, Marker};
-use crate::server::Server;
-use crate::serving::serve;
+use crate::instance::import_state::{MARKER_KEY, Marker};
+use crate::notify::unblock::serve;
+use crate::state::server::Server;
 use std::sync::Arc;
 use tandem_execute::Env;
 use tandem_merge::{Draft, EffectWriter, NEVER, Stamp};
@@ -92,7 +92,13 @@ impl<'s> Writer<'s> {
         self.commit(&mut locked, &effects)?;
         // Only clients that read are served, and they are answered at once.
         let (database, ready) = (self.database(locked.number())?, locked.take_ready());
-        serve(&self.server.instance, database, locked, ready);
+        serve(
+            &self.server.instance,
+            &self.server.frontend,
+            database,
+            locked,
+            ready,
+        );
         Ok(())
     }
 

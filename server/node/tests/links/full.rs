@@ -7,8 +7,8 @@ mod words;
 use crate::support::{Node, Setup, converged, until};
 use std::path::Path;
 use std::time::Duration;
-use tandem_node::config::Config;
-use tandem_node::write::Write;
+use tandem_config::Config;
+use tandem_node::base::writes::Write;
 use tandem_proto::status::LinkState;
 
 /// Small segments, so that a log is lost soon.

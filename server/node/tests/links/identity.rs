@@ -1,8 +1,8 @@
 //! Rejected handshakes and their reasons.
 
 use crate::support::{Node, Setup, converged, until};
-use tandem_node::config::Secret;
-use tandem_node::meta::{Meta, Peer, StoredRole, Target};
+use tandem_config::Secret;
+use tandem_node::instance::identity::{Meta, Peer, StoredRole, Target};
 use tandem_proto::status::LinkState;
 
 async fn refused(node: &Node, text: &str) {

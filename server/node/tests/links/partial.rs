@@ -2,8 +2,8 @@
 
 use crate::support::{Node, Setup, converged, until};
 use std::time::Duration;
-use tandem_node::meta::Meta;
-use tandem_node::write::Write;
+use tandem_node::base::writes::Write;
+use tandem_node::instance::identity::Meta;
 use tandem_proto::status::{LinkKind, LinkState};
 
 async fn pair() -> ([tempfile::TempDir; 2], [Node; 2]) {
@@ -184,7 +184,7 @@ async fn a_promotion_collects_what_another_replica_alone_holds() {
     assert_eq!(collected.failed, Vec::new());
     assert_eq!(collected.complete, vec![ahead.target()]);
     assert_eq!(next.all(0), ahead.all(0));
-    let gone = tandem_node::meta::Target {
+    let gone = tandem_node::instance::identity::Target {
         host: "127.0.0.1".to_owned(),
         port: 1,
     };

@@ -2,12 +2,12 @@
 
 use crate::support::{Node, Setup, converged, let_in, read_message, send, until};
 use std::net::Ipv4Addr;
+use tandem_config::{Config, LINK_PORT_OFFSET, Secret};
 use tandem_link::message::{FORMAT, FORMAT_FORMER, WelcomeDatabase};
 use tandem_link::proof::Greeting;
 use tandem_link::{Hello, HelloDatabase, Message, Refusal, RefuseCode, Verdict, Welcome};
 use tandem_merge::{OriginIndex, Origins, VersionVector};
-use tandem_node::config::{Config, LINK_PORT_OFFSET, Secret};
-use tandem_node::meta::{StoredRole, Target};
+use tandem_node::instance::identity::{StoredRole, Target};
 use tandem_proto::status::{LinkKind, LinkState};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
@@ -84,7 +84,7 @@ async fn a_long_hello_is_refused_by_its_beginning() {
     let mut socket = dial(&node).await;
     socket.write_all(&frame).await.expect("sends");
     assert_eq!(refusal(&mut socket).await.code, RefuseCode::Auth);
-    assert!(node.instance.failures.count() > 0);
+    assert!(node.frontend.failures.count() > 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -216,7 +216,7 @@ async fn a_clone_is_believed_only_from_a_side_that_proved_the_secret() {
         host: "127.0.0.1".to_owned(),
         port: listener.local_addr().expect("an address").port() - LINK_PORT_OFFSET,
     };
-    let peer = tandem_node::meta::Peer {
+    let peer = tandem_node::instance::identity::Peer {
         target,
         server_id: 2,
         password: None,

@@ -5,15 +5,16 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant as Moment};
+use tandem_config::{Config, LINK_PORT_OFFSET};
 use tandem_link::Message;
 use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, frame_length};
 use tandem_link::proof::Challenge;
 use tandem_merge::{Dot, Draft, Effect, EffectWriter, NEVER, Objects, Origin, Watermarks};
-use tandem_node::config::{Config, LINK_PORT_OFFSET};
+use tandem_node::base::machine::Machine;
 use tandem_node::instance::Instance;
-use tandem_node::links::Links;
-use tandem_node::machine::Machine;
-use tandem_node::meta::{Peer, StoredRole, Target};
+use tandem_node::instance::identity::{Peer, StoredRole, Target};
+use tandem_node::notify::Frontend;
+use tandem_node::replication::Links;
 use tandem_proto::status::{LinkState, LinkStatus};
 use tandem_store::database::Retention;
 use tandem_store::disk::{Disk, RealDisk};
@@ -63,6 +64,7 @@ impl Setup {
 /// An instance with its links.
 pub(crate) struct Node {
     pub(crate) instance: Arc<Instance>,
+    pub(crate) frontend: Arc<Frontend>,
     pub(crate) links: Arc<Links>,
     pub(crate) port: u16,
 }
@@ -111,11 +113,16 @@ impl Node {
             TcpListener::bind(address).is_ok()
         })
         .await;
-        let links = Links::start(Arc::clone(&instance), &[(address, false)])
-            .await
-            .expect("listens");
+        let frontend = Arc::<Frontend>::default();
+        let links = Links::start(
+            Arc::clone(&instance),
+            Arc::clone(&frontend),
+            &[(address, false)],
+        )
+        .expect("listens");
         Self {
             instance,
+            frontend,
             links,
             port: setup.port,
         }

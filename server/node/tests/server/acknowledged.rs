@@ -5,7 +5,7 @@ use crate::support::{Client, Site, primary_with_replica, until};
 use std::io::{ErrorKind, Read as _};
 use std::sync::Arc;
 use std::time::Instant;
-use tandem_node::machine::Machine;
+use tandem_node::base::machine::Machine;
 use tandem_proto::value::{Value, encode_command};
 use tandem_store::disk::SYNC_STEP_BYTES;
 

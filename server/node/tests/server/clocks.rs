@@ -4,7 +4,7 @@ use crate::support::{Client, Site, converged, pair_on, star_on, until};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use tandem_merge::steady::Reading;
-use tandem_node::machine::{Clocks, Machine, SystemClocks};
+use tandem_node::base::machine::{Clocks, Machine, SystemClocks};
 use tandem_proto::value::Value;
 
 const HOUR_MS: i64 = 3_600_000;

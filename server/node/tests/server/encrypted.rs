@@ -11,7 +11,7 @@ use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use tandem_node::config::LINK_PORT_OFFSET;
+use tandem_config::LINK_PORT_OFFSET;
 use tandem_proto::value::{decode, encode_command};
 use tempfile::TempDir;
 

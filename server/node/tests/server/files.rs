@@ -5,8 +5,8 @@ use std::io::{Read as _, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
-use tandem_node::config::{Config, Secret};
-use tandem_node::start::Running;
+use tandem_config::{Config, Secret};
+use tandem_node::process::start::Running;
 use tempfile::TempDir;
 
 /// SHA-256 of `x`.

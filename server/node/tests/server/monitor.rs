@@ -4,8 +4,8 @@ use super::support::{Site, TIMEOUT, bulk, converged, free_port, until, wait_for_
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use tandem_node::config::Config;
-use tandem_node::start::Running;
+use tandem_config::Config;
+use tandem_node::process::start::Running;
 
 /// Status and body of a request; `None` when the port is closed.
 fn ask(port: u16, request: &str) -> Option<(u16, String)> {

@@ -3,7 +3,7 @@
 use super::support::{Site, bulk, until, wait_for_link};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use tandem_node::config::{Config, applies_live};
+use tandem_config::{Config, applies_live};
 use tandem_proto::value::Value;
 
 #[test]

@@ -4,8 +4,8 @@ mod promotion;
 
 use super::support::{Client, Site, bulk, pair, primary_with_replica, until};
 use std::process::{Child, Command, Stdio};
-use tandem_node::config::Config;
-use tandem_node::start::Running;
+use tandem_config::Config;
+use tandem_node::process::start::Running;
 use tandem_proto::status::Role;
 
 /// Arguments of a server in a process of its own, one a line.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tandem_link::tenure::HANG_TIMEOUT_MS;
 use tandem_merge::steady::Reading;
-use tandem_node::machine::{Clocks, Machine, SystemClocks};
+use tandem_node::base::machine::{Clocks, Machine, SystemClocks};
 
 /// Clocks that stop an I/O thread which reads them, for as long as the gate is locked.
 #[derive(Default)]

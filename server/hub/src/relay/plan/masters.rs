@@ -2,7 +2,7 @@
 //! relay can continue after any of them.
 
 use super::round::{Order, Round, held, is_writer, peer_links, tandem};
-use tandem_node::meta::Target;
+use tandem_node::instance::identity::Target;
 use tandem_proto::status::{InstanceStatus, Role, VvRow};
 
 /// Plans the commands for all members.

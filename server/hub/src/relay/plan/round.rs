@@ -2,8 +2,8 @@
 
 use crate::registry::{Change, HubNode, Leaving, Member, Registry};
 use std::collections::{BTreeMap, BTreeSet};
-use tandem_node::config::Secret;
-use tandem_node::meta::Target;
+use tandem_config::Secret;
+use tandem_node::instance::identity::Target;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, LinkStatus, Role, VvRow};
 
 /// Observations of one round.

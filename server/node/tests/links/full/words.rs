@@ -3,11 +3,11 @@
 use super::{small, start};
 use crate::support::{Node, TIMEOUT, let_in, read_message, until};
 use std::net::Ipv4Addr;
+use tandem_config::LINK_PORT_OFFSET;
 use tandem_link::message::WelcomeDatabase;
 use tandem_link::{FullMode, Message, Verdict, Welcome};
 use tandem_merge::{History, Origins, SparseVector, VersionVector};
-use tandem_node::config::LINK_PORT_OFFSET;
-use tandem_node::meta::Target;
+use tandem_node::instance::identity::Target;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 

@@ -1,0 +1,7 @@
+//! Users and their permissions, and the defences against connections that have not authenticated.
+
+pub mod account;
+pub mod denials;
+pub mod failed_logins;
+pub(crate) mod unauthenticated;
+pub mod users;

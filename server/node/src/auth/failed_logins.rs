@@ -1,0 +1,93 @@
+//! Failed authentications: counted, logged at a limited rate, and answered with increasing delay.
+
+use super::unauthenticated::network_of;
+use crate::base::log_limiter::LogLimiter;
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+/// Number of failures of an address without a delay, and the time after which one of them is
+/// forgotten.
+const FREE: u32 = 10;
+const COST: Duration = Duration::from_secs(1);
+/// Longest delay.
+const DELAY_MAX: Duration = Duration::from_secs(3);
+/// Largest number of remembered addresses.
+const ADDRESSES_MAX: usize = 4_096;
+
+/// Failed authentications on all ports.
+#[derive(Debug, Default)]
+pub struct Failures {
+    count: AtomicU64,
+    /// Time at which the failures of an address are forgotten.
+    paid: Mutex<HashMap<IpAddr, Instant>>,
+    log: LogLimiter,
+}
+
+impl Failures {
+    /// Counts a failure on a port. Returns the delay of this answer. Other connections from the
+    /// same address are not delayed.
+    pub fn note(&self, peer: SocketAddr, port: &'static str) -> Duration {
+        self.count.fetch_add(1, Ordering::Relaxed);
+        if let Some(omitted) = self.log.admit() {
+            tracing::warn!(%peer, port, omitted, "authentication failed");
+        }
+        self.delay(peer.ip(), Instant::now())
+    }
+
+    pub fn count(&self) -> u64 {
+        self.count.load(Ordering::Relaxed)
+    }
+
+    fn delay(&self, address: IpAddr, now: Instant) -> Duration {
+        let mut paid = self.paid.lock();
+        if paid.len() >= ADDRESSES_MAX {
+            paid.retain(|_, paid| *paid > now);
+        }
+        if paid.len() >= ADDRESSES_MAX {
+            // The failures come from too many addresses to be told apart, so all are delayed.
+            return DELAY_MAX;
+        }
+        let paid = paid.entry(network_of(address)).or_insert(now);
+        *paid = (*paid).max(now) + COST;
+        let debt = paid.duration_since(now);
+        let delay = debt.saturating_sub(COST * FREE).min(DELAY_MAX);
+        // The delay itself does not extend later delays.
+        *paid = (*paid).min(now + COST * FREE + DELAY_MAX);
+        delay
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failures_are_answered_ever_more_slowly_until_time_has_passed() {
+        let (failures, now) = (Failures::default(), Instant::now());
+        let address = |last: u8| IpAddr::from([10, 0, 0, last]);
+        for _ in 0..FREE {
+            assert_eq!(failures.delay(address(1), now), Duration::ZERO);
+        }
+        let delays: Vec<_> = (0..5)
+            .map(|_| failures.delay(address(1), now).as_secs())
+            .collect();
+        assert_eq!(delays, [1, 2, 3, 3, 3]);
+        assert_eq!(failures.delay(address(2), now), Duration::ZERO);
+        let later = now + Duration::from_mins(1);
+        assert_eq!(failures.delay(address(1), later), Duration::ZERO);
+    }
+
+    #[test]
+    fn what_is_remembered_is_bounded() {
+        let (failures, now) = (Failures::default(), Instant::now());
+        for number in 0..=ADDRESSES_MAX as u32 {
+            failures.delay(IpAddr::from(number.to_be_bytes()), now);
+        }
+        assert_eq!(failures.paid.lock().len(), ADDRESSES_MAX);
+        let (later, address) = (now + Duration::from_mins(1), IpAddr::from([10, 0, 0, 1]));
+        assert_eq!(failures.delay(address, later), Duration::ZERO);
+    }
+}

@@ -1,0 +1,12 @@
+//! Building blocks that know nothing of an instance: clocks, memory limits, certificates, and the inbox of an I/O thread.
+
+pub mod inbox;
+pub mod listener;
+pub(crate) mod log_limiter;
+pub mod machine;
+pub(crate) mod memory;
+pub mod publication;
+pub mod random;
+pub mod tls;
+pub(crate) mod version;
+pub mod writes;

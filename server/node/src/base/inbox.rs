@@ -1,0 +1,137 @@
+//! Messages from other threads to a worker: new connections, replies of blocked commands, wake-ups.
+
+use super::publication::Publication;
+use super::writes::Write;
+use mio::{Poll, Token, Waker};
+use parking_lot::Mutex;
+use std::io;
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+
+/// Token of the event that wakes a worker for its inbox.
+pub const INBOX: Token = Token(usize::MAX);
+
+/// A message to a worker.
+#[derive(Debug)]
+pub enum Message {
+    /// An accepted connection.
+    Connection(TcpStream, Entrance),
+    /// The reply of a command that was carried out elsewhere, and the writes that it acknowledges.
+    Reply(Ticket, Vec<u8>, Vec<Write>),
+    /// The encoded command of a blocked client, to be run again from the start.
+    Repeat(Ticket, Vec<u8>),
+    /// A message for those who listen to its channel.
+    Publication(Arc<Publication>, Arc<Vec<Ticket>>),
+    /// A command to be shown to a client that has sent `MONITOR`.
+    Shown(Ticket, Arc<[u8]>),
+    /// Invalidations wait in the mailbox of a connection.
+    Invalidated(Ticket),
+    /// Closes the connection with this id (`CLIENT KILL`).
+    Kill(u64),
+    /// Disconnects clients that have written, each between two commands.
+    Disconnect,
+    /// The routing of the `rw-port` has changed.
+    Rerouted,
+    /// Health check: the worker increments the counter.
+    Echo(Arc<AtomicUsize>),
+    /// Ends the worker's loop.
+    Stop,
+}
+
+/// The port at which a client has arrived.
+#[derive(Debug, Clone, Copy)]
+pub struct Entrance {
+    /// Whether clients use TLS.
+    pub is_encrypted: bool,
+    /// Whether it is the `rw-port`.
+    pub is_rw: bool,
+    /// Whether it is the `unixsocket`.
+    pub is_unix: bool,
+}
+
+/// Identifies a blocked connection by slot and id, so that a late reply cannot reach another
+/// client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Ticket {
+    /// Index in the worker's table.
+    pub slot: usize,
+    pub client: u64,
+}
+
+#[derive(Debug)]
+pub struct Inbox {
+    messages: Mutex<Vec<Message>>,
+    waiting: AtomicBool,
+    publication_bytes: AtomicUsize,
+    /// Uptime from which the worker counts as stalled, unless it begins another turn.
+    stalls_at_ms: AtomicU64,
+    waker: Waker,
+}
+
+/// Creates a poll and an inbox that wakes it. The server needs them before the worker exists.
+pub fn poll_with_inbox() -> io::Result<(Poll, Arc<Inbox>)> {
+    let poll = Poll::new()?;
+    let inbox = Inbox::new(Waker::new(poll.registry(), INBOX)?);
+    Ok((poll, inbox))
+}
+
+impl Inbox {
+    /// Creates an inbox that wakes its worker through `waker`.
+    pub fn new(waker: Waker) -> Arc<Self> {
+        Arc::new(Self {
+            messages: Mutex::new(Vec::new()),
+            waiting: AtomicBool::new(false),
+            publication_bytes: AtomicUsize::new(0),
+            stalls_at_ms: AtomicU64::new(0),
+            waker,
+        })
+    }
+
+    /// Returns the size of the waiting publications and `MONITOR` lines in bytes.
+    pub fn publication_bytes(&self) -> usize {
+        self.publication_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_stalls_at_ms(&self, at_ms: u64) {
+        self.stalls_at_ms.store(at_ms, Ordering::Relaxed);
+    }
+
+    /// Whether the worker is stalled, or was a moment ago. It may not know which of its clients have left.
+    pub fn has_stalled(&self, now_ms: u64) -> bool {
+        now_ms > self.stalls_at_ms.load(Ordering::Relaxed)
+    }
+
+    /// Adds a message and wakes the worker.
+    pub fn send(&self, message: Message) {
+        let bytes = match &message {
+            Message::Publication(publication, _) => publication.bytes(),
+            Message::Shown(_, line) => size_of::<Message>() + line.len(),
+            _ => 0,
+        };
+        if bytes > 0 {
+            self.publication_bytes.fetch_add(bytes, Ordering::Relaxed);
+        }
+        self.messages.lock().push(message);
+        self.wake();
+    }
+
+    /// Wakes the worker. Repeated calls before it runs cost one system call.
+    pub fn wake(&self) {
+        if !self.waiting.swap(true, Ordering::AcqRel)
+            && let Err(error) = self.waker.wake()
+        {
+            tracing::error!(
+                error = &error as &dyn std::error::Error,
+                "worker could not be woken"
+            );
+        }
+    }
+
+    pub fn take(&self) -> Vec<Message> {
+        self.waiting.store(false, Ordering::Release);
+        let mut messages = self.messages.lock();
+        self.publication_bytes.store(0, Ordering::Relaxed);
+        std::mem::take(&mut *messages)
+    }
+}

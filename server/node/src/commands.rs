@@ -1,0 +1,396 @@
+//! Runs a parsed command: checks permissions and selects the module that implements it.
+//!
+//! ```text
+//! run ─ lookup, arity, auth, role ─┬─ queued by MULTI ───────────────▶ transaction
+//!                                  ├─ keys: one, several ────────────▶ data      (execute crate)
+//!                                  ├─ the whole database ────────────▶ keyspace
+//!                                  ├─ about the connection ──────────▶ connection
+//!                                  └─ about the server ──────────────▶ admin, replication
+//! ```
+
+mod accounting;
+mod acl;
+mod admin;
+mod atomic;
+mod blocking;
+mod bulk;
+mod caching;
+mod client;
+mod compile;
+mod connection;
+mod data;
+mod duplication;
+mod eval;
+mod failover;
+mod flow;
+mod functions;
+mod import;
+mod keyspace;
+mod latency;
+mod memory;
+mod pause;
+mod pubsub;
+mod replication;
+mod rw;
+mod saving;
+mod scripting;
+mod stale_writes;
+mod store_errors;
+mod throttling;
+mod transaction;
+mod wait;
+mod waiters;
+
+pub use data::settle;
+pub use flow::{Flow, Job, Wait};
+
+use crate::state::clients::Place;
+use crate::state::server::Server;
+use crate::state::session::{FULL, Login, Session};
+use crate::state::turn::Turn;
+use smallvec::SmallVec;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use store_errors::refuse;
+use tandem_link::tenure::Verdict;
+use tandem_proto::command::{
+    CommandId, CommandSpec, Flags, Named, refuse_arity, refuse_subcommand, refuse_unknown,
+};
+use tandem_proto::reply::Reply;
+use tandem_proto::resp::ArgsView;
+use tandem_store::StoreError;
+use tandem_store::hash::KEY_BYTES_MAX;
+
+/// Arguments of a command, including its name.
+type Words<'a> = SmallVec<[&'a [u8]; 8]>;
+
+/// Runs a command and writes its reply. `turn.ahead` contains the result of its lookup.
+pub fn run(
+    server: &Arc<Server>,
+    session: &mut Session,
+    args: ArgsView<'_>,
+    output: &mut Vec<u8>,
+    turn: &mut Turn,
+) -> Flow {
+    let before = output.len();
+    session.begin_command();
+    let mut reply = Reply::new(output, session.protocol).bounded(turn.output.hard_bytes);
+    let mut args: Words<'_> = args.iter().collect();
+    let spec = turn.ahead.spec;
+    // Transactions and the redaction of passwords go by the original name.
+    if !server.names.is_empty()
+        && let Some(spec) = spec.filter(|spec| server.names.name_of(spec) != spec.name)
+    {
+        args[0] = spec.name.as_bytes();
+    }
+    turn.is_quick = false;
+    let is_tracking = session.tracking.is_some();
+    let flow = match admit(server, session, spec, &args, &mut reply, turn) {
+        Admission::Postponed => {
+            session.postpone_command();
+            return Flow::Later;
+        }
+        Admission::Delayed(wait) => {
+            session.postpone_command();
+            return Flow::After(wait);
+        }
+        Admission::Refused => {
+            if spec.is_some_and(|spec| spec.id == CommandId::Exec) {
+                session.transaction = None;
+                session.watched.clear();
+            } else if let Some(transaction) = &mut session.transaction {
+                transaction.broken = true;
+            }
+            if let Some(named) = session.last_command.filter(|_| spec.is_some()) {
+                turn.counts.rejected(named.number());
+            }
+            Flow::Next
+        }
+        Admission::Dismissed(reason) => {
+            reply.error(reason);
+            Flow::Close
+        }
+        Admission::Granted(Named { spec, .. })
+            if session.transaction.is_some() && !transaction::is_immediate(spec.id) =>
+        {
+            transaction::queue(session, spec, &args, &mut reply, turn.request_bytes_max);
+            Flow::Next
+        }
+        Admission::Granted(named) => {
+            if is_tracking {
+                caching::begin(server, session, named.spec, &args);
+            }
+            let flow = carry_out(server, session, named.spec, &args, &mut reply, turn);
+            accounting::ran(server, session, named, &args, turn);
+            if reply.written().get(before) == Some(&b'-') {
+                turn.counts.failed(named.number());
+            }
+            flow
+        }
+    };
+    if is_tracking {
+        caching::end(session, spec);
+    }
+    if reply.is_cut() {
+        return Flow::Abort;
+    }
+    if output.get(before) == Some(&b'-') {
+        server.stats.commands.answered_error(&output[before..]);
+    }
+    if !matches!(flow, Flow::Elsewhere(_) | Flow::Blocked(_) | Flow::Apart)
+        && !session.takes_reply()
+    {
+        let is_message = session.transaction.is_none()
+            && output.get(before) != Some(&b'-')
+            && spec.is_some_and(|spec| pubsub::answers_with_messages(spec.id));
+        if !is_message {
+            output.truncate(before);
+        }
+    }
+    flow
+}
+
+/// Result of the permission check.
+enum Admission {
+    Granted(Named),
+    /// Rejected. The reply contains the reason.
+    Refused,
+    /// To be repeated after the end of a pause.
+    Postponed,
+    /// To be repeated after this time.
+    Delayed(Duration),
+    /// Rejected with this error. The connection is closed.
+    Dismissed(&'static str),
+}
+
+#[inline]
+fn admit(
+    server: &Server,
+    session: &mut Session,
+    spec: Option<&'static CommandSpec>,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Admission {
+    let Some(spec) = spec else {
+        refuse_unknown(args.iter().copied(), reply);
+        return Admission::Refused;
+    };
+    let named = Named::of(spec, args);
+    session.last_command = Some(named);
+    if session.place == Place::Administrator && !admin::serves_administrator(server, session, spec)
+    {
+        server.stats.rejected.fetch_add(1, Ordering::Relaxed);
+        return Admission::Dismissed(FULL);
+    }
+    if !spec.accepts(args.len()) {
+        refuse_arity(spec, reply);
+        return Admission::Refused;
+    }
+    if refuse_subcommand(spec, args, reply) {
+        return Admission::Refused;
+    }
+    if (server.rate_limits.is_active() || session.penalty.is_some()) && session.login.is_valid() {
+        match throttling::check(server, session, spec, args, turn) {
+            Ok(None) => {}
+            Ok(Some(wait)) => return Admission::Delayed(wait),
+            Err(reason) => {
+                reply.error(reason);
+                return Admission::Refused;
+            }
+        }
+    }
+    if server.scripts.is_busy() && !scripting::runs_while_busy(spec.id, args) {
+        let is_function = server.scripts.busy().is_some_and(|busy| busy.is_function);
+        reject(spec, scripting::busy_reason(is_function), reply);
+        return Admission::Refused;
+    }
+    let is_long = |word: &&[u8]| word.len() > KEY_BYTES_MAX;
+    // Finding the keys costs more than looking at all words.
+    if args.iter().any(is_long)
+        && let Some(long) = spec.keys_in(args).find(is_long)
+    {
+        data::refuse_long(long, reply);
+        return Admission::Refused;
+    }
+    if session.login != Login::Unrestricted
+        && refuse_unauthorized(server, session, named, args, reply)
+    {
+        return Admission::Refused;
+    }
+    if pubsub::is_listening_in_resp2(session) && !pubsub::is_allowed_while_listening(spec.id) {
+        reply.error_display(format_args!(
+            "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed \
+             in this context",
+            spec.name
+        ));
+        return Admission::Refused;
+    }
+    admit_now(server, session, named, args, reply, turn)
+}
+
+/// Checks whether a valid and permitted command can run in the current state of the server.
+#[inline]
+fn admit_now(
+    server: &Server,
+    session: &mut Session,
+    named: Named,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Admission {
+    let spec = named.spec;
+    let publishes = spec.is_write() && server.frontend.notifier.is_on();
+    if (publishes || spec.flags.contains(Flags::PUBSUB))
+        && session.transaction.is_none()
+        && server.is_behind_with_messages()
+    {
+        return Admission::Postponed;
+    }
+    if server
+        .paused()
+        .is_some_and(|paused| pause::has_to_wait(server, session, paused, spec, args, turn))
+    {
+        return Admission::Postponed;
+    }
+    if session.doubt.is_some() || turn.clock > turn.stalls_at {
+        match stale_writes::judge(server, session, spec, args, turn) {
+            Verdict::Run => {}
+            Verdict::Wait => return Admission::Postponed,
+            Verdict::Discard => return Admission::Dismissed(stale_writes::DISCARDED),
+        }
+    }
+    if spec.is_write() {
+        if let Err(refusal) = server.accepts_writes() {
+            reply.error(&refusal);
+            return Admission::Refused;
+        }
+        if server.instance.catalog.is_in_use()
+            && duplication::refuses_write(server, session, spec.id, reply)
+        {
+            return Admission::Refused;
+        }
+        session.writes_now(server);
+    }
+    if server.is_stale() && !spec.flags.contains(Flags::STALE) {
+        reply.error(server.stale_reason());
+        return Admission::Refused;
+    }
+    Admission::Granted(named)
+}
+
+/// Rejects a command that the user may not run. Returns whether it did.
+#[inline(never)]
+fn refuse_unauthorized(
+    server: &Server,
+    session: &Session,
+    named: Named,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+) -> bool {
+    let context = if session.transaction.is_some() {
+        "multi"
+    } else {
+        "toplevel"
+    };
+    let result = session.authorize(server, (named, args), context);
+    result
+        .inspect_err(|reason| reject(named.spec, reason, reply))
+        .is_err()
+}
+
+/// Writes an error. A rejected `EXEC` discards its transaction.
+#[cold]
+fn reject(spec: &CommandSpec, reason: &str, reply: &mut Reply<'_>) {
+    if spec.id == CommandId::Exec {
+        reply.error_display(format_args!(
+            "EXECABORT Transaction discarded because of: {reason}"
+        ));
+    } else {
+        reply.error(reason);
+    }
+}
+
+/// Runs a command in the module that implements it.
+#[inline]
+fn carry_out(
+    server: &Arc<Server>,
+    session: &mut Session,
+    spec: &'static CommandSpec,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Flow {
+    let start = reply.written().len();
+    let done = if spec.flags.contains(Flags::BLOCKING) {
+        blocking::run(server, session, spec, args, reply, turn)
+    } else if tandem_execute::is_data_command(spec.id) {
+        data::run(server, session, spec, args, reply, turn).map(|()| Flow::Next)
+    } else {
+        elsewhere(server, session, spec, args, reply, turn)
+    };
+    done.unwrap_or_else(|error| {
+        reply.rewind(start);
+        refuse(&error, reply);
+        Flow::Next
+    })
+}
+
+fn elsewhere(
+    server: &Arc<Server>,
+    session: &mut Session,
+    spec: &'static CommandSpec,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Result<Flow, StoreError> {
+    use CommandId as Id;
+    match spec.id {
+        Id::Scan | Id::Keys | Id::RandomKey | Id::DbSize | Id::FlushDb | Id::FlushAll => {
+            keyspace::run(server, session, spec.id, args, reply, turn)
+        }
+        Id::Multi | Id::Exec | Id::Discard | Id::Watch | Id::Unwatch => {
+            transaction::run(server, session, spec.id, args, reply, turn).map(|()| Flow::Next)
+        }
+        Id::Eval | Id::EvalRo | Id::EvalSha | Id::EvalShaRo | Id::FCall | Id::FCallRo => {
+            eval::run(server, session, spec, args, reply, turn)
+        }
+        Id::Script => {
+            scripting::run(server, args, reply, turn);
+            Ok(Flow::Next)
+        }
+        Id::Function => functions::run(server, session, args, reply, turn).map(|()| Flow::Next),
+        Id::Subscribe
+        | Id::PSubscribe
+        | Id::SSubscribe
+        | Id::Unsubscribe
+        | Id::PUnsubscribe
+        | Id::SUnsubscribe
+        | Id::Publish
+        | Id::SPublish
+        | Id::PubSub => {
+            pubsub::run(server, session, spec.id, args, reply);
+            pubsub::send_on(server, session.database, spec.id, args);
+            Ok(Flow::Next)
+        }
+        Id::Ping
+        | Id::Echo
+        | Id::Hello
+        | Id::Auth
+        | Id::Select
+        | Id::Client
+        | Id::Quit
+        | Id::Reset => Ok(connection::run(server, session, spec.id, args, reply)),
+        Id::Wait | Id::WaitAof => Ok(wait::run(server, session, spec.id, args, reply)),
+        Id::Save | Id::BgSave | Id::BgRewriteAof | Id::LastSave => {
+            Ok(saving::run(server, spec.id, args, reply))
+        }
+        Id::Tandem if bulk::has(args[1]) => Ok(bulk::run(server, session, args)),
+        Id::Tandem if args[1].eq_ignore_ascii_case(b"rw") => Ok(rw::run(server, &args[2..], reply)),
+        Id::SlaveOf | Id::ReplicaOf | Id::Tandem | Id::Role | Id::Failover | Id::Dup => {
+            Ok(replication::run(server, spec.id, args, reply))
+        }
+        _ => admin::run(server, session, spec.id, args, reply, turn),
+    }
+}

@@ -1,0 +1,245 @@
+//! `ACL` and its subcommands.
+
+use super::data::{commit, database};
+use crate::auth::account::{Account, Source};
+use crate::auth::users::{KEY, Users};
+use crate::base::random::{random_hex, random_u64};
+use crate::state::server::Server;
+use crate::state::session::Session;
+use crate::state::turn::Turn;
+use tandem_acl::{DEFAULT_USER, DefaultChannels, Selector, User, is_user_name};
+use tandem_merge::{Draft, Kind};
+use tandem_proto::command::{
+    Category, CommandId, Named, lookup, refuse_arity, refuse_subcommand, write_help,
+};
+use tandem_proto::number::parse_i64;
+use tandem_proto::reply::Reply;
+use tandem_store::{SYSTEM, StoreError};
+
+const NO_INTEGER: &str = "ERR value is not an integer or out of range";
+
+/// Whether a command writes to the stored users.
+pub(super) fn changes_users(named: Named) -> bool {
+    named.spec.id == CommandId::Acl && named.is_one_of(&["setuser", "deluser"])
+}
+
+pub(super) fn run(
+    server: &Server,
+    session: &mut Session,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Result<(), StoreError> {
+    let users = &server.frontend.users;
+    match (args[1].to_ascii_lowercase().as_slice(), &args[2..]) {
+        (b"setuser", [name, rules @ ..]) => {
+            let channels = server.instance.config.read().acl_pubsub_default;
+            change(server, session, reply, turn, |draft, reply| {
+                set_user(users, (name, rules), channels, draft).map(|()| reply.ok())
+            })?;
+        }
+        (b"deluser", names) => change(server, session, reply, turn, |draft, reply| {
+            delete_users(users, names, draft).map(|count| reply.integer(count as i64))
+        })?,
+        (b"getuser", [name]) => match users.find(name) {
+            Some(account) => describe(&account.user, reply),
+            None => reply.null(),
+        },
+        (b"list", _) => write_all(users.all().iter().map(|one| line(one)), reply),
+        (b"users", _) => write_all(users.all().iter().map(|one| &one.name), reply),
+        (b"whoami", _) => reply.bulk(session.account.name.as_bytes()),
+        (b"cat", []) => write_all(Category::ALL.map(|one| one.name), reply),
+        (b"cat", [name]) => list_category(name, reply),
+        (b"dryrun", [name, command @ ..]) => dry_run(users, name, command, reply),
+        (b"genpass", []) => generate_password(b"256", reply),
+        (b"genpass", [bits]) => generate_password(bits, reply),
+        (b"log", []) => users.denials.write(10, reply),
+        (b"log", [word]) if word.eq_ignore_ascii_case(b"reset") => {
+            users.denials.reset();
+            reply.ok();
+        }
+        (b"log", [count]) => match parse_i64(count) {
+            Some(count) => users.denials.write(count.max(0) as usize, reply),
+            None => reply.error(NO_INTEGER),
+        },
+        (b"load", _) => load(server, reply),
+        (b"save", _) => {
+            if let Some(database) = server.instance.store.get(SYSTEM) {
+                database.flush_all()?;
+                database.log.sync()?;
+                server.instance.logs.announce_durable();
+            }
+            reply.ok();
+        }
+        (b"help", _) => write_help(CommandId::Acl.spec(), reply),
+        _ => reply.error_display(format_args!(
+            "ERR unknown subcommand or wrong number of arguments for '{}'. Try ACL HELP.",
+            String::from_utf8_lossy(args[1])
+        )),
+    }
+    // The next command of a pipeline already runs with the new permissions.
+    session.review(server);
+    Ok(())
+}
+
+/// Changes the stored users with one record, unless `edit` returns the text of an error.
+fn change(
+    server: &Server,
+    session: &mut Session,
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+    edit: impl FnOnce(&mut Draft<'_>, &mut Reply<'_>) -> Result<(), String>,
+) -> Result<(), StoreError> {
+    if let Err(refusal) = server.accepts_user_changes() {
+        reply.error(&refusal);
+        return Ok(());
+    }
+    session.writes_now(server);
+    let users = &server.frontend.users;
+    let mut locked = database(server, SYSTEM)?.lock_one(KEY, turn.now)?;
+    users.load_locked(&mut locked)?;
+    let mut draft = Draft::new(&locked, locked.origins_ref(), locked.own(), locked.now());
+    if let Err(refusal) = edit(&mut draft, reply) {
+        reply.error(&refusal);
+        return Ok(());
+    }
+    turn.effects.clear();
+    draft.finish(&mut turn.effects);
+    commit(&mut locked, session, turn)?;
+    users.load_locked(&mut locked)
+}
+
+fn set_user(
+    users: &Users,
+    (name, rules): (&[u8], &[&[u8]]),
+    channels: DefaultChannels,
+    draft: &mut Draft<'_>,
+) -> Result<(), String> {
+    let text = str::from_utf8(name).ok().filter(|name| is_user_name(name));
+    users.check_changeable(text.ok_or(
+        "ERR Usernames can't contain spaces or null characters, and must be non-empty UTF-8",
+    )?)?;
+    let before = users.find(name);
+    let id = match before.as_ref().map(|account| account.source) {
+        Some(Source::Stored(id)) => id,
+        _ => random_u64(),
+    };
+    let user = before
+        .map_or_else(|| User::new(channels), |account| account.user.clone())
+        .with_rules(rules.iter().copied(), channels)
+        .map_err(|error| format!("ERR {error}"))?;
+    draft.put(KEY, Kind::Hash, name, &Account::encode(id, &user));
+    Ok(())
+}
+
+/// Returns the number of users that existed.
+fn delete_users(users: &Users, names: &[&[u8]], draft: &mut Draft<'_>) -> Result<usize, String> {
+    let mut count = 0;
+    for name in names {
+        if *name == DEFAULT_USER.as_bytes() {
+            return Err("ERR The 'default' user cannot be removed".to_owned());
+        }
+        users.check_changeable(&String::from_utf8_lossy(name))?;
+        count += usize::from(draft.remove(KEY, Kind::Hash, name));
+    }
+    Ok(count)
+}
+
+fn load(server: &Server, reply: &mut Reply<'_>) {
+    let config = server.instance.config.read().clone();
+    if config.aclfile.is_none() {
+        return reply.error(
+            "ERR This Redis instance is not configured to use an ACL file. Create users with ACL \
+             SETUSER, or restart with `--aclfile FILE`.",
+        );
+    }
+    match server.frontend.users.load_file(&config) {
+        Ok(()) => reply.ok(),
+        Err(error) => reply.error_display(format_args!("ERR {error}")),
+    }
+}
+
+fn write_all(texts: impl IntoIterator<Item = impl AsRef<[u8]>>, reply: &mut Reply<'_>) {
+    let texts: Vec<_> = texts.into_iter().collect();
+    reply.array(texts.len());
+    for text in texts {
+        reply.bulk(text.as_ref());
+    }
+}
+
+/// Returns a user as a line of an ACL file.
+fn line(account: &Account) -> Vec<u8> {
+    let head = format!("user {} ", account.name).into_bytes();
+    [head, account.user.rules().join(&b' ')].concat()
+}
+
+/// Writes the reply of `ACL GETUSER`.
+fn describe(user: &User, reply: &mut Reply<'_>) {
+    let permissions = |selector: &Selector, reply: &mut Reply<'_>| {
+        for (name, rules) in [
+            ("commands", selector.command_rules()),
+            ("keys", selector.key_rules()),
+            ("channels", selector.channel_rules()),
+        ] {
+            reply.bulk(name.as_bytes());
+            reply.bulk(&rules.join(&b' '));
+        }
+    };
+    reply.map(6);
+    reply.bulk(b"flags");
+    reply.set(user.flags().len());
+    for flag in user.flags() {
+        reply.bulk(flag.as_bytes());
+    }
+    reply.bulk(b"passwords");
+    write_all(user.hashes(), reply);
+    let selectors = user.selectors();
+    permissions(&selectors[0], reply);
+    reply.bulk(b"selectors");
+    reply.array(selectors.len() - 1);
+    for selector in &selectors[1..] {
+        reply.map(3);
+        permissions(selector, reply);
+    }
+}
+
+fn list_category(name: &[u8], reply: &mut Reply<'_>) {
+    let Some(category) = Category::find(name) else {
+        let name = String::from_utf8_lossy(name);
+        return reply.error_display(format_args!("ERR Unknown category '{name:.128}'"));
+    };
+    let members = Named::all().filter(|one| category.contains(*one));
+    write_all(members.map(|one| one.name().into_owned()), reply);
+}
+
+fn dry_run(users: &Users, name: &[u8], args: &[&[u8]], reply: &mut Reply<'_>) {
+    let text = String::from_utf8_lossy;
+    let Some(account) = users.find(name) else {
+        return reply.error_display(format_args!("ERR User '{}' not found", text(name)));
+    };
+    let Some(spec) = lookup(args[0]) else {
+        return reply.error_display(format_args!("ERR Command '{}' not found", text(args[0])));
+    };
+    if !spec.accepts(args.len()) {
+        return refuse_arity(spec, reply);
+    }
+    if refuse_subcommand(spec, args, reply) {
+        return;
+    }
+    let named = Named::of(spec, args);
+    match account.user.check(named, args) {
+        Ok(()) => reply.ok(),
+        Err(denial) => reply.bulk(denial.explain(&account.name, named, args).as_bytes()),
+    }
+}
+
+fn generate_password(bits: &[u8], reply: &mut Reply<'_>) {
+    match parse_i64(bits) {
+        Some(bits @ 1..=4096) => reply.bulk(random_hex((bits as usize).div_ceil(4)).as_bytes()),
+        Some(_) => reply.error(
+            "ERR ACL GENPASS argument must be the number of bits for the output password, a positive \
+             number up to 4096",
+        ),
+        None => reply.error(NO_INTEGER),
+    }
+}

@@ -1,0 +1,302 @@
+//! Administrative commands.
+
+use super::data;
+use super::flow::Flow;
+use crate::report::info;
+use crate::state::server::Server;
+use crate::state::session::{Login, Session};
+use crate::state::turn::Turn;
+use std::sync::Arc;
+use tandem_config::Effect;
+use tandem_proto::command::{CommandId, CommandSpec, Flags, answer_command, write_help};
+use tandem_proto::number::parse_i64;
+use tandem_proto::reply::Reply;
+use tandem_store::StoreError;
+
+const NO_SWAPDB: &str = "ERR SWAPDB is not supported, because each database has its own log; let \
+                         clients SELECT the other database, or RENAME keys in a transaction";
+
+/// Whether a command may run on an administrator's place: administrative commands, and those that
+/// client libraries send first.
+pub(super) fn serves_administrator(server: &Server, session: &Session, spec: &CommandSpec) -> bool {
+    use CommandId as Id;
+    let looks_after =
+        spec.flags.contains(Flags::ADMIN) || matches!(spec.id, Id::Tandem | Id::Info | Id::Role);
+    if looks_after && session.login == Login::Unrestricted {
+        server.clients.administers(session.id);
+    }
+    let is_preliminary = matches!(
+        spec.id,
+        Id::Auth | Id::Hello | Id::Client | Id::Select | Id::Command | Id::Quit | Id::Reset
+    );
+    looks_after || is_preliminary
+}
+
+pub(super) fn run(
+    server: &Arc<Server>,
+    session: &mut Session,
+    id: CommandId,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Result<Flow, StoreError> {
+    match id {
+        CommandId::Command => answer_command(args, reply),
+        CommandId::Acl => super::acl::run(server, session, args, reply, turn)?,
+        CommandId::Cluster | CommandId::Module if args[1].eq_ignore_ascii_case(b"help") => {
+            write_help(id.spec(), reply);
+        }
+        CommandId::Module => reply.array(0),
+        CommandId::SwapDb => reply.error(NO_SWAPDB),
+        CommandId::Cluster | CommandId::Asking | CommandId::ReadOnly | CommandId::ReadWrite => {
+            reply.error("ERR This instance has cluster support disabled");
+        }
+        CommandId::Info => {
+            let sections: Vec<String> = args[1..]
+                .iter()
+                .map(|word| String::from_utf8_lossy(word).to_ascii_lowercase())
+                .collect();
+            let text = info::render(server, &sections);
+            reply.verbatim(*b"txt", text.as_bytes());
+        }
+        CommandId::Config => config(server, args, reply, turn),
+        CommandId::Time => {
+            let micros = std::time::SystemTime::now()
+                .duration_since(std::time::UNIX_EPOCH)
+                .map_or(0, |d| d.as_micros());
+            reply.array(2);
+            reply.bulk((micros / 1_000_000).to_string().as_bytes());
+            reply.bulk((micros % 1_000_000).to_string().as_bytes());
+        }
+        CommandId::SlowLog => slowlog(server, args, reply),
+        CommandId::Monitor => {
+            server.observers.add(&session.inbox, session.ticket());
+            reply.ok();
+        }
+        CommandId::Latency => super::latency::run(server, args, reply),
+        CommandId::Debug => return debug(server, session, args, reply, turn),
+        CommandId::Shutdown => return Ok(shut_down(server, &args[1..], reply)),
+        CommandId::Lolwut => lolwut(args, reply),
+        _ => reply.error("ERR command is not available here"),
+    }
+    Ok(Flow::Next)
+}
+
+/// `SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]`
+fn shut_down(server: &Server, options: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
+    let is = |option: &[u8], word: &str| option.eq_ignore_ascii_case(word.as_bytes());
+    let has = |word| options.iter().any(|option| is(option, word));
+    let known = ["nosave", "save", "now", "force"];
+    let is_known = |option: &&[u8]| known.iter().any(|word| is(option, word));
+    if options.len() == 1 && has("abort") {
+        reply.error("ERR No shutdown in progress.");
+    } else if !options.iter().all(is_known) || (has("save") && has("nosave")) {
+        reply.error("ERR syntax error");
+    } else {
+        server.shut_down();
+        return Flow::Close;
+    }
+    Flow::Next
+}
+
+/// `LOLWUT [VERSION version]`. Answers as Redis does for a version without a picture.
+fn lolwut(args: &[&[u8]], reply: &mut Reply<'_>) {
+    if let [_, option, version, ..] = args
+        && option.eq_ignore_ascii_case(b"version")
+        && parse_i64(version).is_none()
+    {
+        return reply.error("ERR value is not an integer or out of range");
+    }
+    let text = format!("Redis ver. {}\n", crate::base::version::REDIS_VERSION);
+    reply.verbatim(*b"txt", text.as_bytes());
+}
+
+fn slowlog(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>) {
+    match args[1].to_ascii_lowercase().as_slice() {
+        b"len" => reply.integer(server.slowlog.len() as i64),
+        b"reset" => {
+            server.slowlog.reset();
+            reply.ok();
+        }
+        b"get" if args.len() <= 3 => {
+            let count = match args.get(2).map(|word| parse_i64(word)) {
+                None => 10,
+                Some(Some(-1)) => usize::MAX,
+                Some(Some(count)) if count >= 0 => count as usize,
+                _ => return reply.error("ERR count should be greater than or equal to -1"),
+            };
+            let commands = server.slowlog.newest(count);
+            reply.array(commands.len());
+            for command in commands {
+                reply.array(6);
+                reply.integer(command.id as i64);
+                reply.integer(command.at as i64);
+                reply.integer(command.took.as_micros() as i64);
+                reply.array(command.args.len());
+                for arg in &command.args {
+                    reply.bulk(arg);
+                }
+                reply.bulk(command.peer.to_string().as_bytes());
+                reply.bulk(&command.name);
+            }
+        }
+        b"get" => reply.error(
+            "ERR unknown subcommand or wrong number of arguments for 'GET'. Try SLOWLOG HELP.",
+        ),
+        _ => write_help(CommandId::SlowLog.spec(), reply),
+    }
+}
+
+fn config(server: &Arc<Server>, args: &[&[u8]], reply: &mut Reply<'_>, turn: &mut Turn) {
+    let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
+    match (args[1].to_ascii_lowercase().as_slice(), &args[2..]) {
+        (b"get", patterns) => {
+            let config = server.instance.current_config();
+            let mut found = std::collections::BTreeMap::new();
+            for pattern in patterns {
+                found.extend(config.matching(pattern));
+            }
+            reply.map(found.len());
+            for (name, value) in found {
+                reply.bulk(name.as_bytes());
+                reply.bulk(value.as_bytes());
+            }
+        }
+        (b"set", words) if !words.len().is_multiple_of(2) => {
+            reply.error("ERR syntax error");
+        }
+        (b"set", words) => {
+            let words: Vec<String> = words.iter().map(|word| text(word)).collect();
+            let (pairs, _) = words.as_chunks::<2>();
+            let pairs: Vec<(&str, &str)> = pairs
+                .iter()
+                .map(|[k, v]| (k.as_str(), v.as_str()))
+                .collect();
+            match set(server, &pairs) {
+                Ok(effect) => {
+                    for warning in &effect.warnings {
+                        tracing::warn!(warning = warning.as_str(), "CONFIG SET");
+                    }
+                    server.reconfigured(&effect);
+                    reply.ok();
+                }
+                Err(error) => reply.error_display(format_args!("ERR {error}")),
+            }
+        }
+        (b"resetstat", _) => {
+            turn.measure(None);
+            server.stats.reset();
+            // This command is the first one to be counted.
+            server.stats.commands.renew(&mut turn.counts);
+            reply.ok();
+        }
+        (b"rewrite", _) => match server.rewrite_config() {
+            Ok(()) => reply.ok(),
+            Err(error) => reply.error_display(format_args!("ERR Rewriting config file: {error}")),
+        },
+        _ => write_help(CommandId::Config.spec(), reply),
+    }
+}
+
+/// Sets several keys. If one is rejected or names an invalid certificate, none is changed.
+fn set(server: &Server, pairs: &[(&str, &str)]) -> Result<Effect, String> {
+    let mut config = server.instance.config.write();
+    let mut next = config.clone();
+    let effect = next.set(pairs).map_err(|error| error.to_string())?;
+    if effect.has("tls-") {
+        let loaded = server.instance.tls.load(&next);
+        loaded.map_err(|error| format!("CONFIG SET failed - {error}"))?;
+    }
+    *config = next;
+    Ok(effect)
+}
+
+const DEBUG_HELP: [&str; 9] = [
+    "DEBUG <subcommand> [<arg> ...]. Subcommands are:",
+    "CHECKPOINT: writes a checkpoint of all databases.",
+    "CUT-LINKS milliseconds: interrupts replication, as a network partition would.",
+    "DIGEST: returns a hash of all data.",
+    "ERROR text: returns this error.",
+    "LOG text: writes a line to the server's log.",
+    "OBJECT key: describes how a key is stored.",
+    "SET-ACTIVE-EXPIRE 0|1: disables or enables the removal of expired keys.",
+    "SLEEP seconds: delays the reply.",
+];
+
+/// `DEBUG` subcommands that tools and tests of Redis use.
+fn debug(
+    server: &Arc<Server>,
+    session: &Session,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Result<Flow, StoreError> {
+    match (args[1].to_ascii_lowercase().as_slice(), &args[2..]) {
+        (b"digest", []) => {
+            let mut sum = 0u128;
+            for database in server.instance.store.opened() {
+                let (digest, _) = database.digest(turn.now)?;
+                sum = sum.wrapping_add(digest.rotate_left(database.number % 128));
+            }
+            reply.simple(&format!("{sum:032x}"));
+        }
+        (b"checkpoint", []) => {
+            for database in server.instance.store.opened() {
+                while !database.checkpoint()? {}
+            }
+            reply.ok();
+        }
+        (b"object", [key]) => {
+            let locked = data::database(server, session.database)?.lock_one(key, turn.now)?;
+            let held = tandem_merge::Objects::object(&locked, key);
+            match held.filter(|object| !object.is_void()) {
+                Some(object) => reply.simple(&format!(
+                    "bytes:{} deadline:{} contributions:{}",
+                    object.heap_bytes(),
+                    object.deadline(),
+                    object.has_contributions()
+                )),
+                None => reply.error("ERR no such key"),
+            }
+        }
+        (b"sleep", [seconds]) => {
+            let seconds: Option<f64> = std::str::from_utf8(seconds)
+                .ok()
+                .and_then(|text| text.parse().ok());
+            let Some(seconds) = seconds.filter(|s| (0.0..=600.0).contains(s)) else {
+                reply.error("ERR value is not a valid float between 0 and 600");
+                return Ok(Flow::Next);
+            };
+            return Ok(Flow::Elsewhere(Box::pin(async move {
+                tokio::time::sleep(std::time::Duration::from_secs_f64(seconds)).await;
+                b"+OK\r\n".to_vec()
+            })));
+        }
+        (b"cut-links", [ms]) => match (String::from_utf8_lossy(ms).parse(), server.links()) {
+            (Ok(ms @ 0..=600_000), Some(links)) => {
+                links.cut(ms);
+                reply.ok();
+            }
+            _ => reply.error("ERR value is not an integer between 0 and 600000"),
+        },
+        (b"set-active-expire", [mode]) => {
+            server
+                .sweeping
+                .store(*mode != b"0", std::sync::atomic::Ordering::Relaxed);
+            reply.ok();
+        }
+        (b"log", [line]) => {
+            tracing::warn!(line = %line.escape_ascii(), "DEBUG LOG");
+            reply.ok();
+        }
+        (b"error", [text]) => reply.error_display(text.escape_ascii()),
+        (b"help", []) => {
+            reply.array(DEBUG_HELP.len());
+            for line in DEBUG_HELP {
+                reply.simple(line);
+            }
+        }
+        _ => reply.error("ERR unknown DEBUG subcommand. Try DEBUG HELP."),
+    }
+    Ok(Flow::Next)
+}

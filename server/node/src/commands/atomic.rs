@@ -1,0 +1,436 @@
+//! Several commands as one: what EXEC and scripts run. They run in isolation, and each database takes one record.
+//!
+//! ```text
+//! steps ─ needs ─▶ lock ─▶ run each on drafts ─▶ commit ─▶ messages, events, waiting clients
+//!                   ▲              │
+//!                   └── whole ◀────┘ a script asks for a key that is not locked: all begins again
+//! ```
+
+mod locks;
+mod mode;
+mod outbox;
+mod overlay;
+mod step;
+
+pub(super) use locks::Needs;
+pub(super) use mode::{Manner, changes_role, manner, runs_script};
+pub(super) use step::Step;
+
+use super::data::{database, note};
+use super::flow::Flow;
+use super::{caching, memory};
+use crate::base::publication::Topic;
+use crate::state::server::Server;
+use crate::state::session::{Session, Watches};
+use crate::state::turn::Turn;
+use mode::names_by_content;
+use outbox::Outgoing;
+use overlay::Overlay;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use step::{copies_across, copy_step, events_of};
+use tandem_execute::{Env, execute};
+use tandem_merge::record::TooLarge;
+use tandem_merge::{Draft, EffectWriter};
+use tandem_proto::command::{CommandId, Named};
+use tandem_proto::reply::{Protocol, Reply};
+use tandem_store::{Locked, StoreError};
+
+/// How the commands ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ended {
+    /// All have run, and what they wrote is committed.
+    Done,
+    /// A watched key was changed before: none has run.
+    Changed,
+    /// A script runs longer than other clients are to wait for it. Nothing was written.
+    Slow,
+}
+
+/// Why they end before the last one is through.
+#[derive(Debug)]
+pub(super) enum Stop {
+    /// The store failed.
+    Failed(StoreError),
+    /// A script asks for what is not locked.
+    Reach(Needs<'static>),
+    /// A script takes too long.
+    Slow,
+}
+
+impl From<StoreError> for Stop {
+    fn from(error: StoreError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// Runs a script, or a command about scripts.
+pub(super) type RunScript =
+    fn(&mut Running<'_, '_, '_, '_>, Step<'_>, &mut Reply<'_>) -> Result<(), Stop>;
+
+/// Commands that are to run as one.
+pub(super) struct Bundle<'q> {
+    pub(super) steps: &'q [Step<'q>],
+    pub(super) watched: &'q Watches,
+    /// Locks that are needed in addition to the keys of the commands.
+    pub(super) needs: Needs<'q>,
+    /// Whether they are of a transaction, which counts them here.
+    pub(super) is_transaction: bool,
+}
+
+/// Encoded replies by the number of their step.
+type Answers = BTreeMap<usize, Vec<u8>>;
+
+/// Runs commands as one, and writes a reply for each.
+pub(super) fn run(
+    server: &Arc<Server>,
+    session: &mut Session,
+    bundle: Bundle<'_>,
+    run_script: RunScript,
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Result<Ended, StoreError> {
+    let Bundle {
+        steps,
+        watched,
+        mut needs,
+        is_transaction,
+    } = bundle;
+    for step in steps {
+        needs.add(*step, server);
+    }
+    for (database, key) in watched.keys() {
+        needs.add_key(*database, key);
+    }
+    let answers = answer_aside(server, session, steps, reply.protocol(), turn)?;
+    let start = reply.written().len();
+    let (mut locks, written, outbox) = loop {
+        let mut locks = lock(server, &needs, turn)?;
+        if is_changed(watched, &locks) {
+            return Ok(Ended::Changed);
+        }
+        let mut running = Running {
+            server,
+            session,
+            turn,
+            needs: &needs,
+            drafts: drafts(&locks),
+            locks: &locks,
+            outbox: Vec::new(),
+            is_transaction,
+        };
+        let ran = running.run_all(steps, &answers, run_script, reply);
+        let Running { drafts, outbox, .. } = running;
+        match ran {
+            Ok(()) => {}
+            Err(Stop::Failed(error)) => return Err(error),
+            Err(Stop::Slow) => return Ok(Ended::Slow),
+            Err(Stop::Reach(more)) => {
+                drop(drafts);
+                reply.rewind(start);
+                needs.extend(more);
+                continue;
+            }
+        }
+        let written: Vec<(u32, EffectWriter)> = drafts
+            .into_iter()
+            .map(|(number, draft)| {
+                let mut effects = EffectWriter::default();
+                draft.finish(&mut effects);
+                (number, effects)
+            })
+            .collect();
+        locks.values_mut().try_for_each(Locked::keep_read)?;
+        break (locks, written, outbox);
+    };
+    // All databases take their record, or none does.
+    for (number, effects) in &written {
+        if let Some(locked) = locks.get(number) {
+            locked.admits(effects)?;
+        }
+    }
+    for (number, effects) in written {
+        if let Some(locked) = locks.get_mut(&number)
+            && let Some(receipt) = locked.commit(&effects)?
+        {
+            note(number, &receipt, session, turn);
+        }
+    }
+    for outgoing in &outbox {
+        outgoing.send(server);
+    }
+    // From the last database on: only what is locked behind the others may be locked again.
+    while let Some((number, locked)) = locks.pop_last() {
+        super::waiters::serve_waiting(server, database(server, number)?, locked, turn);
+    }
+    Ok(Ended::Done)
+}
+
+/// Whether any key was changed since it is watched. One that was flushed or has expired shows by its absence.
+fn is_changed(watched: &Watches, locks: &BTreeMap<u32, Locked<'_>>) -> bool {
+    watched.iter().any(|((database, key), watch)| {
+        let differs = |locked: &Locked<'_>| locked.is_shown(key) != watch.was_shown;
+        locks.get(database).is_some_and(differs) || watch.changed.load(Ordering::Relaxed)
+    })
+}
+
+/// Locks databases in order of their number.
+fn lock<'s>(
+    server: &'s Arc<Server>,
+    needs: &Needs<'_>,
+    turn: &Turn,
+) -> Result<BTreeMap<u32, Locked<'s>>, StoreError> {
+    let mut locks = BTreeMap::new();
+    for (number, need) in &needs.0 {
+        let database = database(server, *number)?;
+        let locked = if need.whole {
+            let mut locked = database.lock_all(turn.now);
+            if need.flushed {
+                locked.load_contributors()?;
+            }
+            for key in &need.keys {
+                locked.load(key)?;
+            }
+            locked
+        } else {
+            database.lock_keys(need.keys.iter().copied(), turn.now)?
+        };
+        locks.insert(*number, locked);
+    }
+    Ok(locks)
+}
+
+/// A draft for each database.
+fn drafts<'l>(locks: &'l BTreeMap<u32, Locked<'_>>) -> BTreeMap<u32, Draft<'l>> {
+    let draft = |locked: &'l Locked<'_>| {
+        let (origins, own) = (locked.origins_ref(), locked.own());
+        Draft::new(locked, origins, own, locked.now())
+    };
+    let each = locks.iter();
+    each.map(|(number, locked)| (*number, draft(locked)))
+        .collect()
+}
+
+/// Answers what asks about the server, before anything is locked.
+fn answer_aside(
+    server: &Arc<Server>,
+    session: &mut Session,
+    steps: &[Step<'_>],
+    protocol: Protocol,
+    turn: &mut Turn,
+) -> Result<Answers, StoreError> {
+    let mut answers = Answers::new();
+    for (at, step) in steps.iter().enumerate() {
+        if manner(step.spec.id) == Some(Manner::Aside) {
+            let mut bytes = Vec::new();
+            let mut reply = Reply::new(&mut bytes, protocol);
+            ask_server(server, session, *step, &mut reply, turn)?;
+            answers.insert(at, bytes);
+        }
+    }
+    Ok(answers)
+}
+
+fn ask_server(
+    server: &Arc<Server>,
+    session: &mut Session,
+    step: Step<'_>,
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Result<(), StoreError> {
+    let (id, args) = (step.spec.id, step.args);
+    match id {
+        _ if id == CommandId::Role || changes_role(id) => {
+            super::replication::run(server, id, args, reply);
+        }
+        CommandId::LastSave | CommandId::BgSave | CommandId::BgRewriteAof => {
+            super::saving::run(server, id, args, reply);
+        }
+        CommandId::Wait | CommandId::WaitAof => {
+            super::wait::count_now(server, session, id, args, reply);
+        }
+        _ => {
+            super::admin::run(server, session, id, args, reply, turn)?;
+        }
+    }
+    Ok(())
+}
+
+/// Commands that run as one.
+pub(super) struct Running<'r, 'q, 'l, 'd> {
+    pub(super) server: &'r Arc<Server>,
+    pub(super) session: &'r mut Session,
+    pub(super) turn: &'r mut Turn,
+    needs: &'r Needs<'q>,
+    locks: &'l BTreeMap<u32, Locked<'d>>,
+    drafts: BTreeMap<u32, Draft<'l>>,
+    outbox: Vec<Outgoing>,
+    is_transaction: bool,
+}
+
+impl Running<'_, '_, '_, '_> {
+    fn run_all(
+        &mut self,
+        steps: &[Step<'_>],
+        answers: &Answers,
+        run_script: RunScript,
+        reply: &mut Reply<'_>,
+    ) -> Result<(), Stop> {
+        for (at, step) in steps.iter().enumerate() {
+            let start = reply.written().len();
+            match answers.get(&at) {
+                Some(answer) => reply.raw(answer),
+                None if manner(step.spec.id) == Some(Manner::Script) => {
+                    run_script(self, *step, reply)?;
+                }
+                None => self.run_step(*step, reply)?,
+            }
+            if self.is_transaction {
+                self.account(*step, &reply.written()[start..]);
+            }
+        }
+        self.check_size()
+    }
+
+    fn account(&mut self, step: Step<'_>, answer: &[u8]) {
+        let named = Named::of(step.spec, step.args);
+        super::accounting::ran(self.server, self.session, named, step.args, self.turn);
+        if answer.first() == Some(&b'-') {
+            self.turn.counts.failed(named.number());
+            self.server.stats.commands.answered_error(answer);
+        }
+    }
+
+    /// A step that no record can hold refuses all.
+    fn check_size(&self) -> Result<(), Stop> {
+        match self.drafts.values().find_map(Draft::refused) {
+            Some(TooLarge { bytes }) => Err(StoreError::TooLarge { bytes }.into()),
+            None => Ok(()),
+        }
+    }
+
+    /// Carries out a command that a script asks for, if all is locked that it needs.
+    pub(super) fn call(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), Stop> {
+        let is_plain = manner(step.spec.id) == Some(Manner::Data)
+            && !matches!(step.spec.id, CommandId::Copy | CommandId::Move)
+            && !names_by_content(step.spec.id, step.args);
+        if !is_plain || !self.needs.cover_keys(step) {
+            let mut wanted = Needs::default();
+            wanted.add(step, self.server);
+            if !self.needs.cover(&wanted) {
+                return Err(Stop::Reach(wanted.widened()));
+            }
+        }
+        if manner(step.spec.id) == Some(Manner::Aside) {
+            return Ok(ask_server(
+                self.server,
+                self.session,
+                step,
+                reply,
+                self.turn,
+            )?);
+        }
+        self.run_step(step, reply)
+    }
+
+    /// Carries out a command, and notes its events.
+    fn run_step(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), Stop> {
+        self.check_size()?;
+        if self.session.tracking.is_some() && caching::reads(step.spec) {
+            caching::remember(self.server, self.session, step.spec.keys_in(step.args));
+        }
+        let start = reply.written().len();
+        let notifier = &self.server.frontend.notifier;
+        let before = self.drafts.get(&step.database).and_then(|draft| {
+            let shown = notifier.look(step.spec, step.args, draft)?;
+            Some((shown, draft.changes()))
+        });
+        self.carry_out(step, reply)?;
+        if let Some((before, draft)) = before.zip(self.drafts.get(&step.database)) {
+            let events = events_of(step, &before, draft, &reply.written()[start..]);
+            self.outbox.extend(events.into_iter().map(Outgoing::event));
+        }
+        Ok(())
+    }
+
+    fn carry_out(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), StoreError> {
+        let (id, server) = (step.spec.id, self.server);
+        if copies_across(step) {
+            copy_step(&mut self.drafts, step, reply);
+            return Ok(());
+        }
+        match manner(id) {
+            Some(Manner::Flush) => {
+                if super::keyspace::refuse_flush_option(step.args, reply) {
+                    return Ok(());
+                }
+                for (number, draft) in &mut self.drafts {
+                    let is_whole = id == CommandId::FlushAll || *number == step.database;
+                    if is_whole && let Some(locked) = self.locks.get(number) {
+                        draft.flush(locked.contributors());
+                    }
+                }
+                reply.ok();
+            }
+            Some(Manner::PubSub) => match super::pubsub::published_by(id) {
+                Some(topic) => self.publish(topic, step, reply),
+                None => super::pubsub::run(server, self.session, id, step.args, reply),
+            },
+            // EXEC has already cleared the watched keys.
+            Some(Manner::Connection) if id == CommandId::Unwatch => reply.ok(),
+            Some(Manner::Connection) => {
+                let flow = super::connection::run(server, self.session, id, step.args, reply);
+                // The reply to a wrong password cannot be delayed here.
+                if matches!(flow, Flow::Elsewhere(_)) {
+                    reply.error(super::connection::WRONG_PASSWORD);
+                }
+            }
+            _ if memory::is_about_server(id, step.args) => memory::run(server, step.args, reply),
+            manner => return self.carry_out_on_data(manner, step, reply),
+        }
+        Ok(())
+    }
+
+    /// Notes a message, which is sent once everything is written.
+    fn publish(&mut self, topic: Topic, step: Step<'_>, reply: &mut Reply<'_>) {
+        let (channel, payload) = (step.args[1], step.args[2]);
+        let listeners = self.server.frontend.pubsub.reached(topic, channel);
+        reply.integer(listeners as i64);
+        self.outbox.push(Outgoing::Message {
+            database: step.database,
+            topic,
+            channel: channel.to_vec(),
+            payload: payload.to_vec(),
+        });
+    }
+
+    fn carry_out_on_data(
+        &mut self,
+        manner: Option<Manner>,
+        step: Step<'_>,
+        reply: &mut Reply<'_>,
+    ) -> Result<(), StoreError> {
+        let found = self
+            .drafts
+            .get_mut(&step.database)
+            .zip(self.locks.get(&step.database));
+        let Some((draft, locked)) = found else {
+            reply.error("ERR database is not open");
+            return Ok(());
+        };
+        let random = &mut self.turn.random;
+        let mut draw = || random.u64(..);
+        if manner == Some(Manner::AllKeys) {
+            return Overlay { locked, draft }.answer(step.spec.id, step.args, draw(), reply);
+        }
+        let mut env = Env {
+            now: draft.now(),
+            wall_ms: self.turn.wall_ms,
+            life: self.turn.life,
+            random: &mut draw,
+        };
+        execute(step.spec, step.args, draft, &mut env, reply);
+        Ok(())
+    }
+}

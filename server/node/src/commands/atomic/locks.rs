@@ -1,0 +1,116 @@
+//! The locks for commands that run atomically.
+
+use super::mode::{Manner, manner, names_by_content};
+use super::step::Step;
+use crate::state::server::Server;
+use std::collections::{BTreeMap, BTreeSet};
+use tandem_execute::{CopyRequest, is_data_command};
+use tandem_proto::command::CommandId;
+
+/// The locks needed in one database.
+#[derive(Debug, Default)]
+pub(super) struct Need<'k> {
+    pub(super) keys: BTreeSet<&'k [u8]>,
+    /// All keys, whatever their names.
+    pub(super) whole: bool,
+    /// Everything is removed: what contributed to counters has to be known.
+    pub(super) flushed: bool,
+}
+
+/// The locks needed by database number, which is also the locking order.
+#[derive(Debug, Default)]
+pub(crate) struct Needs<'k>(pub(super) BTreeMap<u32, Need<'k>>);
+
+impl<'k> Needs<'k> {
+    /// Adds a key.
+    pub(super) fn add_key(&mut self, database: u32, key: &'k [u8]) {
+        self.0.entry(database).or_default().keys.insert(key);
+    }
+
+    /// Adds a whole database.
+    pub(crate) fn add_database(&mut self, database: u32) {
+        self.0.entry(database).or_default().whole = true;
+    }
+
+    /// Adds what a command needs.
+    pub(super) fn add(&mut self, step: Step<'k>, server: &Server) {
+        let number = step.database;
+        match step.spec.id {
+            CommandId::FlushAll => {
+                for database in server.instance.store.selectable() {
+                    let need = self.0.entry(database.number).or_default();
+                    (need.whole, need.flushed) = (true, true);
+                }
+            }
+            CommandId::FlushDb => {
+                let need = self.0.entry(number).or_default();
+                (need.whole, need.flushed) = (true, true);
+            }
+            id if manner(id) == Some(Manner::AllKeys) => self.add_database(number),
+            CommandId::Copy | CommandId::Move => {
+                let Some(request) = CopyRequest::parse(step.spec.id, step.args) else {
+                    self.0.entry(number).or_default();
+                    return;
+                };
+                let other = request.database.and_then(|n| u32::try_from(n).ok());
+                if let Some(other) = other.filter(|n| *n < server.instance.store.count()) {
+                    self.add_key(other, request.target);
+                }
+                self.add_key(number, request.source);
+                self.add_key(number, request.target);
+            }
+            id if is_data_command(id) => {
+                let need = self.0.entry(number).or_default();
+                need.keys.extend(step.spec.keys_in(step.args));
+                need.whole |= names_by_content(id, step.args);
+            }
+            id if manner(id) == Some(Manner::Script) => {
+                let need = self.0.entry(number).or_default();
+                need.keys.extend(step.spec.keys_in(step.args));
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether all that others need is among it.
+    pub(super) fn cover(&self, others: &Needs<'_>) -> bool {
+        others.0.iter().all(|(number, need)| {
+            self.0.get(number).is_some_and(|held| {
+                let has_keys =
+                    || !need.whole && need.keys.iter().all(|key| held.keys.contains(key));
+                (held.whole || has_keys()) && (held.flushed || !need.flushed)
+            })
+        })
+    }
+
+    /// Whether the keys of a command on named keys are among it. Most commands of a script ask for no more.
+    #[inline]
+    pub(super) fn cover_keys(&self, step: Step<'_>) -> bool {
+        self.0.get(&step.database).is_some_and(|held| {
+            let mut keys = step.spec.keys_in(step.args);
+            held.whole || keys.all(|key| held.keys.contains(key))
+        })
+    }
+
+    /// The same without names: the databases as a whole.
+    pub(super) fn widened(self) -> Needs<'static> {
+        let widen = |(number, need): (u32, Need<'_>)| {
+            let widened = Need {
+                keys: BTreeSet::new(),
+                whole: true,
+                flushed: need.flushed,
+            };
+            (number, widened)
+        };
+        Needs(self.0.into_iter().map(widen).collect())
+    }
+
+    /// Adds what turned out to be needed.
+    pub(super) fn extend(&mut self, more: Needs<'static>) {
+        for (number, need) in more.0 {
+            let held = self.0.entry(number).or_default();
+            held.whole |= need.whole;
+            held.flushed |= need.flushed;
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Notifications of atomic commands, which are sent once their records are written.
+
+use crate::base::publication::Topic;
+use crate::notify::keyspace_events::{Event, Happened};
+use crate::state::server::Server;
+
+/// A message or an event.
+#[derive(Debug)]
+pub(super) enum Outgoing {
+    /// Something happened to a key.
+    Event {
+        database: u32,
+        event: Event,
+        key: Vec<u8>,
+    },
+    /// PUBLISH or SPUBLISH.
+    Message {
+        database: u32,
+        topic: Topic,
+        channel: Vec<u8>,
+        payload: Vec<u8>,
+    },
+}
+
+impl Outgoing {
+    pub(super) fn event(happened: Happened<'_>) -> Self {
+        Self::Event {
+            database: happened.database,
+            event: happened.event,
+            key: happened.key.to_vec(),
+        }
+    }
+
+    /// Tells those who listen, here and at other instances.
+    pub(super) fn send(&self, server: &Server) {
+        match self {
+            Self::Event {
+                database,
+                event,
+                key,
+            } => server.frontend.notifier.publish([Happened {
+                database: *database,
+                event: *event,
+                key,
+            }]),
+            Self::Message {
+                database,
+                topic,
+                channel,
+                payload,
+            } => {
+                server.frontend.pubsub.publish(*topic, channel, payload);
+                if let Some(links) = server.links() {
+                    links.publish(*database, *topic, (channel, payload));
+                }
+            }
+        }
+    }
+}

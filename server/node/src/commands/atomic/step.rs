@@ -1,0 +1,75 @@
+//! A single command of a transaction: copies to other databases, and keyspace events.
+
+use crate::notify::keyspace_events::{Happened, Ran, Shown, transfer};
+use std::collections::BTreeMap;
+use tandem_execute::{CopyRequest, copy_across};
+use tandem_merge::Draft;
+use tandem_proto::command::CommandSpec;
+use tandem_proto::reply::Reply;
+
+/// A command with the database it runs in.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Step<'q> {
+    pub(crate) spec: &'static CommandSpec,
+    pub(crate) args: &'q [&'q [u8]],
+    pub(crate) database: u32,
+}
+
+/// Whether a step copies or moves a key into another database.
+pub(super) fn copies_across(step: Step<'_>) -> bool {
+    CopyRequest::parse(step.spec.id, step.args)
+        .and_then(|request| request.database)
+        .is_some_and(|target| i64::from(target) != i64::from(step.database))
+}
+
+/// Runs such a command.
+pub(super) fn copy_step(
+    drafts: &mut BTreeMap<u32, Draft<'_>>,
+    step: Step<'_>,
+    reply: &mut Reply<'_>,
+) {
+    let request = CopyRequest::parse(step.spec.id, step.args);
+    let target = request
+        .and_then(|r| r.database)
+        .and_then(|n| u32::try_from(n).ok());
+    let Some((request, target)) = request.zip(target) else {
+        reply.error("ERR DB index is out of range");
+        return;
+    };
+    let Some(mut into) = drafts.remove(&target) else {
+        reply.error("ERR DB index is out of range");
+        return;
+    };
+    if let Some(source) = drafts.get_mut(&step.database) {
+        copy_across(&request, source, &mut into, reply);
+    }
+    drafts.insert(target, into);
+}
+
+/// Returns the keyspace events of a command that has written `answer`. `before` contains the
+/// existence of its keys and the number of earlier changes.
+pub(super) fn events_of<'q>(
+    step: Step<'q>,
+    (before, changes): &(Shown, usize),
+    draft: &Draft<'_>,
+    answer: &[u8],
+) -> Vec<Happened<'q>> {
+    if answer.starts_with(b"-") {
+        return Vec::new();
+    }
+    if copies_across(step) {
+        let request = CopyRequest::parse(step.spec.id, step.args).filter(|_| answer == b":1\r\n");
+        let events = request.and_then(|request| {
+            let target = u32::try_from(request.database?).ok()?;
+            Some(transfer(&request, step.database, target))
+        });
+        return events.unwrap_or_default();
+    }
+    let ran = Ran {
+        database: step.database,
+        spec: step.spec,
+        args: step.args,
+        has_changed: draft.changes() > *changes,
+    };
+    ran.events(before, draft)
+}

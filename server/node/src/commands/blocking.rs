@@ -1,0 +1,84 @@
+//! `BLPOP`, `BZPOPMIN` and similar commands: run at once if a key has content, and block otherwise.
+
+use super::data::{database, note, run_on};
+use super::flow::{Flow, Wait};
+use super::waiters::serve_waiting;
+use crate::base::machine::uptime_ms;
+use crate::notify::blocked::Request;
+use crate::notify::keyspace_events::Ran;
+use crate::notify::unblock::{fails_on_removal, is_nothing};
+use crate::state::server::Server;
+use crate::state::session::Session;
+use crate::state::turn::Turn;
+use std::sync::Arc;
+use std::time::Instant;
+use tandem_execute::{may_wait, time_limit, waiting_args};
+use tandem_merge::Draft;
+use tandem_proto::command::{Access, CommandSpec};
+use tandem_proto::reply::Reply;
+use tandem_store::StoreError;
+
+/// Runs a command that may block.
+pub(super) fn run(
+    server: &Arc<Server>,
+    session: &mut Session,
+    spec: &'static CommandSpec,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Result<Flow, StoreError> {
+    let database = database(server, session.database)?;
+    let mut locked = database.lock_keys(spec.keys_in(args), turn.now)?;
+    let notifier = &server.frontend.notifier;
+    let before = notifier.look(spec, args, &locked);
+    let start = reply.written().len();
+    run_on(&locked, spec, args, reply, turn);
+    if !is_nothing(&reply.written()[start..]) || !may_wait(spec, args) {
+        if let Some(receipt) = locked.commit(&turn.effects)? {
+            note(locked.number(), &receipt, session, turn);
+            if let Some(before) = before {
+                let ran = Ran {
+                    database: locked.number(),
+                    spec,
+                    args,
+                    has_changed: true,
+                };
+                notifier.publish(ran.events(&before, &locked));
+            }
+        }
+        serve_waiting(server, database, locked, turn);
+        return Ok(Flow::Next);
+    }
+    reply.rewind(start);
+    let (origins, own) = (locked.origins_ref(), locked.own());
+    let mut waiting = waiting_args(spec, args, &Draft::new(&locked, origins, own, locked.now()));
+    if !server.names.is_empty() {
+        // The request may be repeated as if the client had sent it.
+        waiting[0] = server.names.name_of(spec).into();
+    }
+    // Registered while the keys are locked, so that no write is missed.
+    server.frontend.blocked.enter(Request {
+        spec,
+        args: waiting,
+        protocol: session.protocol,
+        inbox: Arc::clone(&session.inbox),
+        ticket: session.ticket(),
+        peer: session.peer,
+        name: session.name.clone(),
+        account: Arc::clone(&session.account),
+        is_rw: session.is_rw,
+        since_ms: uptime_ms(),
+    });
+    // The target of a move is not waited for.
+    let keys: Vec<Vec<u8>> = spec
+        .keys_with_access(args)
+        .filter(|(_, access)| *access != Access::Insert)
+        .map(|(key, _)| key.to_vec())
+        .collect();
+    Ok(Flow::Blocked(Wait {
+        database: session.database,
+        place: locked.wait(&keys, session.id, fails_on_removal(spec)),
+        keys,
+        deadline: time_limit(spec, args).map(|limit| Instant::now() + limit),
+    }))
+}

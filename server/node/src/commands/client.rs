@@ -1,0 +1,238 @@
+//! `CLIENT` and its subcommands.
+
+use super::caching;
+use crate::notify::tracking::Tracking;
+use crate::state::clients::Client;
+use crate::state::pause::Paused;
+use crate::state::server::Server;
+use crate::state::session::{Replies, Session};
+use std::time::Duration;
+use tandem_proto::command::{CommandId, write_help};
+use tandem_proto::number::parse_i64;
+use tandem_proto::reply::Reply;
+
+const SYNTAX: &str = "ERR syntax error";
+
+pub(super) fn run(server: &Server, session: &mut Session, args: &[&[u8]], reply: &mut Reply<'_>) {
+    let sub = args[1].to_ascii_lowercase();
+    match (sub.as_slice(), &args[2..]) {
+        (b"id", _) => reply.integer(session.id as i64),
+        (b"getname", _) if session.name.is_empty() => reply.null(),
+        (b"getname", _) => reply.bulk(&session.name),
+        (b"setname", [name]) => match check_text(name, "Client names") {
+            Ok(()) => {
+                set_name(server, session, name);
+                reply.ok();
+            }
+            Err(refusal) => reply.error(&refusal),
+        },
+        (b"setinfo", [what, value]) => set_info(server, session, what, value, reply),
+        (b"info", _) => reply.verbatim(*b"txt", session.describe(server).as_bytes()),
+        (b"list", filters) => list(server, session, filters, reply),
+        (b"tracking", [switch, options @ ..]) => {
+            match caching::set_tracking(server, session, switch, options) {
+                Ok(()) => reply.ok(),
+                Err(refusal) => reply.error(&refusal),
+            }
+        }
+        (b"caching", [word]) => caching::opt(session, word, reply),
+        (b"getredir", _) => reply.integer(Tracking::redirect_id(session.tracking.as_deref())),
+        (b"trackinginfo", _) => caching::describe(session, reply),
+        (b"unblock", [id, reason @ ..]) => unblock(server, id, reason, reply),
+        (b"pause", [milliseconds, mode @ ..]) => pause(server, milliseconds, mode, reply),
+        (b"unpause", _) => {
+            server.end_pause();
+            reply.ok();
+        }
+        (b"kill", words) => kill(server, session.id, words, reply),
+        (b"reply", [mode]) => match mode.to_ascii_lowercase().as_slice() {
+            b"on" => {
+                session.replies = Replies::On;
+                reply.ok();
+            }
+            b"off" => session.replies = Replies::Off,
+            b"skip" => session.replies = Replies::SkipNext,
+            _ => reply.error(SYNTAX),
+        },
+        (b"no-evict" | b"no-touch", [mode]) => match mode.to_ascii_lowercase().as_slice() {
+            b"on" | b"off" => reply.ok(),
+            _ => reply.error(SYNTAX),
+        },
+        _ => write_help(CommandId::Client.spec(), reply),
+    }
+}
+
+/// CLIENT PAUSE milliseconds [WRITE | ALL]
+fn pause(server: &Server, milliseconds: &[u8], mode: &[&[u8]], reply: &mut Reply<'_>) {
+    let paused = match mode {
+        [] => Paused::All,
+        [word] if word.eq_ignore_ascii_case(b"all") => Paused::All,
+        [word] if word.eq_ignore_ascii_case(b"write") => Paused::Writes,
+        [_] => return reply.error("ERR CLIENT PAUSE mode must be WRITE or ALL"),
+        _ => return reply.error(SYNTAX),
+    };
+    match parse_i64(milliseconds).map(u64::try_from) {
+        None => reply.error("ERR timeout is not an integer or out of range"),
+        Some(Err(_)) => reply.error("ERR timeout is negative"),
+        Some(Ok(milliseconds)) => {
+            let duration = Duration::from_millis(milliseconds);
+            server.pause.begin(paused, duration);
+            reply.ok();
+        }
+    }
+}
+
+/// CLIENT UNBLOCK id [TIMEOUT | ERROR]
+fn unblock(server: &Server, id: &[u8], reason: &[&[u8]], reply: &mut Reply<'_>) {
+    let is_error = match reason {
+        [] => false,
+        [word] if word.eq_ignore_ascii_case(b"timeout") => false,
+        [word] if word.eq_ignore_ascii_case(b"error") => true,
+        _ => return reply.error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
+    };
+    let Some(id) = parse_i64(id) else {
+        return reply.error("ERR value is not an integer or out of range");
+    };
+    let request = server.frontend.blocked.take(id as u64);
+    if let Some(request) = &request {
+        let text = b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n";
+        let answer = if is_error {
+            text.to_vec()
+        } else {
+            request.nothing()
+        };
+        request.answer(answer, None);
+    }
+    reply.integer(request.is_some().into());
+}
+
+/// Rejects characters that separate fields and lines of `CLIENT LIST`.
+pub(super) fn check_text(text: &[u8], what: &str) -> Result<(), String> {
+    if text.iter().all(|byte| (b'!'..=b'~').contains(byte)) {
+        return Ok(());
+    }
+    Err(format!(
+        "ERR {what} cannot contain spaces, newlines or special characters."
+    ))
+}
+
+pub(super) fn set_name(server: &Server, session: &mut Session, name: &[u8]) {
+    session.name = name.to_vec();
+    let clients = &server.clients;
+    clients.update(session.id, |client| client.name = name.to_vec());
+}
+
+fn set_info(server: &Server, session: &Session, what: &[u8], value: &[u8], reply: &mut Reply<'_>) {
+    let what = what.to_ascii_lowercase();
+    if !matches!(what.as_slice(), b"lib-name" | b"lib-ver") {
+        return reply.error_display(format_args!(
+            "ERR Unrecognized option '{}'",
+            String::from_utf8_lossy(&what)
+        ));
+    }
+    if let Err(refusal) = check_text(value, &String::from_utf8_lossy(&what)) {
+        return reply.error(&refusal);
+    }
+    server.clients.update(session.id, |client| {
+        let (name, version) = &mut client.library;
+        *(if what == b"lib-name" { name } else { version }) = value.to_vec();
+    });
+    reply.ok();
+}
+
+/// CLIENT LIST [TYPE type] [ID id ...]
+fn list(server: &Server, session: &Session, filters: &[&[u8]], reply: &mut Reply<'_>) {
+    session.show();
+    let mut clients = server.clients.list();
+    match filters {
+        [] => {}
+        [option, kind] if option.eq_ignore_ascii_case(b"type") => match of_type(kind) {
+            Ok(is_meant) => clients.retain(|(_, client)| is_meant(client)),
+            Err(refusal) => return reply.error(&refusal),
+        },
+        [option, ids @ ..] if option.eq_ignore_ascii_case(b"id") && !ids.is_empty() => {
+            let ids: Option<Vec<i64>> = ids.iter().map(|id| parse_i64(id)).collect();
+            let Some(ids) = ids else {
+                return reply.error("ERR Invalid client ID");
+            };
+            clients.retain(|(id, _)| ids.contains(&(*id as i64)));
+        }
+        _ => return reply.error(SYNTAX),
+    }
+    let text: String = clients
+        .iter()
+        .map(|(id, client)| client.line(*id, server.frontend.blocked.get(*id).is_some()))
+        .collect();
+    reply.verbatim(*b"txt", text.as_bytes());
+}
+
+/// Returns a filter for a client type. There are no replicas among clients, because links have
+/// their own port.
+fn of_type(kind: &[u8]) -> Result<fn(&Client) -> bool, String> {
+    match kind.to_ascii_lowercase().as_slice() {
+        b"normal" => Ok(|client| !client.is_listening()),
+        b"pubsub" => Ok(Client::is_listening),
+        b"master" | b"slave" | b"replica" => Ok(|_| false),
+        _ => {
+            let kind = String::from_utf8_lossy(kind);
+            Err(format!("ERR Unknown client type '{kind}'"))
+        }
+    }
+}
+
+/// CLIENT KILL ip:port, or CLIENT KILL filter value [filter value ...]
+fn kill(server: &Server, own: u64, words: &[&[u8]], reply: &mut Reply<'_>) {
+    let mut clients = server.clients.list();
+    let end = |(_, client): &(u64, Client)| client.address.peer.to_string();
+    if let [address] = words {
+        clients.retain(|one| end(one).as_bytes() == *address);
+        if clients.is_empty() {
+            return reply.error("ERR No such client");
+        }
+        close(&clients);
+        return reply.ok();
+    }
+    let (filters, []) = words.as_chunks::<2>() else {
+        return reply.error(SYNTAX);
+    };
+    let mut skips_own = true;
+    for [filter, value] in filters {
+        match filter.to_ascii_lowercase().as_slice() {
+            b"id" => match parse_i64(value) {
+                Some(wanted) if wanted > 0 => clients.retain(|(id, _)| *id == wanted as u64),
+                _ => return reply.error("ERR client-id should be greater than 0"),
+            },
+            b"addr" => clients.retain(|one| end(one).as_bytes() == *value),
+            b"laddr" => clients.retain(|(_, client)| {
+                let local = client.address.local;
+                local.is_some_and(|local| local.to_string().as_bytes() == *value)
+            }),
+            b"skipme" => match value.to_ascii_lowercase().as_slice() {
+                b"yes" => skips_own = true,
+                b"no" => skips_own = false,
+                _ => return reply.error(SYNTAX),
+            },
+            b"type" => match of_type(value) {
+                Ok(is_meant) => clients.retain(|(_, client)| is_meant(client)),
+                Err(refusal) => return reply.error(&refusal),
+            },
+            b"user" if server.frontend.users.find(value).is_some() => {
+                clients.retain(|(_, client)| client.user.as_bytes() == *value);
+            }
+            b"user" => {
+                let value = String::from_utf8_lossy(value);
+                return reply.error_display(format_args!("ERR No such user '{value}'"));
+            }
+            _ => return reply.error(SYNTAX),
+        }
+    }
+    clients.retain(|(id, _)| !(skips_own && *id == own));
+    close(&clients);
+    reply.integer(clients.len() as i64);
+}
+
+fn close(clients: &[(u64, Client)]) {
+    for (id, client) in clients {
+        client.inbox.send(crate::base::inbox::Message::Kill(*id));
+    }
+}

@@ -1,0 +1,45 @@
+//! The interpreter of a thread, and scripts that are new to it.
+
+use crate::base::random::random_u64;
+use crate::base::version::REDIS_VERSION;
+use crate::state::interpreter::Interpreter;
+use crate::state::scripts::KnownScript;
+use crate::state::server::Server;
+use crate::state::turn::Turn;
+use std::sync::Arc;
+use tandem_script::Script;
+
+/// Returns the interpreter of a thread, which is made when it is needed first.
+///
+/// # Errors
+/// Returns the error reply if memory is short.
+pub(super) fn interpreter(turn: &mut Turn) -> Result<&mut Interpreter, String> {
+    let made = match turn.interpreter.take() {
+        Some(interpreter) => interpreter,
+        None => Interpreter::new(REDIS_VERSION, random_u64())
+            .map_err(|error| format!("ERR failed to begin a Lua interpreter: {error}"))?,
+    };
+    Ok(turn.interpreter.insert(made))
+}
+
+/// Compiles a script, and adds it to those that are known.
+///
+/// # Errors
+/// Returns the error reply if the script is invalid.
+pub(super) fn add(
+    server: &Server,
+    interpreter: &mut Interpreter,
+    body: &[u8],
+    is_loaded: bool,
+) -> Result<Arc<KnownScript>, String> {
+    let flushes = server.scripts.flushes();
+    if interpreter.flushes != flushes {
+        let forgotten = interpreter.machine.forget_scripts();
+        forgotten.map_err(|error| format!("ERR {error}"))?;
+        interpreter.flushes = flushes;
+    }
+    let script = Script::parse(body).map_err(|reason| format!("ERR {reason}"))?;
+    let compiled = interpreter.machine.compile(&script);
+    compiled.map_err(|reason| format!("ERR {reason}"))?;
+    Ok(server.scripts.add(script, is_loaded))
+}

@@ -1,0 +1,215 @@
+//! Commands that concern the connection.
+
+use super::flow::Flow;
+use super::{client, pubsub};
+use crate::auth::account::Account;
+use crate::auth::denials::Attempt;
+use crate::base::version::REDIS_VERSION;
+use crate::state::server::Server;
+use crate::state::session::{Login, Session};
+use std::sync::Arc;
+use tandem_acl::DEFAULT_USER;
+use tandem_proto::command::{CommandId, refuse_arity};
+use tandem_proto::number::parse_i64;
+use tandem_proto::reply::{Protocol, Reply};
+
+/// Parses a database number and checks that the database exists.
+pub(super) fn database_number(word: &[u8], count: u32) -> Option<u32> {
+    parse_i64(word)
+        .and_then(|n| u32::try_from(n).ok())
+        .filter(|n| *n < count)
+}
+
+pub(super) fn run(
+    server: &Arc<Server>,
+    session: &mut Session,
+    id: CommandId,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+) -> Flow {
+    match id {
+        CommandId::Ping if args.len() <= 2 && pubsub::is_listening_in_resp2(session) => {
+            pubsub::ping(args, reply);
+        }
+        CommandId::Ping => match args {
+            [_] => reply.simple("PONG"),
+            [_, word] => reply.bulk(word),
+            _ => refuse_arity(id.spec(), reply),
+        },
+        CommandId::Echo => reply.bulk(args[1]),
+        CommandId::Select => match chosen_database(args[1], server.instance.store.count()) {
+            Ok(number) => {
+                session.database = number;
+                reply.ok();
+            }
+            Err(refusal) => reply.error(&refusal),
+        },
+        CommandId::Auth => return auth(server, session, &args[1..], reply),
+        CommandId::Hello => return hello(server, session, args, reply),
+        CommandId::Client => client::run(server, session, args, reply),
+        CommandId::Reset => {
+            session.reset(server);
+            reply.simple("RESET");
+        }
+        _ => {
+            reply.ok();
+            return Flow::Close;
+        }
+    }
+    Flow::Next
+}
+
+/// The database that SELECT names.
+pub(super) fn chosen_database(word: &[u8], count: u32) -> Result<u32, String> {
+    let (least, most) = (i32::MIN, i32::MAX);
+    match parse_i64(word).map(i32::try_from) {
+        None => Err("ERR value is not an integer or out of range".to_owned()),
+        Some(Err(_)) => Err(format!(
+            "ERR value is out of range, value must between {least} and {most}"
+        )),
+        Some(Ok(_)) => {
+            database_number(word, count).ok_or_else(|| "ERR DB index is out of range".to_owned())
+        }
+    }
+}
+
+/// Returns the user if the password is valid.
+fn authenticate(server: &Server, user: &[u8], password: &[u8]) -> Option<Arc<Account>> {
+    let account = server.frontend.users.find(user)?;
+    let is_valid = match server.instance.config.read().takes_password(password) {
+        Some(is_valid) if account.name == DEFAULT_USER => is_valid,
+        _ => account.user.accepts(password),
+    };
+    is_valid.then_some(account)
+}
+
+pub(super) const WRONG_PASSWORD: &str =
+    "WRONGPASS invalid username-password pair or user is disabled.";
+
+/// Rejects a password, with a delay that grows with the number of failures from the address.
+/// Clients with all permissions get no delay, because they have nothing to gain.
+fn refuse_password(server: &Server, session: &Session, user: &[u8], reply: &mut Reply<'_>) -> Flow {
+    let attempt = Attempt {
+        reason: "auth",
+        context: "toplevel",
+        object: "AUTH".to_owned(),
+        username: String::from_utf8_lossy(user).into_owned(),
+    };
+    let denials = &server.frontend.users.denials;
+    denials.note(attempt, session.describe(server));
+    let delay = server.frontend.failures.note(session.peer, "client");
+    if delay.is_zero() || session.login == Login::Unrestricted {
+        reply.error(WRONG_PASSWORD);
+        return Flow::Next;
+    }
+    Flow::Elsewhere(Box::pin(async move {
+        tokio::time::sleep(delay).await;
+        format!("-{WRONG_PASSWORD}\r\n").into_bytes()
+    }))
+}
+
+fn auth(server: &Server, session: &mut Session, words: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
+    let (user, password) = match words {
+        [_] if server.frontend.users.default_account().user.is_open() => {
+            reply.error(
+                "ERR AUTH <password> called without any password configured for the default user. \
+                 Are you sure your configuration is correct?",
+            );
+            return Flow::Next;
+        }
+        [password] => (DEFAULT_USER.as_bytes(), *password),
+        [user, password] => (*user, *password),
+        _ => {
+            reply.error("ERR syntax error");
+            return Flow::Next;
+        }
+    };
+    let Some(account) = authenticate(server, user, password) else {
+        return refuse_password(server, session, user, reply);
+    };
+    session.set_account(server, account, true);
+    reply.ok();
+    Flow::Next
+}
+
+/// Arguments of `HELLO`.
+#[derive(Default)]
+struct Hello<'a> {
+    protocol: Option<Protocol>,
+    /// User and password.
+    credentials: Option<(&'a [u8], &'a [u8])>,
+    name: Option<&'a [u8]>,
+}
+
+impl<'a> Hello<'a> {
+    fn parse(args: &[&'a [u8]]) -> Result<Self, String> {
+        let mut hello = Self::default();
+        let mut words = args[1..].iter().copied();
+        if let Some(version) = words.next() {
+            hello.protocol = Some(match parse_i64(version) {
+                Some(2) => Protocol::Resp2,
+                Some(3) => Protocol::Resp3,
+                Some(_) => return Err("NOPROTO unsupported protocol version".into()),
+                None => return Err("ERR Protocol version is not an integer or out of range".into()),
+            });
+        }
+        while let Some(word) = words.next() {
+            let option = String::from_utf8_lossy(word);
+            let refusal = || format!("ERR Syntax error in HELLO option '{option}'");
+            let mut value = || words.next().ok_or_else(refusal);
+            match word.to_ascii_lowercase().as_slice() {
+                b"auth" => hello.credentials = Some((value()?, value()?)),
+                b"setname" => client::check_text(hello.name.insert(value()?), "Client names")?,
+                _ => return Err(refusal()),
+            }
+        }
+        Ok(hello)
+    }
+}
+
+fn hello(server: &Server, session: &mut Session, args: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
+    let Ok(hello) = Hello::parse(args).inspect_err(|refusal| reply.error(refusal)) else {
+        return Flow::Next;
+    };
+    if let Some((user, password)) = hello.credentials {
+        let Some(account) = authenticate(server, user, password) else {
+            return refuse_password(server, session, user, reply);
+        };
+        session.set_account(server, account, true);
+    }
+    greet(server, session, &hello, reply);
+    Flow::Next
+}
+
+fn greet(server: &Server, session: &mut Session, hello: &Hello<'_>, reply: &mut Reply<'_>) {
+    if !session.login.is_valid() {
+        return reply.error(
+            "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time",
+        );
+    }
+    if let Some(name) = hello.name {
+        client::set_name(server, session, name);
+    }
+    let protocol = hello.protocol.unwrap_or(session.protocol);
+    session.protocol = protocol;
+    reply.set_protocol(protocol);
+    reply.map(7);
+    reply.bulk(b"server");
+    reply.bulk(b"redis");
+    reply.bulk(b"version");
+    reply.bulk(REDIS_VERSION.as_bytes());
+    reply.bulk(b"proto");
+    reply.integer(if protocol == Protocol::Resp3 { 3 } else { 2 });
+    reply.bulk(b"id");
+    reply.integer(session.id as i64);
+    reply.bulk(b"mode");
+    reply.bulk(b"standalone");
+    reply.bulk(b"role");
+    reply.bulk(if server.instance.is_writable() {
+        b"master"
+    } else {
+        b"replica"
+    });
+    reply.bulk(b"modules");
+    reply.array(0);
+}

@@ -1,0 +1,355 @@
+//! Commands on keys: lock, execute, commit.
+
+use super::memory;
+use super::waiters::serve_waiting;
+use crate::notify::keyspace_events::{Ran, transfer};
+use crate::state::server::Server;
+use crate::state::session::Session;
+use crate::state::turn::Turn;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tandem_execute::{CopyRequest, Env, copy_across, execute, fast, keys_by_content};
+use tandem_merge::{Draft, EffectWriter, Stamp};
+use tandem_proto::command::{CommandId, CommandSpec};
+use tandem_proto::reply::Reply;
+use tandem_store::hash::{KEY_BYTES_MAX, hash_key};
+use tandem_store::{Database, Locked, Receipt, StoreError};
+
+/// Number of bytes read or written above which a command does not count as quick.
+const QUICK_BYTES_MAX: usize = 64 << 10;
+/// The same for the number of arguments.
+const QUICK_ARGS_MAX: usize = 64;
+
+/// Returns the session's database, which is opened on first use.
+pub(super) fn database(server: &Server, number: u32) -> Result<&Arc<Database>, StoreError> {
+    let found = server.instance.store.database(number)?;
+    found.ok_or_else(|| StoreError::Resync(format!("database {number} does not exist")))
+}
+
+/// Runs a command on its keys.
+#[inline]
+pub(super) fn run(
+    server: &Arc<Server>,
+    session: &mut Session,
+    spec: &'static CommandSpec,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Result<(), StoreError> {
+    let database = match server.instance.store.get(session.database) {
+        Some(database) => database,
+        None => self::database(server, session.database)?,
+    };
+    let Some(key) = spec.only_key(args.len()).map(|at| args[at]) else {
+        return several(server, session, database, spec, args, reply, turn);
+    };
+    let hash = turn.ahead.hash.unwrap_or_else(|| hash_key(key));
+    let mut locked = database.lock_key(hash, key, turn.now)?;
+    turn.effects.clear();
+    let notifier = &server.frontend.notifier;
+    let before = notifier.look(spec, args, &locked);
+    let object = locked.present();
+    if !spec.is_write() {
+        let counter = if object.is_some() {
+            &mut turn.hits
+        } else {
+            &mut turn.misses
+        };
+        *counter += 1;
+    }
+    let (now, own, origins) = (locked.now(), locked.own(), locked.origins());
+    let random = &mut turn.random;
+    let mut draw = || random.u64(..);
+    let mut env = Env {
+        now,
+        wall_ms: turn.wall_ms,
+        life: turn.life,
+        random: &mut draw,
+    };
+    let start = reply.written().len();
+    let is_fast = fast(
+        spec,
+        args,
+        object,
+        own,
+        origins,
+        &mut env,
+        &mut turn.effects,
+        reply,
+    );
+    if is_fast {
+        let bytes = reply.written().len() - start + turn.effects.bytes().len();
+        let is_small = bytes < QUICK_BYTES_MAX && args.len() <= QUICK_ARGS_MAX;
+        turn.is_quick = is_small && !locked.has_waited();
+    } else if spec.id == CommandId::Move {
+        // It also locks a key in another database.
+        drop(locked);
+        return several(server, session, database, spec, args, reply, turn);
+    } else {
+        let mut draft = Draft::new(&locked, origins, own, now);
+        execute(spec, args, &mut draft, &mut env, reply);
+        draft.finish(&mut turn.effects);
+    }
+    let receipt = match locked.commit(&turn.effects) {
+        // The removal does not fit in one record.
+        Err(StoreError::TooLarge { .. }) if is_removal(spec.id) => {
+            drop(locked);
+            reply.rewind(start);
+            return several(server, session, database, spec, args, reply, turn);
+        }
+        receipt => receipt?,
+    };
+    if let Some(before) = before {
+        let ran = Ran {
+            database: locked.number(),
+            spec,
+            args,
+            has_changed: receipt.is_some(),
+        };
+        notifier.publish(ran.events(&before, &locked));
+    }
+    if let Some(receipt) = receipt {
+        note(locked.number(), &receipt, session, turn);
+        if locked.has_ready() {
+            serve_waiting(server, database, locked.widen(), turn);
+        }
+    }
+    Ok(())
+}
+
+fn is_removal(id: CommandId) -> bool {
+    matches!(id, CommandId::Del | CommandId::Unlink)
+}
+
+/// Registers a write: the log is written at the end of the turn, and replies wait for that.
+#[inline]
+pub(super) fn note(number: u32, receipt: &Receipt, session: &mut Session, turn: &mut Turn) {
+    session.writes.note(number, receipt);
+    turn.wrote(number, receipt);
+}
+
+/// Commits the effects in `turn.effects` and registers the write.
+#[inline]
+pub(super) fn commit(
+    locked: &mut Locked<'_>,
+    session: &mut Session,
+    turn: &mut Turn,
+) -> Result<(), StoreError> {
+    if let Some(receipt) = locked.commit(&turn.effects)? {
+        note(locked.number(), &receipt, session, turn);
+    }
+    Ok(())
+}
+
+/// Rejects a key that is too long for the tree.
+#[cold]
+pub(super) fn refuse_long(key: &[u8], reply: &mut Reply<'_>) {
+    reply.error_display(format_args!(
+        "ERR key is {} bytes long, at most {KEY_BYTES_MAX} are possible; shorten it or hash it",
+        key.len()
+    ));
+}
+
+/// Also locks keys that depend on the contents of other keys: `SORT BY weight_*`.
+fn lock_by_content<'d>(
+    database: &'d Arc<Database>,
+    mut locked: Locked<'d>,
+    spec: &CommandSpec,
+    args: &[&[u8]],
+) -> Result<Locked<'d>, StoreError> {
+    let mut named: Vec<Vec<u8>> = Vec::new();
+    loop {
+        let now = locked.now();
+        let draft = Draft::new(&locked, locked.origins_ref(), locked.own(), now);
+        let more = keys_by_content(spec, args, &draft);
+        drop(draft);
+        let Some(more) = more else {
+            drop(locked);
+            return Ok(database.lock_all(now));
+        };
+        let mut are_locked = true;
+        for key in &more {
+            are_locked &= locked.reach(key)?;
+        }
+        if are_locked {
+            return Ok(locked);
+        }
+        // The contents may change meanwhile. Keys that were found before remain locked, so that the
+        // loop ends.
+        named.extend(more);
+        drop(locked);
+        let keys = spec.keys_in(args).chain(named.iter().map(Vec::as_slice));
+        locked = database.lock_keys(keys, now)?;
+    }
+}
+
+/// Runs a command on locked keys. `turn.effects` contains the changes to be committed.
+pub(super) fn run_on(
+    locked: &Locked<'_>,
+    spec: &'static CommandSpec,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) {
+    turn.effects.clear();
+    let now = locked.now();
+    let mut draft = Draft::new(locked, locked.origins_ref(), locked.own(), now);
+    let random = &mut turn.random;
+    let mut draw = || random.u64(..);
+    let mut env = Env {
+        now,
+        wall_ms: turn.wall_ms,
+        life: turn.life,
+        random: &mut draw,
+    };
+    execute(spec, args, &mut draft, &mut env, reply);
+    draft.finish(&mut turn.effects);
+}
+
+fn several(
+    server: &Arc<Server>,
+    session: &mut Session,
+    database: &Arc<Database>,
+    spec: &'static CommandSpec,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Result<(), StoreError> {
+    if memory::is_about_server(spec.id, args) {
+        memory::run(server, args, reply);
+        return Ok(());
+    }
+    if let Some(request) = CopyRequest::parse(spec.id, args)
+        && let Some(target) = request.database
+        && i64::from(target) != i64::from(session.database)
+    {
+        return copy_between(server, session, &request, target, reply, turn);
+    }
+    let keys = || spec.keys_in(args);
+    let locked = database.lock_keys(keys(), turn.now)?;
+    let mut locked = lock_by_content(database, locked, spec, args)?;
+    let notifier = &server.frontend.notifier;
+    let before = notifier.look(spec, args, &locked);
+    run_on(&locked, spec, args, reply, turn);
+    locked.keep_read()?;
+    let ran = Ran {
+        database: locked.number(),
+        spec,
+        args,
+        has_changed: !turn.effects.is_empty(),
+    };
+    match commit(&mut locked, session, turn) {
+        Err(StoreError::TooLarge { .. }) if is_removal(spec.id) => {
+            remove_in_parts(&mut locked, keys(), session, turn)?;
+        }
+        done => done?,
+    }
+    if let Some(before) = before {
+        notifier.publish(ran.events(&before, &locked));
+    }
+    serve_waiting(server, database, locked, turn);
+    Ok(())
+}
+
+/// Removes the counters of these keys, in several records if necessary.
+fn remove_in_batches<'k>(
+    locked: &mut Locked<'_>,
+    keys: impl Iterator<Item = &'k [u8]>,
+    session: &mut Session,
+    turn: &mut Turn,
+) -> Result<(), StoreError> {
+    if let Some(receipt) = locked.remove_in_batches(keys.map(|key| (key, Stamp::MAX)))? {
+        note(locked.number(), &receipt, session, turn);
+    }
+    Ok(())
+}
+
+/// Runs a `DEL` that does not fit in one record: counters first, then key by key.
+fn remove_in_parts<'k>(
+    locked: &mut Locked<'_>,
+    keys: impl Iterator<Item = &'k [u8]> + Clone,
+    session: &mut Session,
+    turn: &mut Turn,
+) -> Result<(), StoreError> {
+    remove_in_batches(locked, keys.clone(), session, turn)?;
+    for key in keys {
+        turn.effects.clear();
+        {
+            let (origins, own) = (locked.origins_ref(), locked.own());
+            let mut draft = Draft::new(&*locked, origins, own, locked.now());
+            draft.sweep(key);
+            draft.finish(&mut turn.effects);
+        }
+        commit(locked, session, turn)?;
+    }
+    Ok(())
+}
+
+/// Runs `COPY` or `MOVE` into another database. This writes a record to the target, and for `MOVE`
+/// one to the source. After a crash between the two, both databases have the key.
+fn copy_between(
+    server: &Arc<Server>,
+    session: &mut Session,
+    request: &CopyRequest<'_>,
+    target: i32,
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Result<(), StoreError> {
+    let target = u32::try_from(target)
+        .ok()
+        .filter(|n| *n < server.instance.store.count());
+    let Some(target) = target else {
+        reply.error("ERR DB index is out of range");
+        return Ok(());
+    };
+    let (from, to) = (
+        database(server, session.database)?,
+        database(server, target)?,
+    );
+    // Databases are locked in the order of their numbers to prevent deadlocks.
+    let (mut source, mut into) = if session.database < target {
+        let source = from.lock_one(request.source, turn.now)?;
+        (source, to.lock_one(request.target, turn.now)?)
+    } else {
+        let into = to.lock_one(request.target, turn.now)?;
+        (from.lock_one(request.source, turn.now)?, into)
+    };
+    turn.effects.clear();
+    let mut removal = EffectWriter::default();
+    {
+        let mut read = Draft::new(&source, source.origins_ref(), source.own(), source.now());
+        let mut write = Draft::new(&into, into.origins_ref(), into.own(), into.now());
+        copy_across(request, &mut read, &mut write, reply);
+        write.finish(&mut turn.effects);
+        read.finish(&mut removal);
+    }
+    let has_changed = !turn.effects.is_empty();
+    commit(&mut into, session, turn)?;
+    if let Some(receipt) = source.commit(&removal)? {
+        note(source.number(), &receipt, session, turn);
+    }
+    if has_changed {
+        let events = transfer(request, session.database, target);
+        server.frontend.notifier.publish(events);
+    }
+    drop(source);
+    serve_waiting(server, to, into, turn);
+    Ok(())
+}
+
+/// Adds the statistics of a turn to those of the server.
+pub fn settle(server: &Server, turn: &mut Turn) {
+    let stats = &server.stats;
+    stats
+        .hits
+        .fetch_add(std::mem::take(&mut turn.hits), Ordering::Relaxed);
+    stats
+        .misses
+        .fetch_add(std::mem::take(&mut turn.misses), Ordering::Relaxed);
+    stats
+        .input_bytes
+        .fetch_add(std::mem::take(&mut turn.input_bytes), Ordering::Relaxed);
+    stats
+        .output_bytes
+        .fetch_add(std::mem::take(&mut turn.output_bytes), Ordering::Relaxed);
+}

@@ -1,0 +1,263 @@
+//! `DUP`: reads the arguments and writes the replies. Field names are those of Apache Pegasus.
+
+use super::flow::Flow;
+use super::store_errors::refuse;
+use crate::duplication::Gateway;
+use crate::state::server::Server;
+use crate::state::session::Session;
+use serde_json::json;
+use std::str::FromStr;
+use std::sync::Arc;
+use tandem_config::is_host;
+use tandem_link::duplication::{Command, CommandError, Key, Remote};
+use tandem_proto::command::CommandId;
+use tandem_proto::reply::{Protocol, Reply};
+use tandem_proto::status::duplication::{Direction, DuplicationStatus, FailMode, Phase, Terms};
+
+const USAGE: [&str; 11] = [
+    "CLUSTER name",
+    "REMOTE name KEY hex [KEY hex] [DIAL host port]...",
+    "FORGET name",
+    "ADD db remote [TARGET db] [DIRECTION both|out|in] [MERGE] [KEEPBYTES n] [KEEPSECONDS n] [FAILMODE slow|skip] [FREEZED]",
+    "START db id",
+    "PAUSE db id",
+    "REMOVE db id",
+    "WRITER db cluster|ANY [FORCE]",
+    "FAILMODE db id slow|skip",
+    "LIST",
+    "DETAIL db id",
+];
+
+enum Request {
+    Change(Command),
+    List,
+    Detail(u32, u64),
+    Help,
+}
+
+pub(super) fn run(gateway: &Arc<Gateway>, args: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
+    let all = || gateway.status().unwrap_or_default().duplications;
+    let find = |database, id| {
+        let found = all()
+            .into_iter()
+            .find(|one| (one.terms.database, one.id) == (database, id));
+        found.ok_or(CommandError::NotFound(database, id))
+    };
+    match Words(args[2..].iter()).request(&String::from_utf8_lossy(args[1]).to_uppercase()) {
+        Ok(Request::Change(command)) => return change(Arc::clone(gateway), command),
+        Ok(Request::List) => lines(&all().iter().map(overview).collect::<Vec<_>>(), reply),
+        Ok(Request::Detail(database, id)) => match find(database, id) {
+            Ok(one) => reply.bulk(detail(&one).as_bytes()),
+            Err(error) => reply.error_display(error),
+        },
+        Ok(Request::Help) => lines(&USAGE, reply),
+        Err(text) => reply.error_display(format_args!("ERR {text}")),
+    }
+    Flow::Next
+}
+
+/// Refuses a write command in a database that another cluster writes, even if it would change nothing.
+/// Commands that may write to another database are left to the store, which has the last word.
+#[cold]
+pub(super) fn refuses_write(
+    server: &Server,
+    session: &Session,
+    id: CommandId,
+    reply: &mut Reply<'_>,
+) -> bool {
+    if session.transaction.is_some() || id == CommandId::Copy {
+        return false;
+    }
+    let database = server.instance.store.get(session.database);
+    database.is_some_and(|one| {
+        one.check_open()
+            .inspect_err(|error| refuse(error, reply))
+            .is_err()
+    })
+}
+
+fn change(gateway: Arc<Gateway>, command: Command) -> Flow {
+    Flow::Elsewhere(Box::pin(async move {
+        let mut bytes = Vec::new();
+        let mut reply = Reply::new(&mut bytes, Protocol::Resp2);
+        match tokio::task::block_in_place(|| gateway.execute(command)) {
+            Ok(Ok(Some(id))) => reply.integer(id as i64),
+            Ok(Ok(None)) => reply.ok(),
+            Ok(Err(refusal)) => reply.error_display(refusal),
+            Err(error) => refuse(&error, &mut reply),
+        }
+        bytes
+    }))
+}
+
+fn lines(lines: &[impl AsRef<str>], reply: &mut Reply<'_>) {
+    reply.array(lines.len());
+    for line in lines {
+        reply.bulk(line.as_ref().as_bytes());
+    }
+}
+
+fn confirmed(one: &DuplicationStatus) -> i64 {
+    one.confirmed.map_or(-1, u64::cast_signed)
+}
+
+fn overview(one: &DuplicationStatus) -> String {
+    json!({
+        "app_id": one.terms.database,
+        "dup_id": one.id,
+        "status": one.phase,
+        "follower_cluster": one.terms.remote,
+        "create_time": one.id,
+        "confirmed_decree": confirmed(one),
+        "decree_gap": one.pending,
+        "needs_copy": one.needs_copy,
+        "writer": one.writer,
+        "reason": one.reason,
+    })
+    .to_string()
+}
+
+fn detail(one: &DuplicationStatus) -> String {
+    json!({
+        "dupid": one.id,
+        "status": one.phase,
+        "remote": one.terms.remote,
+        "create_ts": one.id * 1000,
+        "fail_mode": one.terms.fail_mode,
+        "skipped_records": one.traffic.skipped_records,
+        "progress": [{"pid": 0, "confirmed": confirmed(one)}],
+        "target": one.terms.target,
+        "direction": one.terms.direction,
+        "lag_ms": one.lag_ms,
+        "needs_copy": one.needs_copy,
+        "writer": one.writer,
+        "reason": one.reason,
+    })
+    .to_string()
+}
+
+/// The remaining arguments. Errors never repeat one, because it may be a key.
+struct Words<'a>(std::slice::Iter<'a, &'a [u8]>);
+
+type Parsed<T> = Result<T, &'static str>;
+
+const SYNTAX: &str = "syntax error";
+
+impl Words<'_> {
+    fn request(mut self, name: &str) -> Result<Request, String> {
+        let usage = USAGE
+            .iter()
+            .find(|line| line.split(' ').next() == Some(name));
+        let request = self.arguments(name);
+        let request = request.and_then(|all| self.0.next().map_or(Ok(all), |_| Err(SYNTAX)));
+        request.map_err(|text| format!("{text}; use DUP {}", usage.unwrap_or(&"HELP")))
+    }
+
+    fn arguments(&mut self, name: &str) -> Parsed<Request> {
+        Ok(Request::Change(match name {
+            "HELP" => return Ok(Request::Help),
+            "LIST" => return Ok(Request::List),
+            "DETAIL" => return Ok(Request::Detail(self.value()?, self.value()?)),
+            "FAILMODE" => Command::FailMode(self.value()?, self.value()?, self.fail_mode()?),
+            "CLUSTER" => Command::Cluster(self.name()?),
+            "REMOTE" => Command::Remote(self.name()?, self.remote()?),
+            "FORGET" => Command::Forget(self.name()?),
+            "ADD" => self.add()?,
+            "START" => Command::Change(self.value()?, self.value()?, Phase::Log),
+            "PAUSE" => Command::Change(self.value()?, self.value()?, Phase::Paused),
+            "REMOVE" => Command::Change(self.value()?, self.value()?, Phase::Removed),
+            "WRITER" => Command::Writer {
+                database: self.value()?,
+                cluster: if self.take("any") {
+                    None
+                } else {
+                    Some(self.name()?)
+                },
+                is_forced: self.take("force"),
+            },
+            _ => return Err("unknown subcommand"),
+        }))
+    }
+
+    fn remote(&mut self) -> Parsed<Remote> {
+        let mut remote = Remote::default();
+        while self.take("key") {
+            let key = Key::parse(&self.value::<String>()?);
+            remote.keys.push(key.ok_or(
+                "a key has 64 random hex digits in lower case, as from `openssl rand -hex 32`",
+            )?);
+        }
+        while self.take("dial") {
+            let (host, port): (String, u16) = (self.value()?, self.value()?);
+            if !is_host(&host) || port == 0 {
+                return Err("invalid address");
+            }
+            remote.addresses.push((host, port));
+        }
+        matches!(remote.keys.len(), 1 | 2)
+            .then_some(remote)
+            .ok_or(SYNTAX)
+    }
+
+    fn add(&mut self) -> Parsed<Command> {
+        let database = self.value()?;
+        let mut terms = Terms {
+            database,
+            remote: self.name()?,
+            target: database,
+            ..Terms::default()
+        };
+        let mut is_frozen = false;
+        while let Some(option) = self.0.next() {
+            match option.to_ascii_lowercase().as_slice() {
+                b"target" => terms.target = self.value()?,
+                b"direction" => {
+                    let mut all = [Direction::Both, Direction::Out, Direction::In].into_iter();
+                    terms.direction = all.find(|one| self.take(one.as_str())).ok_or(SYNTAX)?;
+                }
+                b"merge" => terms.merges = true,
+                b"keepbytes" => terms.keep_bytes = self.value()?,
+                b"keepseconds" => terms.keep_seconds = self.value()?,
+                b"failmode" => terms.fail_mode = self.fail_mode()?,
+                b"freezed" => is_frozen = true,
+                _ => return Err(SYNTAX),
+            }
+        }
+        Ok(Command::Add { terms, is_frozen })
+    }
+
+    fn fail_mode(&mut self) -> Parsed<FailMode> {
+        if self.take("skip") {
+            return Ok(FailMode::Skip);
+        }
+        self.take("slow").then_some(FailMode::Slow).ok_or(SYNTAX)
+    }
+
+    /// Reads the name of a cluster. It has to be a DNS label, because it is sent as a server name.
+    fn name(&mut self) -> Parsed<String> {
+        let name: String = self.value()?;
+        let is_label = (1..=63).contains(&name.len())
+            && name.trim_matches('-') == name
+            && name
+                .bytes()
+                .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+        (is_label && name != "any").then_some(name).ok_or(
+            "a name has up to 63 lower-case letters, digits and inner hyphens, and is not `any`",
+        )
+    }
+
+    fn value<T: FromStr>(&mut self) -> Parsed<T> {
+        let word = self
+            .0
+            .next()
+            .and_then(|word| std::str::from_utf8(word).ok());
+        word.and_then(|word| word.parse().ok()).ok_or(SYNTAX)
+    }
+
+    /// Skips the next argument if it is this keyword.
+    fn take(&mut self, keyword: &str) -> bool {
+        let next = self.0.as_slice().first();
+        next.is_some_and(|word| word.eq_ignore_ascii_case(keyword.as_bytes()))
+            && self.0.next().is_some()
+    }
+}

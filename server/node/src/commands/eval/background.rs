@@ -1,0 +1,111 @@
+//! A script that takes long: it runs on a thread of its own, while other clients are told so.
+
+use super::run::run_alone;
+use crate::base::inbox::Message;
+use crate::commands::atomic::Ended;
+use crate::commands::caching;
+use crate::commands::compile::interpreter;
+use crate::commands::data::settle;
+use crate::commands::flow::Flow;
+use crate::commands::store_errors::refuse;
+use crate::state::interpreter::Limit;
+use crate::state::scripts::BusyScript;
+use crate::state::server::Server;
+use crate::state::session::Session;
+use crate::state::turn::Turn;
+use crate::state::turn_boundary::{begin_turn, write_logs};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+use tandem_proto::command::{CommandId, CommandSpec};
+use tandem_proto::reply::Reply;
+use tandem_script::digest;
+
+/// Has a script run again from its beginning. The reply comes by the inbox of the client's worker.
+pub(super) fn begin(
+    server: &Arc<Server>,
+    session: &Session,
+    spec: &'static CommandSpec,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+) -> Flow {
+    let mut session = session.for_elsewhere();
+    let words: Vec<Vec<u8>> = args.iter().map(|word| word.to_vec()).collect();
+    let shared = Arc::clone(server);
+    let job = move |turn: &mut Turn| run(&shared, &mut session, spec, words, turn);
+    let register = || server.stats.commands.register();
+    match server.scripts.run_apart(register, Box::new(job)) {
+        Ok(()) => Flow::Apart,
+        Err(error) => {
+            reply.error_display(format_args!("ERR the script was not run: {error}"));
+            Flow::Next
+        }
+    }
+}
+
+fn run(
+    server: &Arc<Server>,
+    session: &mut Session,
+    spec: &'static CommandSpec,
+    words: Vec<Vec<u8>>,
+    turn: &mut Turn,
+) {
+    let is_killed = Arc::new(AtomicBool::new(false));
+    let busy = Arc::new(BusyScript {
+        name: name_of(spec.id, &words[1]),
+        is_function: matches!(spec.id, CommandId::FCall | CommandId::FCallRo),
+        command: words,
+        started: Instant::now(),
+        is_killed: Arc::clone(&is_killed),
+    });
+    tracing::warn!(
+        script = busy.name,
+        "slow script: other clients are refused until it ends; SCRIPT KILL or FUNCTION KILL ends it"
+    );
+    server.scripts.set_busy(Some(Arc::clone(&busy)));
+    // From then on no worker waits for a lock that the script has.
+    server.await_workers(|| is_killed.load(Ordering::Relaxed));
+    begin_turn(server, turn);
+    let args: Vec<&[u8]> = busy.command.iter().map(Vec::as_slice).collect();
+    let mut bytes = Vec::new();
+    let mut reply = Reply::new(&mut bytes, session.protocol).bounded(turn.output.hard_bytes);
+    if let Ok(interpreter) = interpreter(turn) {
+        interpreter.set_limit(Limit::Asked(is_killed));
+    }
+    caching::begin(server, session, spec, &args);
+    match run_alone(server, session, spec, &args, &mut reply, turn) {
+        Ok(Ended::Slow) => {
+            reply.rewind(0);
+            let by = if busy.is_function {
+                "FUNCTION"
+            } else {
+                "SCRIPT"
+            };
+            let name = &busy.name;
+            reply.error_display(format_args!(
+                "ERR Script killed by user with {by} KILL... script: {name}"
+            ));
+        }
+        Ok(Ended::Done | Ended::Changed) => {}
+        Err(error) => {
+            reply.rewind(0);
+            refuse(&error, &mut reply);
+        }
+    }
+    caching::end(session, Some(spec));
+    write_logs(server, turn);
+    settle(server, turn);
+    server.scripts.set_busy(None);
+    let writes = session.writes.last().to_vec();
+    let message = Message::Reply(session.ticket(), bytes, writes);
+    session.inbox.send(message);
+}
+
+/// The digest of a script, or the name of a function.
+fn name_of(id: CommandId, word: &[u8]) -> String {
+    let name = match id {
+        CommandId::Eval | CommandId::EvalRo => &digest(word),
+        _ => word,
+    };
+    String::from_utf8_lossy(name).to_ascii_lowercase()
+}

@@ -1,0 +1,52 @@
+//! Ends a script whose commands would exhaust the memory of the process.
+//!
+//! The writes and messages of a script, and the keys that it has read, stay in memory until it ends.
+
+use crate::base::memory;
+use std::time::{Duration, Instant};
+
+/// Interval between two measurements. Shorter scripts are never measured.
+const PERIOD: Duration = Duration::from_millis(10);
+/// Growth that is too much on any machine: enough for the largest record of the smallest keys.
+const GROWTH_BYTES_MAX: u64 = 4 << 30;
+
+/// Watches the resident memory of the process while a script runs.
+#[derive(Debug, Default)]
+pub(super) struct Growth {
+    next: Option<Instant>,
+    /// Resident bytes at the first measurement.
+    first: Option<u64>,
+}
+
+impl Growth {
+    /// Returns the growth in bytes if it is too much.
+    pub(super) fn excess(&mut self, now: Instant) -> Option<u64> {
+        if now < *self.next.get_or_insert(now + PERIOD) {
+            return None;
+        }
+        self.next = Some(now + PERIOD);
+        self.judge(memory::resident_bytes(), memory::available().bytes)
+    }
+
+    /// A script may take half of the memory that was free, because its commit needs memory too.
+    fn judge(&mut self, resident: u64, available: u64) -> Option<u64> {
+        // The size is unknown if no file can be opened.
+        let resident = Some(resident).filter(|bytes| *bytes > 0)?;
+        let first = *self.first.get_or_insert(resident);
+        let allowed = (available.saturating_sub(first) / 2).max(available / 16);
+        let growth = resident.saturating_sub(first);
+        (growth > allowed.min(GROWTH_BYTES_MAX)).then_some(growth)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_script_may_take_half_of_the_free_memory() {
+        let mut growth = Growth::default();
+        let judged = [0, 400, 300, 700, 701].map(|resident| growth.judge(resident, 1000));
+        assert_eq!(judged, [None, None, None, None, Some(301)]);
+    }
+}

@@ -1,0 +1,146 @@
+//! Runs scripts as one of several commands, or alone.
+
+use super::host::ScriptHost;
+use super::invocation::{Body, Invocation};
+use crate::commands::atomic::{Bundle, Ended, Needs, Running, Step, Stop, runs_script};
+use crate::commands::compile::interpreter;
+use crate::commands::{atomic, scripting};
+use crate::state::interpreter::{Interpreter, Limit};
+use crate::state::server::Server;
+use crate::state::session::Session;
+use crate::state::turn::Turn;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+use tandem_proto::command::{CommandId, CommandSpec};
+use tandem_proto::reply::Reply;
+use tandem_script::{Script, ScriptFlags};
+use tandem_store::StoreError;
+
+/// Lets scripts run as long as other clients wait without being told.
+pub(crate) fn set_limit(server: &Server, turn: &mut Turn) {
+    // Without an interpreter, the script itself is refused.
+    if let Ok(interpreter) = interpreter(turn) {
+        let threshold = server.scripts.threshold();
+        let end = threshold.map(|threshold| Limit::At(Instant::now() + threshold));
+        interpreter.set_limit(end.unwrap_or_default());
+    }
+}
+
+pub(super) fn run_alone(
+    server: &Arc<Server>,
+    session: &mut Session,
+    spec: &'static CommandSpec,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Result<Ended, StoreError> {
+    let steps = [Step {
+        spec,
+        args,
+        database: session.database,
+    }];
+    let bundle = Bundle {
+        steps: &steps,
+        watched: &crate::state::session::Watches::new(),
+        needs: reached_by(server, &steps),
+        is_transaction: false,
+    };
+    atomic::run(server, session, bundle, run_script, reply, turn)
+}
+
+/// Whether a script or a function says that it writes nothing.
+pub(crate) fn only_reads(server: &Server, step: Step<'_>, turn: &mut Turn) -> bool {
+    if step.spec.id == CommandId::FCall {
+        // The libraries may have changed since the last call.
+        set_limit(server, turn);
+        let (store, now) = (&server.instance.store, turn.now);
+        if !interpreter(turn).is_ok_and(|one| server.functions.present(store, one, now).is_ok()) {
+            return false;
+        }
+    }
+    let flags = match Body::known(server, step) {
+        Some(body) => body.flags(),
+        None if step.spec.id == CommandId::Eval => {
+            let script = Script::parse(step.args[1]).ok();
+            script.and_then(|script| script.flags)
+        }
+        None => None,
+    };
+    flags.is_some_and(|flags| flags.contains(ScriptFlags::NO_WRITES))
+}
+
+/// Databases that scripts will lock as a whole, because they did so before.
+pub(crate) fn reached_by(server: &Server, steps: &[Step<'_>]) -> Needs<'static> {
+    let mut needs = Needs::default();
+    for step in steps.iter().filter(|step| runs_script(step.spec.id)) {
+        let known = Body::known(server, *step);
+        if known.is_some_and(|body| body.reaches_out().load(Ordering::Relaxed)) {
+            needs.add_database(step.database);
+        }
+    }
+    needs
+}
+
+/// Runs a script as one of several commands, or a command about scripts.
+pub(crate) fn run_script(
+    running: &mut Running<'_, '_, '_, '_>,
+    step: Step<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Stop> {
+    let (server, turn) = (running.server, &mut *running.turn);
+    if step.spec.id == CommandId::Script {
+        scripting::run(server, step.args, reply, turn);
+        return Ok(());
+    }
+    if server.observers.are_any() {
+        // Before the commands that it runs.
+        let observers = &server.observers;
+        observers.show(step.database, running.session.peer, step.args);
+    }
+    if let Err(refusal) = interpreter(turn) {
+        reply.error(&refusal);
+        return Ok(());
+    }
+    let mut interpreter = running.turn.interpreter.take();
+    let ran = match &mut interpreter {
+        Some(interpreter) => run_in(interpreter, running, step, reply),
+        None => Ok(()),
+    };
+    running.turn.interpreter = interpreter;
+    ran
+}
+
+fn run_in(
+    interpreter: &mut Interpreter,
+    running: &mut Running<'_, '_, '_, '_>,
+    step: Step<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Stop> {
+    let now = running.turn.now;
+    let invocation = match Invocation::read(running.server, interpreter, step, now) {
+        Ok(invocation) => invocation,
+        Err(refusal) => {
+            reply.error(&refusal);
+            return Ok(());
+        }
+    };
+    let mut host = ScriptHost::new(running, step.database, &invocation);
+    let words = (invocation.keys, invocation.arguments);
+    let machine = &mut interpreter.machine;
+    let ended = match &invocation.body {
+        Body::Script(known) => machine.run(&known.script, words, &mut host, reply),
+        Body::Function(known, function) => {
+            machine.call(&known.library, &function.name, words, &mut host, reply)
+        }
+    };
+    if ended == tandem_script::Ended::Done {
+        return Ok(());
+    }
+    let stop = host.stop.take().unwrap_or(Stop::Slow);
+    if matches!(stop, Stop::Reach(_)) {
+        let reaches_out = invocation.body.reaches_out();
+        reaches_out.store(true, Ordering::Relaxed);
+    }
+    Err(stop)
+}

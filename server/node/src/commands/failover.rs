@@ -1,0 +1,320 @@
+//! `FAILOVER`: pauses writes until a replica has all records, then promotes it.
+//!
+//! ```text
+//! waiting-for-sync       a replica is chosen and receives all records; reads continue
+//! failover-in-progress   this instance ends its life; the replica gets the last record and is promoted
+//! ```
+//!
+//! After an abort or a failure before the promotion, this instance writes again under a new life. No
+//! records are lost by `FORCE`: the new primary fetches what it lacks from here.
+
+use crate::instance::caller::{CallError, ask_status, call};
+use crate::instance::identity::{Meta, Peer, Target};
+use crate::state::server::Server;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, ReceiverStatus};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+/// Interval at which the replica's progress is checked.
+const LOOK_PERIOD: Duration = Duration::from_millis(2);
+/// Timeout for the last records and the promotion.
+const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for the choice of a replica, and for a candidate's answer about its priority.
+const CHOICE_TIMEOUT: Duration = Duration::from_secs(5);
+const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Arguments of `FAILOVER`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Request {
+    /// The replica to promote. If it is `None`, the replica with the smallest lag is chosen, then
+    /// the one with the lowest `replica-priority`. Replicas with priority 0 are excluded.
+    pub target: Option<Target>,
+    /// Whether to promote the replica after the timeout although it lacks records.
+    pub force: bool,
+    /// Longest pause of writes; `None` for no limit.
+    pub timeout: Option<Duration>,
+}
+
+/// Starts a failover. Writes are paused from now on.
+pub fn begin(server: &Arc<Server>, request: &Request) -> Result<(), &'static str> {
+    if !server.instance.is_writable() {
+        return Err("ERR FAILOVER is not valid when server is a replica.");
+    }
+    let named = server
+        .failover
+        .begin(|| choose_named(server, request.target.as_ref()))?;
+    let (task, request) = (Arc::clone(server), request.clone());
+    server.spawn(async move {
+        let deadline = request.timeout.map(|timeout| Instant::now() + timeout);
+        let chosen = match named {
+            Some(named) => Ok(named),
+            None => choose_best(&task, deadline).await,
+        };
+        match chosen {
+            Ok(chosen) => hand_over(&task, &chosen, request.force, deadline).await,
+            Err(reason) => tracing::warn!(reason, "failover aborted, accepting writes again"),
+        }
+        task.failover.end();
+        task.wake_workers();
+    });
+    Ok(())
+}
+
+/// The chosen replica.
+struct Chosen {
+    target: Target,
+    instance_id: String,
+}
+
+impl From<&ReceiverStatus> for Chosen {
+    fn from(replica: &ReceiverStatus) -> Self {
+        Self {
+            target: Target {
+                host: replica.host.clone(),
+                port: replica.port,
+            },
+            instance_id: replica.instance_id.clone(),
+        }
+    }
+}
+
+/// Returns the linked replicas.
+fn replicas(server: &Server) -> Vec<ReceiverStatus> {
+    let receivers = server.links().map(|links| links.status().1);
+    let mut replicas = receivers.unwrap_or_default();
+    replicas.retain(|one| one.kind == LinkKind::Replica);
+    replicas
+}
+
+fn is_online(replica: &ReceiverStatus) -> bool {
+    replica.state == LinkState::Streaming
+}
+
+/// Returns the requested replica, or `None` if one has to be chosen from the linked replicas.
+fn choose_named(server: &Server, target: Option<&Target>) -> Result<Option<Chosen>, &'static str> {
+    let replicas = replicas(server);
+    let Some(target) = target else {
+        let any = replicas.iter().any(is_online);
+        return any
+            .then_some(None)
+            .ok_or("ERR FAILOVER requires connected replicas.");
+    };
+    if replicas.is_empty() {
+        return Err("ERR FAILOVER requires connected replicas.");
+    }
+    let found = replicas
+        .iter()
+        .find(|one| one.port == target.port && is_same_host(&one.host, &target.host))
+        .ok_or("ERR FAILOVER target HOST and PORT is not a replica.")?;
+    if !is_online(found) {
+        return Err("ERR FAILOVER target replica is not online.");
+    }
+    Ok(Some(found.into()))
+}
+
+/// Chooses the replica with the smallest lag, then the lowest priority. Writes are paused
+/// meanwhile.
+async fn choose_best(server: &Server, deadline: Option<Instant>) -> Result<Chosen, &'static str> {
+    let bound = Instant::now() + CHOICE_TIMEOUT;
+    let deadline = deadline.map_or(bound, |deadline| deadline.min(bound));
+    loop {
+        let mut asked = JoinSet::new();
+        for replica in replicas(server).into_iter().filter(is_online) {
+            let instance = Arc::clone(&server.instance);
+            asked.spawn(async move {
+                let target = Chosen::from(&replica).target;
+                let status = ask_status(&instance, &target, ASK_TIMEOUT).await;
+                (replica.instance_id, status)
+            });
+        }
+        let answers: BTreeMap<String, Option<InstanceStatus>> =
+            asked.join_all().await.into_iter().collect();
+        // The replicas have caught up while their priorities were requested.
+        let best = replicas(server)
+            .into_iter()
+            .filter(is_online)
+            .filter_map(|one| {
+                let status = answers.get(&one.instance_id)?.as_ref()?;
+                (status.priority > 0 && status.eligible).then_some((status.priority, one))
+            })
+            .min_by_key(|(priority, one)| (one.lag_records, *priority));
+        if let Some((_, best)) = best {
+            return Ok((&best).into());
+        }
+        if !answers.is_empty() && answers.values().all(Option::is_some) {
+            return Err("every replica has priority 0 or incomplete data");
+        }
+        if Instant::now() >= deadline || server.failover.is_aborted() {
+            return Err("no eligible replica answered in time");
+        }
+        sleep(LOOK_PERIOD * 50).await;
+    }
+}
+
+fn is_same_host(one: &str, other: &str) -> bool {
+    let plain = |host: &str| match host {
+        "localhost" => "127.0.0.1".to_owned(),
+        host => host.to_lowercase(),
+    };
+    plain(one) == plain(other)
+}
+
+async fn hand_over(
+    server: &Arc<Server>,
+    chosen: &Chosen,
+    is_forced: bool,
+    deadline: Option<Instant>,
+) {
+    let target = &chosen.target;
+    let begun = Instant::now();
+    tracing::info!(%target, "failover started, writes are paused");
+    let synced = wait_for_sync(server, &chosen.instance_id, deadline).await;
+    if server.failover.is_aborted() || !(synced || is_forced) {
+        tracing::warn!(%target, synced, "failover aborted, accepting writes again");
+        return;
+    }
+    server.failover.promote();
+    let before = server.instance.meta();
+    server.instance.suspend();
+    let last_records = Instant::now() + PROMOTION_TIMEOUT;
+    let complete = synced && wait_for_sync(server, &chosen.instance_id, Some(last_records)).await;
+    let aborted = server.failover.is_aborted();
+    let outcome = if aborted || !(complete || is_forced) {
+        Err("aborted, or the replica has not received the last records".to_owned())
+    } else {
+        promote(server, target, before.epoch + 1).await
+    };
+    match outcome {
+        Ok(epoch) => settle(server, target, &before, epoch, begun).await,
+        Err(reason) => resume(server, target, &before, &reason),
+    }
+}
+
+/// Waits until the replica has all records. Returns false after the deadline or an abort.
+async fn wait_for_sync(server: &Server, instance_id: &str, deadline: Option<Instant>) -> bool {
+    loop {
+        let holds = |links: &crate::replication::Links| links.replica_holds_all(instance_id);
+        if server.links().is_some_and(|links| holds(links)) {
+            return true;
+        }
+        let over = deadline.is_some_and(|deadline| Instant::now() >= deadline);
+        if over || server.failover.is_aborted() {
+            return false;
+        }
+        sleep(LOOK_PERIOD).await;
+    }
+}
+
+/// Promotes the replica. If the reply is lost, checks whether the promotion has succeeded.
+async fn promote(server: &Server, target: &Target, epoch: u64) -> Result<u64, String> {
+    let number = epoch.to_string();
+    let deadline = Instant::now() + PROMOTION_TIMEOUT;
+    let mut reason = String::new();
+    while Instant::now() < deadline {
+        let words = ["TANDEM", "PROMOTE", &number];
+        match call(&server.instance, target, &words, PROMOTION_TIMEOUT).await {
+            Ok(_) => return Ok(epoch),
+            Err(CallError::Refused { text, .. }) => return Err(text),
+            Err(error) => reason = error.to_string(),
+        }
+        let status = ask_status(&server.instance, target, LOOK_PERIOD * 100).await;
+        if status.is_some_and(|status| status.writable && status.epoch == epoch) {
+            return Ok(epoch);
+        }
+        sleep(LOOK_PERIOD * 50).await;
+    }
+    Err(reason)
+}
+
+/// Completes the failover: this instance follows the new primary, which takes over the peers.
+async fn settle(server: &Arc<Server>, target: &Target, before: &Meta, epoch: u64, begun: Instant) {
+    let followed = match server.links() {
+        Some(links) => links
+            .follow(epoch, target.clone())
+            .map_err(|e| e.to_string()),
+        None => Err("links are down".to_owned()),
+    };
+    if let Err(error) = followed {
+        tracing::error!(%target, error, "failed to follow the promoted replica");
+    }
+    tracing::info!(
+        %target,
+        epoch,
+        elapsed_ms = begun.elapsed().as_millis() as u64,
+        "failover complete"
+    );
+    if !before.peers.is_empty() {
+        introduce(server, target, before).await;
+    }
+}
+
+/// Tells the new primary its peers, and each peer the address of the new primary.
+async fn introduce(server: &Server, target: &Target, before: &Meta) {
+    let members = before.members.iter().map(ToString::to_string);
+    let mut commands = vec![
+        (target.clone(), tandem("MEMBERS", members)),
+        (target.clone(), tandem("PEERS", words_of(&before.peers))),
+    ];
+    for peer in &before.peers {
+        let status = ask_status(&server.instance, &peer.target, ASK_TIMEOUT).await;
+        let links = status.map(|status| status.links).unwrap_or_default();
+        let mut theirs: Vec<Peer> = links
+            .into_iter()
+            .filter(|link| link.kind == LinkKind::Peer && link.server_id != before.server_id)
+            .map(|link| Peer {
+                target: Target {
+                    host: link.host,
+                    port: link.port,
+                },
+                server_id: link.server_id,
+                password: None,
+            })
+            .collect();
+        theirs.push(Peer {
+            target: target.clone(),
+            server_id: before.server_id,
+            password: None,
+        });
+        commands.push((peer.target.clone(), tandem("PEERS", words_of(&theirs))));
+    }
+    for (whom, words) in commands {
+        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        if let Err(error) = call(&server.instance, &whom, &words, PROMOTION_TIMEOUT).await {
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "failed to tell a peer the address of the new primary; set it there with TANDEM \
+                 PEERS"
+            );
+        }
+    }
+}
+
+fn tandem(subcommand: &str, words: impl IntoIterator<Item = String>) -> Vec<String> {
+    let command = ["TANDEM", subcommand].map(str::to_owned);
+    command.into_iter().chain(words).collect()
+}
+
+fn words_of(peers: &[Peer]) -> impl Iterator<Item = String> {
+    peers.iter().flat_map(|peer| {
+        let Target { host, port } = &peer.target;
+        let password = peer.password.as_ref();
+        let password = password.map(|password| ["AUTH".to_owned(), password.expose().to_owned()]);
+        let words = [host.clone(), port.to_string(), peer.server_id.to_string()];
+        words.into_iter().chain(password.into_iter().flatten())
+    })
+}
+
+fn resume(server: &Server, target: &Target, before: &Meta, reason: &str) {
+    match server.instance.resume_writer(before.epoch) {
+        Ok(_) => tracing::warn!(%target, reason, "failover failed, accepting writes again"),
+        Err(error) => tracing::error!(
+            %target,
+            reason,
+            error = &error as &dyn std::error::Error,
+            "failover failed, and this instance cannot resume the role of primary"
+        ),
+    }
+}

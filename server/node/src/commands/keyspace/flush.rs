@@ -1,0 +1,128 @@
+//! `FLUSHDB` and `FLUSHALL`. A flush that has to search for counters of other masters runs outside
+//! of the workers, and goes on if its client leaves.
+
+use crate::base::inbox::Message;
+use crate::base::machine::uptime_ms;
+use crate::base::writes::Write;
+use crate::commands::data::{database, note};
+use crate::commands::flow::Flow;
+use crate::commands::store_errors::refuse;
+use crate::commands::waiters::serve_waiting;
+use crate::notify::unblock::serve_received;
+use crate::state::server::Server;
+use crate::state::session::Session;
+use crate::state::turn::Turn;
+use std::sync::Arc;
+use std::time::Duration;
+use tandem_proto::reply::{Protocol, Reply};
+use tandem_store::hash::{SHARDS, SLICES};
+use tandem_store::{Database, Receipt, StoreError};
+use tokio::task::block_in_place;
+
+/// Interval at which a flush checks whether a pause of writes has ended.
+const PAUSE_PERIOD: Duration = Duration::from_millis(10);
+/// Bytes of memory that a removed counter takes until the next checkpoint, per byte of log.
+const MEMORY_PER_LOG_BYTE: u64 = 4;
+
+/// Empties these databases.
+pub(super) fn run(
+    server: &Arc<Server>,
+    session: &mut Session,
+    numbers: &[u32],
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Result<Flow, StoreError> {
+    let databases = numbers.iter().map(|number| database(server, *number));
+    let databases: Vec<&Arc<Database>> = databases.collect::<Result<_, _>>()?;
+    databases.iter().try_for_each(|one| one.check_open())?;
+    if databases.iter().any(|one| one.is_slow_to_flush()) {
+        run_apart(server, session, databases.into_iter().cloned().collect());
+        return Ok(Flow::Apart);
+    }
+    for database in databases {
+        let mut locked = database.lock_all(turn.now);
+        locked.load_contributors()?;
+        if let Some(receipt) = locked.flush()? {
+            note(database.number, &receipt, session, turn);
+        }
+        serve_waiting(server, database, locked, turn);
+    }
+    reply.ok();
+    Ok(Flow::Next)
+}
+
+/// Starts the flush in the background. The reply comes by the inbox of the client's worker.
+fn run_apart(server: &Arc<Server>, session: &Session, databases: Vec<Arc<Database>>) {
+    let (ticket, inbox) = (session.ticket(), Arc::clone(&session.inbox));
+    let shared = Arc::clone(server);
+    server.spawn(async move {
+        let (mut bytes, mut writes) = (Vec::new(), Vec::new());
+        let done = empty_all(&shared, &databases, &mut writes).await;
+        let mut reply = Reply::new(&mut bytes, Protocol::Resp2);
+        match done {
+            Ok(()) => reply.ok(),
+            Err(error) => refuse(&error, &mut reply),
+        }
+        inbox.send(Message::Reply(ticket, bytes, writes));
+        // The reply waits for a sync if `appendfsync` says so.
+        shared.log_grew();
+    });
+}
+
+async fn empty_all(
+    server: &Server,
+    databases: &[Arc<Database>],
+    writes: &mut Vec<Write>,
+) -> Result<(), StoreError> {
+    let now = || server.instance.clock.now();
+    for database in databases {
+        let at_once = || match database.lock_for_flush(now)? {
+            Some(mut locked) if !is_held(server) => {
+                let receipt = locked.flush();
+                locked.leave_ready();
+                receipt
+            }
+            _ => Ok(None),
+        };
+        let mut last = match step(server, database, at_once).await {
+            Err(StoreError::TooLarge { .. }) => None,
+            receipt => receipt?,
+        };
+        if last.is_none() {
+            for slice in 0..SHARDS * SLICES {
+                let in_steps = || database.remove_slice(slice, now());
+                last = step(server, database, in_steps).await?.or(last);
+            }
+        }
+        writes.extend(last.map(|receipt| Write::new(database.number, &receipt)));
+    }
+    Ok(())
+}
+
+/// Whether writes are paused, or this writer may have been replaced while it was stalled.
+fn is_held(server: &Server) -> bool {
+    let instance = &server.instance;
+    server.paused().is_some() || (instance.is_writable() && instance.tenure.has_lapsed(uptime_ms()))
+}
+
+/// Runs a write when writes are not paused, and does what a worker does after one.
+async fn step(
+    server: &Server,
+    database: &Arc<Database>,
+    write: impl FnOnce() -> Result<Option<Receipt>, StoreError>,
+) -> Result<Option<Receipt>, StoreError> {
+    while is_held(server) {
+        tokio::time::sleep(PAUSE_PERIOD).await;
+    }
+    block_in_place(|| {
+        let Some(receipt) = write()? else {
+            return Ok(None);
+        };
+        let bytes = receipt.lsn.saturating_sub(database.log.written());
+        database.flush(receipt.lsn)?;
+        server.log_grew();
+        serve_received(&server.instance, &server.frontend, database)?;
+        server.instance.pressure.wrote(bytes * MEMORY_PER_LOG_BYTE);
+        Ok(Some(receipt))
+    })
+}

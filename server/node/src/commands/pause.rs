@@ -1,0 +1,62 @@
+//! Whether a command waits until CLIENT PAUSE is over.
+
+use super::atomic::Step;
+use super::{acl, eval};
+use crate::state::pause::Paused;
+use crate::state::server::Server;
+use crate::state::session::Session;
+use crate::state::turn::Turn;
+use tandem_proto::command::{CommandId, CommandSpec, Flags, Named, lookup};
+
+/// Whether a command waits during a pause.
+#[cold]
+pub(super) fn has_to_wait(
+    server: &Server,
+    session: &Session,
+    paused: Paused,
+    spec: &'static CommandSpec,
+    args: &[&[u8]],
+    turn: &mut Turn,
+) -> bool {
+    use CommandId::{Auth, Client, Exec, Hello};
+    let is_ordinary =
+        !spec.flags.contains(Flags::ADMIN) && !matches!(spec.id, Auth | Client | Hello);
+    if paused == Paused::All && is_ordinary {
+        return true;
+    }
+    match &session.transaction {
+        None => writes(server, spec, args, turn),
+        Some(transaction) if spec.id == Exec => transaction.commands.iter().any(|words| {
+            let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+            lookup(words[0]).is_some_and(|spec| writes(server, spec, &words, turn))
+        }),
+        Some(_) => false,
+    }
+}
+
+/// Whether a command writes or publishes. A script does unless it says that it does not.
+pub(super) fn writes(
+    server: &Server,
+    spec: &'static CommandSpec,
+    args: &[&[u8]],
+    turn: &mut Turn,
+) -> bool {
+    use CommandId::{Eval, EvalSha, FCall, PfCount, Publish, SPublish};
+    match spec.id {
+        // `PFCOUNT` waits as in Redis, where it can write.
+        Publish | SPublish | PfCount => true,
+        Eval | EvalSha | FCall => !eval::only_reads(
+            server,
+            Step {
+                spec,
+                args,
+                database: 0,
+            },
+            turn,
+        ),
+        _ => {
+            let named = Named::of(spec, args);
+            named.is_write() || acl::changes_users(named)
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! `SUBSCRIBE`, `PUBLISH` and related commands.
+
+use crate::base::publication::Topic;
+use crate::state::server::Server;
+use crate::state::session::Session;
+use tandem_proto::command::{CommandId, write_help};
+use tandem_proto::reply::{Protocol, Reply};
+
+/// Whether a RESP2 client with subscriptions may run a command. RESP2 cannot distinguish replies
+/// from messages.
+pub(super) fn is_allowed_while_listening(id: CommandId) -> bool {
+    use CommandId as Id;
+    matches!(
+        id,
+        Id::Subscribe
+            | Id::PSubscribe
+            | Id::SSubscribe
+            | Id::Unsubscribe
+            | Id::PUnsubscribe
+            | Id::SUnsubscribe
+            | Id::Ping
+            | Id::Quit
+            | Id::Reset
+    )
+}
+
+/// Whether a command is answered with messages, which `CLIENT REPLY OFF` does not suppress.
+pub(super) fn answers_with_messages(id: CommandId) -> bool {
+    is_allowed_while_listening(id)
+        && !matches!(id, CommandId::Ping | CommandId::Quit | CommandId::Reset)
+}
+
+pub(super) fn run(
+    server: &Server,
+    session: &mut Session,
+    id: CommandId,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+) {
+    match id {
+        CommandId::Subscribe => subscribe(server, session, Topic::Channel, args, reply),
+        CommandId::PSubscribe => subscribe(server, session, Topic::Pattern, args, reply),
+        CommandId::SSubscribe => subscribe(server, session, Topic::ShardChannel, args, reply),
+        CommandId::Unsubscribe => unsubscribe(server, session, Topic::Channel, args, reply),
+        CommandId::PUnsubscribe => unsubscribe(server, session, Topic::Pattern, args, reply),
+        CommandId::SUnsubscribe => unsubscribe(server, session, Topic::ShardChannel, args, reply),
+        CommandId::Publish => publish(server, Topic::Channel, args, reply),
+        CommandId::SPublish => publish(server, Topic::ShardChannel, args, reply),
+        _ => ask(server, args, reply),
+    }
+}
+
+fn publish(server: &Server, topic: Topic, args: &[&[u8]], reply: &mut Reply<'_>) {
+    let listeners = server.frontend.pubsub.publish(topic, args[1], args[2]);
+    reply.integer(listeners as i64);
+}
+
+/// Where a command publishes; `None` for one that does not.
+pub(super) fn published_by(id: CommandId) -> Option<Topic> {
+    match id {
+        CommandId::Publish => Some(Topic::Channel),
+        CommandId::SPublish => Some(Topic::ShardChannel),
+        _ => None,
+    }
+}
+
+/// Forwards a published message to other instances. In a transaction this happens after its record
+/// was written.
+pub(super) fn send_on(server: &Server, database: u32, id: CommandId, args: &[&[u8]]) {
+    if let Some(topic) = published_by(id)
+        && let Some(links) = server.links()
+    {
+        links.publish(database, topic, (args[1], args[2]));
+    }
+}
+
+/// Writes the reply for one name: event, name, and number of remaining subscriptions.
+fn answer(verb: &[u8], name: Option<&[u8]>, left: usize, reply: &mut Reply<'_>) {
+    reply.push(3);
+    reply.bulk(verb);
+    match name {
+        Some(name) => reply.bulk(name),
+        None => reply.null(),
+    }
+    reply.integer(left as i64);
+}
+
+fn subscribe(
+    server: &Server,
+    session: &mut Session,
+    topic: Topic,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+) {
+    let verb: &[u8] = match topic {
+        Topic::Channel => b"subscribe",
+        Topic::Pattern => b"psubscribe",
+        Topic::ShardChannel => b"ssubscribe",
+    };
+    let ticket = session.ticket();
+    for name in &args[1..] {
+        let subscriptions = session.subscriptions.get_or_insert_default();
+        let listener = (&session.inbox, ticket);
+        server
+            .frontend
+            .pubsub
+            .subscribe(subscriptions, (topic, name), listener);
+        answer(verb, Some(name), subscriptions.count_beside(topic), reply);
+    }
+}
+
+fn unsubscribe(
+    server: &Server,
+    session: &mut Session,
+    topic: Topic,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+) {
+    let verb: &[u8] = match topic {
+        Topic::Channel => b"unsubscribe",
+        Topic::Pattern => b"punsubscribe",
+        Topic::ShardChannel => b"sunsubscribe",
+    };
+    let ticket = session.ticket();
+    let subscriptions = session.subscriptions.get_or_insert_default();
+    let names: Vec<Vec<u8>> = match &args[1..] {
+        [] => subscriptions.of(topic).iter().cloned().collect(),
+        names => names.iter().map(|name| name.to_vec()).collect(),
+    };
+    for name in &names {
+        server
+            .frontend
+            .pubsub
+            .unsubscribe(subscriptions, (topic, name), ticket);
+        answer(verb, Some(name), subscriptions.count_beside(topic), reply);
+    }
+    if names.is_empty() {
+        answer(verb, None, subscriptions.count_beside(topic), reply);
+    }
+    if subscriptions.is_empty() {
+        session.subscriptions = None;
+    }
+}
+
+/// `PUBSUB` and its subcommands.
+fn ask(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>) {
+    let pubsub = &server.frontend.pubsub;
+    let channels = |topic, pattern: Option<&&[u8]>, reply: &mut Reply<'_>| {
+        let names = pubsub.names(topic, pattern.copied());
+        reply.array(names.len());
+        for name in &names {
+            reply.bulk(name);
+        }
+    };
+    let listeners = |topic, reply: &mut Reply<'_>| {
+        reply.array((args.len() - 2) * 2);
+        for name in &args[2..] {
+            reply.bulk(name);
+            reply.integer(pubsub.listener_count(topic, name) as i64);
+        }
+    };
+    match args[1].to_ascii_lowercase().as_slice() {
+        b"channels" => channels(Topic::Channel, args.get(2), reply),
+        b"shardchannels" => channels(Topic::ShardChannel, args.get(2), reply),
+        b"numsub" => listeners(Topic::Channel, reply),
+        b"shardnumsub" => listeners(Topic::ShardChannel, reply),
+        b"numpat" => reply.integer(pubsub.name_count(Topic::Pattern) as i64),
+        _ => write_help(CommandId::PubSub.spec(), reply),
+    }
+}
+
+/// `PING` of a RESP2 client with subscriptions, whose reply has the form of a message.
+pub(super) fn ping(args: &[&[u8]], reply: &mut Reply<'_>) {
+    reply.array(2);
+    reply.bulk(b"pong");
+    reply.bulk(args.get(1).copied().unwrap_or_default());
+}
+
+/// Whether the client has subscriptions and uses RESP2.
+pub(super) fn is_listening_in_resp2(session: &Session) -> bool {
+    session.subscriptions.is_some() && session.protocol == Protocol::Resp2
+}

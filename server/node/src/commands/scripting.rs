@@ -1,0 +1,91 @@
+//! SCRIPT: the scripts that are known, and the one that runs.
+
+use super::compile::{add, interpreter};
+use crate::state::server::Server;
+use crate::state::turn::Turn;
+use std::sync::atomic::Ordering;
+use tandem_proto::command::{CommandId, write_help};
+use tandem_proto::reply::Reply;
+
+/// Returns the error for other clients while a script runs.
+pub(super) fn busy_reason(is_function: bool) -> &'static str {
+    if is_function {
+        "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE."
+    } else {
+        "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
+    }
+}
+
+/// Whether a command runs while others are told that a script runs: what ends it, and what needs no data.
+pub(super) fn runs_while_busy(id: CommandId, args: &[&[u8]]) -> bool {
+    use CommandId as Id;
+    let asks_for = |words: &[&str]| {
+        let word = args.get(1).copied().unwrap_or_default();
+        words
+            .iter()
+            .any(|one| word.eq_ignore_ascii_case(one.as_bytes()))
+    };
+    match id {
+        Id::Script => asks_for(&["kill"]),
+        Id::Function => asks_for(&["kill", "stats"]),
+        Id::Tandem
+        | Id::Auth
+        | Id::Hello
+        | Id::Multi
+        | Id::Discard
+        | Id::Unwatch
+        | Id::Quit
+        | Id::Reset
+        | Id::Shutdown => true,
+        _ => false,
+    }
+}
+
+/// Ends the script that runs for long; everything that it has written is dropped.
+pub(super) fn kill(server: &Server, is_function: bool, reply: &mut Reply<'_>) {
+    match server.scripts.busy() {
+        None => reply.error("NOTBUSY No scripts in execution right now."),
+        Some(busy) if busy.is_function != is_function => reply.error(busy_reason(busy.is_function)),
+        Some(busy) => {
+            busy.is_killed.store(true, Ordering::Relaxed);
+            reply.ok();
+        }
+    }
+}
+
+/// `SCRIPT DEBUG | EXISTS | FLUSH | KILL | LOAD`
+pub(super) fn run(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>, turn: &mut Turn) {
+    match (args[1].to_ascii_lowercase().as_slice(), &args[2..]) {
+        (b"debug", [mode]) if mode.eq_ignore_ascii_case(b"no") => reply.ok(),
+        (b"debug", _) => reply.error("ERR there is no debugger for scripts; use redis.log"),
+        (b"exists", digests) => {
+            reply.array(digests.len());
+            for named in digests {
+                let digest = named.to_ascii_lowercase().try_into();
+                let is_known = digest.is_ok_and(|digest| server.scripts.has(&digest));
+                reply.integer(is_known.into());
+            }
+        }
+        (b"flush", mode) => {
+            let is_known = match mode {
+                [] => true,
+                [mode] => matches!(mode.to_ascii_lowercase().as_slice(), b"async" | b"sync"),
+                _ => false,
+            };
+            if !is_known {
+                return reply.error("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
+            }
+            server.scripts.flush();
+            reply.ok();
+        }
+        (b"kill", _) => kill(server, false, reply),
+        (b"load", [body]) => {
+            let added = interpreter(turn).and_then(|one| add(server, one, body, true));
+            match added {
+                Ok(known) => reply.bulk(&known.script.digest),
+                Err(refusal) => reply.error(&refusal),
+            }
+        }
+        _ => write_help(CommandId::Script.spec(), reply),
+    }
+}

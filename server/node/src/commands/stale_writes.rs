@@ -1,0 +1,50 @@
+//! Judges a write whose request may have waited while this instance was unreachable.
+
+use super::pause::has_to_wait;
+use crate::base::machine::uptime_ms;
+use crate::state::pause::Paused;
+use crate::state::server::Server;
+use crate::state::session::Session;
+use crate::state::turn::Turn;
+use tandem_link::tenure::Verdict;
+use tandem_proto::command::CommandSpec;
+
+/// Reply to a write that is discarded.
+pub(super) const DISCARDED: &str = "TRYAGAIN the write was not run, because it may have waited while this instance was unreachable; \
+    connect again and repeat it";
+
+/// Returns the fate of a command of a connection in doubt, or in a turn that has stalled.
+#[cold]
+pub(super) fn judge(
+    server: &Server,
+    session: &mut Session,
+    spec: &'static CommandSpec,
+    args: &[&[u8]],
+    turn: &mut Turn,
+) -> Verdict {
+    let instance = &server.instance;
+    if !instance.is_writable() || !has_to_wait(server, session, Paused::Writes, spec, args, turn) {
+        return Verdict::Run;
+    }
+    // The next turn notices the stall, and learns which clients have left.
+    let Some(doubt) = session.doubt.filter(|_| turn.clock <= turn.stalls_at) else {
+        return Verdict::Wait;
+    };
+    match instance.tenure.judge(doubt, session.has_left, uptime_ms()) {
+        // The check has found another holder. The worker closes the connection.
+        Verdict::Run if session.is_rw && !instance.routing.is_open() => Verdict::Wait,
+        Verdict::Run => {
+            session.doubt = None;
+            Verdict::Run
+        }
+        Verdict::Wait => Verdict::Wait,
+        Verdict::Discard => {
+            tracing::warn!(
+                client = session.id,
+                has_left = session.has_left,
+                "write discarded: it may have waited while this instance was unreachable"
+            );
+            Verdict::Discard
+        }
+    }
+}

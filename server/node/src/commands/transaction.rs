@@ -1,0 +1,220 @@
+//! `MULTI`, `EXEC`, `DISCARD` and `WATCH`. A transaction writes one record per database.
+
+use super::acl::changes_users;
+use super::atomic;
+use super::atomic::{Bundle, Ended, Step, changes_role, runs_script};
+use super::data::database;
+use super::eval::{reached_by, run_script, set_limit};
+use crate::state::server::Server;
+use crate::state::session::{Login, Session, Transaction, Watched};
+use crate::state::turn::Turn;
+use std::sync::Arc;
+use tandem_proto::command::{CommandId, CommandSpec, Flags, Named, lookup};
+use tandem_proto::reply::Reply;
+use tandem_store::StoreError;
+
+/// Largest size of the queued commands.
+const QUEUED_BYTES_MAX: usize = 64 << 20;
+
+/// Whether a command runs immediately inside a transaction.
+pub(super) fn is_immediate(id: CommandId) -> bool {
+    use CommandId as Id;
+    matches!(
+        id,
+        Id::Exec | Id::Discard | Id::Multi | Id::Watch | Id::Quit | Id::Reset
+    )
+}
+
+/// Queues a command.
+pub(super) fn queue(
+    session: &mut Session,
+    spec: &'static CommandSpec,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+    bytes_max: usize,
+) {
+    let Some(transaction) = &mut session.transaction else {
+        return;
+    };
+    // A transaction would let a user guess passwords without any delay.
+    let guesses = session.login == Login::Restricted && spec.flags.contains(Flags::NO_AUTH);
+    // Users and the role are changed before the watched keys are checked.
+    let is_conditional = !session.watched.is_empty()
+        && (changes_users(Named::of(spec, args)) || changes_role(spec.id));
+    if spec.flags.contains(Flags::NO_MULTI) || guesses || is_conditional {
+        transaction.broken = true;
+        reply.error("ERR Command not allowed inside a transaction");
+        return;
+    }
+    transaction.bytes += args.iter().map(|arg| arg.len() + 24).sum::<usize>();
+    let bytes_max = bytes_max.min(QUEUED_BYTES_MAX);
+    if transaction.bytes > bytes_max {
+        transaction.broken = true;
+        transaction.commands = Vec::new();
+        reply.error_display(format_args!(
+            "ERR transaction is larger than {bytes_max} bytes; split it"
+        ));
+        return;
+    }
+    transaction
+        .commands
+        .push(args.iter().map(|arg| arg.to_vec()).collect());
+    reply.simple("QUEUED");
+}
+
+pub(super) fn run(
+    server: &Arc<Server>,
+    session: &mut Session,
+    id: CommandId,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Result<(), StoreError> {
+    match id {
+        CommandId::Multi if session.transaction.is_some() => {
+            reply.error("ERR MULTI calls can not be nested");
+        }
+        CommandId::Multi => {
+            session.transaction = Some(Transaction::default());
+            reply.ok();
+        }
+        CommandId::Discard => {
+            if session.transaction.take().is_some() {
+                session.watched.clear();
+                reply.ok();
+            } else {
+                reply.error("ERR DISCARD without MULTI");
+            }
+        }
+        CommandId::Watch if session.transaction.is_some() => {
+            reply.error("ERR WATCH inside MULTI is not allowed");
+        }
+        CommandId::Watch => {
+            for key in &args[1..] {
+                let mut locked = database(server, session.database)?.lock_one(key, turn.now)?;
+                let entry = session.watched.entry((session.database, key.to_vec()));
+                entry.or_insert_with(|| Watched {
+                    was_shown: locked.is_shown(key),
+                    changed: locked.watch(key),
+                });
+            }
+            reply.ok();
+        }
+        CommandId::Unwatch => {
+            session.watched.clear();
+            reply.ok();
+        }
+        _ => return exec(server, session, reply, turn),
+    }
+    Ok(())
+}
+
+fn exec(
+    server: &Arc<Server>,
+    session: &mut Session,
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Result<(), StoreError> {
+    let Some(transaction) = session.transaction.take() else {
+        reply.error("ERR EXEC without MULTI");
+        return Ok(());
+    };
+    let watched = std::mem::take(&mut session.watched);
+    if transaction.broken {
+        reply.error("EXECABORT Transaction discarded because of previous errors.");
+        return Ok(());
+    }
+    let words = transaction.commands.iter();
+    let words: Vec<Vec<&[u8]>> = words
+        .map(|command| command.iter().map(Vec::as_slice).collect())
+        .collect();
+    let steps = steps(&words, session.database, server.instance.store.count());
+    let has_role_change = steps.iter().any(|step| changes_role(step.spec.id));
+    // The role and the permissions may have changed since the commands were queued.
+    let admit = |step: &Step<'_>| {
+        session.authorize(
+            server,
+            (Named::of(step.spec, step.args), step.args),
+            "multi",
+        )?;
+        if has_role_change && (step.spec.is_write() || runs_script(step.spec.id)) {
+            // The role would change first, whatever the order.
+            Err("a change of the role beside writes or scripts; send it by itself".into())
+        } else if step.spec.is_write() {
+            server.accepts_writes()
+        } else {
+            Ok(())
+        }
+    };
+    if let Err(refusal) = steps.iter().try_for_each(admit) {
+        reply.error_display(format_args!(
+            "EXECABORT Transaction discarded because of: {refusal}"
+        ));
+        return Ok(());
+    }
+    let start = reply.written().len();
+    reply.array(steps.len());
+    let bundle = Bundle {
+        steps: &steps,
+        watched: &watched,
+        needs: reached_by(server, &steps),
+        is_transaction: true,
+    };
+    if steps.iter().any(|step| runs_script(step.spec.id)) {
+        set_limit(server, turn);
+    }
+    match atomic::run(server, session, bundle, run_script, reply, turn)? {
+        Ended::Done => {}
+        Ended::Changed => {
+            reply.rewind(start);
+            reply.null_array();
+        }
+        Ended::Slow => {
+            reply.rewind(start);
+            reply.error(
+                "EXECABORT Transaction discarded because of: a script that runs longer than \
+                 busy-reply-threshold; run it outside of a transaction",
+            );
+        }
+    }
+    Ok(())
+}
+
+/// The queued commands with the databases that they run in.
+fn steps<'q>(words: &'q [Vec<&'q [u8]>], mut number: u32, count: u32) -> Vec<Step<'q>> {
+    let mut steps = Vec::new();
+    for args in words {
+        let Some(spec) = lookup(args[0]) else {
+            continue;
+        };
+        steps.push(Step {
+            spec,
+            args,
+            database: number,
+        });
+        if spec.id == CommandId::Select
+            && let Some(chosen) = super::connection::database_number(args[1], count)
+        {
+            number = chosen;
+        }
+    }
+    steps
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_cannot_run_in_a_transaction_is_refused_before_exec() {
+        for spec in tandem_proto::command::all() {
+            let is_queued = !is_immediate(spec.id) && !spec.flags.contains(Flags::NO_MULTI);
+            assert_eq!(
+                atomic::manner(spec.id).is_some(),
+                is_queued,
+                "{}",
+                spec.name
+            );
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! `WAIT` and `WAITAOF`: wait until replicas have received or synced the writes of a connection.
+
+use super::flow::Flow;
+use crate::base::writes::Write;
+use crate::state::server::Server;
+use crate::state::session::Session;
+use smallvec::SmallVec;
+use std::sync::Arc;
+use std::time::Duration;
+use tandem_proto::command::CommandId;
+use tandem_proto::number::parse_i64;
+use tandem_proto::reply::{Protocol, Reply};
+use tokio::time::{self, Instant};
+
+/// Interval at which the connection of the client is checked.
+const CLIENT_PERIOD: Duration = Duration::from_millis(100);
+
+/// Condition that a client waits for.
+#[derive(Debug, Clone)]
+struct Request {
+    /// Last write of the connection to each database; empty if there is none.
+    writes: SmallVec<[Write; 1]>,
+    /// Whether the own log has to be synced.
+    local: bool,
+    /// Number of required replicas.
+    replicas: usize,
+    /// Whether the replicas have to sync the writes.
+    durable: bool,
+}
+
+impl Request {
+    /// Returns whether the own log is synced (0 or 1), and the number of replicas.
+    fn count(&self, server: &Server) -> (usize, usize) {
+        let Some(links) = server.links() else {
+            return (0, 0);
+        };
+        let store = &server.instance.store;
+        let is_durable = |write: &Write| {
+            let database = store.get(write.database);
+            database.is_some_and(|database| database.log.durable() >= write.lsn)
+        };
+        let local = self.writes.iter().all(is_durable);
+        let replicas = if self.durable {
+            links.count_durable(&self.writes)
+        } else {
+            links.count_applied(&self.writes)
+        };
+        (usize::from(local), replicas)
+    }
+
+    fn is_met(&self, (local, replicas): (usize, usize)) -> bool {
+        local >= usize::from(self.local) && replicas >= self.replicas
+    }
+}
+
+pub(super) fn run(
+    server: &Arc<Server>,
+    session: &Session,
+    id: CommandId,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+) -> Flow {
+    let (request, timeout) = match parse(server, session, id, args) {
+        Ok(parsed) => parsed,
+        Err(refusal) => {
+            reply.error(&refusal);
+            return Flow::Next;
+        }
+    };
+    let (server, client) = (Arc::clone(server), session.id);
+    Flow::Elsewhere(Box::pin(async move {
+        let counts = wait(&server, client, &request, timeout).await;
+        let mut bytes = Vec::new();
+        answer(
+            counts,
+            &request,
+            &mut Reply::new(&mut bytes, Protocol::Resp2),
+        );
+        bytes
+    }))
+}
+
+/// Replies with the current counts, because a transaction cannot wait.
+pub(super) fn count_now(
+    server: &Server,
+    session: &Session,
+    id: CommandId,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+) {
+    match parse(server, session, id, args) {
+        Ok((request, _)) => answer(request.count(server), &request, reply),
+        Err(refusal) => reply.error(&refusal),
+    }
+}
+
+fn answer((local, replicas): (usize, usize), request: &Request, reply: &mut Reply<'_>) {
+    if request.durable {
+        reply.array(2);
+        reply.integer(local as i64);
+    }
+    reply.integer(replicas as i64);
+}
+
+/// Parses the condition and the timeout; `None` for no timeout.
+fn parse(
+    server: &Server,
+    session: &Session,
+    id: CommandId,
+    args: &[&[u8]],
+) -> Result<(Request, Option<Duration>), String> {
+    let is_aof = id == CommandId::WaitAof;
+    let counts = args.len() - 1;
+    let local = if is_aof { parse_i64(args[1]) } else { Some(0) };
+    // Redis accepts a negative number of replicas for `WAIT`, but not for `WAITAOF`.
+    let replicas = parse_i64(args[counts - 1]).filter(|n| *n >= 0 || !is_aof);
+    let (Some(local), Some(replicas)) = (local, replicas) else {
+        return Err("ERR value is not an integer or out of range".to_owned());
+    };
+    if !(0..=1).contains(&local) {
+        return Err("ERR value is out of range, must be between 0 and 1".to_owned());
+    }
+    let timeout = match parse_i64(args[counts]) {
+        None => return Err("ERR timeout is not an integer or out of range".to_owned()),
+        Some(ms) if ms < 0 => return Err("ERR timeout is negative".to_owned()),
+        Some(0) => None,
+        Some(ms) => Some(Duration::from_millis(ms as u64)),
+    };
+    if !server.instance.is_writable() {
+        let name = id.spec().name.to_uppercase();
+        return Err(format!("ERR {name} cannot be used with replica instances."));
+    }
+    let request = Request {
+        writes: session.writes.last().into(),
+        local: local == 1,
+        replicas: usize::try_from(replicas).unwrap_or(0),
+        durable: is_aof,
+    };
+    Ok((request, timeout))
+}
+
+/// Waits for the condition, the timeout or the end of the connection.
+async fn wait(
+    server: &Server,
+    client: u64,
+    request: &Request,
+    timeout: Option<Duration>,
+) -> (usize, usize) {
+    let deadline = timeout.map(|timeout| Instant::now() + timeout);
+    let logs = &server.instance.logs;
+    if request.local {
+        server.instance.syncer.request();
+    }
+    loop {
+        let counts = request.count(server);
+        let left = deadline.map_or(CLIENT_PERIOD, |deadline| {
+            deadline.saturating_duration_since(Instant::now())
+        });
+        if request.is_met(counts) || left.is_zero() || !server.clients.is_here(client) {
+            return counts;
+        }
+        let is_met = || request.is_met(request.count(server));
+        let met = async {
+            tokio::select! {
+                () = logs.until_durable(is_met) => {}
+                () = logs.acknowledged.until(is_met) => {}
+            }
+        };
+        drop(time::timeout(left.min(CLIENT_PERIOD), met).await);
+    }
+}

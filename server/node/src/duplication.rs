@@ -1,0 +1,25 @@
+//! Connections to other clusters. `tandem_link::duplication` decides which of them should exist.
+//!
+//! ```text
+//! supervise ─ plan ─▶ connect: dial or listen, TLS ─┬─▶ control: summaries and positions, one per cluster
+//!     │                                             └─▶ data ─ tunnel: one per database and direction
+//!     └─▶ group: the report of the own group
+//! ```
+//!
+//! One side opens all connections, so the other needs no route to it.
+
+mod connect;
+mod control;
+mod data;
+mod gateway;
+mod group;
+mod live;
+mod status;
+mod supervise;
+mod tasks;
+mod tls;
+mod traffic;
+mod tunnel;
+
+pub(crate) use gateway::Gateway;
+pub(crate) use supervise::start;

@@ -1,0 +1,119 @@
+//! The control connection between two gateways. Both sides do the same: they send the summaries that
+//! have changed, and the contents of the databases that they share.
+
+use super::gateway::Gateway;
+use super::tunnel;
+use super::tunnel::Line;
+use anyhow::{Result, bail};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tandem_link::duplication::{Holdings, Summary};
+use tokio::io::{ReadHalf, WriteHalf};
+use tokio::task::block_in_place;
+
+/// Longest interval between reports.
+const REPORT_PERIOD: Duration = Duration::from_millis(200);
+/// Time without a report after which the other gateway counts as lost.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time that a refused gateway has to read the reason.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Interval between corrections of the own summary. Two gateways of one cluster would outbid each other at once.
+const CORRECTION_PERIOD: Duration = Duration::from_secs(1);
+const REPORT_BYTES_MAX: usize = 16 << 20;
+
+/// A message, as JSON. Unknown fields are ignored, so clusters can be upgraded one at a time.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Report {
+    summaries: Vec<Summary>,
+    holdings: Holdings,
+    /// Why the sender ends the connection.
+    refusal: Option<String>,
+}
+
+/// Runs until the connection fails or one side refuses the other.
+pub(super) async fn run(gateway: &Gateway, remote: &str, line: Line) -> Result<()> {
+    let (mut reading, mut writing) = tokio::io::split(line);
+    let reason = tokio::select! {
+        ended = send_reports(gateway, remote, &mut writing) => return ended,
+        reason = receive_reports(gateway, remote, &mut reading) => reason?,
+    };
+    let report = Report {
+        refusal: Some(reason.clone()),
+        ..Report::default()
+    };
+    drop(tunnel::send(&mut writing, &serde_json::to_vec(&report)?, REFUSAL_TIMEOUT).await);
+    // Closing a socket with unread data would reset the connection and discard the reason.
+    let mut sink = tokio::io::sink();
+    drop(tokio::time::timeout(REFUSAL_TIMEOUT, tokio::io::copy(&mut reading, &mut sink)).await);
+    bail!(reason)
+}
+
+async fn send_reports(gateway: &Gateway, remote: &str, line: &mut WriteHalf<Line>) -> Result<()> {
+    let mut plan = gateway.plan.subscribe();
+    let mut sent = BTreeMap::new();
+    loop {
+        let catalog = gateway.shared.instance.catalog.known();
+        let mut report = Report {
+            holdings: gateway.facts().own,
+            ..Report::default()
+        };
+        report
+            .holdings
+            .retain(|database, _| catalog.shares(*database, remote));
+        for summary in catalog.summaries.values() {
+            if sent.insert(summary.name.clone(), summary.version) != Some(summary.version) {
+                report.summaries.push(summary.clone());
+            }
+        }
+        tunnel::send(line, &serde_json::to_vec(&report)?, REPORT_TIMEOUT).await?;
+        drop(tokio::time::timeout(REPORT_PERIOD, plan.changed()).await);
+    }
+}
+
+/// Returns the reason if this side refuses the other.
+async fn receive_reports(
+    gateway: &Gateway,
+    remote: &str,
+    line: &mut ReadHalf<Line>,
+) -> Result<String> {
+    let mut summaries: Vec<Summary> = Vec::new();
+    let (mut holdings, mut next_correction) = (None, Instant::now());
+    loop {
+        let payload = tunnel::receive(line, REPORT_BYTES_MAX, REPORT_TIMEOUT).await?;
+        let report: Report = serde_json::from_slice(&payload)?;
+        if let Some(reason) = report.refusal {
+            bail!(
+                "{remote} refuses: {:.500}",
+                reason.replace(char::is_control, " ")
+            );
+        }
+        // All are kept, because a late write of a former gateway can replace a stored one.
+        summaries.retain(|old| report.summaries.iter().all(|new| new.name != old.name));
+        summaries.extend(report.summaries);
+        let facts = gateway.facts();
+        let (name, corrects) = (
+            gateway.plan.borrow().name.clone(),
+            Instant::now() >= next_correction,
+        );
+        if corrects {
+            next_correction = Instant::now() + CORRECTION_PERIOD;
+        }
+        let due = summaries.iter().filter(|one| corrects || one.name != name);
+        let stored = block_in_place(|| gateway.change(|all| all.receive(remote, due, &facts)));
+        if let Err(reason) = stored? {
+            return Ok(reason);
+        }
+        let latest = Arc::new(report.holdings);
+        gateway.note_report(remote, &latest);
+        if holdings.replace(latest).is_none() {
+            if facts.remotes.contains_key(remote) {
+                tracing::warn!(remote, "a second gateway of a remote cluster has connected");
+            } else {
+                tracing::info!(remote, "remote cluster connected");
+            }
+        }
+    }
+}

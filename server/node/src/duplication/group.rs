@@ -1,0 +1,79 @@
+//! The report of a master about its group. Other clusters act on it, so it must stay true after a power
+//! failure and after the promotion of any instance of the group.
+
+use crate::base::machine::now;
+use crate::replication::shared::Shared;
+use std::sync::Arc;
+use tandem_link::Place;
+use tandem_link::duplication::{Catalog, GroupReport};
+use tandem_link::reservations::PRESENCE_MS;
+use tandem_link::source::Receiver;
+use tandem_proto::status::{LinkKind, LinkState};
+use tandem_store::{SYSTEM, Store, StoreError};
+
+/// Returns the current report. `catalog` must be in force on this instance.
+pub(super) fn report(shared: &Shared, catalog: &Catalog) -> Result<GroupReport, StoreError> {
+    let (store, meta) = (&shared.instance.store, shared.instance.meta());
+    let replicas: Vec<Arc<Receiver>> = {
+        let all = shared.receivers.lock();
+        let all = all.iter().map(|attached| Arc::clone(&attached.receiver));
+        all.filter(|one| one.kind == LinkKind::Replica && one.idle_ms(now()) <= PRESENCE_MS)
+            .collect()
+    };
+    let is_linked = |id: &String| replicas.iter().any(|one| one.instance_id == *id);
+    let absent = meta
+        .siblings
+        .iter()
+        .find(|one| !is_linked(&one.instance_id));
+    let mut report = catalog
+        .groups
+        .get(&meta.server_id)
+        .cloned()
+        .unwrap_or_default();
+    report.missing = match absent {
+        Some(one) => {
+            let address = one.target.as_ref().map(ToString::to_string);
+            Some(format!(
+                "the replica {}",
+                address.as_ref().unwrap_or(&one.instance_id)
+            ))
+        }
+        None => absent_peer(shared),
+    };
+    let promise = catalog.promise();
+    if promise == report.promise || absent.is_some() || !is_catalog_durable(store, &replicas)? {
+        return Ok(report);
+    }
+    let closed = || promise.closed().filter_map(|number| store.get(number));
+    if !closed().all(|database| replicas.iter().all(|one| one.is_within(database))) {
+        return Ok(report);
+    }
+    report.closed_at.clear();
+    for number in promise.closed() {
+        let place = report.closed_at.entry(number).or_default();
+        if let Some(database) = store.get(number) {
+            *place = Place::of(database);
+            // The new writer waits for these records, so they must not be lost.
+            database.sync()?;
+        }
+    }
+    report.promise = promise;
+    Ok(report)
+}
+
+fn absent_peer(shared: &Shared) -> Option<String> {
+    let dials = shared.dials.lock();
+    let absent = dials
+        .iter()
+        .find(|dial| dial.status().state != LinkState::Streaming)?;
+    Some(format!("the master {}", absent.wanted.target))
+}
+
+fn is_catalog_durable(store: &Store, replicas: &[Arc<Receiver>]) -> Result<bool, StoreError> {
+    let Some(system) = store.get(SYSTEM) else {
+        return Ok(false);
+    };
+    let head = system.commit().head();
+    let has_it = |one: &Arc<Receiver>| one.durable_lsn(SYSTEM) >= head && one.reaches(system);
+    Ok(system.sync()? >= head && replicas.iter().all(has_it))
+}

@@ -1,0 +1,122 @@
+//! The status of duplications: what the catalog says, and what the connections add to it.
+
+use super::gateway::Gateway;
+use crate::base::machine::now;
+use tandem_link::duplication::{Catalog, Key, Remote};
+use tandem_proto::status::LinkState;
+use tandem_proto::status::duplication::{ClusterStatus, DuplicationStatus, Phase, RemoteStatus};
+
+/// Time without a message after which an open session is reported.
+const SILENCE_MS: u64 = 10_000;
+
+impl Gateway {
+    /// Describes this cluster; `None` until it has a name.
+    pub(crate) fn status(&self) -> Option<ClusterStatus> {
+        let catalog = self.shared.instance.catalog.known();
+        if catalog.name.is_empty() {
+            return None;
+        }
+        let facts = self.facts();
+        let describe = |(name, remote): (&String, &Remote)| {
+            let is_connected = facts.remotes.contains_key(name);
+            RemoteStatus {
+                name: name.clone(),
+                addresses: remote.addresses.clone(),
+                key_ids: remote.keys.iter().map(Key::id).collect(),
+                is_connected,
+                reason: if is_connected {
+                    String::new()
+                } else {
+                    self.disconnection(&catalog, name, remote)
+                },
+            }
+        };
+        let remotes: Vec<RemoteStatus> = catalog.remotes.iter().map(describe).collect();
+        let mut duplications = catalog.describe(&self.shared.instance.store, &facts);
+        for one in &mut duplications {
+            self.add_sessions(one);
+            let lost = remotes
+                .iter()
+                .find(|it| it.name == one.terms.remote && !it.is_connected);
+            match (one.phase, lost) {
+                (Phase::Paused, _) => one.reason.clear(),
+                (Phase::Init, _) | (_, None) => {}
+                (_, Some(lost)) if !self.is_on_duty() => one.reason.clone_from(&lost.reason),
+                (_, Some(lost)) => {
+                    one.reason = format!("{} is not connected: {}", lost.name, lost.reason);
+                }
+            }
+        }
+        Some(ClusterStatus {
+            name: catalog.name.clone(),
+            gateway: catalog.gateway,
+            remotes,
+            duplications,
+        })
+    }
+
+    /// Whether this instance is the one that talks to other clusters.
+    pub(crate) fn is_on_duty(&self) -> bool {
+        let gateway = self.shared.instance.catalog.known().gateway;
+        self.shared
+            .own()
+            .is_some_and(|own| own.server_id == gateway)
+    }
+
+    fn disconnection(&self, catalog: &Catalog, name: &str, remote: &Remote) -> String {
+        if !self.is_on_duty() {
+            return format!(
+                "this is not the gateway; ask the master with server id {}",
+                catalog.gateway
+            );
+        }
+        if !self.shared.instance.config.read().duplication_enabled {
+            return "`duplication-enabled` is `no`".to_owned();
+        }
+        let usable = catalog.usable_remotes(self.deployment.as_deref());
+        if !usable.contains_key(name) {
+            return "this data was copied or moved, and the key belongs to the original; to replace the \
+                    original, stop it and run `kubectl tandem invite --renew`"
+                .to_owned();
+        }
+        match self.contacts.lock().get(name) {
+            Some(contact) if !contact.failure.is_empty() => contact.failure.clone(),
+            _ if remote.addresses.is_empty() => "waiting for it to dial; see its status".to_owned(),
+            _ => "connecting".to_owned(),
+        }
+    }
+
+    fn add_sessions(&self, status: &mut DuplicationStatus) {
+        let plan = self.plan.borrow();
+        let mut sessions = self.sessions.lock();
+        let all = sessions.entry(status.id).or_default();
+        status.traffic = all.traffic;
+        for flow in plan.flows.iter().filter(|flow| flow.id == status.id) {
+            let state = if flow.is_outgoing {
+                status.lag_ms = if status.pending > 0 { all.lag_ms() } else { 0 };
+                let session = all.outgoing.newest();
+                if session
+                    .as_ref()
+                    .is_some_and(|one| one.idle_ms(now()) > SILENCE_MS)
+                {
+                    status.reason =
+                        format!("{} does not acknowledge; check the network", flow.remote);
+                }
+                session.map(|one| one.status(now()).state)
+            } else {
+                all.incoming.newest().map(|one| one.status().state)
+            };
+            match state {
+                Some(LinkState::FullResync) if status.phase == Phase::Log => {
+                    status.phase = Phase::Copy;
+                }
+                // A new session may still fail at the record at which the last one did.
+                Some(LinkState::Streaming) if flow.is_outgoing && all.backlog.is_failing() => {
+                    status.reason.clone_from(&all.failure);
+                }
+                None if status.reason.is_empty() => status.reason.clone_from(&all.failure),
+                _ => {}
+            }
+        }
+    }
+}

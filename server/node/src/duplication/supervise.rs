@@ -1,0 +1,113 @@
+//! The loop that keeps the catalog current and starts the connections that it calls for.
+
+use super::gateway::{Gateway, Plan};
+use super::tasks::Tasks;
+use super::{connect, group};
+use crate::replication::Links;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tandem_link::Place;
+use tandem_link::duplication::Facts;
+use tandem_store::StoreError;
+use tokio::task::block_in_place;
+
+/// Interval between rounds. A change of the catalog starts one at once.
+const PERIOD: Duration = Duration::from_millis(100);
+/// Interval between rounds while clients wait for a switchover.
+const SWITCHOVER_PERIOD: Duration = Duration::from_millis(20);
+/// Interval at which confirmed positions are stored.
+const CONFIRM_PERIOD: Duration = Duration::from_secs(1);
+
+/// Starts the gateway of these links. It runs until their runtime stops.
+pub(crate) fn start(links: &Links) -> Arc<Gateway> {
+    let gateway = Gateway::new(&links.shared);
+    links.shared.runtime.spawn(supervise(Arc::clone(&gateway)));
+    gateway
+}
+
+async fn supervise(gateway: Arc<Gateway>) {
+    let (shared, catalog) = (&gateway.shared, &gateway.shared.instance.catalog);
+    let (mut listeners, mut diallers) = (Tasks::new(), Tasks::new());
+    let mut confirmed = Instant::now();
+    loop {
+        match block_in_place(|| round(&gateway, &mut confirmed)) {
+            Ok(plan) if plan != *gateway.plan.borrow() => drop(gateway.plan.send_replace(plan)),
+            Ok(_) => {}
+            // Failures of the disk are reported elsewhere.
+            Err(error) => tracing::debug!(
+                error = &error as &dyn std::error::Error,
+                "failed to update the duplications"
+            ),
+        }
+        // A handshake describes one life of this instance and one run of its data.
+        let life = shared.own().map(|own| (own, shared.endpoint.run()));
+        let remotes = gateway.plan.borrow().remotes.clone();
+        let is_dialled = remotes.values().any(|remote| remote.addresses.is_empty());
+        listeners.follow(life.filter(|_| is_dialled), |_| {
+            connect::listen(Arc::clone(&gateway))
+        });
+        let dialled = remotes
+            .into_iter()
+            .filter(|(_, remote)| !remote.addresses.is_empty());
+        diallers.follow(
+            dialled.filter_map(|(name, remote)| Some((name, remote.addresses, life?))),
+            |(name, ..)| connect::keep_dialling(Arc::clone(&gateway), name),
+        );
+        let period = match catalog.known() {
+            known if known.name.is_empty() => Duration::MAX,
+            known if known.is_switching() => SWITCHOVER_PERIOD,
+            _ => PERIOD,
+        };
+        drop(tokio::time::timeout(period, catalog.changed.notified()).await);
+    }
+}
+
+fn round(gateway: &Gateway, confirmed: &mut Instant) -> Result<Plan, StoreError> {
+    let instance = &gateway.shared.instance;
+    let catalog = instance.refresh_catalog()?;
+    if catalog.name.is_empty() || !instance.is_writable() {
+        return Ok(Plan::default());
+    }
+    let report = group::report(&gateway.shared, &catalog)?;
+    let facts = gateway.facts();
+    let Ok(()) = gateway.change(|catalog| {
+        catalog.groups.insert(facts.server_id, report);
+        if catalog.gateway == facts.server_id {
+            if let Some(deployment) = &gateway.deployment {
+                catalog.bind_keys(deployment);
+            }
+            catalog.advance(&facts);
+            if confirmed.elapsed() >= CONFIRM_PERIOD {
+                *confirmed = Instant::now();
+                catalog.confirm(&facts);
+            }
+        }
+        Ok::<_, Infallible>(())
+    })?;
+    let catalog = instance.catalog.known();
+    if catalog.gateway != facts.server_id || !instance.config.read().duplication_enabled {
+        return Ok(Plan::default());
+    }
+    let plan = Plan {
+        name: catalog.name.clone(),
+        remotes: catalog.usable_remotes(gateway.deployment.as_deref()),
+        flows: catalog.flows(&facts),
+        versions: catalog.summaries.values().map(|one| one.version).collect(),
+    };
+    sample_lag(gateway, &plan, &facts);
+    Ok(plan)
+}
+
+fn sample_lag(gateway: &Gateway, plan: &Plan, facts: &Facts) {
+    for flow in plan.flows.iter().filter(|flow| flow.is_outgoing) {
+        let there = facts
+            .remotes
+            .get(&flow.remote)
+            .and_then(|all| all.get(&flow.target));
+        let there = there.map_or(Place::nothing(), |there| &there.applied);
+        if let Some(here) = facts.own.get(&flow.database) {
+            gateway.with_sessions(flow.id, |all| all.sample(&here.applied, there));
+        }
+    }
+}

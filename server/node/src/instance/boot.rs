@@ -1,0 +1,225 @@
+//! Determines the role of an instance at start.
+//!
+//! An instance with an operator waits for the operator to assign its role. An instance that was
+//! started manually resumes its last role, unless another instance has claimed that role since, or
+//! `replicaof` has a new value.
+
+use super::caller::call;
+use super::identity::{Meta, Peer, StoredRole, Target};
+use super::role::RoleError;
+use super::state::Instance;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tandem_config::BootRole;
+use tandem_proto::status::{InstanceStatus, LinkState};
+use tandem_store::log::is_want_of_space;
+
+/// Timeout for questions to other instances.
+const TIMEOUT: Duration = Duration::from_millis(500);
+/// Interval at which a writer with incomplete data checks whether it has been repaired.
+const REPAIR_LOOK: Duration = Duration::from_millis(200);
+
+/// Takes the role that follows from the configuration and the stored identity. Other instances are
+/// asked on `runtime`.
+pub fn take_role(
+    instance: &Arc<Instance>,
+    runtime: &tokio::runtime::Runtime,
+) -> anyhow::Result<()> {
+    let boot_role = instance.config.read().boot_role;
+    take_configuration(instance)?;
+    let meta = instance.meta();
+    let is_new = meta.epoch == 0 && meta.writer_epoch == 0;
+    let must_wait = match boot_role {
+        BootRole::Waiting => true,
+        BootRole::Resume => is_new,
+        BootRole::Auto => false,
+    };
+    if must_wait {
+        return Ok(instance.stop_writing(|meta| meta.role = StoredRole::Waiting)?);
+    }
+    match meta.role {
+        StoredRole::Replica if meta.follow.is_some() => return Ok(()),
+        StoredRole::Waiting if !is_new => {
+            tracing::warn!("no role is assigned; promote this instance with `SLAVEOF NO ONE`");
+            return Ok(());
+        }
+        StoredRole::Writer | StoredRole::Replica | StoredRole::Waiting => {}
+    }
+    runtime.block_on(resume(instance, is_new))?;
+    if instance.meta().role == StoredRole::Writer && !instance.is_writable() {
+        tracing::error!("not writable until the data is complete and the disk has free space");
+        runtime.spawn(resume_when_whole(Arc::downgrade(instance)));
+    }
+    Ok(())
+}
+
+/// Resumes the role of a writer, unless another instance has claimed it or the data is incomplete.
+/// A new instance starts with a higher epoch than the lost instance that it replaces.
+async fn resume(instance: &Arc<Instance>, is_new: bool) -> anyhow::Result<()> {
+    let meta = instance.meta();
+    let higher = higher_claim(instance, &meta).await;
+    let least = match &higher {
+        Some((claimed, _)) if is_new => claimed + 1,
+        _ => 1,
+    };
+    if !is_new && let Some((claimed, by)) = higher {
+        let primary = instance.config.read().replicaof.clone();
+        tracing::warn!(
+            claimed,
+            epoch = meta.epoch,
+            %by,
+            "another instance was promoted meanwhile, giving up the role of primary"
+        );
+        return Ok(instance.stop_writing(|meta| {
+            meta.epoch = meta.epoch.max(claimed);
+            meta.role = match primary {
+                Some(_) => StoredRole::Replica,
+                None => StoredRole::Waiting,
+            };
+            meta.follow = primary;
+        })?);
+    }
+    match instance.resume_writer(meta.epoch.max(least)) {
+        Ok(_) => Ok(()),
+        Err(RoleError::NotEligible(reason)) => {
+            tracing::error!(
+                reason = reason.as_str(),
+                "not writable, waiting for a full resync"
+            );
+            Ok(())
+        }
+        // Without free space it serves reads until `resume_when_whole` succeeds.
+        Err(RoleError::Persist(error)) if is_want_of_space(&error) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Resumes the role of a writer after a full resync has repaired the data, or when there is free
+/// space again.
+async fn resume_when_whole(instance: Weak<Instance>) {
+    loop {
+        tokio::time::sleep(REPAIR_LOOK).await;
+        let Some(instance) = instance.upgrade() else {
+            return;
+        };
+        if instance.meta().role != StoredRole::Writer || instance.is_writable() {
+            return;
+        }
+        if instance.not_eligible().is_some() {
+            continue;
+        }
+        if let Err(error) = resume(&instance, false).await {
+            tracing::error!(%error, "failed to resume the role of primary");
+            return;
+        }
+        if instance.is_writable() {
+            tracing::info!("resumed the role of primary");
+        }
+    }
+}
+
+/// Stores the ids, the primary and the peer that the configuration names.
+fn take_configuration(instance: &Arc<Instance>) -> std::io::Result<()> {
+    let (server_id, follow, peer, cluster) = {
+        let config = instance.config.read();
+        (
+            config.server_id,
+            config.replicaof.clone(),
+            config.double_master(),
+            config.cluster_id.clone(),
+        )
+    };
+    if server_id != 0 {
+        instance.change_group(server_id, &[])?;
+    }
+    instance.update(|meta| {
+        if let Some(cluster) = cluster {
+            meta.cluster_id = cluster;
+            meta.cluster_agreed = true;
+        }
+        if let Some(peer) = peer {
+            meta.members = vec![meta.server_id, peer.server_id];
+            meta.peers = vec![Peer::from(peer)];
+        }
+        match &follow {
+            Some(primary) if meta.yields_to(primary) => {
+                meta.follow = Some(primary.clone());
+                meta.role = StoredRole::Replica;
+            }
+            Some(primary) if meta.follow.as_ref() != Some(primary) => tracing::warn!(
+                %primary,
+                "`replicaof` is unchanged, so the stored role applies; to follow this primary again, use REPLICAOF"
+            ),
+            _ => {}
+        }
+        meta.configured_primaries = Some(follow.into_iter().collect());
+    })
+}
+
+/// Returns an epoch of the own group that is higher than the own one, if a reachable instance knows
+/// one, and that instance.
+async fn higher_claim(instance: &Arc<Instance>, meta: &Meta) -> Option<(u64, Target)> {
+    let siblings = meta.siblings.iter().filter_map(|one| one.target.clone());
+    let peers = meta.peers.iter().map(|peer| peer.target.clone());
+    let questions: Vec<_> = siblings
+        .chain(peers)
+        .map(|target| {
+            let instance = Arc::clone(instance);
+            tokio::spawn(async move {
+                let words = ["TANDEM", "STATUS"];
+                let answer = call(&instance, &target, &words, TIMEOUT).await;
+                (target, answer)
+            })
+        })
+        .collect();
+    let mut highest = None;
+    for question in questions {
+        let Ok((target, answer)) = question.await else {
+            continue;
+        };
+        let status = match answer {
+            Ok(value) => value
+                .as_bytes()
+                .and_then(|bytes| serde_json::from_slice::<InstanceStatus>(bytes).ok()),
+            Err(error) => {
+                tracing::info!(
+                    error = &error as &dyn std::error::Error,
+                    "not asked for claims"
+                );
+                None
+            }
+        };
+        // A linked master with the same server id is not a lost instance to be replaced but a
+        // configuration error.
+        let is_new = meta.epoch == 0;
+        let status = status.filter(|status| !is_new || !is_linked(status, meta.server_id));
+        let Some(epoch) = status.map(|status| known_epoch(&status, meta.server_id)) else {
+            continue;
+        };
+        if epoch > meta.epoch && highest.as_ref().is_none_or(|(best, _)| epoch > *best) {
+            highest = Some((epoch, target));
+        }
+    }
+    highest
+}
+
+/// Whether an instance currently pulls from a master with this server id.
+fn is_linked(status: &InstanceStatus, server_id: u32) -> bool {
+    let is_up = |state| matches!(state, LinkState::Streaming | LinkState::FullResync);
+    status
+        .links
+        .iter()
+        .any(|link| link.server_id == server_id && is_up(link.state))
+}
+
+/// Returns the highest epoch of a group that an instance knows, from its role or from records.
+pub(crate) fn known_epoch(status: &InstanceStatus, server_id: u32) -> u64 {
+    let own = if status.server_id == server_id {
+        status.epoch
+    } else {
+        0
+    };
+    let rows = status.databases.iter().flat_map(|one| &one.version_vector);
+    let held = rows.filter(|row| row.server_id == server_id);
+    held.map(|row| row.epoch).max().unwrap_or(0).max(own)
+}

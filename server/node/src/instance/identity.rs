@@ -1,0 +1,283 @@
+//! The stored identity of an instance: ids, epoch, role and primary. It is a JSON file in the data
+//! directory that is replaced atomically.
+
+use super::clock::StoredClock;
+use serde::{Deserialize, Deserializer, Serialize};
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tandem_config::{DoubleMasterPeer, Secret};
+use tandem_merge::Origin;
+use tandem_proto::status::{Role, Route};
+use tandem_store::disk::Disk;
+
+const FILE: &str = tandem_config::deployment::IDENTITY_FILE;
+
+/// Last assigned role.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StoredRole {
+    /// Accepts writes.
+    Writer,
+    /// Follows the primary of its group.
+    Replica,
+    /// Waits until a role is assigned.
+    Waiting,
+}
+
+pub use tandem_proto::Address as Target;
+
+/// A group that this group exchanges writes with.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Peer {
+    /// Address of its master.
+    pub target: Target,
+    pub server_id: u32,
+    /// Its password, if it differs from `masterauth`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<Secret>,
+}
+
+impl From<DoubleMasterPeer> for Peer {
+    fn from(peer: DoubleMasterPeer) -> Self {
+        Self {
+            target: peer.address,
+            server_id: peer.server_id,
+            password: None,
+        }
+    }
+}
+
+/// Another instance of the own group.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sibling {
+    /// Id of its data directory.
+    pub instance_id: String,
+    /// Last known address; `None` if only the id is known.
+    pub target: Option<Target>,
+}
+
+/// A previous life of this instance as a writer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndedLife {
+    /// Server id of the group at that time.
+    pub server_id: u32,
+    pub epoch: u64,
+    pub incarnation: u64,
+}
+
+impl From<EndedLife> for Origin {
+    fn from(life: EndedLife) -> Self {
+        Self {
+            server_id: life.server_id,
+            epoch: life.epoch,
+            incarnation: life.incarnation,
+        }
+    }
+}
+
+/// The stored identity of an instance.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Meta {
+    /// Version of the file format, currently 1.
+    pub format: u32,
+    /// Random id of the data directory, 16 hex digits.
+    pub instance_id: String,
+    /// Random id of the data set, 40 hex digits.
+    pub cluster_id: String,
+    /// Whether the id of the data set was confirmed by another instance or the configuration.
+    /// Instances with other ids are refused then.
+    pub cluster_agreed: bool,
+    /// Server id of the group; 0 if it has none.
+    pub server_id: u32,
+    /// Highest epoch seen or claimed in the group.
+    pub epoch: u64,
+    /// Epoch of the last life as a writer; 0 for none.
+    pub writer_epoch: u64,
+    /// Incarnation of the last life as a writer; 0 if there was none in this group.
+    pub incarnation: u64,
+    /// Previous lives of this instance that may not be closed by a settled record yet.
+    #[serde(default)]
+    pub lives: Vec<EndedLife>,
+    /// Last assigned role.
+    pub role: StoredRole,
+    /// Primary that a replica follows.
+    pub follow: Option<Target>,
+    /// Values of `replicaof` that are not news: that of the last start, and those that `CONFIG REWRITE` has written
+    /// since. `None` in files of earlier versions.
+    #[serde(default)]
+    pub configured_primaries: Option<Vec<Target>>,
+    /// Peers of a writer.
+    #[serde(default, alias = "peer", deserialize_with = "one_or_several")]
+    pub peers: Vec<Peer>,
+    /// Server ids of all groups that write to the data set.
+    pub members: Vec<u32>,
+    /// Other instances of the own group.
+    #[serde(default)]
+    pub siblings: Vec<Sibling>,
+    /// Saved state of the clock.
+    #[serde(default)]
+    pub clock: Option<StoredClock>,
+    /// Existing databases. If all files of one are missing, it was lost.
+    #[serde(default)]
+    pub databases: Vec<u32>,
+    /// Whether a full resync has discarded data and is not complete. The instance cannot be
+    /// promoted.
+    pub unfinished_resync: bool,
+    /// Latest known holder of the `rw-port`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub route: Option<Route>,
+}
+
+/// Accepts files of earlier versions, which contain one peer or `null`.
+fn one_or_several<'de, D: Deserializer<'de>>(file: D) -> Result<Vec<Peer>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Stored {
+        Several(Vec<Peer>),
+        One(Peer),
+        None,
+    }
+    Ok(match Stored::deserialize(file)? {
+        Stored::Several(peers) => peers,
+        Stored::One(peer) => vec![peer],
+        Stored::None => Vec::new(),
+    })
+}
+
+impl Meta {
+    /// Returns the server ids of all groups of this cluster.
+    pub fn groups(&self) -> std::collections::BTreeSet<u32> {
+        let others = self.members.iter().copied().chain(self.peer_ids());
+        others.chain([self.server_id]).collect()
+    }
+
+    /// Whether `replicaof` with this value decides the role at start. An unchanged value does not undo the commands
+    /// that have assigned a role since.
+    pub(crate) fn yields_to(&self, configured: &Target) -> bool {
+        match (self.role, &self.configured_primaries) {
+            (StoredRole::Waiting, _) => true,
+            (_, Some(known)) => !known.contains(configured),
+            (role, None) => role != StoredRole::Writer,
+        }
+    }
+
+    /// Adds the last life as a writer to the previous lives.
+    pub(crate) fn end_life(&mut self) {
+        let life = EndedLife {
+            server_id: self.server_id,
+            epoch: self.writer_epoch,
+            incarnation: self.incarnation,
+        };
+        if life.incarnation != 0 && !self.lives.contains(&life) {
+            self.lives.push(life);
+        }
+    }
+
+    /// Returns the known server ids of the peers.
+    pub fn peer_ids(&self) -> Vec<u32> {
+        let ids = self.peers.iter().map(|peer| peer.server_id);
+        ids.filter(|id| *id != 0).collect()
+    }
+
+    /// Derives the members from the peers, unless they were set explicitly.
+    pub(crate) fn assume_members(&mut self, other: u32) {
+        if self.members.is_empty() {
+            let others: BTreeSet<u32> = self.peer_ids().into_iter().chain([other]).collect();
+            self.members = [self.server_id].into_iter().chain(others).collect();
+        }
+    }
+
+    /// Returns the role for `TANDEM STATUS`.
+    pub fn role(&self) -> Role {
+        match self.role {
+            StoredRole::Writer if !self.peers.is_empty() => Role::DoubleMaster,
+            StoredRole::Writer => Role::Primary,
+            StoredRole::Replica => Role::Replica,
+            StoredRole::Waiting => Role::Waiting,
+        }
+    }
+}
+
+/// Access to the identity's file and to other small files of the data directory.
+pub struct MetaFile {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+}
+
+impl std::fmt::Debug for MetaFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("MetaFile")
+            .field("path", &self.path)
+            .finish_non_exhaustive()
+    }
+}
+
+impl MetaFile {
+    pub fn new(disk: Arc<dyn Disk>, directory: &Path) -> Self {
+        Self {
+            disk,
+            path: Self::at(directory),
+        }
+    }
+
+    /// Returns the path of the file in a data directory.
+    pub fn at(directory: &Path) -> PathBuf {
+        directory.join(FILE)
+    }
+
+    /// Loads the identity; `None` for a new directory.
+    pub fn load(&self) -> io::Result<Option<Meta>> {
+        Self::read(&*self.disk, &self.path)
+    }
+
+    /// Loads the identity from a path.
+    pub fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Meta>> {
+        let Some(bytes) = disk.read(path)? else {
+            return Ok(None);
+        };
+        let read = serde_json::from_slice(&bytes).map(Some);
+        read.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    }
+
+    /// Reads another small file of the data directory; `None` if it does not exist.
+    pub fn read_other(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+        self.disk.read(&self.path.with_file_name(name))
+    }
+
+    /// Replaces another small file atomically.
+    pub fn replace_other(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        self.disk.replace(&self.path.with_file_name(name), bytes)
+    }
+
+    /// Replaces the stored identity atomically.
+    pub fn store(&self, meta: &Meta) -> io::Result<()> {
+        let bytes = serde_json::to_vec_pretty(meta).map_err(io::Error::other)?;
+        self.disk.replace(&self.path, &bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Deserialize)]
+    struct Peers {
+        #[serde(default, alias = "peer", deserialize_with = "one_or_several")]
+        peers: Vec<Peer>,
+    }
+
+    #[test]
+    fn the_single_peer_of_an_earlier_build_is_read() {
+        let peer = r#"{"target": {"host": "b", "port": 7002}, "server_id": 2}"#;
+        let ids = |text: &str| -> Vec<u32> {
+            let read: Peers = serde_json::from_str(text).unwrap();
+            read.peers.iter().map(|peer| peer.server_id).collect()
+        };
+        assert_eq!(ids(&format!(r#"{{"peer": {peer}}}"#)), [2]);
+        assert_eq!(ids(&format!(r#"{{"peers": [{peer}, {peer}]}}"#)), [2, 2]);
+        assert_eq!(ids(r#"{"peer": null}"#), [0; 0]);
+        assert_eq!(ids("{}"), [0; 0]);
+    }
+}

@@ -1,0 +1,190 @@
+//! Changes of role. Every change is stored before it takes effect.
+
+use super::identity::{Meta, StoredRole, Target};
+use super::state::{Instance, known_epoch};
+use crate::base::random::random_u64;
+use std::io;
+use std::sync::atomic::Ordering;
+use tandem_link::tenure::Tenure;
+use tandem_merge::Origin;
+use tandem_store::log::LogError;
+
+/// Reason why a change of role was rejected.
+#[derive(Debug, thiserror::Error)]
+pub enum RoleError {
+    /// The epoch is too low.
+    #[error(
+        "STALE epoch {asked} is not above {seen}, the highest this group has seen; claim a higher one"
+    )]
+    Stale {
+        /// Requested epoch.
+        asked: u64,
+        /// Highest known epoch.
+        seen: u64,
+    },
+    /// The data is incomplete.
+    #[error("NOTELIGIBLE {0}")]
+    NotEligible(String),
+    /// The identity could not be stored.
+    #[error("ERR failed to persist the role")]
+    Persist(#[source] io::Error),
+}
+
+impl Instance {
+    /// Returns why this instance must not be promoted, or `None` if it may be.
+    pub fn not_eligible(&self) -> Option<String> {
+        if self.meta.read().unfinished_resync {
+            return Some("a full resync is incomplete".to_owned());
+        }
+        for database in self.store.opened() {
+            if database.has_holes() {
+                return Some(format!("database {} has holes", database.number));
+            }
+            if let Some(error) = database.log.check().err().filter(LogError::is_final) {
+                return Some(format!("database {}: {error}", database.number));
+            }
+        }
+        None
+    }
+
+    /// Becomes a writer with the given epoch and a new incarnation. Has no effect if the instance
+    /// already writes with this epoch.
+    pub fn become_writer(&self, epoch: u64) -> Result<Origin, RoleError> {
+        if let Some(reason) = self.not_eligible() {
+            return Err(RoleError::NotEligible(reason));
+        }
+        self.refresh_catalog()
+            .map_err(|error| RoleError::NotEligible(error.to_string()))?;
+        let mut meta = self.meta.write();
+        if self.is_writable() && meta.writer_epoch == epoch {
+            return Ok(origin_of(&meta));
+        }
+        if epoch < meta.epoch || (epoch == meta.epoch && meta.writer_epoch != epoch) {
+            return Err(RoleError::Stale {
+                asked: epoch,
+                seen: meta.epoch,
+            });
+        }
+        let mut next = meta.clone();
+        next.end_life();
+        next.lives.retain(|life| self.is_open(&Origin::from(*life)));
+        next.epoch = epoch;
+        next.writer_epoch = epoch;
+        next.incarnation = random_u64();
+        next.role = StoredRole::Writer;
+        next.follow = None;
+        next.clock = Some(self.clock.stored());
+        self.file.store(&next).map_err(RoleError::Persist)?;
+        let origin = origin_of(&next);
+        *meta = next;
+        self.store.begin_life(origin);
+        self.tenure.with(Tenure::promoted);
+        self.writable.store(true, Ordering::Release);
+        drop(meta);
+        self.bump();
+        Ok(origin)
+    }
+
+    /// Continues to write after a restart, with the given epoch and a new incarnation.
+    pub fn resume_writer(&self, epoch: u64) -> Result<Origin, RoleError> {
+        {
+            let mut meta = self.meta.write();
+            if !self.is_writable() {
+                meta.end_life();
+            }
+            if meta.epoch <= epoch {
+                meta.epoch = epoch;
+                meta.writer_epoch = epoch;
+            }
+        }
+        self.become_writer(epoch)
+    }
+
+    /// Whether the instance has records of a life that no settled record has closed.
+    fn is_open(&self, life: &Origin) -> bool {
+        self.store.opened().any(|database| {
+            let commit = database.commit();
+            let history = &commit.history;
+            let index = history.origins.get(life);
+            index.is_some_and(|index| history.vv.high(index) > 0)
+                && !history.ends.contains_key(life)
+        })
+    }
+
+    /// Stops accepting writes, then stores the change.
+    pub fn stop_writing(&self, change: impl FnOnce(&mut Meta)) -> io::Result<()> {
+        self.routing.set_primary(false);
+        self.suspend();
+        let stored = self.update(change);
+        self.mirror_meta();
+        stored
+    }
+
+    /// Follows a primary of the own group.
+    pub fn follow(&self, epoch: u64, target: Target) -> Result<(), RoleError> {
+        let seen = self.meta.read().epoch;
+        if epoch < seen {
+            return Err(RoleError::Stale { asked: epoch, seen });
+        }
+        self.stop_writing(|meta| {
+            meta.epoch = meta.epoch.max(epoch);
+            meta.role = StoredRole::Replica;
+            meta.follow = Some(target);
+            meta.peers.clear();
+        })
+        .map_err(RoleError::Persist)
+    }
+
+    /// Stops accepting writes during a failover, without giving up the role.
+    /// [`resume_writer`](Self::resume_writer) continues.
+    pub fn suspend(&self) {
+        self.writable.store(false, Ordering::Release);
+        self.store.end_life();
+    }
+
+    /// Joins another group, or changes the server id of the own group. A writer begins a new life.
+    /// `replicas` are the instances of the old group that join the new one, too.
+    pub fn join_group(&self, server_id: u32, replicas: &[String]) -> Result<(), RoleError> {
+        let was_writer = self.is_writable();
+        let epoch = self
+            .change_group(server_id, replicas)
+            .map_err(RoleError::Persist)?;
+        match epoch {
+            Some(epoch) if was_writer => self.become_writer(epoch + 1).map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    /// Changes the server id and stops accepting writes. Returns the highest known epoch of the new
+    /// group, or `None` if the instance already belongs to it.
+    pub fn change_group(&self, server_id: u32, replicas: &[String]) -> io::Result<Option<u64>> {
+        if self.meta.read().server_id == server_id {
+            return Ok(None);
+        }
+        let known = self.store.opened().map(|one| known_epoch(one, server_id));
+        let epoch = known.max().unwrap_or(0);
+        self.stop_writing(|meta| {
+            meta.end_life();
+            for member in &mut meta.members {
+                if *member == meta.server_id {
+                    *member = server_id;
+                }
+            }
+            meta.server_id = server_id;
+            meta.epoch = epoch;
+            meta.writer_epoch = 0;
+            meta.incarnation = 0;
+            meta.siblings
+                .retain(|sibling| replicas.contains(&sibling.instance_id));
+        })?;
+        Ok(Some(epoch))
+    }
+}
+
+fn origin_of(meta: &Meta) -> Origin {
+    Origin {
+        server_id: meta.server_id,
+        epoch: meta.writer_epoch,
+        incarnation: meta.incarnation,
+    }
+}

@@ -1,0 +1,65 @@
+//! Sockets between instances, with or without TLS. With TLS, both sides have certificates.
+
+use super::state::Instance;
+use crate::base::tls::Links;
+use rustls::pki_types::ServerName;
+use std::io;
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
+use tokio_util::either::Either;
+
+/// A connection between two instances.
+pub type Socket = Either<TcpStream, TlsStream<TcpStream>>;
+
+fn certificates(instance: &Instance) -> io::Result<Links> {
+    let identity = instance.tls.current();
+    let links = identity.and_then(|identity| identity.links.clone());
+    links.ok_or_else(|| {
+        io::Error::other("TLS is configured, and there are no certificates with a CA")
+    })
+}
+
+fn failed(error: &io::Error) -> io::Error {
+    let text = format!(
+        "TLS handshake failed: {error}; both sides need TLS, and certificates of the same \
+                 CA"
+    );
+    io::Error::new(error.kind(), text)
+}
+
+/// Accepts a connection from another instance.
+pub async fn accept(
+    instance: &Instance,
+    socket: TcpStream,
+    is_encrypted: bool,
+) -> io::Result<Socket> {
+    socket.set_nodelay(true)?;
+    if !is_encrypted {
+        return Ok(Either::Left(socket));
+    }
+    let acceptor = TlsAcceptor::from(certificates(instance)?.accept);
+    let session = acceptor.accept(socket).await;
+    Ok(Either::Right(
+        session.map_err(|error| failed(&error))?.into(),
+    ))
+}
+
+/// Connects to another instance.
+pub async fn dial(
+    instance: &Instance,
+    (host, port): (&str, u16),
+    is_encrypted: bool,
+) -> io::Result<Socket> {
+    let certificates = is_encrypted.then(|| certificates(instance)).transpose()?;
+    let socket = TcpStream::connect((host, port)).await?;
+    socket.set_nodelay(true)?;
+    let Some(certificates) = certificates else {
+        return Ok(Either::Left(socket));
+    };
+    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    let connector = TlsConnector::from(certificates.dial);
+    let session = connector.connect(name, socket).await;
+    Ok(Either::Right(
+        session.map_err(|error| failed(&error))?.into(),
+    ))
+}

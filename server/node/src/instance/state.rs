@@ -1,0 +1,347 @@
+//! The instance: its identity, its databases, and the state that belongs to them.
+
+use super::catalog::StoredCatalog;
+use super::clock::InstanceClock;
+use super::identity::{Meta, MetaFile, Peer, Sibling, StoredRole, Target};
+use super::import_state::Import;
+use super::log_progress::LogNotifier;
+use super::routing::SharedRouting;
+use super::syncer::Syncer;
+use super::tenure::SharedTenure;
+use crate::base::machine::Machine;
+use crate::base::memory::Pressure;
+use crate::base::random::random_hex;
+use crate::base::tls::Tls;
+use parking_lot::{RwLock, RwLockUpgradableReadGuard};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::time::Instant;
+use tandem_config::{Config, Secret};
+use tandem_link::duplication::Catalog;
+use tandem_link::routing::Routing;
+use tandem_merge::stamp::ms_of;
+use tandem_store::{Database, Store, StoreError};
+
+/// Identity and data of a server process.
+pub struct Instance {
+    pub store: Store,
+    /// Active configuration.
+    pub config: RwLock<Config>,
+    /// Time at which the process was ready.
+    pub started: Instant,
+    /// State of an import from Redis.
+    pub(crate) import: Import,
+    pub clock: InstanceClock,
+    /// Memory pressure, which throttles writers.
+    pub(crate) pressure: Pressure,
+    /// Certificates for clients and links.
+    pub(crate) tls: Tls,
+    /// Notifications about the progress of the logs.
+    pub logs: LogNotifier,
+    /// Syncs the logs.
+    pub syncer: Syncer,
+    /// Duplications to other clusters.
+    pub(crate) catalog: StoredCatalog,
+    /// Evidence that this instance has not been replaced.
+    pub(crate) tenure: SharedTenure,
+    /// State of the `rw-port`.
+    pub(crate) routing: SharedRouting,
+    /// Readable while a change is stored, so that a slow disk does not keep the instance from reporting its status.
+    pub(super) meta: RwLock<Meta>,
+    /// Files for the identity and other small files.
+    pub file: MetaFile,
+    pub(super) writable: AtomicBool,
+    /// Whether the cluster has other groups.
+    has_members: AtomicBool,
+    /// Part of the incarnation; never 0.
+    life: AtomicU32,
+    /// Incremented by every change of role, peers or primary, so that links notice it.
+    generation: AtomicU64,
+    changed: tokio::sync::Notify,
+}
+
+impl std::fmt::Debug for Instance {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Instance").finish_non_exhaustive()
+    }
+}
+
+impl Instance {
+    /// Loads the identity from `directory`, or creates it.
+    pub fn new(
+        store: Store,
+        config: Config,
+        machine: Machine,
+        directory: &Path,
+    ) -> io::Result<Arc<Self>> {
+        let file = MetaFile::new(machine.disk, directory);
+        super::deployment::enter(&file)?;
+        let meta = if let Some(meta) = file.load()? {
+            meta
+        } else {
+            let own = config.server_id;
+            let meta = Meta {
+                format: 1,
+                instance_id: random_hex(16),
+                cluster_id: random_hex(40),
+                cluster_agreed: false,
+                server_id: 0,
+                // If the identity was lost, its epochs can be recovered from the data.
+                epoch: store
+                    .opened()
+                    .map(|one| known_epoch(one, own))
+                    .max()
+                    .unwrap_or(0),
+                writer_epoch: 0,
+                incarnation: 0,
+                lives: Vec::new(),
+                role: StoredRole::Waiting,
+                follow: None,
+                configured_primaries: None,
+                peers: Vec::new(),
+                members: Vec::new(),
+                siblings: Vec::new(),
+                clock: None,
+                databases: Vec::new(),
+                unfinished_resync: false,
+                route: None,
+            };
+            file.store(&meta)?;
+            meta
+        };
+        let latest = |database: &Arc<Database>| {
+            let commit = database.commit();
+            commit.history.latest_stamp(|group| group == meta.server_id)
+        };
+        let latest = store.opened().map(latest).max().unwrap_or(0);
+        let clock = InstanceClock::begin(machine.clocks, meta.clock.as_ref(), ms_of(latest));
+        let routing = Routing::resume(meta.instance_id.clone(), meta.route.clone());
+        let instance = Arc::new(Self {
+            // Only the operator sets this port.
+            tenure: SharedTenure::new(config.rw_port.is_some()),
+            routing: SharedRouting::new(routing),
+            store,
+            config: RwLock::new(config),
+            started: Instant::now(),
+            import: Import::default(),
+            clock,
+            pressure: Pressure::default(),
+            tls: Tls::default(),
+            catalog: StoredCatalog::default(),
+            logs: LogNotifier::default(),
+            syncer: Syncer::default(),
+            has_members: AtomicBool::default(),
+            life: AtomicU32::default(),
+            meta: RwLock::new(meta),
+            file,
+            writable: AtomicBool::new(false),
+            generation: AtomicU64::new(0),
+            changed: tokio::sync::Notify::new(),
+        });
+        instance.mirror_meta();
+        Ok(instance)
+    }
+
+    /// Returns a copy of the identity.
+    pub fn meta(&self) -> Meta {
+        self.meta.read().clone()
+    }
+
+    /// Returns the configuration with the current primary as `replicaof`, which commands may have changed.
+    pub(crate) fn current_config(&self) -> Config {
+        let (mut config, meta) = (self.config.read().clone(), self.meta());
+        let marker = self.import.marker();
+        let marker = marker.filter(|marker| marker.instance_id == meta.instance_id);
+        let primary = match meta.role {
+            StoredRole::Replica => meta.follow,
+            StoredRole::Writer => marker.map(|marker| marker.source),
+            StoredRole::Waiting => config.replicaof.take(),
+        };
+        // A configuration with both is refused. The stored role lasts without the key.
+        config.replicaof = primary.filter(|_| config.double_master().is_none());
+        config
+    }
+
+    /// Returns the password for another instance: that of the peer at this address, or `masterauth`.
+    pub(crate) fn password_of(&self, target: &Target) -> Option<Secret> {
+        let of_peer = self.peer_password(target);
+        of_peer.or_else(|| self.config.read().masterauth.clone())
+    }
+
+    /// Returns the password of the peer at this address, if it has its own.
+    pub(crate) fn peer_password(&self, target: &Target) -> Option<Secret> {
+        let meta = self.meta.read();
+        let peer = meta.peers.iter().find(|peer| peer.target == *target);
+        peer.and_then(|peer| peer.password.clone())
+    }
+
+    /// Whether clients can write.
+    #[inline]
+    pub fn is_writable(&self) -> bool {
+        self.writable.load(Ordering::Acquire)
+    }
+
+    /// Wakes the tasks that send new log, and the thread that syncs it if there is much.
+    pub fn announce_log(&self) {
+        self.logs.written.announce();
+        self.syncer.note_growth(&self.store);
+    }
+
+    /// Whether other groups write to the data set.
+    #[inline]
+    pub fn is_shared(&self) -> bool {
+        self.has_members.load(Ordering::Relaxed) || self.catalog.is_in_use()
+    }
+
+    /// Where another group writes to the same data, a number that tells this life of the writer from others;
+    /// else 0.
+    #[inline]
+    pub fn life(&self) -> u32 {
+        if self.is_shared() {
+            self.life.load(Ordering::Relaxed)
+        } else {
+            0
+        }
+    }
+
+    /// Returns the server ids of all groups whose writes arrive in a database, in any cluster.
+    pub(crate) fn members_of(&self, database: u32) -> Vec<u32> {
+        let remote = self.catalog.known().remote_members(database);
+        let meta = self.meta.read();
+        let own = (meta.members.is_empty() && !remote.is_empty()).then_some(meta.server_id);
+        meta.members
+            .iter()
+            .copied()
+            .chain(own)
+            .chain(remote)
+            .collect()
+    }
+
+    /// Reads the catalog of duplications, and closes the databases that another cluster writes.
+    pub(crate) fn refresh_catalog(&self) -> Result<Arc<Catalog>, StoreError> {
+        self.catalog.refresh(&self.store, self.clock.now())
+    }
+
+    /// Returns the number of changes of role, primary or peers.
+    pub fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
+    }
+
+    /// Waits for the next change after `seen`.
+    pub async fn changed(&self, seen: u64) {
+        loop {
+            let notified = self.changed.notified();
+            if self.generation() != seen {
+                return;
+            }
+            notified.await;
+        }
+    }
+
+    /// Changes the identity. The change is stored before other threads see it.
+    pub fn update(&self, change: impl FnOnce(&mut Meta)) -> io::Result<()> {
+        let meta = self.meta.upgradable_read();
+        let mut next = meta.clone();
+        change(&mut next);
+        if next != *meta {
+            self.file.store(&next)?;
+            *RwLockUpgradableReadGuard::upgrade(meta) = next;
+            self.bump();
+        }
+        Ok(())
+    }
+
+    /// Updates the copies of the identity that are read without its lock.
+    pub(super) fn mirror_meta(&self) {
+        let meta = self.meta.read();
+        self.life.store(life_of(&meta), Ordering::Relaxed);
+        self.has_members
+            .store(meta.members.len() > 1, Ordering::Relaxed);
+        let is_alone = meta.siblings.is_empty() && meta.peers.is_empty();
+        self.tenure.set_replaceable(!is_alone);
+        self.routing.set_primary(meta.role == StoredRole::Writer);
+    }
+
+    pub(super) fn bump(&self) {
+        self.mirror_meta();
+        self.generation.fetch_add(1, Ordering::AcqRel);
+        self.changed.notify_waiters();
+    }
+
+    /// Sets the other instances of the own group. Instances that are not listed no longer exist.
+    pub fn set_siblings(&self, ids: &[String]) -> io::Result<()> {
+        self.update(|meta| {
+            let own = meta.instance_id.clone();
+            let known = std::mem::take(&mut meta.siblings);
+            let others = ids.iter().filter(|id| **id != own);
+            meta.siblings = others
+                .map(|id| Sibling {
+                    instance_id: id.clone(),
+                    target: known
+                        .iter()
+                        .find(|sibling| sibling.instance_id == *id)
+                        .and_then(|sibling| sibling.target.clone()),
+                })
+                .collect();
+        })
+    }
+
+    /// Adds or updates the address of another instance of the own group.
+    pub fn meet(&self, instance_id: &str, target: Target) -> io::Result<()> {
+        let sibling = Sibling {
+            instance_id: instance_id.to_owned(),
+            target: Some(target),
+        };
+        let known = self.meta.read().siblings.contains(&sibling);
+        if known {
+            return Ok(());
+        }
+        self.update(|meta| {
+            meta.siblings
+                .retain(|known| known.instance_id != sibling.instance_id);
+            meta.siblings.push(sibling);
+        })
+    }
+
+    /// Sets or removes the other master of a pair that is managed manually.
+    pub fn pair(&self, peer: Option<Peer>) -> io::Result<()> {
+        self.update(|meta| {
+            let other = peer.as_ref().map(|peer| peer.server_id);
+            meta.members = [meta.server_id].into_iter().chain(other).collect();
+            meta.peers = peer.into_iter().collect();
+        })
+    }
+
+    /// Stores the state of the clock and the list of databases if they have changed. To be called
+    /// once a second.
+    pub fn keep_notes(&self) -> io::Result<()> {
+        let clock = self.clock.stored();
+        let databases: Vec<u32> = self.store.opened().map(|one| one.number).collect();
+        let meta = self.meta.upgradable_read();
+        let is_near = meta.clock.as_ref().is_some_and(|kept| kept.is_near(&clock));
+        if is_near && databases == meta.databases {
+            return Ok(());
+        }
+        let mut next = meta.clone();
+        next.clock = Some(clock);
+        next.databases = databases;
+        self.file.store(&next)?;
+        *RwLockUpgradableReadGuard::upgrade(meta) = next;
+        Ok(())
+    }
+}
+
+/// Returns the highest epoch of a group in the records of a database.
+pub(super) fn known_epoch(database: &Arc<Database>, server_id: u32) -> u64 {
+    let commit = database.commit();
+    let origins = commit.history.origins.iter();
+    let epochs = origins.filter(|(_, origin)| origin.server_id == server_id);
+    epochs.map(|(_, origin)| origin.epoch).max().unwrap_or(0)
+}
+
+/// See [`Instance::life`].
+fn life_of(meta: &Meta) -> u32 {
+    (meta.incarnation as u32).max(1)
+}

@@ -1,0 +1,10 @@
+//! Background tasks: eviction, checkpoints, purging, expiry, heartbeats and checks of the role.
+
+pub(crate) mod evict;
+pub mod log_space;
+pub(crate) mod role_check;
+pub(crate) mod schedule;
+mod sweep;
+pub mod upkeep;
+
+pub use sweep::{Sweeper, Swept};

@@ -1,0 +1,139 @@
+//! Limits the memory for objects.
+//!
+//! ```text
+//! dirty      0 ── ¼ of the budget: a checkpoint begins, which makes them clean, if ¾ are in use ── ½: in any case
+//! in memory  0 ───────────────────── 1: clean and cold ones are forgotten ── 1¼
+//!                                       writers slow down, the more the further it is exceeded
+//! ```
+
+use super::upkeep::{Checkpoints, checkpoint};
+use crate::base::memory;
+use crate::instance::Instance;
+use crate::stats::Stats;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+use tandem_store::hash::{SHARDS, SLICES};
+
+/// Fraction of the budget above which dirty objects are written.
+const DIRTY_PART: usize = 4;
+/// Fraction of the budget below which the dirty objects of a database are too few to make room.
+const SMALL_PART: usize = 16;
+/// Longest interval between checks.
+const PERIOD: Duration = Duration::from_millis(100);
+/// Longest interval while the budget is exceeded, or during a checkpoint, which can make writers copy leaves.
+const PERIOD_OVER: Duration = Duration::from_millis(10);
+/// Interval between measurements of the memory limit and of the usage.
+const PERIOD_MEASURE: Duration = Duration::from_secs(1);
+
+/// Runs until stopped.
+pub(crate) fn run(instance: &Instance, stats: &Stats) {
+    let (mut hand, mut period) = (0, PERIOD);
+    let mut small = Checkpoints::default();
+    let mut measure_at = Instant::now();
+    while instance.pressure.rest(period) {
+        let begun = Instant::now();
+        if begun >= measure_at {
+            measure(instance, stats);
+            measure_at = begun + PERIOD_MEASURE;
+        }
+        let total = memory::total_bytes(instance.config.read().maxmemory);
+        let budget = memory::object_bytes(total);
+        let target = memory::eviction_target(total, memory::resident_bytes());
+        let (held, writing) = write_dirty(instance, budget as usize, &mut small);
+        instance.pressure.begin_look(held as u64, budget);
+        let held = evict(instance, stats, (held, target as usize), &mut hand);
+        // While the process is too large, objects that wait for a checkpoint get less room, too.
+        let budget = budget - (budget - target).min(writing as u64 / 3 * 2);
+        let databases = instance.store.opened();
+        let lag = databases.map(|one| one.compaction_lag()).max();
+        let lag = lag.unwrap_or_default();
+        instance.pressure.found(held as u64, budget, lag);
+        period = if held as u64 > budget || writing > 0 {
+            // If few objects can be evicted, the search takes long, so pauses get longer.
+            PERIOD_OVER.max(2 * begun.elapsed())
+        } else {
+            PERIOD
+        };
+    }
+}
+
+/// Measures in the background, so that a probe of the operator never waits for the store.
+fn measure(instance: &Instance, stats: &Stats) {
+    memory::refresh_available();
+    let sizes = instance
+        .store
+        .opened()
+        .map(|one| one.cells.tree().disk_bytes() + one.log.bytes());
+    stats.disk_bytes.store(sizes.sum(), Ordering::Relaxed);
+    stats
+        .memory_bytes
+        .store(memory::resident_bytes(), Ordering::Relaxed);
+}
+
+/// Starts a checkpoint of the database with the most dirty objects if there are many in total, or
+/// of all that have their share if the objects are spread over many databases.
+/// Returns the size of all objects in bytes, and while a checkpoint is in progress, of the unsaved ones.
+fn write_dirty(instance: &Instance, budget: usize, small: &mut Checkpoints) -> (usize, usize) {
+    let (mut held, mut dirty, mut flushing) = (0, 0, 0);
+    let (mut worthy, mut is_writing) = (Vec::new(), small.is_running());
+    for database in instance.store.opened() {
+        let (bytes, unsaved) = database.memory();
+        held += bytes;
+        is_writing |= database.is_checkpointing();
+        dirty += unsaved.dirty;
+        flushing += unsaved.flushing;
+        if unsaved.is_worth_writing(0, database.unsaved_log()) {
+            worthy.push((unsaved.dirty, database));
+        }
+    }
+    // Data that fits into memory would be changed, and have to be written, again and again.
+    let is_short = held > budget - budget / DIRTY_PART || dirty > budget / 2;
+    if is_short && dirty > budget / DIRTY_PART {
+        worthy.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
+        match worthy.first() {
+            Some((most, database)) if *most >= budget / SMALL_PART => checkpoint(database),
+            Some((most, _)) => {
+                let many = worthy.iter().take_while(|(bytes, _)| *bytes >= most / 2);
+                small.begin(many.map(|(_, database)| *database));
+            }
+            None => {}
+        }
+        is_writing |= !worthy.is_empty();
+    }
+    (held, if is_writing { dirty + flushing } else { 0 })
+}
+
+/// Evicts clean and unused objects until `held` has dropped to the target or none are left. `hand`
+/// is the position of the clock algorithm. Returns the remaining size.
+fn evict(
+    instance: &Instance,
+    stats: &Stats,
+    (mut held, target): (usize, usize),
+    hand: &mut usize,
+) -> usize {
+    // The slices of the current shard that may hold clean objects, by database.
+    let mut occupied = Vec::new();
+    // Two rounds: the first clears the marks of recently used objects.
+    for _ in 0..2 * SHARDS * SLICES {
+        if held <= target {
+            break;
+        }
+        let place = *hand % (SHARDS * SLICES);
+        *hand = place + 1;
+        let (shard, slice) = (place / SLICES, place % SLICES);
+        if slice == 0 || occupied.is_empty() {
+            let databases = instance.store.opened();
+            occupied = databases
+                .map(|one| (one, one.cells.evictable(shard)))
+                .collect();
+        }
+        for (database, _) in occupied.iter().filter(|(_, set)| set & (1 << slice) != 0) {
+            let (cells, wanted) = (&database.cells, held.saturating_sub(target));
+            let gained = cells.evict_slice(shard, slice, wanted);
+            held = held.saturating_sub(gained);
+            let evicted = &stats.evicted;
+            evicted.fetch_add(u64::from(gained > 0), Ordering::Relaxed);
+        }
+    }
+    held
+}

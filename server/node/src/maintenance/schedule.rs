@@ -1,0 +1,193 @@
+//! The maintenance thread: tasks of each round and of each second.
+
+use super::{Sweeper, Swept, log_space, upkeep};
+use crate::base::machine::uptime_ms;
+use crate::instance::identity::{StoredRole, Target};
+use crate::replication::heartbeats;
+use crate::state::server::Server;
+use crate::stats::latency::Event;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant, SystemTime};
+use tandem_proto::status::LinkKind;
+use tandem_store::Database;
+use tandem_store::database::Retention;
+
+const SECOND: Duration = Duration::from_secs(1);
+const DAY: Duration = Duration::from_hours(24);
+/// Fraction of a round's period that expiry may use.
+const SWEEP_PART: u32 = 5;
+/// Largest number of keys that a round evicts from the tracking table.
+const EVICTED_PER_ROUND: usize = 10_000;
+/// Interval between checkpoints of a log that grows slowly. It bounds the replay after a crash.
+const CHECKPOINT_PERIOD: Duration = Duration::from_mins(1);
+/// Length of log that is replayed so quickly that it needs no periodic checkpoint.
+const SHORT_REPLAY_BYTES: u64 = 4 << 20;
+
+/// Runs until stopped.
+pub(crate) fn run(server: &Arc<Server>) {
+    let mut keeper = Keeper {
+        server,
+        sweeper: Sweeper::default(),
+        awaited: Swept::default(),
+        second: Instant::now(),
+        checkpointed: Instant::now(),
+        commands: 0,
+    };
+    loop {
+        let hz = server.instance.config.read().hz.max(1);
+        let period = SECOND / hz;
+        if !server.upkeep.rest(period) {
+            return;
+        }
+        keeper.round(period);
+        if keeper.second.elapsed() >= SECOND {
+            keeper.second = Instant::now();
+            keeper.each_second();
+        }
+    }
+}
+
+struct Keeper<'s> {
+    server: &'s Arc<Server>,
+    sweeper: Sweeper,
+    /// Results of the rounds since the last heartbeats.
+    awaited: Swept,
+    second: Instant,
+    /// When periodic checkpoints were last due.
+    checkpointed: Instant,
+    /// Total number of commands at the last second.
+    commands: u64,
+}
+
+impl Keeper<'_> {
+    fn round(&mut self, period: Duration) {
+        let server = self.server;
+        let instance = &server.instance;
+        let ahead_ms = instance.clock.slew();
+        server
+            .upkeep
+            .clock_ahead_ms
+            .store(ahead_ms, Ordering::Relaxed);
+        let is_due = self.checkpointed.elapsed() >= CHECKPOINT_PERIOD;
+        if is_due {
+            self.checkpointed = Instant::now();
+        }
+        for database in instance.store.opened() {
+            if database.wants_checkpoint()
+                || (is_due && database.unsaved_log() > SHORT_REPLAY_BYTES)
+            {
+                upkeep::checkpoint(database);
+            }
+        }
+        server.judge_links();
+        crate::import::control::review(server);
+        server.tracker.evict(EVICTED_PER_ROUND);
+        // A successor may have extended the keys that have expired here.
+        let is_held = server.paused().is_some() || instance.tenure.has_lapsed(uptime_ms());
+        if server.sweeping.load(Ordering::Relaxed) && !is_held {
+            let begun = Instant::now();
+            let swept =
+                self.sweeper
+                    .round(instance, &server.frontend.notifier, period / SWEEP_PART);
+            server.latency.note(Event::ExpireCycle, begun.elapsed());
+            let expired = &server.stats.expired;
+            expired.fetch_add(swept.expired, Ordering::Relaxed);
+            if swept.wrote {
+                server.log_grew();
+            }
+            self.awaited.awaited.extend(swept.awaited);
+        }
+    }
+
+    fn each_second(&mut self) {
+        let server = self.server;
+        let instance = &server.instance;
+        if let Some(Err(error)) = server.links().map(|links| links.tend_reservations()) {
+            let error = &error as &dyn std::error::Error;
+            tracing::debug!(error, "failed to store reservations");
+        }
+        let keep = retention(server);
+        upkeep::tend_logs(instance, &|database| horizon(server, database), keep);
+        if let Err(error) = instance.keep_notes() {
+            // A full disk is reported elsewhere.
+            tracing::debug!(
+                error = &error as &dyn std::error::Error,
+                "failed to store the state for the next start"
+            );
+        }
+        let config = instance.config.read().clone();
+        instance.tls.refresh(&config);
+        server
+            .frontend
+            .users
+            .refresh(&config, &instance.store, instance.clock.now());
+        server.upkeep.watch_clocks(instance);
+        meet_siblings(server);
+        for database in instance.store.opened() {
+            database.review_lives(&instance.members_of(database.number));
+        }
+        let awaited = std::mem::take(&mut self.awaited).awaited;
+        if let Some(links) = server.links()
+            && !server.failover.is_pausing()
+            && heartbeats::write(instance, links, &awaited, &server.upkeep.counts)
+        {
+            server.log_grew();
+        }
+        let commands = server.stats.commands_total();
+        let rate = commands.saturating_sub(self.commands);
+        server
+            .stats
+            .commands_per_second
+            .store(rate, Ordering::Relaxed);
+        self.commands = commands;
+    }
+}
+
+/// Returns the LSN from which receivers need a database's log.
+pub(crate) fn horizon(server: &Server, database: &Database) -> u64 {
+    let reserved = server.links().and_then(|links| links.horizon(database));
+    let duplicated = server.gateway().and_then(|it| it.horizon(database));
+    let needed = reserved.into_iter().chain(duplicated).min();
+    needed.unwrap_or_else(|| database.log.durable())
+}
+
+fn retention(server: &Server) -> Retention {
+    let bytes_max = log_space::log_bytes_max(&server.instance);
+    let config = server.instance.config.read();
+    let age_max = DAY * config.expire_logs_days;
+    Retention {
+        segments_min: config.expire_logs_nums as usize,
+        old_before: SystemTime::now().checked_sub(age_max),
+        bytes_max,
+    }
+}
+
+/// Stores the other instances of the own group that are linked.
+fn meet_siblings(server: &Server) {
+    let Some(links) = server.links() else { return };
+    let meta = server.instance.meta();
+    let (dialled, receivers) = links.status();
+    let own = |server_id: u32| server_id == meta.server_id && server_id != 0;
+    let followed = dialled
+        .into_iter()
+        .filter(|_| meta.role == StoredRole::Replica)
+        .filter(|link| link.kind == LinkKind::Replica && own(link.server_id))
+        .map(|link| (link.instance_id, link.host, link.port));
+    let following = receivers
+        .into_iter()
+        // A replica without a server id belongs to this group, too.
+        .filter(|one| one.kind == LinkKind::Replica)
+        .map(|one| (one.instance_id, one.host, one.port));
+    for (instance_id, host, port) in followed.chain(following) {
+        if instance_id.is_empty() {
+            continue;
+        }
+        if let Err(error) = server.instance.meet(&instance_id, Target { host, port }) {
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "failed to store the address of an instance of the group"
+            );
+        }
+    }
+}

@@ -1,0 +1,351 @@
+//! Removal of expired keys by the writer. A key is removed with an ordinary record as soon as no
+//! write to it from before its expiry can arrive any more (MODEL.md, rule 11). Contributions to
+//! counters that are no longer valid are removed without a record (rule 9). Replicas hide expired
+//! keys but never remove them.
+
+use super::upkeep::checkpoint;
+use crate::instance::Instance;
+use crate::instance::identity::Meta;
+use crate::notify::keyspace_events::{Event, Happened, Notifier};
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tandem_merge::draft::direct;
+use tandem_merge::history::Sweep;
+use tandem_merge::stamp::ms_of;
+use tandem_merge::{Draft, EffectWriter, Objects, Origin, Stamp};
+use tandem_store::database::{Commit, Ended, Found};
+use tandem_store::hash::SHARDS;
+use tandem_store::{Database, StoreError};
+
+/// Number of keys that one record removes.
+const BATCH_KEYS: usize = 64;
+/// Time after the expiry during which only the writer that has set it removes the key.
+const GRACE_MS: u64 = 5_000;
+/// Time after the expiry at which a key that an absent member may need is moved to disk.
+const AWAY_MS: u64 = 10_000;
+/// Interval at which remaining keys are checked again: the first value after news from other
+/// members, the second in any case.
+const RECALL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+/// Additional interval per remaining key, which limits the checks to a hundredth of a core.
+const RECALL_KEY: Duration = Duration::from_micros(30);
+/// Number of remaining keys above which a checkpoint is written, so that they can be evicted.
+const STAYED_MAX: usize = 10_000;
+
+/// Result of a round.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Swept {
+    /// Number of expired keys that were removed.
+    pub expired: u64,
+    /// Databases in which other members need a heartbeat.
+    pub awaited: BTreeSet<u32>,
+    /// Whether any log was written.
+    pub wrote: bool,
+}
+
+/// Removes expired keys, one database at a time.
+#[derive(Debug, Default)]
+pub struct Sweeper {
+    /// Shard at which the next round begins, so that all get their share.
+    hand: usize,
+    /// Earliest and latest time of the next check of remaining keys, by database.
+    recalls: HashMap<u32, (Instant, Instant)>,
+    /// Lives that wait for another instance of their group, and since when, by database.
+    unsettled: HashMap<u32, Vec<(Origin, Instant)>>,
+}
+
+impl Sweeper {
+    /// Runs a round of about `budget`.
+    pub fn round(&mut self, instance: &Instance, notifier: &Notifier, budget: Duration) -> Swept {
+        let end = Instant::now() + budget;
+        let meta = instance.meta();
+        let (absence, is_hub) = {
+            let config = instance.config.read();
+            (config.member_absence_bound, config.hub)
+        };
+        let mut swept = Swept::default();
+        self.hand = self.hand.wrapping_add(1);
+        for database in instance.store.opened() {
+            let members = instance.members_of(database.number);
+            self.recall(database, &members, absence);
+            let unsettled = self.unsettled.get(&database.number).into_iter().flatten();
+            let overdue = unsettled.filter(|(_, since)| since.elapsed() > absence);
+            let judge = Judge {
+                database,
+                notifier,
+                meta: &meta,
+                members,
+                overdue: overdue.map(|(life, _)| *life).collect(),
+                now: instance.clock.now(),
+                absence_ms: absence.as_millis() as u64,
+                is_writer: instance.is_writable(),
+                is_passive: is_hub || database.check_open().is_err() || instance.import.is_active(),
+            };
+            let mut expired = Swept::default();
+            let done = judge.sweep(self.hand, end, &mut expired);
+            // Writes all records with one system call.
+            let flushed = if expired.wrote {
+                database.flush_all()
+            } else {
+                Ok(())
+            };
+            if let Err(error) = done.and(flushed) {
+                // A full disk is reported once, elsewhere.
+                if !database.log.is_full() {
+                    tracing::warn!(
+                        error = &error as &dyn std::error::Error,
+                        database = database.number,
+                        "failed to remove expired keys, retrying"
+                    );
+                }
+            }
+            swept.expired += expired.expired;
+            swept.awaited.extend(expired.awaited);
+            swept.wrote |= expired.wrote;
+        }
+        swept
+    }
+
+    /// Schedules remaining keys for another check if that may help.
+    fn recall(&mut self, database: &Arc<Database>, members: &[u32], absence: Duration) {
+        let now = Instant::now();
+        let latest = RECALL.1.min(absence / 4);
+        let times = self.recalls.entry(database.number);
+        let times = times.or_insert((now, now + latest));
+        if now < times.0 || (now < times.1 && !database.take_news()) {
+            return;
+        }
+        let stayed = database.recall();
+        let pause = RECALL.0.max(RECALL_KEY * stayed as u32);
+        if now >= times.1 && stayed > STAYED_MAX {
+            checkpoint(database);
+        }
+        *times = (now + pause, now + latest.max(pause));
+        self.note_unsettled(database, members, now);
+    }
+
+    /// Notes since when lives are known not to be settled. A restart begins the wait again.
+    fn note_unsettled(&mut self, database: &Database, members: &[u32], now: Instant) {
+        let commit = database.commit();
+        let lives = commit.history.unsettled_lives(commit.own(), members);
+        let known = self.unsettled.entry(database.number).or_default();
+        let with_time = |life: Origin| {
+            let found = known.iter().find(|(other, _)| *other == life);
+            found.copied().unwrap_or((life, now))
+        };
+        *known = lives.into_iter().map(with_time).collect();
+    }
+}
+
+/// Context for decisions about keys.
+struct Judge<'a> {
+    database: &'a Database,
+    notifier: &'a Notifier,
+    meta: &'a Meta,
+    members: Vec<u32>,
+    /// Lives that have waited for an instance of their group for longer than the absence bound.
+    overdue: Vec<Origin>,
+    now: Stamp,
+    absence_ms: u64,
+    is_writer: bool,
+    /// A hub and a closed database do not remove keys, but write heartbeats for the members. During an import, Redis
+    /// removes them.
+    is_passive: bool,
+}
+
+impl Judge<'_> {
+    /// Handles expired keys in memory, starting with shard `hand`, then those on disk.
+    fn sweep(&self, hand: usize, end: Instant, swept: &mut Swept) -> Result<(), StoreError> {
+        for step in 0..SHARDS {
+            loop {
+                let found = self.database.look((hand + step) % SHARDS, self.now);
+                if found.is_empty() {
+                    break;
+                }
+                self.settle(&found, swept)?;
+                if Instant::now() >= end {
+                    return Ok(());
+                }
+            }
+        }
+        if !self.is_writer && !self.database.cells.counted() {
+            return Ok(());
+        }
+        let mut due = self.database.cold_due(self.now);
+        let begin = hand % due.len().max(1);
+        due.rotate_left(begin);
+        for place in due {
+            if Instant::now() >= end {
+                break;
+            }
+            let found = self.database.walk(place, self.now)?;
+            self.settle(&found, swept)?;
+        }
+        Ok(())
+    }
+
+    /// Removes keys if possible. After an error, they are checked again later.
+    fn settle(&self, found: &Found, swept: &mut Swept) -> Result<(), StoreError> {
+        let done = self.remove_found(found, swept);
+        if done.is_err() {
+            let left = found.hollow.iter().chain(&found.dead).chain(&found.fields);
+            self.database.keep(left.map(Vec::as_slice));
+        }
+        done
+    }
+
+    fn remove_found(&self, found: &Found, swept: &mut Swept) -> Result<(), StoreError> {
+        let mut keys: Vec<&[u8]> = Vec::new();
+        if self.is_writer {
+            let mut stays = Vec::new();
+            {
+                let commit = self.database.commit();
+                let sweep = self.sweep_of(&commit);
+                for ended in &found.ended {
+                    if self.may_go(&commit, &sweep, ended, swept) && !self.is_passive {
+                        keys.push(&ended.key);
+                    } else if self.passed_ms(ended) > AWAY_MS {
+                        stays.push(&ended.key);
+                    }
+                }
+            }
+            for key in stays {
+                self.database.put_away(key, self.now);
+            }
+        }
+        if self.is_writer && !self.is_passive {
+            keys.extend(found.hollow.iter().map(Vec::as_slice));
+            for key in &found.fields {
+                self.remove_fields(key, swept)?;
+            }
+        } else {
+            let left = found.hollow.iter().chain(&found.fields);
+            self.database.keep(left.map(Vec::as_slice));
+        }
+        for batch in keys.chunks(BATCH_KEYS) {
+            match self.remove(batch, swept) {
+                Err(StoreError::TooLarge { .. }) => self.remove_in_parts(batch, swept)?,
+                done => done?,
+            }
+        }
+        for key in &found.dead {
+            let dropped = self.database.drop_dead(key, &self.members)?;
+            if dropped.is_left {
+                self.database.keep(std::iter::once(key.as_slice()));
+            }
+            if dropped.is_awaited && self.is_writer {
+                swept.awaited.insert(self.database.number);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the lives that have to confirm an expiry.
+    fn sweep_of<'c>(&self, commit: &'c Commit) -> Sweep<'c> {
+        let group = self.meta.server_id;
+        let is_presumed_settled = |life: Origin| {
+            let is_alone = life.server_id == group && self.meta.siblings.is_empty();
+            is_alone || self.overdue.contains(&life)
+        };
+        let (history, own) = (&commit.history, commit.own());
+        Sweep::new(history, own, group, &self.members, &is_presumed_settled)
+    }
+
+    fn passed_ms(&self, ended: &Ended) -> u64 {
+        ms_of(self.now).saturating_sub(ms_of(ended.end))
+    }
+
+    /// Whether an expired key may be removed now.
+    fn may_go(&self, commit: &Commit, sweep: &Sweep, ended: &Ended, swept: &mut Swept) -> bool {
+        let (key, passed_ms) = (ended.expired(), self.passed_ms(ended));
+        if key.is_only_here || passed_ms > self.absence_ms {
+            return true;
+        }
+        let is_own = |group: u32| group == self.meta.server_id;
+        if self.members.iter().all(|member| is_own(*member)) {
+            return sweep.may_remove(&key);
+        }
+        if sweep.owes_heartbeat(&key) {
+            swept.awaited.insert(self.database.number);
+        }
+        let set_here = ended.by.iter().any(|dot| {
+            let origin = commit.history.origins.origin(dot.origin);
+            origin.is_some_and(|origin| is_own(origin.server_id))
+        });
+        sweep.may_remove(&key) && (set_here || passed_ms > GRACE_MS)
+    }
+
+    /// Removes expired fields of a hash with one record. If more are left, the key is found again.
+    fn remove_fields(&self, key: &[u8], swept: &mut Swept) -> Result<(), StoreError> {
+        let mut locked = self.database.lock_one(key, self.now)?;
+        let mut draft = Draft::new(&locked, locked.origins_ref(), locked.own(), self.now);
+        let has_expired = draft.sweep_fields(key);
+        let mut effects = EffectWriter::default();
+        draft.finish(&mut effects);
+        let receipt = match locked.commit(&effects) {
+            Err(StoreError::TooLarge { .. }) if !locked.is_shown(key) => {
+                locked.remove_in_batches([(key, Stamp::MAX)])?
+            }
+            receipt => receipt?,
+        };
+        swept.wrote |= receipt.is_some();
+        if has_expired {
+            let deleted = (!locked.is_shown(key)).then_some(Event::DEL);
+            let events = [Event::FIELDS_EXPIRED].into_iter().chain(deleted);
+            let database = self.database.number;
+            self.notifier.publish(events.map(|event| Happened {
+                database,
+                event,
+                key,
+            }));
+        }
+        Ok(())
+    }
+
+    /// Removes keys whose counters do not fit in one record: first the counters, then each key.
+    fn remove_in_parts(&self, keys: &[&[u8]], swept: &mut Swept) -> Result<(), StoreError> {
+        for key in keys {
+            let shed = {
+                let mut locked = self.database.lock_one(key, self.now)?;
+                let hidden = locked
+                    .object(key)
+                    .map_or(0, |object| object.hidden_upto(locked.now()));
+                locked.remove_in_batches([(*key, hidden)])?
+            };
+            swept.wrote |= shed.is_some();
+            self.remove(&[key], swept)?;
+        }
+        Ok(())
+    }
+
+    /// Removes those keys that are still expired or empty, with one record.
+    fn remove(&self, keys: &[&[u8]], swept: &mut Swept) -> Result<(), StoreError> {
+        let mut locked = self.database.lock_keys(keys.iter().copied(), self.now)?;
+        let now = locked.now();
+        let mut effects = EffectWriter::default();
+        let mut expired = Vec::new();
+        for key in keys {
+            let Some(object) = locked.object(key).filter(|object| !object.is_void()) else {
+                continue;
+            };
+            let is_past = object.hidden_upto(now) > 0;
+            if is_past || !object.holds_content() {
+                if is_past && object.has_content() {
+                    expired.push(*key);
+                }
+                direct::sweep(object, now, locked.origins_ref(), &mut effects);
+            }
+        }
+        if locked.commit(&effects)?.is_some() {
+            swept.wrote = true;
+            swept.expired += expired.len() as u64;
+            self.notifier
+                .publish(expired.into_iter().map(|key| Happened {
+                    database: self.database.number,
+                    event: Event::EXPIRED,
+                    key,
+                }));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,136 @@
+//! Maintenance tasks: checkpoints, purging of logs and supervision of clocks.
+
+use crate::base::machine::wall_ms;
+use crate::instance::Instance;
+use crate::state::upkeep::Upkeep;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tandem_merge::stamp::ms_of;
+use tandem_store::Database;
+use tandem_store::background::step_back;
+use tandem_store::database::Retention;
+
+impl Upkeep {
+    /// Logs when another group's clock is further ahead than allowed, and when it no longer is
+    /// (rule 15).
+    pub fn watch_clocks(&self, instance: &Instance) {
+        let own = instance.meta().server_id;
+        let latest = |database: &Arc<Database>| {
+            let commit = database.commit();
+            commit.history.latest_stamp(|group| group != own)
+        };
+        let seen = instance.store.opened().map(latest).max().unwrap_or(0);
+        let skew_ms = ms_of(seen).saturating_sub(wall_ms());
+        let bound_ms = instance.config.read().max_clock_skew.as_millis() as u64;
+        let before = self.skew_ms.swap(skew_ms, Ordering::Relaxed);
+        if skew_ms > bound_ms && before <= bound_ms {
+            tracing::error!(
+                skew_ms,
+                bound_ms,
+                "a member's clock is ahead of this one by more than `max-clock-skew`; set the \
+                 clocks right, its writes win over later ones until then"
+            );
+        } else if skew_ms <= bound_ms && before > bound_ms {
+            tracing::info!(skew_ms, "clock skew is within its limit again");
+        }
+    }
+}
+
+/// Starts a checkpoint in a separate thread, unless one is in progress.
+pub fn checkpoint(database: &Arc<Database>) {
+    if database.is_checkpointing() {
+        return;
+    }
+    let writing = Arc::clone(database);
+    let started = std::thread::Builder::new()
+        .name("tandem-checkpoint".to_owned())
+        .spawn(move || {
+            step_back();
+            write_checkpoint(&writing);
+        });
+    if started.is_err() {
+        write_checkpoint(database);
+    }
+}
+
+/// Checkpoints of many databases, a few at a time.
+#[derive(Debug, Default)]
+pub(super) struct Checkpoints {
+    /// The databases that are left. Each thread holds a reference until it ends.
+    queue: Arc<Mutex<VecDeque<Arc<Database>>>>,
+}
+
+impl Checkpoints {
+    /// Number of threads. A small checkpoint spends most of its time waiting for syncs.
+    const THREADS: usize = 4;
+
+    pub(super) fn is_running(&self) -> bool {
+        Arc::strong_count(&self.queue) > 1
+    }
+
+    /// Has these databases written in order, instead of those that are left.
+    pub(super) fn begin<'d>(&mut self, databases: impl Iterator<Item = &'d Arc<Database>>) {
+        let waiting = databases.filter(|one| !one.is_checkpointing());
+        *self.queue.lock() = waiting.cloned().collect();
+        for _ in Arc::strong_count(&self.queue)..=Self::THREADS {
+            let queue = Arc::clone(&self.queue);
+            let next = move || queue.lock().pop_front();
+            let thread = std::thread::Builder::new().name("tandem-checkpoint".to_owned());
+            let started = thread.spawn(move || {
+                step_back();
+                std::iter::from_fn(next).for_each(|database| write_checkpoint(&database));
+            });
+            if started.is_err() {
+                let first = self.queue.lock().pop_front();
+                first.inspect(|database| write_checkpoint(database));
+            }
+        }
+    }
+}
+
+impl Drop for Checkpoints {
+    fn drop(&mut self) {
+        self.queue.lock().clear();
+    }
+}
+
+fn write_checkpoint(database: &Database) {
+    if let Err(error) = database.checkpoint() {
+        tracing::warn!(
+            error = &error as &dyn std::error::Error,
+            database = database.number,
+            "checkpoint failed, retrying"
+        );
+    }
+}
+
+/// Updates the free space and purges the logs up to `horizon`, the LSN from which receivers need
+/// them.
+pub fn tend_logs(instance: &Instance, horizon: &impl Fn(&Database) -> u64, keep: Retention) {
+    for database in instance.store.opened() {
+        if database.log.is_full() && database.flush_all().is_ok() {
+            tracing::info!(
+                database = database.number,
+                "log is writable again, accepting writes"
+            );
+        }
+        // Log that is needed for recovery cannot be purged, so a short limit requires frequent
+        // checkpoints.
+        if keep.bytes_max > 0 && database.unsaved_log() > keep.bytes_max / 2 {
+            checkpoint(database);
+        }
+        match database.purge(horizon(database), keep) {
+            Ok((0, _)) => {}
+            Ok((segments, overrun)) => {
+                tracing::info!(database = database.number, segments, overrun, "log purged");
+            }
+            Err(error) => tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                database = database.number,
+                "log not purged"
+            ),
+        }
+    }
+}

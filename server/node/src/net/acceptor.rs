@@ -1,0 +1,175 @@
+//! Accepts clients. After a failure, such as a lack of file
+//! descriptors, it retries periodically, because the end of the condition causes no event.
+
+use super::unix::UnixSocket;
+use crate::base::inbox::Entrance;
+use crate::state::accept_health::Accepting;
+use mio::net::TcpListener;
+use mio::{Events, Interest, Poll, Token, Waker};
+use std::io;
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// Delay before the next attempt after a failure.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// An address that clients connect to.
+#[derive(Debug, Clone, Copy)]
+pub struct ListenAddress {
+    pub address: SocketAddr,
+    /// Whether the server may start if the system does not have the address.
+    pub is_optional: bool,
+    pub entrance: Entrance,
+}
+
+/// The listening sockets.
+pub struct Acceptor {
+    poll: Poll,
+    listeners: Vec<(TcpListener, Entrance)>,
+    unix: Option<UnixSocket>,
+    rw_port: Option<u16>,
+    accepting: Arc<Accepting>,
+    stop: Arc<AtomicBool>,
+    waker: Arc<Waker>,
+}
+
+impl std::fmt::Debug for Acceptor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Acceptor").finish_non_exhaustive()
+    }
+}
+
+const STOP: Token = Token(usize::MAX);
+const UNIX: Token = Token(usize::MAX - 1);
+
+impl Acceptor {
+    /// Listens on all addresses. Fails if an address cannot be bound, unless it is optional and the
+    /// system does not have it. For an `rw-port` of 0, the system chooses one for all addresses.
+    pub fn bind(
+        binds: &[ListenAddress],
+        backlog: i32,
+        accepting: Arc<Accepting>,
+    ) -> io::Result<Self> {
+        let poll = Poll::new()?;
+        let mut listeners = Vec::new();
+        let mut rw_port = None;
+        for (at, listen) in binds.iter().enumerate() {
+            let mut address = listen.address;
+            if let Some(port) = rw_port.filter(|_| listen.entrance.is_rw) {
+                address.set_port(port);
+            }
+            let mut listener = match crate::base::listener::bind(address, backlog, true) {
+                Ok(listener) => TcpListener::from_std(listener),
+                Err(error) if listen.is_optional && error.kind() != io::ErrorKind::AddrInUse => {
+                    continue;
+                }
+                Err(error) => {
+                    let text = format!("failed to listen on {address}: {error}");
+                    return Err(io::Error::new(error.kind(), text));
+                }
+            };
+            poll.registry()
+                .register(&mut listener, Token(at), Interest::READABLE)?;
+            if listen.entrance.is_rw {
+                rw_port = Some(listener.local_addr()?.port());
+            }
+            listeners.push((listener, listen.entrance));
+        }
+        let waker = Arc::new(Waker::new(poll.registry(), STOP)?);
+        Ok(Self {
+            poll,
+            listeners,
+            unix: None,
+            rw_port,
+            accepting,
+            stop: Arc::new(AtomicBool::new(false)),
+            waker,
+        })
+    }
+
+    /// Listens on a Unix socket as well. A `mode` of 0 leaves its permissions to the umask.
+    pub fn bind_unix(&mut self, path: &Path, mode: u32, backlog: i32) -> io::Result<()> {
+        let mut socket = UnixSocket::bind(path, mode, backlog).map_err(|error| {
+            let path = path.display();
+            let text = format!("failed to listen on `{path}`: {error}; set another `unixsocket`");
+            io::Error::new(error.kind(), text)
+        })?;
+        self.poll
+            .registry()
+            .register(&mut socket.listener, UNIX, Interest::READABLE)?;
+        self.unix = Some(socket);
+        Ok(())
+    }
+
+    /// Returns the number of the `rw-port`.
+    pub fn rw_port(&self) -> Option<u16> {
+        self.rw_port
+    }
+
+    /// Returns a function that ends [`Acceptor::run`].
+    pub fn stopper(&self) -> impl Fn() + Send + Sync + 'static {
+        let (stop, waker) = (Arc::clone(&self.stop), Arc::clone(&self.waker));
+        move || {
+            stop.store(true, Ordering::Release);
+            drop(waker.wake());
+        }
+    }
+
+    /// Passes new connections to `take` until stopped.
+    pub fn run(mut self, take: impl Fn(TcpStream, Entrance)) {
+        let mut events = Events::with_capacity(64);
+        let mut timeout = None;
+        while !self.stop.load(Ordering::Acquire) {
+            if let Err(error) = self.poll.poll(&mut events, timeout)
+                && error.kind() != io::ErrorKind::Interrupted
+            {
+                // No clients can connect any more, which health checks have to report.
+                self.accepting.failed(&error);
+                return;
+            }
+            let over_tcp = self.listeners.iter().try_for_each(|(listener, entrance)| {
+                let accept = || listener.accept().map(|(socket, _)| socket.into());
+                accept_waiting(accept, |socket| take(socket, *entrance))
+            });
+            let over_unix = self.unix.iter().try_for_each(|listener| {
+                let entrance = Entrance {
+                    is_encrypted: false,
+                    is_rw: false,
+                    is_unix: true,
+                };
+                accept_waiting(|| listener.accept(), |socket| take(socket, entrance))
+            });
+            timeout = match over_tcp.and(over_unix) {
+                Ok(()) => {
+                    self.accepting.succeeded();
+                    None
+                }
+                Err(error) => {
+                    self.accepting.failed(&error);
+                    Some(RETRY_DELAY)
+                }
+            };
+        }
+    }
+}
+
+/// Accepts all pending connections.
+fn accept_waiting(
+    accept: impl Fn() -> io::Result<TcpStream>,
+    take: impl Fn(TcpStream),
+) -> io::Result<()> {
+    loop {
+        match accept() {
+            Ok(socket) => take(socket),
+            Err(error) => match error.kind() {
+                io::ErrorKind::WouldBlock => return Ok(()),
+                // The client has disconnected before it was accepted.
+                io::ErrorKind::Interrupted | io::ErrorKind::ConnectionAborted => {}
+                _ => return Err(error),
+            },
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Turns an accepted socket into a connection, or refuses it.
+
+use super::connection::Connection;
+use super::socket::Socket;
+use crate::base::inbox::{Entrance, Inbox};
+use crate::state::clients::Address;
+use crate::state::server::Server;
+use crate::state::session::{Session, refuse_denied, refuse_full};
+use mio::net::TcpStream;
+use mio::{Interest, Registry, Token};
+use socket2::{SockRef, TcpKeepalive};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::fd::AsRawFd;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Address of all clients of the Unix socket, which are on this machine.
+const UNIX_PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+
+/// Registers a socket with a worker, at this index of its table.
+pub(super) fn admit(
+    server: &Arc<Server>,
+    socket: std::net::TcpStream,
+    Entrance {
+        is_encrypted,
+        is_rw,
+        is_unix,
+    }: Entrance,
+    (inbox, registry): (&Arc<Inbox>, &Registry),
+    slot: usize,
+) -> Option<Connection> {
+    socket.set_nonblocking(true).ok()?;
+    let (peer, local) = if is_unix {
+        (UNIX_PEER, Some(UNIX_PEER))
+    } else {
+        socket.set_nodelay(true).ok()?;
+        keep_alive(&socket, server.keepalive()).ok()?;
+        (socket.peer_addr().ok()?, socket.local_addr().ok())
+    };
+    if server.denies(peer.ip()) {
+        if !is_encrypted {
+            refuse_denied(socket);
+        }
+        return None;
+    }
+    let tls = if is_encrypted {
+        // There is no identity if TLS was disabled after the start.
+        Some(Arc::clone(&server.instance.tls.current()?.clients))
+    } else {
+        None
+    };
+    let address = Address {
+        peer,
+        local,
+        descriptor: socket.as_raw_fd(),
+    };
+    let Some(mut session) = Session::admit(server, address, inbox, slot) else {
+        if !is_encrypted {
+            refuse_full(socket);
+        }
+        return None;
+    };
+    session.is_rw = is_rw;
+    let mut socket = TcpStream::from_std(socket);
+    let interest = Interest::READABLE | Interest::WRITABLE;
+    let registered = registry.register(&mut socket, Token(slot), interest);
+    let Ok(socket) = registered.and_then(|()| Socket::new(socket, tls)) else {
+        session.leave(server);
+        return None;
+    };
+    Some(Connection::new(socket, session))
+}
+
+/// Enables TCP keepalive with the timing of Redis: the first probe after `idle`, then three at
+/// intervals of a third of that.
+fn keep_alive(socket: &std::net::TcpStream, idle: Option<Duration>) -> io::Result<()> {
+    let Some(idle) = idle else { return Ok(()) };
+    let probes = TcpKeepalive::new()
+        .with_time(idle)
+        .with_interval((idle / 3).max(Duration::from_secs(1)))
+        .with_retries(3);
+    SockRef::from(socket).set_tcp_keepalive(&probes)
+}

@@ -1,0 +1,231 @@
+//! Processes all commands of a connection that have been received: parses them, prefetches the
+//! memory of their keys, then runs them in order.
+
+use super::connection::{Connection, Hold};
+use crate::base::inbox::Inbox;
+use crate::base::log_limiter::LogLimiter;
+use crate::commands;
+use crate::commands::Flow;
+use crate::state::lookup::Ahead;
+use crate::state::server::Server;
+use crate::state::turn::Turn;
+use std::sync::Arc;
+use std::time::Instant;
+use tandem_config::CommandNames;
+use tandem_proto::ProtocolError;
+use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
+use tandem_store::Database;
+
+/// Largest number of commands per batch: about as many cache misses as a core can handle at a time.
+const COMMANDS_MAX: usize = 16;
+
+/// Size above which the buffer for arguments is released after a command.
+const ARGS_KEPT: usize = 1024;
+const SIDE_BYTES_KEPT: usize = 16 << 10;
+
+/// Buffers for parsed commands, which are reused.
+#[derive(Debug, Default)]
+pub(crate) struct Batch {
+    commands: [Parsing; COMMANDS_MAX],
+    count: usize,
+}
+
+#[derive(Debug, Default)]
+struct Parsing {
+    args: Args,
+    /// Size of the request in bytes.
+    length: usize,
+    ahead: Ahead,
+}
+
+impl Batch {
+    /// Parses and runs the received commands. Returns false if nothing more can be done with the
+    /// input.
+    pub(crate) fn run(
+        &mut self,
+        connection: &mut Connection,
+        server: &Arc<Server>,
+        inbox: &Arc<Inbox>,
+        turn: &mut Turn,
+        limits: &Limits,
+    ) -> bool {
+        if !self.parse(connection, limits, turn.request_bytes_max, &server.names) {
+            return false;
+        }
+        if self.count > 1 {
+            let number = connection.session.database;
+            if let Some(database) = server.instance.store.get(number) {
+                self.fetch(database, connection.parts().0);
+            }
+        }
+        turn.clock = Instant::now();
+        let goes_on = self.run_all(connection, server, inbox, turn);
+        turn.measure(None);
+        goes_on
+    }
+
+    /// Runs the parsed commands. Returns false if nothing more can be done with the input.
+    fn run_all(
+        &self,
+        connection: &mut Connection,
+        server: &Arc<Server>,
+        inbox: &Arc<Inbox>,
+        turn: &mut Turn,
+    ) -> bool {
+        for command in &self.commands[..self.count] {
+            if !connection.may_run() {
+                return false;
+            }
+            if command.args.is_empty() {
+                connection.consume(command.length);
+                continue;
+            }
+            let (input, session, output) = connection.parts();
+            turn.ahead = command.ahead;
+            let flow = commands::run(server, session, command.args.view(input), output, turn);
+            let ticket = session.ticket();
+            if matches!(flow, Flow::Later) {
+                connection.hold = Hold::Paused;
+                return false;
+            }
+            if let Flow::After(wait) = flow {
+                connection.hold = Hold::Elsewhere;
+                let timer = async move {
+                    tokio::time::sleep(wait).await;
+                    Vec::new()
+                };
+                server.run_elsewhere(Box::pin(timer), ticket, Arc::clone(inbox));
+                return false;
+            }
+            connection.consume(command.length);
+            match flow {
+                Flow::Next | Flow::Later | Flow::After(_) => {}
+                Flow::Abort => {
+                    connection.blame_output();
+                    connection.abort();
+                    return false;
+                }
+                Flow::Close => {
+                    connection.closing = true;
+                    return false;
+                }
+                Flow::Elsewhere(job) => {
+                    connection.hold = Hold::Elsewhere;
+                    server.run_elsewhere(job, ticket, Arc::clone(inbox));
+                    return false;
+                }
+                Flow::Apart => {
+                    connection.runs_script = true;
+                    connection.hold = Hold::Elsewhere;
+                    return false;
+                }
+                Flow::Blocked(wait) => {
+                    connection.hold = Hold::Elsewhere;
+                    connection.wait = Some(wait);
+                    return false;
+                }
+            }
+        }
+        true
+    }
+
+    /// Parses requests up to the first incomplete or invalid one. An invalid request is answered
+    /// when it is the first one. Returns false if there is no request.
+    fn parse(
+        &mut self,
+        connection: &mut Connection,
+        limits: &Limits,
+        request_bytes_max: usize,
+        names: &CommandNames,
+    ) -> bool {
+        let (input, session, output) = connection.parts();
+        session.buffered = input.len();
+        // `AUTH` changes the limits for the requests after it.
+        let queued = session.transaction.as_ref().map_or(0, |queue| queue.bytes);
+        let (bounds, most) = if session.login.is_valid() {
+            (*limits, COMMANDS_MAX)
+        } else {
+            (Limits::unauthenticated(), 1)
+        };
+        self.count = 0;
+        let mut at = 0;
+        while self.count < most && at < input.len() {
+            let command = &mut self.commands[self.count];
+            command.args.clear();
+            command.args.shrink(ARGS_KEPT, SIDE_BYTES_KEPT);
+            match parse_command(&input[at..], &bounds, &mut command.args) {
+                Ok(Parsed::Complete { consumed }) => {
+                    command.length = consumed;
+                    if !command.args.is_empty() {
+                        command.ahead = Ahead::look(command.args.view(&input[at..]), names);
+                    }
+                    at += consumed;
+                    self.count += 1;
+                }
+                Ok(Parsed::Incomplete { need }) => {
+                    if self.count > 0 {
+                        break;
+                    }
+                    let bytes = need.max(input.len() + 1);
+                    if bytes + queued > request_bytes_max {
+                        refuse_large(session.id, bytes, request_bytes_max, output);
+                        connection.closing = true;
+                    } else {
+                        connection.want(bytes);
+                    }
+                    break;
+                }
+                Err(error) => {
+                    if self.count == 0 {
+                        refuse_invalid(session.id, error, output);
+                        connection.closing = true;
+                    }
+                    break;
+                }
+            }
+        }
+        self.count > 0
+    }
+
+    /// Prefetches the memory of all keys.
+    fn fetch(&self, database: &Database, mut input: &[u8]) {
+        let (mut keys, mut count) = ([(0, None); COMMANDS_MAX], 0);
+        for command in &self.commands[..self.count] {
+            if let Some(hash) = command.ahead.hash {
+                keys[count] = (hash, command.ahead.element(command.args.view(input)));
+                count += 1;
+            }
+            input = &input[command.length..];
+        }
+        database.cells.prefetch(&keys[..count]);
+    }
+}
+
+/// Rejects a request that breaks the protocol. An HTTP request gets no reply, as in Redis.
+fn refuse_invalid(client: u64, error: ProtocolError, output: &mut Vec<u8>) {
+    static HTTP_WARNINGS: LogLimiter = LogLimiter::new();
+    if error != ProtocolError::HttpRequest {
+        output.extend_from_slice(format!("-ERR {error}\r\n").as_bytes());
+    } else if let Some(omitted) = HTTP_WARNINGS.admit() {
+        tracing::warn!(
+            client,
+            omitted,
+            "client disconnected: it sent an HTTP request, which may be an attack by a web page"
+        );
+    }
+}
+
+/// Rejects a request or transaction that exceeds the limit.
+fn refuse_large(client: u64, bytes: usize, bytes_max: usize, output: &mut Vec<u8>) {
+    tracing::warn!(
+        client,
+        bytes,
+        bytes_max,
+        "client disconnected: its request is too large"
+    );
+    let text = format!(
+        "-ERR Protocol error: a request of {bytes} bytes is larger than client-query-buffer-limit \
+         ({bytes_max})\r\n"
+    );
+    output.extend_from_slice(text.as_bytes());
+}

@@ -1,0 +1,434 @@
+//! A client connection: socket, buffers and state.
+
+use super::socket::Socket;
+use crate::commands::Wait;
+use crate::state::server::Server;
+use crate::state::session::{Login, Session};
+use crate::state::turn::Turn;
+use std::io::{self, Read, Write};
+use std::time::{Duration, Instant};
+use tandem_proto::reply::Reply;
+
+/// Size of a read. Connections that have sent more than this get a larger buffer.
+const READ_BYTES: usize = 64 << 10;
+/// Size up to which an incomplete request is moved to the shared buffer for the next read. The
+/// connection then holds no more memory than it has sent.
+const MOVED_BYTES_MAX: usize = 8 << 10;
+/// Size of unsent replies above which no further commands are run.
+const UNSENT_BYTES_MAX: usize = 1 << 20;
+
+/// Reason why a connection does not read input.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Hold {
+    /// It reads input.
+    Open,
+    /// A command runs in another thread.
+    Elsewhere,
+    /// The next command waits for the end of a pause.
+    Paused,
+}
+
+/// Input buffer, with `consumed` ≤ `filled` ≤ length. Each worker has a buffer that its connections
+/// share, which stays in the processor's cache. A connection has its own buffer only while it holds
+/// an incomplete request or commands that cannot run yet.
+#[derive(Debug, Default)]
+pub(crate) struct Input {
+    bytes: Vec<u8>,
+    consumed: usize,
+    filled: usize,
+}
+
+impl Input {
+    /// Copies remaining bytes into a buffer of their exact size.
+    fn keep(rest: &[u8]) -> Self {
+        Self {
+            bytes: rest.to_vec(),
+            consumed: 0,
+            filled: rest.len(),
+        }
+    }
+
+    fn pending(&self) -> &[u8] {
+        &self.bytes[self.consumed..self.filled]
+    }
+
+    /// Returns space for `count` bytes after the pending ones.
+    fn room(&mut self, count: usize) -> &mut [u8] {
+        if self.consumed > 0 {
+            self.bytes.copy_within(self.consumed..self.filled, 0);
+            self.filled -= self.consumed;
+            self.consumed = 0;
+        }
+        let end = self.filled + count;
+        if self.bytes.len() < end {
+            self.bytes.reserve_exact(end - self.bytes.len());
+            self.bytes.resize(end, 0);
+        }
+        &mut self.bytes[self.filled..end]
+    }
+}
+
+/// A connection.
+#[derive(Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is a fact of its own about the socket"
+)]
+pub(crate) struct Connection {
+    pub socket: Socket,
+    pub session: Session,
+    pub hold: Hold,
+    /// Keys and timeout of a blocked command.
+    pub wait: Option<Wait>,
+    /// Whether a script of the client runs on another thread.
+    pub runs_script: bool,
+    /// Whether to close the connection after all replies were sent.
+    pub closing: bool,
+    /// Whether to close the connection as soon as it is idle, because its client should connect to
+    /// another instance.
+    pub leaving: bool,
+    /// Whether replies wait for the log. No commands are run meanwhile.
+    pub is_withheld: bool,
+    /// Whether the connection is in its worker's list of waiting connections.
+    pub is_parked: bool,
+    /// Uptime at which the worker last looked at the connection; 0 for a new one.
+    pub reviewed_ms: u64,
+    input: Input,
+    /// Whether `input` is the shared buffer.
+    is_lent: bool,
+    /// Number of bytes that the parser needs to continue.
+    wanted: usize,
+    pub output: Vec<u8>,
+    sent: usize,
+    /// Bytes received and sent that were not added to the statistics yet.
+    traffic: (u64, u64),
+    /// Whether the kernel may have more input.
+    readable: bool,
+    eof: bool,
+    /// Time at which the client was seen to have closed its end.
+    closed_at: Option<Instant>,
+    /// Time since which the replies exceed the soft limit.
+    over_soft: Option<Instant>,
+}
+
+impl Connection {
+    /// Creates a connection.
+    pub(crate) fn new(socket: Socket, session: Session) -> Self {
+        Self {
+            socket,
+            session,
+            hold: Hold::Open,
+            wait: None,
+            runs_script: false,
+            closing: false,
+            leaving: false,
+            is_withheld: false,
+            is_parked: false,
+            reviewed_ms: 0,
+            input: Input::default(),
+            is_lent: false,
+            wanted: 0,
+            output: Vec::new(),
+            sent: 0,
+            traffic: (0, 0),
+            readable: true,
+            eof: false,
+            closed_at: None,
+            over_soft: None,
+        }
+    }
+
+    /// Whether the connection waits for a reply or for the log.
+    pub(crate) fn is_held(&self) -> bool {
+        self.hold != Hold::Open || self.is_withheld
+    }
+
+    /// Whether its client has left a write behind that waits only for its verdict. The connection has to last
+    /// until then, and must not provoke a reset by sending earlier replies.
+    #[inline]
+    pub(crate) fn awaits_verdict(&self, server: &Server) -> bool {
+        self.hold == Hold::Paused
+            && self.has_closed()
+            && self.session.doubt.is_some()
+            && server.paused().is_none()
+    }
+
+    /// Applies changes of the user and writes waiting invalidations. Called between commands.
+    #[inline]
+    pub(crate) fn catch_up(&mut self, server: &Server) {
+        let session = &mut self.session;
+        session.review(server);
+        self.closing |= session.login == Login::Revoked;
+        if !session.mailbox.has_pending() {
+            return;
+        }
+        // An invalidation must not overtake the reply that it concerns.
+        let is_served = self.wait.is_some() && server.frontend.blocked.get(session.id).is_none();
+        if !self.runs_script && !is_served {
+            let mut reply = Reply::new(&mut self.output, session.protocol);
+            session
+                .mailbox
+                .deliver(session.subscriptions.is_some(), &mut reply);
+        }
+    }
+
+    /// Notes that the client has closed its end. It may still read replies.
+    pub(crate) fn set_closed(&mut self, now: Instant) {
+        self.readable = true;
+        self.closed_at.get_or_insert(now);
+    }
+
+    /// Whether the client was seen to have closed its end.
+    pub(crate) fn has_closed(&self) -> bool {
+        self.closed_at.is_some()
+    }
+
+    /// Puts a request in front of the input.
+    pub(crate) fn prepend(&mut self, request: &[u8]) {
+        self.input = Input::keep(&[request, self.input.pending()].concat());
+        self.wanted = 0;
+    }
+
+    fn is_input_full(&self, bytes_max: usize) -> bool {
+        self.input.pending().len() >= bytes_max
+    }
+
+    /// Whether a blocked client has closed its end, or has sent so much that this would go unnoticed. Logs the latter.
+    pub(crate) fn may_be_gone(&self, bytes_max: usize) -> bool {
+        let is_full = self.is_input_full(bytes_max);
+        if is_full {
+            let client = self.session.id;
+            tracing::warn!(
+                client,
+                bytes_max,
+                "client disconnected: too much input behind a blocking command"
+            );
+        }
+        is_full || self.closed_at.is_some()
+    }
+
+    /// Whether the client has closed its end for at least this time while it waits for a reply.
+    /// Such a client has either disconnected or only finished sending.
+    pub(crate) fn is_abandoned(&self, server: &Server, after: Duration) -> bool {
+        self.is_held()
+            && self.closed_at.is_some_and(|at| at.elapsed() >= after)
+            && !self.awaits_verdict(server)
+    }
+
+    /// Whether the waiting replies exceed their limits.
+    pub(crate) fn is_over(&mut self, turn: &Turn, now: Instant) -> bool {
+        let limits = match self.session.subscriptions {
+            Some(_) => turn.pubsub_output,
+            None => turn.output,
+        };
+        let unsent = self.unsent();
+        if limits.soft_bytes == 0 || unsent <= limits.soft_bytes {
+            self.over_soft = None;
+        } else if now.duration_since(*self.over_soft.get_or_insert(now)) >= limits.soft_duration {
+            return true;
+        }
+        unsent > limits.hard_bytes
+    }
+
+    /// Notes that the kernel has input.
+    pub(crate) fn set_readable(&mut self) {
+        self.readable = true;
+    }
+
+    /// Whether the kernel may have more input.
+    pub(crate) fn is_readable(&self) -> bool {
+        self.readable && !self.eof
+    }
+
+    /// Whether input should be read now. A blocked client's input is buffered up to `bytes_max`. Otherwise its
+    /// disconnection would go unnoticed behind that input, and it could still be served.
+    pub(crate) fn should_read(&self, bytes_max: usize) -> bool {
+        let is_wanted = if self.wait.is_some() {
+            !self.is_input_full(bytes_max)
+        } else {
+            self.may_run() && !(self.is_input_full(READ_BYTES) && self.worth_parsing())
+        };
+        self.is_readable() && is_wanted
+    }
+
+    /// Whether the client has closed its end and all its input was read.
+    pub(crate) fn is_ended(&self) -> bool {
+        self.eof
+    }
+
+    /// Whether commands can be run: none is pending, and there are not too many unsent replies.
+    pub(crate) fn may_run(&self) -> bool {
+        self.hold == Hold::Open
+            && !self.is_withheld
+            && !self.closing
+            && self.unsent() < UNSENT_BYTES_MAX
+    }
+
+    /// Whether the client has received all replies and no further request was read.
+    pub(crate) fn is_between_commands(&self) -> bool {
+        let is_held = matches!(self.hold, Hold::Elsewhere | Hold::Paused);
+        !is_held
+            && self.session.transaction.is_none()
+            && self.input.pending().is_empty()
+            && !self.is_readable()
+    }
+
+    /// Returns the number of unsent bytes.
+    pub(crate) fn unsent(&self) -> usize {
+        self.output.len() - self.sent
+    }
+
+    /// Discards all unsent replies.
+    pub(crate) fn drop_replies(&mut self) {
+        self.output.clear();
+        self.sent = 0;
+    }
+
+    /// Returns the bytes received and sent since the last call.
+    pub(crate) fn take_traffic(&mut self) -> (u64, u64) {
+        std::mem::take(&mut self.traffic)
+    }
+
+    /// Uses the shared buffer for a turn, unless the connection has much input of its own.
+    #[inline]
+    pub(crate) fn borrow(&mut self, shared: &mut Input) {
+        let held = self.input.pending().len();
+        if held <= MOVED_BYTES_MAX {
+            std::mem::swap(&mut self.input, shared);
+            if held > 0 {
+                self.input.room(held).copy_from_slice(shared.pending());
+                self.input.filled = held;
+            }
+            *shared = Input::default();
+            self.is_lent = true;
+        }
+    }
+
+    /// Returns the shared buffer and copies the remaining input.
+    #[inline]
+    pub(crate) fn return_unused(&mut self, shared: &mut Input) {
+        if self.is_lent {
+            std::mem::swap(&mut self.input, shared);
+            self.is_lent = false;
+            self.input = Input::keep(shared.pending());
+            (shared.consumed, shared.filled) = (0, 0);
+        } else if self.input.pending().len() <= MOVED_BYTES_MAX {
+            self.input = Input::keep(self.input.pending());
+        }
+    }
+
+    /// Reads once. A short read means that the kernel has no more input (epoll(7), edge-triggered).
+    pub(crate) fn read(&mut self) -> io::Result<()> {
+        let held = self.input.pending().len();
+        // The buffer at most doubles. Announced sizes alone do not allocate memory.
+        let missing = match self.wait {
+            Some(_) => held.next_power_of_two() - held,
+            None => self.wanted.saturating_sub(held),
+        };
+        let room = missing.clamp(READ_BYTES, held.max(READ_BYTES));
+        let space = self.input.room(room);
+        let result = loop {
+            match self.socket.read(space) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                other => break other,
+            }
+        };
+        match result {
+            Ok(count) => {
+                self.input.filled += count;
+                self.traffic.0 += count as u64;
+                self.eof |= count == 0;
+                // The end of the stream causes no further event, so reading continues until then.
+                self.readable = count == room || self.closed_at.is_some();
+                Ok(())
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                self.readable = false;
+                Ok(())
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Whether the parser has enough input to continue.
+    #[inline]
+    pub(crate) fn worth_parsing(&self) -> bool {
+        let held = self.input.filled - self.input.consumed;
+        held > 0 && held >= self.wanted
+    }
+
+    /// Removes processed bytes.
+    #[inline]
+    pub(crate) fn consume(&mut self, count: usize) {
+        self.input.consumed += count;
+        debug_assert!(self.input.consumed <= self.input.filled);
+        self.wanted = 0;
+    }
+
+    /// Sets the number of bytes that the parser needs.
+    pub(crate) fn want(&mut self, count: usize) {
+        self.wanted = count.max(self.input.pending().len() + 1);
+    }
+
+    /// Borrows input, session and output separately, for running a command.
+    #[inline]
+    pub(crate) fn parts(&mut self) -> (&[u8], &mut Session, &mut Vec<u8>) {
+        (self.input.pending(), &mut self.session, &mut self.output)
+    }
+
+    /// Logs that the client is disconnected because of its waiting replies.
+    pub(crate) fn blame_output(&self) {
+        tracing::warn!(
+            client = self.session.id,
+            unsent_bytes = self.unsent(),
+            "client disconnected: too many unread replies, see `client-output-buffer-limit`"
+        );
+    }
+
+    /// Discards all unsent replies and closes the connection.
+    pub(crate) fn abort(&mut self) {
+        self.output = Vec::new();
+        self.sent = 0;
+        self.closing = true;
+    }
+
+    /// Releases sent bytes as soon as commands can run again. Otherwise a client that always has
+    /// some unsent replies would keep all of them in memory.
+    fn drop_sent(&mut self) {
+        let unsent = self.unsent();
+        if self.sent > unsent && unsent < UNSENT_BYTES_MAX {
+            self.output.drain(..self.sent);
+            self.sent = 0;
+            self.output.shrink_to(UNSENT_BYTES_MAX);
+        }
+    }
+
+    /// Sends the replies. Returns whether all were sent.
+    pub(crate) fn send(&mut self) -> io::Result<bool> {
+        while self.sent < self.output.len() {
+            match self.socket.write(&self.output[self.sent..]) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(count) => {
+                    self.sent += count;
+                    self.traffic.1 += count as u64;
+                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    self.drop_sent();
+                    return Ok(false);
+                }
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        match self.socket.flush() {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
+            other => other?,
+        }
+        self.over_soft = None;
+        self.drop_replies();
+        if self.output.capacity() > 1 << 20 {
+            self.output = Vec::new();
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,93 @@
+//! Notices that an I/O thread has stalled or that the instance was unreachable, and marks the connections whose
+//! requests may have waited meanwhile. [`tandem_link::tenure`] has the rules.
+
+use super::connection::Connection;
+use crate::base::inbox::Inbox;
+use crate::base::machine::uptime_ms;
+use crate::instance::tenure::SharedTenure;
+use crate::state::turn::Turn;
+use std::time::Duration;
+use tandem_link::tenure::Doubt;
+
+/// The times of one thread. Each thread has its own, because a disk can stall one while the others answer probes.
+#[derive(Debug)]
+pub(super) struct StallWatch {
+    /// Start of the current turn, by a clock that also runs while the machine is suspended.
+    now_ms: u64,
+    timeout_ms: u64,
+    /// End of the doubt after the last stall.
+    stalled_until_ms: u64,
+    is_in_doubt: bool,
+    is_managed: bool,
+}
+
+impl StallWatch {
+    pub(super) fn new(tenure: &SharedTenure) -> Self {
+        Self {
+            now_ms: uptime_ms(),
+            timeout_ms: tenure.timeout_ms(),
+            stalled_until_ms: 0,
+            is_in_doubt: false,
+            is_managed: false,
+        }
+    }
+
+    /// Returns the longest sleep of the thread, which must not look like a stall.
+    pub(super) fn sleep_max(&self) -> Duration {
+        Duration::from_millis(self.timeout_ms / 4)
+    }
+
+    /// Returns the start of the current turn.
+    pub(super) fn now_ms(&self) -> u64 {
+        self.now_ms
+    }
+
+    /// Notes the start of a turn.
+    pub(super) fn begin_turn(&mut self, tenure: &SharedTenure, inbox: &Inbox, turn: &mut Turn) {
+        let now_ms = uptime_ms();
+        if now_ms > self.now_ms + self.timeout_ms && tenure.is_replaceable() {
+            self.stalled_until_ms = now_ms + self.timeout_ms;
+        }
+        (self.now_ms, self.timeout_ms) = (now_ms, tenure.timeout_ms());
+        let has_stalled = now_ms < self.stalled_until_ms;
+        self.is_in_doubt = has_stalled || tenure.has_lapsed(now_ms);
+        self.is_managed = tenure.is_managed();
+        turn.stalls_at = turn.clock + Duration::from_millis(self.timeout_ms);
+        inbox.set_stalls_at_ms(if has_stalled {
+            0
+        } else {
+            now_ms + self.timeout_ms
+        });
+    }
+
+    /// Raises or ends the doubt about a connection. Called before its input is read.
+    #[inline]
+    pub(super) fn review(&self, connection: &mut Connection) {
+        let seen_ms = std::mem::replace(&mut connection.reviewed_ms, self.now_ms);
+        if self.is_in_doubt || connection.session.doubt.is_some() || connection.has_closed() {
+            self.review_closely(connection, seen_ms);
+        }
+    }
+
+    #[cold]
+    fn review_closely(&self, connection: &mut Connection, seen_ms: u64) {
+        let is_old = |at_ms: u64| self.now_ms > at_ms + self.timeout_ms;
+        let (has_closed, has_input) = (connection.has_closed(), connection.worth_parsing());
+        let session = &mut connection.session;
+        let doubt = |is_late| Doubt {
+            since_ms: self.now_ms,
+            is_late,
+        };
+        if self.is_in_doubt && is_old(seen_ms) {
+            session.doubt = Some(doubt(true));
+        } else if !has_input {
+            session.doubt.take_if(|doubt| is_old(doubt.since_ms));
+        }
+        // A client that closes a new connection with its first request has not waited for a reply.
+        let has_given_up = has_closed && !session.has_left && session.last_command.is_some();
+        if has_given_up && self.is_managed {
+            session.doubt.get_or_insert(doubt(false));
+        }
+        session.has_left = has_closed;
+    }
+}

@@ -1,0 +1,582 @@
+//! An I/O thread with its connections and its event loop.
+
+use super::admit::admit;
+use super::batch::Batch;
+use super::connection::{Connection, Hold, Input};
+use super::stall::StallWatch;
+use crate::base::inbox::{Entrance, INBOX, Inbox, Message, Ticket};
+use crate::base::publication::Publication;
+use crate::base::writes::{Progress, Write};
+use crate::commands;
+use crate::commands::Wait;
+use crate::state::clients::Place;
+use crate::state::server::Server;
+use crate::state::turn::Turn;
+use crate::state::turn_boundary::{begin_turn, write_logs};
+use mio::{Events, Poll};
+use slab::Slab;
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+use tandem_link::tenure::Verdict;
+use tandem_proto::resp::Limits;
+
+/// Interval at which idle times and limits are checked.
+const HOUSEKEEPING: Duration = Duration::from_secs(1);
+/// Idle time after which a client on an administrator's place is disconnected.
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a client that has closed its end can wait for a reply. It may only have finished
+/// sending.
+const CLOSED_TIMEOUT: Duration = Duration::from_secs(1);
+/// Size above which the buffer for effects is released after a command.
+const EFFECTS_KEPT_BYTES: usize = 1 << 20;
+
+/// Idle time after which a connection that should leave is closed.
+const LEAVING_IDLE: Duration = Duration::from_millis(100);
+
+pub struct Worker {
+    poll: Poll,
+    inbox: Arc<Inbox>,
+    server: Arc<Server>,
+    connections: Slab<Connection>,
+    /// Connections that can continue without a new event.
+    again: Vec<usize>,
+    /// Connections with replies to be sent at the end of the turn.
+    sending: Vec<usize>,
+    /// Connections that wait for the log or for the end of a pause.
+    parked: Vec<usize>,
+    /// Timeouts of blocked clients.
+    deadlines: BTreeSet<(Instant, Ticket)>,
+    /// Waits that have ended but are still in the queues of their keys.
+    forgotten: Vec<Wait>,
+    /// Input buffer that connections share.
+    input: Input,
+    batch: Batch,
+    turn: Turn,
+    stalls: StallWatch,
+    limits: Limits,
+    housekept: Instant,
+    /// Generation of the users that was applied to all connections.
+    reviewed: u64,
+}
+
+impl std::fmt::Debug for Worker {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Worker")
+            .field("connections", &self.connections.len())
+            .finish_non_exhaustive()
+    }
+}
+
+impl Worker {
+    /// Creates a worker without connections.
+    pub fn new(poll: Poll, inbox: Arc<Inbox>, server: Arc<Server>) -> Self {
+        let counts = server.stats.commands.register();
+        Self {
+            stalls: StallWatch::new(&server.instance.tenure),
+            poll,
+            inbox,
+            server,
+            connections: Slab::new(),
+            again: Vec::new(),
+            sending: Vec::new(),
+            parked: Vec::new(),
+            deadlines: BTreeSet::new(),
+            forgotten: Vec::new(),
+            input: Input::default(),
+            batch: Batch::default(),
+            turn: Turn::new(counts),
+            limits: Limits::default(),
+            housekept: Instant::now(),
+            reviewed: 0,
+        }
+    }
+
+    /// Runs the event loop until stopped.
+    pub fn run(mut self) {
+        let mut events = Events::with_capacity(1024);
+        loop {
+            let sleep_max = HOUSEKEEPING.min(self.stalls.sleep_max());
+            let timeout = match self.deadlines.first() {
+                _ if !self.again.is_empty() => Duration::ZERO,
+                Some((end, _)) => sleep_max.min(end.saturating_duration_since(Instant::now())),
+                None => sleep_max,
+            };
+            let pause = self.server.pause.present();
+            let timeout = pause.map_or(timeout, |(_, left)| timeout.min(left));
+            match self.poll.poll(&mut events, Some(timeout)) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) => {
+                    tracing::error!(
+                        error = &error as &dyn std::error::Error,
+                        "event loop failed"
+                    );
+                    return;
+                }
+                Ok(()) => {}
+            }
+            begin_turn(&self.server, &mut self.turn);
+            let tenure = &self.server.instance.tenure;
+            self.stalls.begin_turn(tenure, &self.inbox, &mut self.turn);
+            let mut stop = false;
+            for event in &events {
+                if event.token() == INBOX {
+                    stop = self.drain_inbox();
+                    continue;
+                }
+                let slot = event.token().0;
+                if let Some(connection) = self.connections.get_mut(slot) {
+                    if event.is_read_closed() || event.is_write_closed() {
+                        connection.set_closed(self.turn.clock);
+                    } else if event.is_readable() {
+                        connection.set_readable();
+                    }
+                    if event.is_write_closed()
+                        && connection.is_abandoned(&self.server, Duration::ZERO)
+                    {
+                        // Closes connections whose client does not read replies any more.
+                        self.close(slot);
+                    } else {
+                        self.serve(slot);
+                    }
+                }
+            }
+            self.end_waits();
+            for slot in std::mem::take(&mut self.again) {
+                self.serve(slot);
+            }
+            self.end_turn();
+            if self.housekept.elapsed() >= HOUSEKEEPING {
+                self.housekept = Instant::now();
+                self.housekeeping();
+                if !self.server.instance.is_writable() || self.server.instance.catalog.is_in_use() {
+                    self.refuse_waits();
+                }
+            }
+            if stop {
+                return;
+            }
+        }
+    }
+
+    fn drain_inbox(&mut self) -> bool {
+        let mut stop = false;
+        let messages = self.inbox.take();
+        // Before any publication is delivered to a user that has lost its channel.
+        self.review_users();
+        for message in messages {
+            match message {
+                Message::Connection(socket, entrance) => self.admit(socket, entrance),
+                Message::Reply(ticket, reply, writes) => self.unblock(ticket, &reply, writes),
+                Message::Repeat(ticket, request) => {
+                    if let Some(connection) = self.resume(ticket) {
+                        connection.prepend(&request);
+                        self.again.push(ticket.slot);
+                    }
+                }
+                Message::Rerouted => self.dismiss_rw_clients(),
+                Message::Publication(publication, listeners) => {
+                    self.deliver(&publication, &listeners);
+                }
+                Message::Shown(ticket, line) => self.show(ticket, &line),
+                Message::Invalidated(ticket) => {
+                    if let Some(connection) = self.connections.get_mut(ticket.slot) {
+                        connection.catch_up(&self.server);
+                        self.sending.push(ticket.slot);
+                    }
+                }
+                Message::Kill(id) => {
+                    let found = self.connections.iter().find(|(_, c)| c.session.id == id);
+                    if let Some(slot) = found.map(|(slot, _)| slot) {
+                        self.close(slot);
+                    }
+                }
+                Message::Disconnect => {
+                    let all = self
+                        .connections
+                        .iter_mut()
+                        .map(|(_, connection)| connection);
+                    all.for_each(|one| one.leaving |= one.session.has_written);
+                }
+                Message::Echo(count) => {
+                    count.fetch_add(1, Ordering::Release);
+                }
+                Message::Stop => stop = true,
+            }
+        }
+        stop
+    }
+
+    /// Applies changes of users to idle connections, too.
+    fn review_users(&mut self) {
+        let generation = self.server.frontend.users.generation();
+        if std::mem::replace(&mut self.reviewed, generation) != generation {
+            for (slot, connection) in &mut self.connections {
+                connection.catch_up(&self.server);
+                self.sending.push(slot);
+            }
+        }
+    }
+
+    fn admit(&mut self, socket: std::net::TcpStream, entrance: Entrance) {
+        let entry = self.connections.vacant_entry();
+        let slot = entry.key();
+        let worker = (&self.inbox, self.poll.registry());
+        if let Some(connection) = admit(&self.server, socket, entrance, worker, slot) {
+            entry.insert(connection);
+            self.serve(slot);
+        }
+    }
+
+    /// Ends the connections to the `rw-port` if this instance is not its holder any more.
+    fn dismiss_rw_clients(&mut self) {
+        let instance = &self.server.instance;
+        if instance.routing.is_open() {
+            return;
+        }
+        let mut blocked = Vec::new();
+        let all = self.connections.iter_mut();
+        for (slot, connection) in all.filter(|(_, one)| one.session.is_rw) {
+            connection.leaving = true;
+            // A blocked client that is not in the table has a reply on its way.
+            if connection.wait.is_some()
+                && self
+                    .server
+                    .frontend
+                    .blocked
+                    .take(connection.session.id)
+                    .is_some()
+            {
+                blocked.push(slot);
+            } else {
+                self.again.push(slot);
+            }
+        }
+        for slot in blocked {
+            self.close(slot);
+        }
+    }
+
+    /// Sends a message to its subscribers.
+    fn deliver(&mut self, publication: &Publication, listeners: &[Ticket]) {
+        for ticket in listeners {
+            let connection = self.connections.get_mut(ticket.slot);
+            let Some(connection) = connection.filter(|one| one.session.ticket() == *ticket) else {
+                continue;
+            };
+            let session = &connection.session;
+            if let Some(subscriptions) = &session.subscriptions {
+                if connection.unsent() == 0 {
+                    self.sending.push(ticket.slot);
+                }
+                let reply = publication.reply_for(subscriptions, session.protocol);
+                connection.output.extend_from_slice(reply);
+            }
+        }
+    }
+
+    /// Sends a command to a client that has sent `MONITOR`.
+    fn show(&mut self, ticket: Ticket, line: &[u8]) {
+        let connection = self.connections.get_mut(ticket.slot);
+        if let Some(connection) = connection.filter(|one| one.session.ticket() == ticket) {
+            if connection.unsent() == 0 {
+                self.sending.push(ticket.slot);
+            }
+            connection.session.touch_at(self.turn.clock);
+            connection.output.extend_from_slice(line);
+        }
+    }
+
+    fn unblock(&mut self, ticket: Ticket, reply: &[u8], writes: Vec<Write>) {
+        let Some(connection) = self.resume(ticket) else {
+            return;
+        };
+        for write in writes {
+            connection.session.writes.add(write);
+        }
+        if connection.session.takes_reply() {
+            connection.output.extend_from_slice(reply);
+        }
+        self.serve(ticket.slot);
+    }
+
+    /// Ends the wait of a connection for another thread, and returns it unless it was closed.
+    fn resume(&mut self, ticket: Ticket) -> Option<&mut Connection> {
+        let connection = self.connections.get_mut(ticket.slot)?;
+        if connection.session.id != ticket.client || connection.hold != Hold::Elsewhere {
+            return None;
+        }
+        (connection.hold, connection.runs_script) = (Hold::Open, false);
+        if let Some(wait) = connection.wait.take() {
+            self.forget_wait(ticket, wait);
+        }
+        self.connections.get_mut(ticket.slot)
+    }
+
+    /// A wait for content is over. While a script has the keys locked, they are told later.
+    fn forget_wait(&mut self, ticket: Ticket, wait: Wait) {
+        if let Some(end) = wait.deadline {
+            self.deadlines.remove(&(end, ticket));
+        }
+        if self.server.scripts.is_busy() {
+            self.forgotten.push(wait);
+        } else {
+            end_wait(&self.server, &wait);
+        }
+    }
+
+    /// Replies to blocked clients whose timeout has expired.
+    fn end_waits(&mut self) {
+        let now = Instant::now();
+        while let Some((end, ticket)) = self.deadlines.first().copied()
+            && end <= now
+        {
+            self.deadlines.pop_first();
+            if let Some(request) = self.server.frontend.blocked.take(ticket.client) {
+                self.unblock(ticket, &request.nothing(), Vec::new());
+            }
+        }
+    }
+
+    /// Replies to all blocked clients because this instance has lost the writer's role.
+    fn refuse_waits(&mut self) {
+        let instance = &self.server.instance;
+        let is_hopeless = |session: &crate::state::session::Session| {
+            let database = instance.store.get(session.database);
+            let writes = || {
+                self.server
+                    .frontend
+                    .blocked
+                    .get(session.ticket().client)
+                    .is_some_and(|one| one.spec.is_write())
+            };
+            !instance.is_writable()
+                || (database.is_some_and(|one| one.check_open().is_err()) && writes())
+        };
+        let blocked = self
+            .connections
+            .iter()
+            .filter(|(_, one)| one.wait.is_some() && is_hopeless(&one.session));
+        let blocked: Vec<Ticket> = blocked.map(|(_, one)| one.session.ticket()).collect();
+        for ticket in blocked {
+            if self.server.frontend.blocked.take(ticket.client).is_some() {
+                self.unblock(ticket, ROLE_LOST, Vec::new());
+            }
+        }
+    }
+
+    /// Reads and runs the commands of a connection, up to its share of the turn.
+    fn serve(&mut self, slot: usize) {
+        let Some(connection) = self.connections.get_mut(slot) else {
+            return;
+        };
+        self.stalls.review(connection);
+        let is_dismissed = connection.session.is_rw && !self.server.instance.routing.serves();
+        connection.closing |= is_dismissed && connection.hold != Hold::Elsewhere;
+        connection.borrow(&mut self.input);
+        let bytes_max = self.turn.request_bytes_max;
+        if connection.should_read(bytes_max) && connection.read().is_err() {
+            connection.return_unused(&mut self.input);
+            self.close(slot);
+            return;
+        }
+        // After the read, so that a request sees all changes that were acknowledged before it.
+        connection.catch_up(&self.server);
+        let unsent = connection.unsent();
+        connection.session.touch_at(self.turn.clock);
+        while connection.may_run() && connection.worth_parsing() {
+            let goes_on = self.batch.run(
+                connection,
+                &self.server,
+                &self.inbox,
+                &mut self.turn,
+                &self.limits,
+            );
+            if !goes_on {
+                break;
+            }
+        }
+        connection.return_unused(&mut self.input);
+        connection.catch_up(&self.server);
+        connection.session.buffered = connection.parts().0.len();
+        connection.session.show();
+        if connection.hold == Hold::Paused {
+            park(&mut self.parked, connection, slot);
+        }
+        if let Some(end) = connection.wait.as_ref().and_then(|wait| wait.deadline) {
+            self.deadlines.insert((end, connection.session.ticket()));
+        }
+        if connection.wait.is_some() && connection.may_be_gone(bytes_max) {
+            // The reply that it waits for might not be delivered.
+            self.close(slot);
+            return;
+        }
+        // Directly after a reply, no request of the client can be lost.
+        connection.closing |=
+            connection.leaving && connection.unsent() > unsent && connection.is_between_commands();
+        if connection.is_ended() && !connection.worth_parsing() && connection.hold == Hold::Open {
+            connection.closing = true;
+        }
+        if connection.should_read(bytes_max) {
+            self.again.push(slot);
+        }
+        self.sending.push(slot);
+    }
+
+    /// Writes the log once for all commands, then sends the replies.
+    fn end_turn(&mut self) {
+        let written = write_logs(&self.server, &mut self.turn);
+        if !self.forgotten.is_empty() && !self.server.scripts.is_busy() {
+            for wait in std::mem::take(&mut self.forgotten) {
+                end_wait(&self.server, &wait);
+            }
+        }
+        commands::settle(&self.server, &mut self.turn);
+        self.turn.effects.shrink(EFFECTS_KEPT_BYTES);
+        self.unpark();
+        for slot in std::mem::take(&mut self.sending) {
+            self.send(slot);
+        }
+        if written > 0 {
+            self.server.instance.pressure.wrote(written);
+        }
+    }
+
+    /// Checks all waiting connections again.
+    fn unpark(&mut self) {
+        for slot in std::mem::take(&mut self.parked) {
+            let Some(connection) = self.connections.get_mut(slot) else {
+                continue;
+            };
+            connection.is_parked = false;
+            if connection.hold == Hold::Paused {
+                self.stalls.review(connection);
+                let (session, tenure) = (&connection.session, &self.server.instance.tenure);
+                let judge = |doubt| tenure.judge(doubt, session.has_left, self.stalls.now_ms());
+                if self.server.paused().is_some() || session.doubt.map(judge) == Some(Verdict::Wait)
+                {
+                    park(&mut self.parked, connection, slot);
+                } else {
+                    connection.hold = Hold::Open;
+                    self.again.push(slot);
+                }
+            }
+            if connection.is_withheld {
+                self.sending.push(slot);
+            }
+        }
+    }
+
+    fn send(&mut self, slot: usize) {
+        let connection = self.connections.get_mut(slot);
+        let Some(connection) = connection.filter(|one| !one.awaits_verdict(&self.server)) else {
+            return;
+        };
+        // The only place where replies are sent, so none is sent before the log contains its
+        // writes.
+        let (store, durability) = (&self.server.instance.store, self.server.durability());
+        match connection.session.writes.progress(store, durability) {
+            Progress::Saved => {
+                if std::mem::take(&mut connection.is_withheld) {
+                    self.again.push(slot);
+                }
+            }
+            Progress::Pending => {
+                connection.is_withheld = true;
+                park(&mut self.parked, connection, slot);
+                return;
+            }
+            Progress::Lost => {
+                connection.drop_replies();
+                connection.closing = true;
+            }
+        }
+        let outcome = connection.send();
+        connection.session.unsent = connection.unsent();
+        let (input, output) = connection.take_traffic();
+        self.turn.input_bytes += input;
+        self.turn.output_bytes += output;
+        match outcome {
+            Ok(true) if connection.closing => self.close(slot),
+            Ok(true) => {
+                if connection.may_run() && connection.worth_parsing() && !self.again.contains(&slot)
+                {
+                    self.again.push(slot);
+                }
+            }
+            Ok(false) => {
+                if connection.is_over(&self.turn, self.turn.clock) {
+                    connection.blame_output();
+                    self.close(slot);
+                }
+            }
+            Err(_) => self.close(slot),
+        }
+    }
+
+    fn close(&mut self, slot: usize) {
+        if let Some(mut connection) = self.connections.try_remove(slot) {
+            connection.socket.end();
+            drop(self.poll.registry().deregister(connection.socket.source()));
+            if let Some(wait) = connection.wait.take() {
+                let ticket = connection.session.ticket();
+                self.server.frontend.blocked.take(ticket.client);
+                self.forget_wait(ticket, wait);
+            }
+            connection.session.leave(&self.server);
+            if connection.session.is_rw && !connection.has_closed() {
+                let closed = connection.socket.linger();
+                self.server.spawn(async { drop(closed.await) });
+            }
+        }
+    }
+
+    fn housekeeping(&mut self) {
+        self.limits.bulk_bytes_max = self.server.bulk_bytes_max();
+        let timeout = self.server.idle_timeout();
+        let now = self.turn.clock;
+        let mut ended = Vec::new();
+        for (slot, connection) in &mut self.connections {
+            let idle = connection.session.idle();
+            let is_idle = !connection.is_held()
+                && connection.session.subscriptions.is_none()
+                && ((!timeout.is_zero() && idle > timeout)
+                    || (connection.leaving
+                        && connection.session.transaction.is_none()
+                        && idle > LEAVING_IDLE)
+                    || (connection.session.place == Place::Administrator && idle > ADMIN_TIMEOUT));
+            // A client that does not read causes no events.
+            let is_over = connection.is_over(&self.turn, now);
+            if is_over {
+                connection.blame_output();
+            }
+            if is_idle || is_over || connection.is_abandoned(&self.server, CLOSED_TIMEOUT) {
+                ended.push(slot);
+            }
+        }
+        for slot in ended {
+            self.close(slot);
+        }
+    }
+}
+
+/// Reply to blocked clients when the writer's role is lost, in the words of Redis.
+const ROLE_LOST: &[u8] =
+    b"-UNBLOCKED force unblock from blocking operation, instance state changed \
+    (master -> replica?)\r\n";
+
+/// Takes a client off the keys that it waited for.
+fn end_wait(server: &Server, wait: &Wait) {
+    if let Some(database) = server.instance.store.get(wait.database) {
+        database.end_wait(&wait.keys, wait.place);
+    }
+}
+
+/// Adds a connection to those that are checked at the end of each turn.
+fn park(parked: &mut Vec<usize>, connection: &mut Connection, slot: usize) {
+    if !std::mem::replace(&mut connection.is_parked, true) {
+        parked.push(slot);
+    }
+}

@@ -1,0 +1,12 @@
+//! Everything that a client receives without asking again: messages, keyspace events, invalidations, `MONITOR` lines
+//! and the replies of blocking commands.
+
+pub mod blocked;
+mod frontend;
+pub mod keyspace_events;
+pub mod monitor;
+pub mod pubsub;
+pub mod tracking;
+pub mod unblock;
+
+pub use frontend::Frontend;

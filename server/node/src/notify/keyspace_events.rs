@@ -1,0 +1,99 @@
+//! Keyspace notifications, as configured by `notify-keyspace-events`.
+//!
+//! ```text
+//! command ─ which keys exist ─ runs ─▶ table ──▶ events ─▶ __keyspace@0__:KEY    EVENT
+//! record of another instance ────────▶ received ─┘         __keyevent@0__:EVENT  KEY
+//! ```
+//! An event is published under the lock of its key, so that listeners see the events of a key in order.
+
+mod event;
+mod received;
+mod table;
+mod view;
+
+pub use event::{Event, Happened};
+pub use table::{Ran, transfer};
+pub use view::{KeyState, Shown, View};
+
+use super::pubsub::PubSub;
+use crate::base::publication::Topic;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
+use tandem_config::EventClasses;
+use tandem_proto::command::CommandSpec;
+
+/// Publisher of keyspace events.
+#[derive(Debug)]
+pub struct Notifier {
+    /// Enabled classes as bits; 0 if notifications are disabled.
+    classes: AtomicU16,
+    pubsub: Arc<PubSub>,
+}
+
+impl Notifier {
+    /// Creates a publisher with notifications disabled.
+    pub fn new(pubsub: Arc<PubSub>) -> Self {
+        Self {
+            classes: AtomicU16::new(0),
+            pubsub,
+        }
+    }
+
+    /// Sets the enabled classes.
+    pub fn set_classes(&self, classes: EventClasses) {
+        let has_channel = [EventClasses::BY_KEY, EventClasses::BY_EVENT]
+            .iter()
+            .any(|channel| classes.contains(*channel));
+        let bits = if has_channel { classes.bits() } else { 0 };
+        self.classes.store(bits, Ordering::Relaxed);
+    }
+
+    /// Whether any class is enabled.
+    #[inline]
+    pub fn is_on(&self) -> bool {
+        self.classes.load(Ordering::Relaxed) != 0
+    }
+
+    /// Returns the state of the keys of a command before it runs, or `None` if notifications are
+    /// disabled.
+    #[inline]
+    pub fn look(&self, spec: &CommandSpec, args: &[&[u8]], view: &impl View) -> Option<Shown> {
+        self.is_on().then(|| {
+            spec.keys_in(args)
+                .map(|key| view.state(spec.id, args, key))
+                .collect()
+        })
+    }
+
+    /// Publishes the events whose class is enabled.
+    pub fn publish<'k>(&self, happened: impl IntoIterator<Item = Happened<'k>>) {
+        let classes = EventClasses::from_bits(self.classes.load(Ordering::Relaxed));
+        for Happened {
+            database,
+            event,
+            key,
+        } in happened
+        {
+            if !classes.contains(event.class) {
+                continue;
+            }
+            if classes.contains(EventClasses::BY_KEY) {
+                let channel = format!("__keyspace@{database}__:").into_bytes();
+                let channel = [&channel, key].concat();
+                self.pubsub
+                    .publish(Topic::Channel, &channel, event.name.as_bytes());
+            }
+            if classes.contains(EventClasses::BY_EVENT) {
+                let channel = format!("__keyevent@{database}__:{}", event.name);
+                self.pubsub.publish(Topic::Channel, channel.as_bytes(), key);
+            }
+        }
+    }
+
+    /// Publishes the events of an applied record from another instance.
+    pub fn received(&self, database: u32, record: &[u8]) {
+        if self.is_on() {
+            self.publish(received::events(database, record));
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! `MONITOR`: shows all commands to clients.
+
+use crate::base::inbox::{Inbox, Message, Ticket};
+use parking_lot::Mutex;
+use std::fmt::{Display, Write as _};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{SystemTime, UNIX_EPOCH};
+use tandem_proto::command::{CommandId, CommandSpec, Flags, Group};
+
+/// Limit of lines that wait for a worker, in bytes. Beyond it, commands are omitted.
+const WAITING_BYTES_MAX: usize = 32 << 20;
+
+/// Clients that have sent `MONITOR`.
+#[derive(Debug, Default)]
+pub struct Observers {
+    clients: Mutex<Vec<(Arc<Inbox>, Ticket)>>,
+    are_any: AtomicBool,
+}
+
+impl Observers {
+    pub fn add(&self, inbox: &Arc<Inbox>, ticket: Ticket) {
+        let mut clients = self.clients.lock();
+        if clients.iter().all(|(_, one)| *one != ticket) {
+            clients.push((Arc::clone(inbox), ticket));
+        }
+        self.are_any.store(true, Ordering::Relaxed);
+    }
+
+    pub fn remove(&self, ticket: Ticket) {
+        let mut clients = self.clients.lock();
+        clients.retain(|(_, one)| *one != ticket);
+        self.are_any.store(!clients.is_empty(), Ordering::Relaxed);
+    }
+
+    /// Whether there is any such client.
+    #[inline]
+    pub fn are_any(&self) -> bool {
+        self.are_any.load(Ordering::Relaxed)
+    }
+
+    /// Shows a command to these clients.
+    #[cold]
+    pub fn show(&self, database: u32, by: impl Display, args: &[&[u8]]) {
+        let line: Arc<[u8]> = line(database, by, args).into_bytes().into();
+        for (inbox, ticket) in &*self.clients.lock() {
+            if inbox.publication_bytes() < WAITING_BYTES_MAX {
+                inbox.send(Message::Shown(*ticket, Arc::clone(&line)));
+            }
+        }
+    }
+}
+
+/// Whether a command is shown. Administrative commands and those with passwords are not.
+pub fn is_shown(spec: &CommandSpec) -> bool {
+    !spec.flags.contains(Flags::ADMIN)
+        && !matches!(spec.id, CommandId::Auth | CommandId::Hello)
+        && spec.group != Group::Scripting
+}
+
+/// Formats a command as Redis does (`replicationFeedMonitors`).
+fn line(database: u32, by: impl Display, args: &[&[u8]]) -> String {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    let now = now.unwrap_or_default();
+    let (seconds, micros) = (now.as_secs(), now.subsec_micros());
+    let mut line = format!("+{seconds}.{micros:06} [{database} {by}]");
+    for arg in args {
+        // Writing to a String cannot fail.
+        let _ = write!(line, " \"{}\"", arg.escape_ascii());
+    }
+    line + "\r\n"
+}

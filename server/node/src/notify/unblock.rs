@@ -1,0 +1,292 @@
+//! Serves blocked clients as soon as a key gets content. The client that has waited longest is
+//! served first, before other commands can use the content.
+
+use super::blocked::Request;
+use super::frontend::Frontend;
+use super::keyspace_events::Ran;
+use crate::base::machine::uptime_ms;
+use crate::base::random::random_u64;
+use crate::instance::Instance;
+use crate::stats::slowlog::Slowlog;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tandem_execute::{Env, execute};
+use tandem_merge::{Draft, EffectWriter, Kind};
+use tandem_proto::command::{CommandId, CommandSpec, Group, Place};
+use tandem_proto::reply::Reply;
+use tandem_store::{Database, Locked, Receipt, StoreError};
+
+/// Reply to a blocked client. It can be sent when the log contains the record.
+#[derive(Debug)]
+pub struct Answer {
+    request: Arc<Request>,
+    reply: Vec<u8>,
+    /// How long the command took.
+    took: Duration,
+    /// Database and record that the reply depends on.
+    pub write: (u32, Receipt),
+}
+
+impl Answer {
+    /// Records the command in the slow log if it took at least this long.
+    pub fn log_slow(&self, slowlog: &Slowlog, threshold: Duration) {
+        if self.took >= threshold {
+            let request = &self.request;
+            let args: Vec<&[u8]> = request.args.iter().map(Vec::as_slice).collect();
+            slowlog.note(self.took, &args, request.peer, &request.name);
+        }
+    }
+
+    pub fn send(self) {
+        self.request.answer(self.reply, Some(self.write));
+    }
+}
+
+/// Whether a reply of a blocking command means that there was no content.
+pub fn is_nothing(reply: &[u8]) -> bool {
+    matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
+}
+
+/// Whether a blocked command ends with an error when its key or group is removed.
+pub fn fails_on_removal(spec: &CommandSpec) -> bool {
+    spec.id == CommandId::XReadGroup
+}
+
+/// Reduces the keys of a blocking command to one. The target of a move is kept.
+fn narrow<'a>(spec: &CommandSpec, args: &[&'a [u8]], key: &'a [u8]) -> Vec<&'a [u8]> {
+    match spec.keys.first().map(|keys| keys.place) {
+        Some(Place::Range {
+            first, last: -2, ..
+        }) => {
+            let (head, tail) = (&args[..first.into()], &args[args.len() - 1..]);
+            [head, &[key], tail].concat()
+        }
+        Some(Place::Counted { count }) => {
+            let (count, keys) = (usize::from(count), spec.keys_in(args).count());
+            [&args[..count], &[b"1", key], &args[count + 1 + keys..]].concat()
+        }
+        Some(Place::Halved { .. }) => {
+            let count = spec.keys_in(args).count();
+            let first = args.len() - 2 * count;
+            let at = spec.keys_in(args).position(|one| one == key).unwrap_or(0);
+            [&args[..first], &[key, args[first + count + at]]].concat()
+        }
+        _ => args.to_vec(),
+    }
+}
+
+/// Serves the clients that are blocked on the keys in `ready`, all of which are locked. The lock is
+/// only released for commands that need additional keys.
+///
+/// A failure concerns neither the write that made the keys ready nor the clients that were served before.
+pub fn serve<'d>(
+    instance: &Instance,
+    frontend: &Frontend,
+    database: &'d Arc<Database>,
+    locked: Locked<'d>,
+    ready: Vec<Vec<u8>>,
+) -> Vec<Answer> {
+    let mut answers = Vec::new();
+    if let Err(error) = serve_keys(
+        instance,
+        frontend,
+        database,
+        locked,
+        ready.into(),
+        &mut answers,
+    ) {
+        let error = &error as &dyn std::error::Error;
+        tracing::warn!(
+            error,
+            "failed to read the keys of blocked clients; they keep waiting"
+        );
+    }
+    answers
+}
+
+fn serve_keys<'d>(
+    instance: &Instance,
+    frontend: &Frontend,
+    database: &'d Arc<Database>,
+    mut locked: Locked<'d>,
+    mut ready: VecDeque<Vec<u8>>,
+    answers: &mut Vec<Answer>,
+) -> Result<(), StoreError> {
+    let mut place = 0;
+    while let Some(key) = ready.front().cloned() {
+        let next = serve_key(instance, frontend, &mut locked, (&key, &mut place), answers)?;
+        if matches!(next, Next::Key) {
+            ready.pop_front();
+            place = 0;
+        }
+        // A served command may have written content for other clients, in shards that the next lock lacks.
+        for key in locked.take_ready() {
+            if !ready.contains(&key) {
+                ready.push_back(key);
+            }
+        }
+        if let Next::Lock(more) = next {
+            let now = locked.now();
+            drop(locked);
+            let keys = ready.iter().chain([&more]).map(Vec::as_slice);
+            locked = database.lock_keys(keys, now)?;
+        }
+    }
+    Ok(())
+}
+
+/// Next step after a key.
+enum Next {
+    /// Continue with the next key.
+    Key,
+    /// Continue with this key, with this additional key locked.
+    Lock(Vec<u8>),
+}
+
+/// Serves the clients of a key from a place in its queue on, and advances that place.
+fn serve_key(
+    instance: &Instance,
+    frontend: &Frontend,
+    locked: &mut Locked<'_>,
+    (key, from): (&[u8], &mut u64),
+    answers: &mut Vec<Answer>,
+) -> Result<Next, StoreError> {
+    let was_shown = locked.is_shown(key);
+    while let Some((place, client)) = locked.waiter(key, *from) {
+        *from = place + 1;
+        // Clients for which no content is left are skipped without cost.
+        if was_shown && !locked.is_shown(key) {
+            break;
+        }
+        let Some(request) = frontend.blocked.get(client) else {
+            continue;
+        };
+        let is_refused = (request.is_rw && !instance.routing.serves())
+            || (request.spec.is_write()
+                && (!instance.is_writable() || instance.import.is_active()));
+        if is_refused || !(has_content(locked, key, request.spec) || fails_on_removal(request.spec))
+        {
+            continue;
+        }
+        if request.spec.is_write() && is_in_doubt(instance, &request) {
+            if frontend.blocked.take(client).is_some() {
+                request.repeat();
+            }
+            continue;
+        }
+        let args: Vec<&[u8]> = request.args.iter().map(Vec::as_slice).collect();
+        if let Err(refusal) = request.authorize(&frontend.users, &args) {
+            if frontend.blocked.take(client).is_some() {
+                request.answer(format!("-{refusal}\r\n").into_bytes(), None);
+            }
+            continue;
+        }
+        let args = narrow(request.spec, &args, key);
+        for needed in request.spec.keys_in(&args) {
+            if !locked.reach(needed)? {
+                *from = place;
+                return Ok(Next::Lock(needed.to_vec()));
+            }
+        }
+        let notifier = &frontend.notifier;
+        let before = notifier.look(request.spec, &args, locked);
+        let begun = Instant::now();
+        let Some((reply, effects)) = attempt(instance, locked, &request, &args) else {
+            continue;
+        };
+        if frontend.blocked.take(client).is_none() {
+            continue;
+        }
+        match locked.commit(&effects) {
+            Ok(Some(receipt)) => {
+                if let Some(before) = before {
+                    let ran = Ran {
+                        database: locked.number(),
+                        spec: request.spec,
+                        args: &args,
+                        has_changed: true,
+                    };
+                    notifier.publish(ran.events(&before, locked));
+                }
+                answers.push(Answer {
+                    request: Arc::clone(&request),
+                    reply,
+                    took: begun.elapsed(),
+                    write: (locked.number(), receipt),
+                });
+            }
+            // An error, such as a target of the wrong type.
+            Ok(None) => request.answer(reply, None),
+            Err(error @ StoreError::Closed(_)) => {
+                request.answer(format!("-READONLY {error}\r\n").into_bytes(), None);
+            }
+            Err(error) => request.answer(format!("-ERR {error}\r\n").into_bytes(), None),
+        }
+    }
+    Ok(Next::Key)
+}
+
+/// Whether a blocked client may have left unnoticed, while this instance was unreachable.
+fn is_in_doubt(instance: &Instance, request: &Request) -> bool {
+    let (tenure, now_ms) = (&instance.tenure, uptime_ms());
+    tenure.is_replaceable()
+        && now_ms > request.since_ms + tenure.timeout_ms()
+        && (request.inbox.has_stalled(now_ms) || tenure.has_lapsed(now_ms))
+}
+
+/// Whether a key has content for a command.
+fn has_content(locked: &Locked<'_>, key: &[u8], spec: &CommandSpec) -> bool {
+    let draft = Draft::new(locked, locked.origins_ref(), locked.own(), locked.now());
+    matches!(
+        (spec.group, draft.kind(key)),
+        (Group::Zset, Some(Kind::Zset))
+            | (Group::List, Some(Kind::List))
+            | (Group::Stream, Some(Kind::Stream))
+    )
+}
+
+/// Runs a blocked command. Returns `None` if there is no content.
+fn attempt(
+    instance: &Instance,
+    locked: &Locked<'_>,
+    request: &Request,
+    args: &[&[u8]],
+) -> Option<(Vec<u8>, EffectWriter)> {
+    let mut draw = random_u64;
+    let mut env = Env {
+        now: locked.now(),
+        wall_ms: instance.clock.present().wall_ms,
+        life: instance.life(),
+        random: &mut draw,
+    };
+    let (mut bytes, mut effects) = (Vec::new(), EffectWriter::default());
+    let mut reply = Reply::new(&mut bytes, request.protocol);
+    let mut draft = Draft::new(locked, locked.origins_ref(), locked.own(), locked.now());
+    execute(request.spec, args, &mut draft, &mut env, &mut reply);
+    draft.finish(&mut effects);
+    (!is_nothing(&bytes)).then_some((bytes, effects))
+}
+
+/// Serves clients that are blocked on keys in records from other instances.
+pub fn serve_received(
+    instance: &Instance,
+    frontend: &Frontend,
+    database: &Arc<Database>,
+) -> Result<(), StoreError> {
+    let ready = database.take_ready();
+    if ready.is_empty() {
+        return Ok(());
+    }
+    let now = instance.clock.present().now;
+    let locked = database.lock_keys(ready.iter().map(Vec::as_slice), now)?;
+    let answers = serve(instance, frontend, database, locked, ready);
+    let Some(last) = answers.iter().map(|answer| answer.write.1.lsn).max() else {
+        return Ok(());
+    };
+    // After a failure, each connection holds its reply back until the log is written.
+    let flushed = database.flush(last);
+    instance.announce_log();
+    answers.into_iter().for_each(Answer::send);
+    flushed
+}

@@ -1,0 +1,6 @@
+//! The life cycle of the process: start, threads, shutdown, and cooperation with service managers.
+
+mod descriptors;
+mod executor;
+pub mod service;
+pub mod start;

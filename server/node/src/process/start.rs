@@ -1,0 +1,403 @@
+//! Start and shutdown of the process.
+
+use super::descriptors::Descriptors;
+use super::executor::Executor;
+use super::service;
+use super::service::PidFile;
+use crate::base::inbox::{Entrance, Inbox, Message, poll_with_inbox};
+use crate::base::machine::Machine;
+use crate::base::memory;
+use crate::import::control::{Control, watch_primary};
+use crate::instance::{Instance, boot, damage};
+use crate::maintenance::{evict, role_check, schedule};
+use crate::net::{Acceptor, ListenAddress, Worker, forward};
+use crate::notify::Frontend;
+use crate::replication::Links;
+use crate::report::http::Monitor;
+use crate::state::server::Server;
+use anyhow::Context as _;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+use tandem_config::{BindAddress, Config};
+use tandem_store::database::Repair;
+use tandem_store::disk::Disk;
+use tandem_store::tree::Engine;
+use tandem_store::{Options, Store};
+
+/// Timeout for link tasks during shutdown.
+const LINKS_END: Duration = Duration::from_secs(2);
+/// Timeout for the last replies to forwarded clients during shutdown.
+const FORWARDING_END: Duration = Duration::from_millis(500);
+/// Timeout for a previous process that still locks the data directory. Kubelets kill it after two
+/// seconds.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+const LOCK_LOOK: Duration = Duration::from_millis(20);
+
+/// Runs a server until it is stopped.
+pub fn run(config: Config) -> anyhow::Result<()> {
+    service::run(&config.clone(), || {
+        let running = Running::start(config)?;
+        running.wait()?;
+        running.stop();
+        Ok(())
+    })
+}
+
+/// A running server with its threads.
+pub struct Running {
+    server: Arc<Server>,
+    runtime: Executor,
+    inboxes: Vec<Arc<Inbox>>,
+    stop_accepting: Box<dyn Fn() + Send>,
+    serving: Vec<JoinHandle<()>>,
+    syncing: JoinHandle<()>,
+    keeping: JoinHandle<()>,
+    evicting: JoinHandle<()>,
+    monitor: Option<Monitor>,
+    _claim: Claim,
+}
+
+/// Marks of the process that uses a data directory. The lock is released last.
+struct Claim {
+    _pid_file: Option<PidFile>,
+    _lock: std::fs::File,
+}
+
+impl std::fmt::Debug for Running {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Running").finish_non_exhaustive()
+    }
+}
+
+impl Running {
+    /// Opens the data directory and starts to listen.
+    pub fn start(config: Config) -> anyhow::Result<Self> {
+        Self::start_on(config, Machine::default())
+    }
+
+    /// Starts a server on a simulated machine.
+    pub fn start_on(mut config: Config, machine: Machine) -> anyhow::Result<Self> {
+        // New files, also those of the storage engine, are only readable for the own user.
+        rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
+        if config.disable_thp {
+            memory::disable_huge_pages();
+        }
+        let descriptors = Descriptors::raise();
+        let possible = descriptors.clients_max(config.databases);
+        if let Some(wanted) = config.fit_clients(possible) {
+            tracing::warn!(
+                wanted,
+                maxclients = possible,
+                "`maxclients` lowered: the limit of open files allows no more; raise it by `ulimit -n` \
+                 or `LimitNOFILE`"
+            );
+        }
+        let directory = config.dir.clone();
+        std::fs::create_dir_all(&directory).with_context(|| {
+            format!(
+                "failed to create the data directory `{}`",
+                directory.display()
+            )
+        })?;
+        let lock = lock_directory(&directory, LOCK_TIMEOUT)?;
+        let claim = Claim {
+            _pid_file: config.pidfile.as_deref().and_then(PidFile::create),
+            _lock: lock,
+        };
+        let runtime = Executor::start()?;
+        // Started before the recovery of the log, which may take long.
+        let monitor = Monitor::start(&config)?;
+        let found = damage::look(&config, &*machine.disk, &directory)?;
+        let store = open_store(&config, &machine.disk, found.repair, descriptors)?;
+        // Only valid for one start, so `CONFIG REWRITE` must not write it.
+        config.accept_damaged_data = false;
+        let instance = Instance::new(store, config, machine, &directory)?;
+        if !found.lost.is_empty() && found.repair == Repair::Fill {
+            instance.update(|meta| meta.unfinished_resync = true)?;
+        }
+        serve(runtime, &instance, claim, monitor)
+    }
+
+    pub fn server(&self) -> &Arc<Server> {
+        &self.server
+    }
+
+    /// Reports that the process is ready, and returns when it is stopped by a signal or by `SHUTDOWN`.
+    pub fn wait(&self) -> anyhow::Result<()> {
+        self.runtime.block_on(wait_for_stop(&self.server))
+    }
+
+    /// Shuts down: closes client connections and syncs the logs.
+    pub fn stop(self) {
+        tracing::info!("stopping");
+        (self.stop_accepting)();
+        let begun = Instant::now();
+        let routing = &self.server.instance.routing;
+        while routing.stop_forwarding() > 0 && begun.elapsed() < FORWARDING_END {
+            std::thread::sleep(LOCK_LOOK);
+        }
+        for inbox in &self.inboxes {
+            inbox.send(Message::Stop);
+        }
+        for thread in self.serving {
+            drop(thread.join());
+        }
+        Control::lock(&self.server).interrupt();
+        self.server.upkeep.stop();
+        drop(self.keeping.join());
+        self.server.instance.pressure.stop();
+        drop(self.evicting.join());
+        self.runtime.stop(LINKS_END);
+        self.server.instance.syncer.stop();
+        drop(self.syncing.join());
+        for database in self.server.instance.store.opened() {
+            if let Err(error) = database.seal() {
+                tracing::error!(
+                    error = &error as &dyn std::error::Error,
+                    database = database.number,
+                    "log may be incomplete on disk"
+                );
+            }
+        }
+        if let Some(monitor) = self.monitor {
+            monitor.stop();
+        }
+        tracing::info!("stopped");
+    }
+}
+
+fn open_store(
+    config: &Config,
+    disk: &Arc<dyn Disk>,
+    repair: Repair,
+    descriptors: Descriptors,
+) -> anyhow::Result<Store> {
+    let total = memory::total_bytes(config.maxmemory);
+    let available = memory::available();
+    tracing::info!(
+        budget_bytes = total,
+        available_bytes = available.bytes,
+        source = %available.file.display(),
+        "memory budget (`maxmemory`, or half of the available memory)"
+    );
+    let options = Options {
+        segment_bytes: config.binlog_file_size,
+        checkpoint_log_bytes: (total / 4).clamp(64 << 20, 1 << 30),
+        side_bytes: memory::side_bytes(total),
+        repair,
+        ..Options::default()
+    };
+    let engine = Engine::new(memory::cache_bytes(total), descriptors.tables_max());
+    Ok(Store::open(
+        &config.dir,
+        config.databases,
+        Arc::clone(disk),
+        engine,
+        options,
+        |database, report| damage::tell_recovery(database, &report),
+    )?)
+}
+
+/// Returns the number of I/O threads: as configured, or one per two cores, at most four.
+fn io_threads(config: &Config) -> usize {
+    match config.io_threads {
+        0 => std::thread::available_parallelism().map_or(1, |n| n.get().div_ceil(2).min(4)),
+        count => count,
+    }
+}
+
+/// Returns the addresses for clients with and without TLS.
+fn listen_addresses(config: &Config) -> Vec<ListenAddress> {
+    let ports = [(config.port, false, false), (config.tls_port, true, false)];
+    let ports = ports.into_iter().filter(|(port, ..)| *port != 0);
+    let rw = config.rw_port.filter(|_| config.client_port() != 0);
+    let rw = rw.map(|port| (port, config.port == 0, true));
+    let binds = ports.chain(rw).flat_map(|(port, is_encrypted, is_rw)| {
+        config.bind.iter().map(move |bind| ListenAddress {
+            address: SocketAddr::new(bind.ip, port),
+            is_optional: bind.is_optional,
+            entrance: Entrance {
+                is_encrypted,
+                is_rw,
+                is_unix: false,
+            },
+        })
+    });
+    binds.collect()
+}
+
+fn listen(server: &Server) -> std::io::Result<Acceptor> {
+    let config = server.instance.config.read();
+    let (addresses, backlog) = (listen_addresses(&config), config.tcp_backlog as i32);
+    let mut acceptor = Acceptor::bind(&addresses, backlog, Arc::clone(&server.accepting))?;
+    if let Some(path) = &config.unixsocket {
+        acceptor.bind_unix(path, config.unixsocketperm, backlog)?;
+    }
+    Ok(acceptor)
+}
+
+fn serve(
+    runtime: Executor,
+    instance: &Arc<Instance>,
+    claim: Claim,
+    monitor: Option<Monitor>,
+) -> anyhow::Result<Running> {
+    let frontend = Arc::<Frontend>::default();
+    let (threads, link_addresses) = {
+        let config = instance.config.read();
+        instance.tls.load(&config)?;
+        frontend.users.load_file(&config)?;
+        frontend
+            .users
+            .load_stored(&instance.store, instance.clock.now())?;
+        let link = |bind: &BindAddress| {
+            let address = SocketAddr::new(bind.ip, config.link_port());
+            (address, bind.is_optional)
+        };
+        let binds = config.bind.iter().filter(|_| config.client_port() != 0);
+        (io_threads(&config), binds.map(link).collect::<Vec<_>>())
+    };
+    let inbox_polls = (0..threads)
+        .map(|_| poll_with_inbox())
+        .collect::<std::io::Result<Vec<_>>>()?;
+    let inboxes: Vec<_> = inbox_polls
+        .iter()
+        .map(|(_, inbox)| Arc::clone(inbox))
+        .collect();
+    let server = Server::new(
+        Arc::clone(instance),
+        Arc::clone(&frontend),
+        runtime.handle().clone(),
+        inboxes.clone(),
+    );
+    let acceptor = listen(&server)?;
+    instance.routing.port.get_or_init(|| acceptor.rw_port());
+    instance.refresh_catalog()?;
+    boot::take_role(instance, &runtime)?;
+    let start = async { Links::start(Arc::clone(instance), frontend, &link_addresses) };
+    let links = runtime.block_on(start)?;
+    server.set_links(links);
+    server.judge_links();
+    if let Err(error) = Control::lock(&server).resume() {
+        tracing::error!(error = error.into_line(), "failed to resume the import");
+    }
+    server.spawn(watch_primary(Arc::clone(&server)));
+    server.spawn(role_check::run(Arc::clone(&server)));
+    let stop_accepting = Box::new(acceptor.stopper());
+    let mut serving = Vec::new();
+    for (poll, inbox) in inbox_polls {
+        let server = Arc::clone(&server);
+        // Made on its own thread, where its Lua interpreter has to stay.
+        let serve = move || Worker::new(poll, inbox, server).run();
+        serving.push(spawn("tandem-io", serve)?);
+    }
+    let synced = Arc::clone(&server);
+    let syncing = spawn("tandem-sync", move || {
+        let instance = &synced.instance;
+        instance
+            .syncer
+            .run(&instance.store, |took| synced.synced(took));
+    })?;
+    let keeper = Arc::clone(&server);
+    let keeping = spawn("tandem-upkeep", move || schedule::run(&keeper))?;
+    let evictor = Arc::clone(&server);
+    let evicting = spawn("tandem-memory", move || {
+        evict::run(&evictor.instance, &evictor.stats);
+    })?;
+    let taker = Arc::clone(&server);
+    let take = move |socket, entrance| forward::accept(&taker, socket, entrance);
+    serving.push(spawn("tandem-accept", move || acceptor.run(take))?);
+    if let Some(monitor) = &monitor {
+        monitor.recovered(&server);
+    }
+    tracing::info!(
+        port = instance.config.read().client_port(),
+        "ready to accept connections"
+    );
+    Ok(Running {
+        server,
+        runtime,
+        inboxes,
+        stop_accepting,
+        serving,
+        syncing,
+        keeping,
+        evicting,
+        monitor,
+        _claim: claim,
+    })
+}
+
+fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> std::io::Result<JoinHandle<()>> {
+    std::thread::Builder::new()
+        .name(name.to_owned())
+        .stack_size(tandem_script::STACK_BYTES)
+        .spawn(body)
+}
+
+async fn wait_for_stop(server: &Server) -> anyhow::Result<()> {
+    use tokio::signal::unix::{SignalKind, signal};
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    // Only now, so that a signal in response leads to an orderly shutdown.
+    let config = server.instance.config.read().clone();
+    service::report_ready(&config);
+    tokio::select! {
+        _ = terminate.recv() => {}
+        _ = interrupt.recv() => {}
+        () = server.asked_to_stop() => {}
+    }
+    service::report_stopping(&config);
+    Ok(())
+}
+
+/// Locks the data directory. Waits for a previous process to end, which is still running if a pod
+/// was deleted without a grace period and created again.
+fn lock_directory(directory: &Path, timeout: Duration) -> anyhow::Result<std::fs::File> {
+    let path = directory.join("LOCK");
+    let file = std::fs::File::create(&path)
+        .with_context(|| format!("failed to create `{}`", path.display()))?;
+    let begun = Instant::now();
+    let mut is_told = false;
+    loop {
+        match file.try_lock() {
+            Ok(()) => return Ok(file),
+            Err(std::fs::TryLockError::WouldBlock) if begun.elapsed() < timeout => {
+                if !std::mem::replace(&mut is_told, true) {
+                    tracing::info!(
+                        "data directory is in use, waiting for the other process to exit"
+                    );
+                }
+                std::thread::sleep(LOCK_LOOK);
+            }
+            Err(std::fs::TryLockError::WouldBlock) => anyhow::bail!(
+                "`{}` is in use by another server process; stop it or choose another `dir`",
+                directory.display()
+            ),
+            Err(std::fs::TryLockError::Error(error)) => {
+                return Err(error).with_context(|| format!("failed to lock `{}`", path.display()));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_whose_process_ends_is_taken_over_and_another_ones_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let held = lock_directory(directory.path(), Duration::ZERO).unwrap();
+        let refused = lock_directory(directory.path(), Duration::ZERO).unwrap_err();
+        assert!(refused.to_string().contains("in use"), "{refused}");
+
+        let path = directory.path().to_owned();
+        let waiting = std::thread::spawn(move || lock_directory(&path, Duration::from_mins(1)));
+        drop(held);
+        waiting.join().unwrap().unwrap();
+    }
+}

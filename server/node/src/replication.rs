@@ -1,0 +1,39 @@
+//! Links between instances: replica, peer and handover. The receiver dials the source's client port
+//! + 2000.
+//!
+//! ```text
+//! dialer ─▶ receive ─▶ apply: `ReceiverSession`     (this instance pulls)
+//!      accept ─▶ send: `SourceSession`             (others pull from here)
+//! ```
+//!
+//! The crate `tandem_link` contains the protocol. This module contains sockets, timers and
+//! dialling.
+
+pub(crate) mod accept;
+mod apply;
+mod authenticate;
+pub(crate) mod backup;
+mod clones;
+pub mod commands;
+mod conflicts;
+mod dialer;
+pub(crate) mod downstream;
+pub mod handover;
+pub(crate) mod handshake;
+pub(crate) mod heartbeats;
+mod links;
+mod outbox;
+mod peers;
+mod publish;
+mod queue;
+pub(crate) mod receive;
+pub(crate) mod removal;
+mod reservations;
+mod scan;
+mod seen_messages;
+pub(crate) mod send;
+pub(crate) mod shared;
+pub(crate) mod upstream;
+pub(crate) mod wire;
+
+pub use links::Links;

@@ -1,0 +1,322 @@
+//! The source's side of links: listener, handshake, and one task per receiver.
+
+use super::authenticate::{NotMet, meet};
+use super::downstream::Attached;
+use super::handshake::{local, remember_as_source, welcome};
+use super::send::ship;
+use super::shared::{Settings, Shared};
+use super::wire::{WireError, read_frame, write_message};
+use super::{conflicts, handover};
+use crate::auth::unauthenticated::{Bounds, Newcomers, Seat};
+use crate::base::machine::now;
+use crate::instance::identity::Target;
+use crate::instance::socket;
+use crate::instance::socket::Socket;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tandem_link::handshake::{Held, decide};
+use tandem_link::source::{Receiver, SourceSession, check_lives};
+use tandem_link::{FullMode, Hello, Message, Refusal, RefuseCode, Verdict, Welcome};
+use tandem_proto::status::LinkKind;
+use tokio::io::AsyncRead;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
+
+/// Timeout for the last message to a receiver.
+const FAREWELL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for the TLS handshake.
+const TLS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Largest message of a receiver, in bytes: its version vector after a full resync.
+const MESSAGE_BYTES_MAX: usize = 16 << 20;
+/// Limits of connections before the hello.
+pub(crate) const NEWCOMERS: Bounds = Bounds {
+    total: 256,
+    per_address: 64,
+};
+/// Largest number of receivers.
+const RECEIVERS_MAX: usize = 256;
+
+/// Accepts connections until the task is dropped.
+pub(crate) async fn listen(shared: Arc<Shared>, listener: TcpListener) {
+    let newcomers = Newcomers::new("link", NEWCOMERS);
+    loop {
+        match listener.accept().await {
+            Ok((socket, address)) => {
+                let Some(seat) = newcomers.admit(address.ip()) else {
+                    continue;
+                };
+                let shared = Arc::clone(&shared);
+                tokio::spawn(async move {
+                    if let Err(error) = serve(&shared, socket, address, seat).await {
+                        tracing::debug!(%address, error = &error as &dyn std::error::Error, "receiver left");
+                    }
+                });
+            }
+            Err(error) => {
+                if let Some(omitted) = shared.refusals.admit() {
+                    let error = &error as &dyn std::error::Error;
+                    tracing::warn!(error, omitted, "link not accepted");
+                }
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        }
+    }
+}
+
+async fn serve(
+    shared: &Arc<Shared>,
+    socket: TcpStream,
+    address: SocketAddr,
+    mut seat: Seat,
+) -> Result<(), WireError> {
+    shared.check_not_cut()?;
+    let settings = shared.settings();
+    let is_encrypted = shared.instance.config.read().tls_replication;
+    let begun = seat.hold(timeout(
+        TLS_TIMEOUT,
+        socket::accept(&shared.instance, socket, is_encrypted),
+    ));
+    let Some(begun) = begun.await else {
+        return Ok(());
+    };
+    let mut socket = begun.map_err(|_| WireError::Silent(TLS_TIMEOUT))??;
+    let met = match meet(shared, &settings, &mut socket, address, &mut seat).await {
+        Err(NotMet::Wire(error)) => return Err(error),
+        Err(NotMet::Refused(refusal)) => Err(refusal),
+        Ok(hello) => tokio::task::block_in_place(|| answer(shared, &settings, &hello))
+            .map(|answer| (hello, answer)),
+    };
+    let (hello, answer) = match met {
+        Ok(met) => met,
+        Err(refusal) => {
+            if let Some(omitted) = shared.refusals.admit() {
+                let reason = refusal.reason.as_str();
+                tracing::info!(%address, reason, omitted, "receiver refused");
+            }
+            return write_message(&mut socket, &Message::Refuse(refusal), FAREWELL_TIMEOUT).await;
+        }
+    };
+    drop(seat);
+    let host = if hello.host.is_empty() {
+        address.ip().to_string()
+    } else {
+        hello.host.clone()
+    };
+    pull_what_it_alone_holds(shared, &hello, &answer.welcome, &host);
+    let message = Message::Welcome(Box::new(answer.welcome.clone()));
+    write_message(&mut socket, &message, settings.timeout).await?;
+    attend(shared, &settings, socket, &Arc::new(hello), &answer, host).await
+}
+
+/// Answer to a receiver. `cluster_id` is the data set that this instance belongs to; the receiver
+/// of a handover may be told another one.
+struct Answer {
+    welcome: Welcome,
+    cluster_id: String,
+}
+
+/// Decides about a hello, and stores the decision if necessary.
+fn answer(shared: &Shared, settings: &Settings, hello: &Hello) -> Result<Answer, Refusal> {
+    let instance = &shared.instance;
+    let meta = instance.meta();
+    let held = hello.databases.iter();
+    let held = held.map(|held| (held.number, &held.origins, &held.vv));
+    if hello.kind == LinkKind::Peer {
+        let reservations = &shared.endpoint.reservations;
+        reservations.check_removed(hello.server_id, held.clone())?;
+    }
+    let decision = decide(hello, &local(&meta, &meta.peer_ids()));
+    if let Err(refusal) = &decision
+        && refusal.code == RefuseCode::Superseded
+        && let Err(error) = instance.update(|meta| meta.epoch = meta.epoch.max(hello.epoch))
+    {
+        tracing::error!(
+            error = &error as &dyn std::error::Error,
+            "epoch not persisted"
+        );
+    }
+    let decision = decision?;
+    conflicts::check(shared, hello)?;
+    check_lives(&instance.store, shared.own(), held)
+        .inspect_err(|refusal| shared.stop_cloned(&refusal.reason))?;
+    let failed =
+        |error: &dyn std::error::Error| Refusal::new(RefuseCode::Failed, error.to_string());
+    remember_as_source(instance, hello, &decision).map_err(|error| failed(&error))?;
+    if shared.receivers.lock().len() >= RECEIVERS_MAX {
+        let text = format!("{RECEIVERS_MAX} receivers are served already; chain some of them");
+        return Err(Refusal::new(RefuseCode::Busy, text));
+    }
+    let welcome = welcome(shared, settings, hello, &decision).map_err(|error| failed(&error))?;
+    let cluster_id = if decision.agree {
+        decision.cluster_id
+    } else {
+        meta.cluster_id
+    };
+    Ok(Answer {
+        welcome,
+        cluster_id,
+    })
+}
+
+/// Fetches the records that only a replica has: if it is ahead of its primary, the primary dials
+/// it.
+fn pull_what_it_alone_holds(shared: &Arc<Shared>, hello: &Hello, welcome: &Welcome, host: &str) {
+    let ahead = |number: u32| {
+        let held = hello.databases.iter().find(|held| held.number == number)?;
+        let answer = welcome
+            .databases
+            .iter()
+            .find(|answer| answer.number == number)?;
+        let foreign = match &answer.verdict {
+            Verdict::Refused(refusal) => refusal.code == RefuseCode::Foreign,
+            _ => false,
+        };
+        let given_up = held.requested_resync == Some(FullMode::Overwrite);
+        let held = Held::new(&held.origins, &held.vv, &answer.origins);
+        (!foreign && !given_up && held.is_ahead_of(&answer.vv)).then_some(())
+    };
+    let same_group = hello.server_id == welcome.server_id;
+    let wanted = hello
+        .databases
+        .iter()
+        .any(|held| ahead(held.number).is_some());
+    if hello.kind == LinkKind::Replica && same_group && wanted && shared.instance.is_writable() {
+        let target = Target {
+            host: host.to_owned(),
+            port: hello.port,
+        };
+        handover::in_background(shared, target);
+    }
+}
+
+async fn attend(
+    shared: &Arc<Shared>,
+    settings: &Settings,
+    socket: Socket,
+    hello: &Arc<Hello>,
+    answer: &Answer,
+    host: String,
+) -> Result<(), WireError> {
+    let welcome = &answer.welcome;
+    let (store, endpoint) = (&shared.instance.store, &shared.endpoint);
+    let owner = endpoint.reservations.attach(store, hello, welcome);
+    let receiver = Arc::new(Receiver::new(hello, host, owner, now()));
+    let said = (hello, welcome);
+    let session = SourceSession::begin(store, endpoint, &receiver, said, settings.source, now());
+    let (mut reading, mut writing) = tokio::io::split(socket);
+    let mut session = match session {
+        Ok(session) => session,
+        Err(error) => {
+            let message = Message::Bye {
+                reason: error.to_string(),
+            };
+            return write_message(&mut writing, &message, FAREWELL_TIMEOUT).await;
+        }
+    };
+    let attached = Arc::new(Attached::new(Arc::clone(&receiver), hello));
+    let entered = enter(shared, &attached);
+    tracing::info!(
+        kind = ?receiver.kind,
+        host = receiver.host.as_str(),
+        port = receiver.port,
+        instance = receiver.instance_id.as_str(),
+        "receiver attached"
+    );
+    let reason = tokio::select! {
+        ended = ship(shared, settings, &attached, &mut session, &mut writing) => {
+            ended.err().map(|error| error.to_string())
+        }
+        ended = listen_to(shared, settings, &attached, &mut reading) => {
+            ended.err().map(|error| error.to_string())
+        }
+        reason = attached.closed() => Some(reason),
+        reason = no_longer_welcome(shared, hello, answer) => Some(reason),
+    };
+    drop(entered);
+    let reason = reason.unwrap_or_default();
+    tracing::info!(
+        kind = ?receiver.kind,
+        instance = receiver.instance_id.as_str(),
+        reason = reason.as_str(),
+        "receiver detached"
+    );
+    let message = Message::Bye { reason };
+    write_message(&mut writing, &message, Duration::from_millis(500)).await
+}
+
+/// Removes the receiver from the list when the link ends.
+struct Entered<'s>(&'s Shared, Arc<Attached>);
+
+impl Drop for Entered<'_> {
+    fn drop(&mut self) {
+        self.0
+            .receivers
+            .lock()
+            .retain(|other| !Arc::ptr_eq(other, &self.1));
+    }
+}
+
+/// Adds the receiver to the list, and closes an older link of the same instance and kind.
+fn enter<'s>(shared: &'s Shared, attached: &Arc<Attached>) -> Entered<'s> {
+    let mut list = shared.receivers.lock();
+    let new = &attached.receiver;
+    for older in list.iter() {
+        let known = &older.receiver;
+        if known.instance_id == new.instance_id && known.kind == new.kind {
+            older.close("replaced by a newer link of the same instance");
+        }
+    }
+    list.push(Arc::clone(attached));
+    Entered(shared, Arc::clone(attached))
+}
+
+/// Reads the receiver's messages until the link ends.
+pub(crate) async fn listen_to(
+    shared: &Shared,
+    settings: &Settings,
+    attached: &Attached,
+    socket: &mut (impl AsyncRead + Unpin),
+) -> Result<(), WireError> {
+    let mut buffer = Vec::new();
+    loop {
+        read_frame(socket, &mut buffer, MESSAGE_BYTES_MAX, settings.timeout).await?;
+        let message = Message::decode(&buffer)?;
+        let heard = attached.receiver.message(&shared.endpoint, message, now());
+        let heard = heard.map_err(|confused| WireError::Unexpected(confused.0))?;
+        if heard.may_send {
+            attached.wake.notify_one();
+        }
+        if heard.is_ack {
+            shared.instance.logs.acknowledged.announce();
+        }
+        if heard.has_ended {
+            return Ok(());
+        }
+    }
+}
+
+/// Resolves when this instance has changed so that it would refuse the link or belongs to another
+/// data set.
+async fn no_longer_welcome(shared: &Shared, hello: &Hello, answer: &Answer) -> String {
+    loop {
+        let generation = shared.instance.generation();
+        let meta = shared.instance.meta();
+        if meta.cluster_id != answer.cluster_id {
+            return "the id of the data set has changed".to_owned();
+        }
+        if meta.server_id != answer.welcome.server_id {
+            return format!("its server id is {} now", meta.server_id);
+        }
+        // The hello is old. What was agreed on since then is not a reason to refuse it.
+        let now = Hello {
+            cluster_id: meta.cluster_id.clone(),
+            epoch: 0,
+            ..hello.clone()
+        };
+        if let Err(refusal) = decide(&now, &local(&meta, &meta.peer_ids())) {
+            return refusal.reason;
+        }
+        shared.instance.changed(generation).await;
+    }
+}

@@ -1,0 +1,235 @@
+//! The thread that applies the messages of a link in order.
+
+use super::handshake::Adoption;
+use super::publish;
+use super::queue::Received;
+use super::seen_messages::Name;
+use super::shared::Shared;
+use super::upstream::Dial;
+use crate::base::machine::now;
+use crate::base::publication::Topic;
+use crate::instance::identity::StoredRole;
+use crate::notify::unblock::serve_received;
+use smallvec::SmallVec;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tandem_link::message::MessageError;
+use tandem_link::receiver::{Progress, ReceiveError, Switched};
+use tandem_link::{FullMode, Host, Message, ReceiverSession};
+use tandem_proto::status::LinkKind;
+use tandem_store::{SYSTEM, Store, StoreError};
+use tokio::sync::mpsc::{Receiver, UnboundedSender};
+
+/// Reason why the thread has ended.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ApplyError {
+    /// The session has failed.
+    #[error(transparent)]
+    Receive(#[from] ReceiveError),
+    /// A frame could not be decoded.
+    #[error(transparent)]
+    Message(#[from] MessageError),
+    /// The thread has panicked.
+    #[error("the applying thread failed")]
+    Gone,
+}
+
+/// This instance, as the host of a link's session.
+pub(super) struct Puller {
+    pub(super) shared: Arc<Shared>,
+    pub(super) dial: Arc<Dial>,
+    pub(super) adoption: Adoption,
+    /// Whether received records are synced before the next ones are applied.
+    pub(super) sync_always: bool,
+    pub(super) has_resynced: AtomicBool,
+}
+
+impl Host for Puller {
+    fn store(&self) -> &Store {
+        &self.shared.instance.store
+    }
+
+    fn applied(&self, database: u32, record: &[u8]) {
+        self.shared.frontend.notifier.received(database, record);
+    }
+
+    fn has_unfinished_resync(&self) -> bool {
+        self.shared.instance.meta().unfinished_resync
+    }
+
+    fn set_unfinished_resync(&self, is_unfinished: bool) -> io::Result<()> {
+        let instance = &self.shared.instance;
+        instance.update(|meta| meta.unfinished_resync = is_unfinished)
+    }
+
+    fn stop_writing(&self) -> io::Result<()> {
+        self.shared.instance.stop_writing(|_| {})
+    }
+
+    fn adopt_source(&self) -> Result<(), String> {
+        let instance = &self.shared.instance;
+        if self.adoption.waits() {
+            let remembered = self.adoption.remember(instance);
+            remembered.map_err(|error| error.to_string())?;
+        }
+        let meta = instance.meta();
+        if meta.role == StoredRole::Writer {
+            let life = instance.resume_writer(meta.epoch);
+            let epoch = life.map_err(|error| error.to_string())?.epoch;
+            tracing::info!(epoch, "local state discarded, writing under a new life");
+        }
+        Ok(())
+    }
+}
+
+impl Puller {
+    /// Applies messages until the queue ends, a handover is complete, or the local state was
+    /// discarded. The handshake has to be repeated then, because it described the old state.
+    pub(super) fn run(
+        &self,
+        mut session: ReceiverSession,
+        mut queue: Receiver<Received>,
+        outgoing: &UnboundedSender<Vec<u8>>,
+    ) -> Result<(), ApplyError> {
+        loop {
+            self.dial.lags(session.lag_records());
+            if self.dial.wanted.kind == LinkKind::Handover && session.is_complete() {
+                return Ok(());
+            }
+            let Some(received) = queue.blocking_recv() else {
+                return Ok(());
+            };
+            let message = Message::decode(&received.payload)?;
+            if let Message::Publication {
+                database,
+                publisher,
+                number,
+                is_sharded,
+                channel,
+                payload,
+            } = message
+            {
+                let topic = if is_sharded {
+                    Topic::ShardChannel
+                } else {
+                    Topic::Channel
+                };
+                self.publish((publisher, number), database, topic, (channel, payload));
+                continue;
+            }
+            let mut answer = Vec::new();
+            let taken = session.message(self, message, now(), &mut answer);
+            let progress = session.take_progress();
+            let appended = progress.appended;
+            let gave_up = |switched: &Switched| switched.mode == FullMode::Overwrite;
+            let has_begun_again = progress.switched.iter().any(gave_up);
+            let changed = progress.switched.iter().map(|one| one.database);
+            let changed: SmallVec<[u32; 2]> = changed.chain(appended).collect();
+            if !progress.switched.is_empty() && !session.is_resyncing() {
+                *self.dial.requested_resync.lock() = None;
+            }
+            if matches!(taken, Err(ReceiveError::Store(StoreError::NeedsState))) {
+                let mut requested = self.dial.requested_resync.lock();
+                requested.get_or_insert(FullMode::Merge);
+            }
+
+            // Before the ack, so that `WAIT` also waits until changed users are in effect.
+            if changed.contains(&SYSTEM) {
+                let instance = &self.shared.instance;
+                instance.refresh_catalog().map_err(ReceiveError::from)?;
+                let loaded = self
+                    .shared
+                    .frontend
+                    .users
+                    .load_stored(&instance.store, instance.clock.now());
+                loaded.map_err(ReceiveError::from)?;
+            }
+            self.note(progress);
+            if !answer.is_empty() {
+                drop(outgoing.send(answer));
+            }
+            taken?;
+            for number in changed {
+                self.serve_waiting(number)?;
+            }
+            if has_begun_again {
+                return Ok(());
+            }
+            // A switchover between clusters waits until the catalog is durable everywhere.
+            if let Some(number) = appended.filter(|number| self.sync_always || *number == SYSTEM) {
+                self.sync(number)?;
+                let mut answer = Vec::new();
+                session.acks().durable(&mut answer);
+                drop(outgoing.send(answer));
+            }
+            if appended.is_some() {
+                let bytes = received.payload.len() as u64;
+                self.shared.instance.pressure.wrote(bytes);
+            }
+        }
+    }
+
+    /// Serves clients that are blocked on received keys.
+    fn serve_waiting(&self, number: u32) -> Result<(), ReceiveError> {
+        if let Some(database) = self.store().get(number) {
+            serve_received(&self.shared.instance, &self.shared.frontend, database)?;
+        }
+        Ok(())
+    }
+
+    /// Delivers a published message to local clients and forwards it.
+    fn publish(&self, name: Name, database: u32, topic: Topic, message: (&[u8], &[u8])) {
+        let mut heard = self.shared.heard.lock();
+        if !heard.is_new(name) {
+            return;
+        }
+        let pubsub = &self.shared.frontend.pubsub;
+        pubsub.publish(topic, message.0, message.1);
+        let from = self.dial.status().server_id;
+        publish::forward(&self.shared, name, database, topic, message, Some(from));
+    }
+
+    fn sync(&self, number: u32) -> Result<(), ReceiveError> {
+        if let Some(database) = self.store().get(number) {
+            database.log.sync().map_err(StoreError::from)?;
+            self.shared.instance.logs.announce_durable();
+        }
+        Ok(())
+    }
+
+    /// Updates statistics and status.
+    pub(super) fn note(&self, progress: Progress) {
+        let (shared, dial) = (&self.shared, &self.dial);
+        if progress.appended.is_some() || !progress.switched.is_empty() {
+            shared.instance.announce_log();
+        }
+        let counts = &dial.counts;
+        counts
+            .applied
+            .fetch_add(progress.applied, Ordering::Relaxed);
+        shared
+            .duplicates
+            .fetch_add(progress.duplicates, Ordering::Relaxed);
+        if let Some((database, lsn)) = progress.received {
+            dial.received.lock().insert(database, lsn);
+        }
+        for switched in progress.switched {
+            // The databases of one connection count as one resync.
+            if !self.has_resynced.swap(true, Ordering::Relaxed) {
+                counts.full_resyncs.fetch_add(1, Ordering::Relaxed);
+            }
+            tracing::info!(
+                database = switched.database,
+                mode = ?switched.mode,
+                bytes = switched.bytes,
+                elapsed_ms = switched.elapsed_ms,
+                switch_ms = switched.switch_ms,
+                "full resync complete"
+            );
+        }
+        if let Some((state, reason)) = progress.status {
+            dial.show(state, &reason);
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! The start of a link, on both sides: authentication before anything else is read. See
+//! [`tandem_link::proof`].
+
+use super::shared::{Settings, Shared};
+use super::wire::{Begun, WireError, begin_frame, read_frame, within, write_message};
+use crate::auth::unauthenticated::Seat;
+use crate::instance::socket::Socket;
+use std::net::SocketAddr;
+use std::time::Duration;
+use tandem_link::message::{FORMAT, FORMAT_FORMER, OPENING_BYTES_MAX, Opening, agreed_format};
+use tandem_link::proof::{Challenge, Greeting, Nonce, PROOFS_MAX, Proof, Side, Transcript};
+use tandem_link::{Hello, Message, Refusal, RefuseCode};
+use tokio::time::sleep;
+
+/// Timeout for the receiver's proof.
+const PROOF_TIMEOUT: Duration = Duration::from_secs(5);
+/// Largest frame after the greeting, in bytes.
+const PROOF_BYTES_MAX: usize = 4 << 10;
+/// Largest hello in bytes, and its timeout.
+const HELLO_BYTES_MAX: usize = 16 << 20;
+const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Reason why the handshake has failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NotMet {
+    /// The connection has failed.
+    #[error(transparent)]
+    Wire(#[from] WireError),
+    /// One side has refused the other.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+}
+
+/// First message of a receiver.
+enum Introduced {
+    /// A greeting. The hello follows.
+    Greeted,
+    /// The beginning of a hello of the previous protocol version.
+    Former(Begun, Vec<u8>),
+}
+
+/// The source's side: authenticates the receiver, then reads its hello.
+pub(super) async fn meet(
+    shared: &Shared,
+    settings: &Settings,
+    socket: &mut Socket,
+    address: SocketAddr,
+    seat: &mut Seat,
+) -> Result<Hello, NotMet> {
+    let replaced = || WireError::Unexpected("a newer connection, which took the place of this one");
+    let proving = async {
+        let is_denied = shared
+            .instance
+            .config
+            .read()
+            .denies(address.ip(), !settings.secrets.taken.is_empty());
+        let introduced = within(PROOF_TIMEOUT, admit(settings, socket, is_denied)).await?;
+        if let Err(NotMet::Refused(refusal)) = &introduced
+            && refusal.code == RefuseCode::Auth
+        {
+            sleep(shared.frontend.failures.note(address, "link")).await;
+        }
+        introduced
+    };
+    let introduced = seat.hold(proving).await.ok_or_else(replaced)??;
+    if !settings.secrets.taken.is_empty() {
+        seat.identified();
+    }
+    let mut buffer = Vec::new();
+    let reading = async {
+        match introduced {
+            Introduced::Greeted => {
+                read_frame(socket, &mut buffer, HELLO_BYTES_MAX, HELLO_TIMEOUT).await
+            }
+            Introduced::Former(begun, beginning) => {
+                buffer = beginning;
+                begun.finish(socket, &mut buffer, HELLO_TIMEOUT).await
+            }
+        }
+    };
+    let read = seat.hold(within(HELLO_TIMEOUT, reading)).await;
+    read.ok_or_else(replaced)???;
+    match tokio::task::block_in_place(|| Message::decode(&buffer)).map_err(WireError::from)? {
+        Message::Hello(hello) => Ok(*hello),
+        _ => Err(WireError::Unexpected("something else than a hello").into()),
+    }
+}
+
+/// Accepts the receiver if it proves one of the secrets, or if there is none.
+async fn admit(
+    settings: &Settings,
+    socket: &mut Socket,
+    is_denied: bool,
+) -> Result<Introduced, NotMet> {
+    let taken = &settings.secrets.taken;
+    let mut beginning = Vec::new();
+    let begun = begin_frame(socket, &mut beginning, HELLO_BYTES_MAX, OPENING_BYTES_MAX).await?;
+    if is_denied {
+        let text = "protected mode: the source has neither `link-secret` nor `requirepass`, and so takes \
+                    links of its own machine only; set one of them there, or `protected-mode no`";
+        return Err(Refusal::new(RefuseCode::Auth, text).into());
+    }
+    let greeting = match Opening::decode(&beginning).map_err(WireError::from)? {
+        Opening::Greeting(greeting) => greeting,
+        Opening::Former { password } => {
+            let matches = taken.iter().map(|secret| secret.is_matched_by(password));
+            return if taken.is_empty() || matches.fold(false, |any, one| any | one) {
+                Ok(Introduced::Former(begun, beginning))
+            } else {
+                Err(not_proved(settings).into())
+            };
+        }
+    };
+    begun.finish(socket, &mut beginning, PROOF_TIMEOUT).await?;
+    let challenge = Challenge {
+        format: agreed_format(greeting.format),
+        nonce: random_nonce()?,
+        is_required: !taken.is_empty(),
+    };
+    write_message(socket, &Message::Challenge(challenge), PROOF_TIMEOUT).await?;
+    read_frame(socket, &mut beginning, PROOF_BYTES_MAX, PROOF_TIMEOUT).await?;
+    let Message::Proofs(proofs) = Message::decode(&beginning).map_err(WireError::from)? else {
+        return Err(WireError::Unexpected("something else than proofs").into());
+    };
+    let said = Transcript {
+        greeting,
+        challenge,
+    };
+    let proof = if taken.is_empty() {
+        None
+    } else {
+        let secrets = taken.iter().map(|secret| secret.expose().as_bytes());
+        let shared = said.shared_secret(secrets, &proofs);
+        let shared = shared.ok_or_else(|| not_proved(settings))?;
+        Some(said.prove(Side::Source, shared))
+    };
+    write_message(socket, &Message::Proved(proof), PROOF_TIMEOUT).await?;
+    Ok(Introduced::Greeted)
+}
+
+fn not_proved(settings: &Settings) -> Refusal {
+    let text = if settings.secrets.is_mutual {
+        "wrong or no `link-secret`; set the same one on both sides"
+    } else {
+        "wrong password; set `masterauth` of the receiver to the source's `requirepass`, or the same \
+         `link-secret` on both sides"
+    };
+    Refusal::new(RefuseCode::Auth, text)
+}
+
+fn random_nonce() -> Result<Nonce, WireError> {
+    let mut nonce = Nonce::default();
+    getrandom::fill(&mut nonce).map_err(|error| std::io::Error::other(error.to_string()))?;
+    Ok(nonce)
+}
+
+/// Properties of the source that are known before the hello.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Source {
+    /// Common protocol version.
+    pub(super) format: u32,
+    /// Whether messages that stop this instance are accepted: the source has proved the secret, or
+    /// this instance has none.
+    pub(super) is_trusted: bool,
+}
+
+/// The receiver's side: proves its secrets and checks the source's proof.
+pub(super) async fn introduce(settings: &Settings, socket: &mut Socket) -> Result<Source, NotMet> {
+    let (secrets, timeout) = (&settings.secrets, settings.timeout);
+    let greeting = Greeting {
+        format: FORMAT,
+        nonce: random_nonce()?,
+    };
+    let mut buffer = Vec::new();
+    greeting.encode(&mut buffer);
+    super::wire::write_bytes(socket, &buffer, timeout).await?;
+    read_frame(socket, &mut buffer, PROOF_BYTES_MAX, timeout).await?;
+    let challenge = match Message::decode(&buffer).map_err(WireError::from)? {
+        Message::Challenge(challenge) => challenge,
+        Message::Refuse(refusal) if refusal.code == RefuseCode::Format => {
+            return former(settings);
+        }
+        Message::Refuse(refusal) => return Err(refusal.into()),
+        _ => return Err(WireError::Unexpected("neither challenge nor refusal").into()),
+    };
+    if challenge.format <= FORMAT_FORMER || challenge.format > FORMAT {
+        let text = format!("the source requires link protocol {}", challenge.format);
+        return Err(Refusal::new(RefuseCode::Format, text).into());
+    }
+    let said = Transcript {
+        greeting,
+        challenge,
+    };
+    let given = || {
+        secrets
+            .given
+            .iter()
+            .map(|secret| secret.expose().as_bytes())
+    };
+    let proofs = given().map(|secret| said.prove(Side::Receiver, secret));
+    let proofs: Vec<Proof> = proofs.take(PROOFS_MAX).collect();
+    write_message(socket, &Message::Proofs(proofs), timeout).await?;
+    read_frame(socket, &mut buffer, PROOF_BYTES_MAX, timeout).await?;
+    let proof = match Message::decode(&buffer).map_err(WireError::from)? {
+        Message::Proved(proof) => proof,
+        Message::Refuse(refusal) => return Err(refusal.into()),
+        _ => return Err(WireError::Unexpected("neither proof nor refusal").into()),
+    };
+    let is_proved = proof.map(|proof| given().any(|own| said.is_proof(Side::Source, own, &proof)));
+    if is_proved == Some(false) || (secrets.is_mutual && is_proved.is_none()) {
+        let text = "the source does not know this `link-secret`; set the same one on both sides";
+        return Err(Refusal::new(RefuseCode::Auth, text).into());
+    }
+    Ok(Source {
+        format: challenge.format,
+        is_trusted: is_proved.is_some() || secrets.given.is_empty(),
+    })
+}
+
+/// Handles a source of the previous release. It needs the password in clear text, and any server can
+/// claim to be one. So that is only allowed by a setting, and never for a link secret.
+fn former(settings: &Settings) -> Result<Source, NotMet> {
+    if settings.secrets.is_mutual {
+        let text = "the source runs a release that does not know `link-secret`; upgrade it, or remove \
+                    `link-secret` here until then";
+        return Err(Refusal::new(RefuseCode::Format, text).into());
+    }
+    if !settings.secrets.given.is_empty() && !settings.allows_cleartext {
+        let text = "the source runs a release that needs the password in clear text; upgrade it, or start \
+                    this instance with `link-allow-cleartext yes` until then";
+        return Err(Refusal::new(RefuseCode::Format, text).into());
+    }
+    Ok(Source {
+        format: FORMAT_FORMER,
+        is_trusted: settings.secrets.given.is_empty(),
+    })
+}

@@ -1,0 +1,48 @@
+//! A linked receiver, with the signals for its tasks.
+
+use super::outbox::Outbox;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use tandem_link::Hello;
+use tandem_link::source::Receiver;
+use tokio::sync::Notify;
+
+/// A linked receiver.
+#[derive(Debug)]
+pub(crate) struct Attached {
+    pub(crate) receiver: Arc<Receiver>,
+    /// Wakes the sending task after an ack or a switch.
+    pub(crate) wake: Notify,
+    /// Published messages that were not sent yet.
+    pub(crate) outbox: Outbox,
+    closing: Mutex<Option<String>>,
+    close: Notify,
+}
+
+impl Attached {
+    pub(crate) fn new(receiver: Arc<Receiver>, hello: &Hello) -> Self {
+        Self {
+            receiver,
+            wake: Notify::new(),
+            outbox: Outbox::new(hello),
+            closing: Mutex::default(),
+            close: Notify::new(),
+        }
+    }
+
+    /// Ends the link and tells the receiver the reason.
+    pub(crate) fn close(&self, reason: &str) {
+        self.closing.lock().get_or_insert_with(|| reason.to_owned());
+        self.close.notify_one();
+    }
+
+    /// Resolves with the reason when the link has to end.
+    pub(crate) async fn closed(&self) -> String {
+        loop {
+            if let Some(reason) = self.closing.lock().clone() {
+                return reason;
+            }
+            self.close.notified().await;
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Builds the messages of the handshake, and stores what was agreed on.
+
+use super::shared::{Settings, Shared};
+use super::upstream::Wanted;
+use crate::instance::Instance;
+use crate::instance::identity::{Meta, Sibling, StoredRole};
+use std::io;
+use tandem_link::handshake::Local;
+use tandem_link::message::FORMAT_FORMER;
+use tandem_link::receiver::held_databases;
+use tandem_link::source::answer_databases;
+use tandem_link::{Decision, FullMode, Hello, RefuseCode, Verdict, Welcome};
+use tandem_proto::status::LinkKind;
+use tandem_store::StoreError;
+
+/// Builds the receiver's hello in the common protocol version.
+pub(crate) fn hello(
+    shared: &Shared,
+    settings: &Settings,
+    format: u32,
+    kind: LinkKind,
+    by_hand: bool,
+    requested: Option<FullMode>,
+) -> Hello {
+    // The run is read first, see `welcome`.
+    let run = shared.endpoint.run();
+    let meta = shared.instance.meta();
+    let own = shared.own();
+    let password = settings.secrets.given.first();
+    let password = password.filter(|_| format <= FORMAT_FORMER);
+    Hello {
+        format,
+        kind,
+        cluster_id: meta.cluster_id,
+        cluster_agreed: meta.cluster_agreed,
+        server_id: meta.server_id,
+        instance_id: meta.instance_id,
+        run,
+        own,
+        epoch: meta.epoch,
+        by_hand,
+        merges_lost_place: kind == LinkKind::Peer && settings.merges_lost_place,
+        host: settings.announce_host.clone(),
+        port: settings.announce_port,
+        password: password.map_or_else(Vec::new, |secret| secret.expose().into()),
+        databases: held_databases(&shared.instance.store, requested),
+    }
+}
+
+/// Returns the identity of the source for the handshake.
+pub(crate) fn local<'m>(meta: &'m Meta, peers: &'m [u32]) -> Local<'m> {
+    Local {
+        cluster_id: &meta.cluster_id,
+        cluster_agreed: meta.cluster_agreed,
+        server_id: meta.server_id,
+        instance_id: &meta.instance_id,
+        epoch: meta.epoch,
+        peers,
+        members: &meta.members,
+    }
+}
+
+/// Builds the source's answer.
+pub(crate) fn welcome(
+    shared: &Shared,
+    settings: &Settings,
+    hello: &Hello,
+    decision: &Decision,
+) -> Result<Welcome, StoreError> {
+    // The run is read before the databases: data of a later run may be announced with an earlier
+    // run id, but not the reverse.
+    let run = shared.endpoint.run();
+    let databases = answer_databases(
+        &shared.instance.store,
+        &shared.endpoint.reservations,
+        hello,
+        decision.same_cluster,
+    )?;
+    let meta = shared.instance.meta();
+    Ok(Welcome {
+        cluster_id: decision.cluster_id.clone(),
+        server_id: meta.server_id,
+        instance_id: meta.instance_id,
+        run,
+        epoch: meta.epoch,
+        port: settings.port,
+        databases,
+    })
+}
+
+/// Stores the decision of the source.
+pub(crate) fn remember_as_source(
+    instance: &Instance,
+    hello: &Hello,
+    decision: &Decision,
+) -> io::Result<()> {
+    instance.update(|meta| {
+        if decision.agree {
+            meta.cluster_id.clone_from(&decision.cluster_id);
+            meta.cluster_agreed = true;
+        }
+        if hello.kind == LinkKind::Peer {
+            meta.assume_members(hello.server_id);
+        }
+        if hello.kind == LinkKind::Replica && hello.by_hand && hello.server_id == meta.server_id {
+            meta.epoch = meta.epoch.max(hello.epoch);
+        }
+    })
+}
+
+/// The messages of both sides.
+#[derive(Debug)]
+pub(crate) struct Agreed {
+    pub(crate) hello: Hello,
+    pub(crate) welcome: Welcome,
+    pub(crate) adoption: Adoption,
+}
+
+/// What the receiver stores after the handshake: its data set and its group.
+#[derive(Debug)]
+pub(crate) struct Adoption {
+    kind: LinkKind,
+    cluster_id: Option<String>,
+    server_id: u32,
+    source: Sibling,
+    epoch: u64,
+    waits: bool,
+}
+
+impl Adoption {
+    pub(crate) fn new(wanted: &Wanted, welcome: &Welcome, decision: Decision) -> Self {
+        let kind = wanted.kind;
+        let waits = welcome
+            .databases
+            .iter()
+            .any(|answer| match &answer.verdict {
+                Verdict::Refused(refusal) => refusal.code == RefuseCode::Foreign,
+                Verdict::Full(mode) => *mode == FullMode::Overwrite,
+                Verdict::Partial => false,
+            });
+        Self {
+            kind,
+            cluster_id: decision.agree.then_some(decision.cluster_id),
+            server_id: welcome.server_id,
+            source: Sibling {
+                instance_id: welcome.instance_id.clone(),
+                target: Some(wanted.target.clone()),
+            },
+            epoch: welcome.epoch,
+            waits: waits && kind == LinkKind::Replica,
+        }
+    }
+
+    /// Whether the instance joins the data set only after it has discarded its own state. Until
+    /// then, also after a crash, its data does not belong there.
+    pub(crate) fn waits(&self) -> bool {
+        self.waits
+    }
+
+    /// Stores the changes.
+    pub(crate) fn remember(&self, instance: &Instance) -> io::Result<()> {
+        instance.update(|meta| {
+            if let Some(cluster_id) = &self.cluster_id {
+                meta.cluster_id.clone_from(cluster_id);
+                meta.cluster_agreed = true;
+            }
+            match self.kind {
+                LinkKind::Peer => meta.assume_members(self.server_id),
+                LinkKind::Replica if meta.role == StoredRole::Replica => {
+                    let is_source = |known: &Sibling| known.instance_id == self.source.instance_id;
+                    if meta.server_id != self.server_id {
+                        if !meta.siblings.iter().any(is_source) {
+                            // The source belongs to another group. If only the number had changed,
+                            // it would be a known sibling.
+                            meta.siblings.clear();
+                        }
+                        meta.server_id = self.server_id;
+                        meta.epoch = 0;
+                    }
+                    meta.epoch = meta.epoch.max(self.epoch);
+                    // Stored at once: if this replica is promoted, it must know that its former
+                    // primary may still have records.
+                    if !meta.siblings.contains(&self.source) {
+                        meta.siblings.retain(|known| !is_source(known));
+                        meta.siblings.push(self.source.clone());
+                    }
+                }
+                LinkKind::Replica | LinkKind::Handover => {}
+            }
+        })
+    }
+}

@@ -1,0 +1,186 @@
+//! Heartbeats: empty records that show other members that a writer is alive, written only when some
+//! member needs one. Settled heartbeats close the group's earlier lives (MODEL.md, rules 10 and
+//! 11).
+
+use super::links::Links;
+use crate::instance::Instance;
+use crate::instance::identity::Meta;
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tandem_link::reservations::Removed;
+use tandem_merge::{Origin, OriginIndex, Stamp};
+use tandem_store::database::Commit;
+use tandem_store::{Database, StoreError};
+
+/// Statistics since the start.
+#[derive(Debug, Default)]
+pub struct Counts {
+    heartbeats: AtomicU64,
+    closed: AtomicU64,
+}
+
+impl Counts {
+    /// Returns the number of heartbeats.
+    pub fn heartbeats(&self) -> u64 {
+        self.heartbeats.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of lives that were closed.
+    pub fn closed(&self) -> u64 {
+        self.closed.load(Ordering::Relaxed)
+    }
+}
+
+/// Writes the required heartbeats. To be called once a second. `awaited` contains databases in
+/// which the removal of expired keys needs one. Returns whether any was written.
+pub fn write(instance: &Instance, links: &Links, awaited: &BTreeSet<u32>, counts: &Counts) -> bool {
+    if !instance.is_writable() {
+        return false;
+    }
+    let meta = instance.meta();
+    // The writer has all records of the instances in its group.
+    let settled = meta
+        .siblings
+        .iter()
+        .all(|sibling| links.holds_all_of(&sibling.instance_id));
+    let removed = links.removed();
+    let mut wrote = false;
+    for database in instance.store.opened() {
+        let (closes, asked) = if settled {
+            let commit = database.commit();
+            let closes = closable(&commit, &meta, &removed, database.number);
+            let (history, own) = (&commit.history, commit.own());
+            let is_awaited = own.is_some_and(|own| history.is_settlement_awaited(own));
+            let is_unsettled = own.is_some_and(|own| !history.is_settled(own));
+            drop(commit);
+            // No expired key is removed before this life has settled. That is done ahead of the
+            // expiry, because an instance of the group may be away by then.
+            let is_alone = meta.siblings.is_empty() && !instance.is_shared();
+            let holds_up_expiry = is_unsettled && !is_alone && database.cells.has_expiries();
+            (closes, is_awaited || holds_up_expiry)
+        } else {
+            (Vec::new(), false)
+        };
+        let is_awaited = database.take_owed_sign() || awaited.contains(&database.number);
+        if !(asked || !closes.is_empty() || is_awaited) {
+            continue;
+        }
+        match write_heartbeat(database, instance.clock.now(), settled, &closes) {
+            Ok(()) => {
+                wrote = true;
+                counts.heartbeats.fetch_add(1, Ordering::Relaxed);
+                counts
+                    .closed
+                    .fetch_add(closes.len() as u64, Ordering::Relaxed);
+            }
+            Err(error) => tracing::debug!(
+                error = &error as &dyn std::error::Error,
+                database = database.number,
+                "heartbeat not written"
+            ),
+        }
+    }
+    wrote
+}
+
+fn write_heartbeat(
+    database: &Database,
+    now: Stamp,
+    settled: bool,
+    closes: &[Origin],
+) -> Result<(), StoreError> {
+    let receipt = database.append_heartbeat(now, settled, closes)?;
+    if settled {
+        database.note_news();
+    }
+    database.flush(receipt.lsn)
+}
+
+/// Returns lives that this group has to close: previous lives of this instance, with any server id,
+/// lives of the group with a lower epoch, and lives of groups that were removed here, unless they
+/// know of the removal. The server id alone is not sufficient, because another group with the same
+/// id may write a life with the current epoch. All records of a removed group came through this
+/// instance.
+fn closable(commit: &Commit, meta: &Meta, removed: &Removed, database: u32) -> Vec<Origin> {
+    let history = &commit.history;
+    let Some(own) = commit.own() else {
+        return Vec::new();
+    };
+    let was_removed = |index: OriginIndex, life: &Origin| {
+        let places = removed.get(&life.server_id);
+        let place = places
+            .and_then(|places| places.get(&database))
+            .filter(|place| place.knows(life));
+        let context = history.last_context(index);
+        let seen = place.zip(context);
+        seen.is_some_and(|(place, seen)| !place.is_reached_by(&history.origins, seen))
+    };
+    let is_ended = |life: &Origin| {
+        (life.server_id == meta.server_id && life.epoch < meta.writer_epoch)
+            || meta.lives.iter().any(|ended| Origin::from(*ended) == *life)
+    };
+    history.closable(own, |index, life| {
+        is_ended(life) || was_removed(index, life)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::machine::Machine;
+    use std::sync::Arc;
+    use tandem_config::Config;
+    use tandem_store::tree::Engine;
+    use tandem_store::{Options, Store};
+
+    #[test]
+    fn only_lives_that_have_surely_ended_are_closed() {
+        let directory = tempfile::tempdir().unwrap();
+        let machine = Machine::default();
+        let engine = Engine::new(8 << 20, 64);
+        let root = directory.path();
+        let store = Store::open(
+            root,
+            1,
+            Arc::clone(&machine.disk),
+            engine,
+            Options::default(),
+            |_, _| {},
+        );
+        let instance = Instance::new(store.unwrap(), Config::default(), machine, root).unwrap();
+        instance.join_group(1, &[]).unwrap();
+        let database = Arc::clone(instance.store.database(0).unwrap().unwrap());
+        let write = |life: Origin| {
+            let mut commit = database.commit();
+            let index = commit.history.origins.intern(life);
+            commit.history.vv.raise(index, 1);
+        };
+        let life = |server_id, epoch, incarnation| Origin {
+            server_id,
+            epoch,
+            incarnation,
+        };
+        let earlier = instance.become_writer(3).unwrap();
+        write(earlier);
+        instance.suspend();
+        // The epoch remains the same after a restart.
+        write(instance.resume_writer(3).unwrap());
+        let (superseded, newer) = (life(1, 2, 5), life(1, 4, 5));
+        let (twin, peer) = (life(1, 3, 5), life(2, 1, 5));
+        for one in [superseded, newer, twin, peer] {
+            write(one);
+        }
+        let found = || -> BTreeSet<Origin> {
+            let commit = database.commit();
+            closable(&commit, &instance.meta(), &Removed::new(), 0)
+                .into_iter()
+                .collect()
+        };
+        assert_eq!(found(), BTreeSet::from([earlier, superseded]));
+
+        let last = instance.meta();
+        instance.join_group(7, &[]).unwrap();
+        let under_the_old_id = life(1, last.writer_epoch, last.incarnation);
+        assert_eq!(found(), BTreeSet::from([earlier, under_the_old_id]));
+    }
+}

@@ -1,0 +1,246 @@
+//! The links of an instance, as the rest of the server uses them.
+
+use super::handover::{self, Collected};
+use super::shared::Shared;
+use super::{accept, dialer, publish, wire};
+use crate::base::machine::{now, uptime_ms};
+use crate::base::publication::Topic;
+use crate::base::writes::Write;
+use crate::instance::Instance;
+use crate::instance::identity::{StoredRole, Target};
+use crate::notify::Frontend;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tandem_link::source::Receiver;
+use tandem_proto::status::{LinkKind, LinkStatus, ReceiverStatus, ReservationStatus};
+use tandem_store::Database;
+use tokio::net::TcpListener;
+use tokio::time::Instant;
+
+/// The links of an instance.
+#[derive(Debug)]
+pub struct Links {
+    pub(crate) shared: Arc<Shared>,
+    tasks: Vec<tokio::task::AbortHandle>,
+}
+
+impl Drop for Links {
+    fn drop(&mut self) {
+        for task in &self.tasks {
+            task.abort();
+        }
+        for dial in self.shared.dials.lock().drain(..) {
+            dial.stop();
+        }
+        for receiver in self.shared.receivers.lock().iter() {
+            receiver.close("the instance stops");
+        }
+    }
+}
+
+impl Links {
+    /// Listens on these addresses, each with a flag for optional ones, and dials the sources that
+    /// the role requires. Must be called in a multi-threaded runtime, which then runs the links.
+    pub fn start(
+        instance: Arc<Instance>,
+        frontend: Arc<Frontend>,
+        addresses: &[(SocketAddr, bool)],
+    ) -> io::Result<Arc<Self>> {
+        let shared = Arc::new(Shared::new(instance, frontend));
+        let mut tasks = Vec::new();
+        for (address, is_optional) in addresses {
+            let all = addresses.iter().map(|(one, _)| one.ip());
+            match crate::base::listener::bind_among(*address, all).and_then(TcpListener::from_std) {
+                Ok(listener) => {
+                    let task = accept::listen(Arc::clone(&shared), listener);
+                    tasks.push(shared.runtime.spawn(task).abort_handle());
+                }
+                Err(_) if *is_optional => {}
+                Err(error) => {
+                    let text = format!("failed to listen on link address {address}: {error}");
+                    return Err(io::Error::new(error.kind(), text));
+                }
+            }
+        }
+        let supervise = dialer::supervise(Arc::clone(&shared));
+        tasks.push(shared.runtime.spawn(supervise).abort_handle());
+        Ok(Arc::new(Self { shared, tasks }))
+    }
+
+    /// Simulates a partition from the other instances of the cluster for this many milliseconds.
+    pub(crate) fn cut(&self, ms: u32) {
+        self.shared
+            .cut_until_ms
+            .store(uptime_ms() + u64::from(ms), Ordering::Relaxed);
+        for receiver in self.shared.receivers.lock().iter() {
+            receiver.close(&wire::WireError::Cut.to_string());
+        }
+    }
+
+    /// Forwards a message that a client has published to all receivers.
+    pub fn publish(&self, database: u32, topic: Topic, message: (&[u8], &[u8])) {
+        let mut heard = self.shared.heard.lock();
+        let name = heard.next();
+        publish::forward(&self.shared, name, database, topic, message, None);
+    }
+
+    /// Returns the status of dialled links and of receivers.
+    pub fn status(&self) -> (Vec<LinkStatus>, Vec<ReceiverStatus>) {
+        let links = self
+            .shared
+            .dials
+            .lock()
+            .iter()
+            .map(|dial| dial.status())
+            .collect();
+        let receivers = self
+            .shared
+            .receivers
+            .lock()
+            .iter()
+            .map(|attached| attached.receiver.status(now()))
+            .collect();
+        (links, receivers)
+    }
+
+    /// Returns the number of replicas and peers that have applied all of these writes.
+    pub fn count_applied(&self, writes: &[Write]) -> usize {
+        self.count(|receiver| {
+            let mut writes = writes.iter();
+            writes.all(|write| receiver.holds(write.database, write.dot))
+        })
+    }
+
+    /// Returns the number of replicas and peers that have synced all of these writes.
+    pub fn count_durable(&self, writes: &[Write]) -> usize {
+        self.count(|receiver| {
+            let mut writes = writes.iter();
+            writes.all(|write| receiver.durable_lsn(write.database) >= write.lsn)
+        })
+    }
+
+    /// Returns the number of replicas with an ack of at most this age, for `min-replicas-to-write`.
+    pub fn count_in_time(&self, age_max: Duration) -> usize {
+        let (age_max, now) = (age_max.as_millis() as u64, now());
+        self.count(|receiver| {
+            receiver.kind == LinkKind::Replica && receiver.idle_ms(now) <= age_max
+        })
+    }
+
+    fn count(&self, mut counts: impl FnMut(&Receiver) -> bool) -> usize {
+        let receivers = self.shared.receivers.lock();
+        let receivers = receivers.iter().map(|attached| &*attached.receiver);
+        receivers
+            .filter(|one| one.kind != LinkKind::Handover && counts(one))
+            .count()
+    }
+
+    /// Whether a linked replica has acknowledged everything that this instance holds.
+    pub fn replica_holds_all(&self, instance_id: &str) -> bool {
+        self.is_so_of_replica(instance_id, Receiver::reaches)
+    }
+
+    /// Whether this instance holds everything that a linked replica is known to hold.
+    pub fn holds_all_of(&self, instance_id: &str) -> bool {
+        self.is_so_of_replica(instance_id, Receiver::is_within)
+    }
+
+    /// Returns false if the replica is not linked.
+    fn is_so_of_replica(
+        &self,
+        instance_id: &str,
+        is_so: impl Fn(&Receiver, &Database) -> bool,
+    ) -> bool {
+        let receivers = self.shared.receivers.lock();
+        let mut receivers = receivers.iter().map(|attached| &*attached.receiver);
+        let replica =
+            receivers.find(|one| one.kind == LinkKind::Replica && one.instance_id == instance_id);
+        replica.is_some_and(|one| {
+            let mut opened = self.shared.instance.store.opened();
+            opened.all(|database| is_so(one, database))
+        })
+    }
+
+    /// Returns the LSN in the source's log up to which a database was received.
+    pub fn received_lsn(&self, database: u32) -> u64 {
+        let dials = self.shared.dials.lock();
+        let received = dials.iter().filter_map(|dial| {
+            let received = dial.received.lock();
+            received.get(&database).copied()
+        });
+        received.max().unwrap_or(0)
+    }
+
+    /// Waits until `enough` accepts a count, which is taken after every ack, or until the timeout
+    /// (zero for none). Returns the last count.
+    pub async fn wait_for(
+        &self,
+        enough: usize,
+        wait: Duration,
+        count: impl Fn(&Self) -> usize,
+    ) -> usize {
+        let logs = &self.shared.instance.logs;
+        let counting = logs.acknowledged.until(|| count(self) >= enough);
+        if wait.is_zero() {
+            counting.await;
+        } else {
+            drop(tokio::time::timeout(wait, counting).await);
+        }
+        count(self)
+    }
+
+    /// Returns the LSN from which reservations need a database's log, or `None` if none does.
+    pub fn horizon(&self, database: &Database) -> Option<u64> {
+        let is_writer = self.shared.instance.meta().role == StoredRole::Writer;
+        let reservations = &self.shared.endpoint.reservations;
+        reservations.horizon(database, is_writer)
+    }
+
+    /// Describes the reservations.
+    pub fn reservations(&self) -> Vec<ReservationStatus> {
+        let reservations = &self.shared.endpoint.reservations;
+        reservations.status(&self.shared.instance.store, now())
+    }
+
+    /// Updates and stores the reservations. To be called once a second, before logs are purged.
+    /// After an error, the next call tries to store them again.
+    pub fn tend_reservations(&self) -> io::Result<()> {
+        self.shared.review_reservations()
+    }
+
+    /// Sets the other instances of the own group. Instances that are not listed no longer exist.
+    pub fn set_siblings(&self, ids: &[String]) -> io::Result<()> {
+        self.shared.instance.set_siblings(ids)?;
+        self.shared.endpoint.reservations.retain_replicas(ids);
+        Ok(())
+    }
+
+    /// Fetches records that only these instances of the own group have, until the deadline.
+    pub async fn collect(&self, targets: Vec<Target>, deadline: Duration) -> Collected {
+        handover::collect(&self.shared, targets, Instant::now() + deadline).await
+    }
+
+    /// Returns the number of full and of partial resyncs that were served.
+    pub fn served(&self) -> (u64, u64) {
+        let served = &self.shared.endpoint.served;
+        let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        (load(&served.full), load(&served.partial))
+    }
+
+    /// Returns the number of receivers whose log was purged.
+    pub fn refused_places(&self) -> u64 {
+        self.shared
+            .endpoint
+            .served
+            .lost_places
+            .load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of received records that were present already.
+    pub fn duplicates(&self) -> u64 {
+        self.shared.duplicates.load(Ordering::Relaxed)
+    }
+}

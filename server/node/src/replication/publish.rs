@@ -1,0 +1,73 @@
+//! Forwards published messages to replicas and peers, whose clients may have subscribed.
+//!
+//! Messages are not in the log, so a receiver misses those that are published while its link is
+//! down. Each is sent after the records that were written before it. The publisher numbers its
+//! messages, and an instance drops those that arrive again, because links can form a ring while
+//! they are changed.
+
+use super::downstream::Attached;
+use super::outbox::Waiting;
+use super::seen_messages::Name;
+use super::shared::Shared;
+use crate::base::publication::Topic;
+use std::sync::Arc;
+use tandem_link::Message;
+use tandem_link::message::FRAME_BYTES_MAX;
+use tandem_proto::status::LinkKind;
+
+/// Largest size of a frame besides channel and payload.
+const HEAD_BYTES_MAX: usize = 64;
+
+/// Forwards a message to all receivers except those of the group that it came from. The caller
+/// holds the lock of [`Shared::heard`], so that messages are sent in the order of their numbers.
+pub(super) fn forward(
+    shared: &Shared,
+    name: Name,
+    database: u32,
+    topic: Topic,
+    (channel, payload): (&[u8], &[u8]),
+    from: Option<u32>,
+) {
+    let receivers = shared.receivers.lock();
+    let goes_to = |attached: &&Arc<Attached>| {
+        let receiver = &attached.receiver;
+        let is_back = receiver.kind == LinkKind::Peer && Some(receiver.server_id) == from;
+        attached.outbox.is_open && !is_back
+    };
+    let mut receivers = receivers.iter().filter(goes_to).peekable();
+    if receivers.peek().is_none()
+        || channel.len() + payload.len() + HEAD_BYTES_MAX > FRAME_BYTES_MAX
+    {
+        return;
+    }
+    let mut frame = Vec::new();
+    Message::Publication {
+        database,
+        publisher: name.0,
+        number: name.1,
+        is_sharded: topic == Topic::ShardChannel,
+        channel,
+        payload,
+    }
+    .encode(&mut frame);
+    let frame: Arc<[u8]> = frame.into();
+    let written = shared.instance.store.get(database);
+    let lsn = written.map_or(0, |database| database.commit().head());
+    for attached in receivers {
+        let message = Waiting {
+            database,
+            lsn,
+            frame: Arc::clone(&frame),
+        };
+        if attached.outbox.add(message) {
+            attached.wake.notify_one();
+        } else if let Some(omitted) = shared.refusals.admit() {
+            let instance = attached.receiver.instance_id.as_str();
+            tracing::warn!(
+                instance,
+                omitted,
+                "published messages dropped: the link to this instance is too slow"
+            );
+        }
+    }
+}

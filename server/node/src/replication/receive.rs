@@ -1,0 +1,408 @@
+//! The receiver's side of one connection.
+//!
+//! ```text
+//! socket ─ reader ─▶ queue (bounded in bytes) ─▶ applier thread ─▶ acks ─▶ writer ─ socket
+//! ```
+
+use super::apply::{ApplyError, Puller};
+use super::authenticate::{NotMet, Source, introduce};
+use super::conflicts;
+use super::handshake::{Adoption, Agreed, hello};
+use super::queue::Received;
+use super::shared::{Settings, Shared};
+use super::upstream::Dial;
+use super::wire::{WireError, read_frame, write_bytes, write_message};
+use crate::base::machine::{now, uptime_ms};
+use crate::base::memory;
+use crate::instance::identity::StoredRole;
+use crate::instance::socket;
+use crate::instance::socket::Socket;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tandem_config::LINK_PORT_OFFSET;
+use tandem_link::handshake::check_welcome;
+use tandem_link::message::{FORMAT_FORMER, FRAME_BYTES_MAX, Lane};
+use tandem_link::receiver::{self, ACK_PERIOD_MS, Acks, ReceiveError};
+use tandem_link::source::check_lives;
+use tandem_link::{FullMode, Message, ReceiverSession, Refusal, RefuseCode, Throttle, Verdict};
+use tandem_merge::history::Refused;
+use tandem_proto::status::{LinkKind, LinkState};
+use tandem_store::StoreError;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{sleep, timeout};
+
+/// Timeout for connecting.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Capacity of the queue in frames. [`memory::queue_bytes`] is its capacity in bytes.
+const QUEUE_FRAMES: usize = 256;
+
+/// End of a connection.
+#[derive(Debug)]
+pub(crate) struct Ended {
+    pub(crate) state: LinkState,
+    pub(crate) reason: String,
+    /// Whether the handshake has succeeded.
+    pub(crate) worked: bool,
+    /// Whether the connection was refused, which means that the process has ended.
+    pub(crate) is_gone: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Failure {
+    #[error(transparent)]
+    Wire(#[from] WireError),
+    #[error("failed to connect to {target}: {reason}")]
+    Connect {
+        target: String,
+        reason: String,
+        is_gone: bool,
+    },
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error(transparent)]
+    Apply(#[from] ApplyError),
+    #[error(transparent)]
+    Ended(#[from] receiver::Ended),
+    #[error("waiting for another source to complete an interrupted full resync")]
+    Resyncing,
+    #[error("failed to store the result of the handshake: {0}")]
+    Persist(std::io::Error),
+}
+
+impl From<NotMet> for Failure {
+    fn from(error: NotMet) -> Self {
+        match error {
+            NotMet::Wire(error) => Self::Wire(error),
+            NotMet::Refused(refusal) => Self::Refused(refusal),
+        }
+    }
+}
+
+/// Runs a connection until it ends.
+pub(crate) async fn run(shared: &Arc<Shared>, dial: &Arc<Dial>) -> Ended {
+    let mut contact = Contact::default();
+    let ended = session(shared, dial, &mut contact).await;
+    let Contact { worked, is_trusted } = contact;
+    match ended {
+        Ok(()) => Ended {
+            state: LinkState::Streaming,
+            reason: String::new(),
+            worked,
+            is_gone: false,
+        },
+        Err(failure) => {
+            let state = match &failure {
+                Failure::Refused(refusal)
+                | Failure::Apply(ApplyError::Receive(ReceiveError::Refused(refusal)))
+                    if refusal.code == RefuseCode::LostPlace =>
+                {
+                    LinkState::LostPlace
+                }
+                Failure::Refused(_)
+                | Failure::Apply(ApplyError::Receive(
+                    ReceiveError::Refused(_) | ReceiveError::Store(StoreError::Refused(_)),
+                )) => LinkState::Refused,
+                _ => LinkState::Connecting,
+            };
+            if let Failure::Apply(ApplyError::Receive(ReceiveError::Store(error))) = &failure
+                && let StoreError::Refused(refused) = error
+                && matches!(refused, Refused::Cloned { .. })
+                && is_trusted
+            {
+                shared.stop_cloned(&refused.to_string());
+            }
+            Ended {
+                state,
+                reason: failure.to_string(),
+                worked,
+                is_gone: matches!(failure, Failure::Connect { is_gone: true, .. }),
+            }
+        }
+    }
+}
+
+/// Progress of a connection.
+#[derive(Debug, Default)]
+struct Contact {
+    /// Whether the handshake has succeeded.
+    worked: bool,
+    /// See [`Source::is_trusted`].
+    is_trusted: bool,
+}
+
+async fn session(
+    shared: &Arc<Shared>,
+    dial: &Arc<Dial>,
+    contact: &mut Contact,
+) -> Result<(), Failure> {
+    let mut settings = shared.settings();
+    if let Some(password) = shared.instance.peer_password(&dial.wanted.target) {
+        settings.secrets.given.insert(0, password);
+    }
+    let mut socket = connect(shared, dial).await?;
+    let source = introduce(&settings, &mut socket).await?;
+    if source.format <= FORMAT_FORMER {
+        // The source has refused the greeting and closed the connection.
+        socket = connect(shared, dial).await?;
+    }
+    contact.is_trusted = source.is_trusted;
+    // Continues a full resync that was interrupted by a crash, with one source only, because the
+    // local state is partly discarded.
+    let unfinished = if shared.instance.meta().unfinished_resync {
+        Some(shared.unfinished.take().ok_or(Failure::Resyncing)?)
+    } else {
+        None
+    };
+    let unfinished_mode = unfinished.is_some().then_some(FullMode::Overwrite);
+    let requested = dial.requested_resync.lock().or(unfinished_mode);
+    let agreed = shake_hands(shared, &settings, dial, (source, requested), &mut socket).await?;
+    contact.worked = true;
+    dial.heard();
+    dial.met(&agreed.welcome);
+    if dial.wanted.kind == LinkKind::Peer {
+        conflicts::end_others(shared, &agreed.welcome, &dial.wanted.target.to_string());
+    }
+    pull(shared, dial, &settings, agreed, socket).await
+}
+
+/// Receives and applies the source's messages after the handshake, until the connection ends.
+pub(crate) async fn pull(
+    shared: &Arc<Shared>,
+    dial: &Arc<Dial>,
+    settings: &Settings,
+    agreed: Agreed,
+    socket: impl AsyncRead + AsyncWrite,
+) -> Result<(), Failure> {
+    let refused = receiver::reason_to_redial(&agreed.hello, &agreed.welcome);
+    let (outgoing, to_send) = mpsc::unbounded_channel();
+    let (incoming, queue) = mpsc::channel(QUEUE_FRAMES);
+    let begun = tokio::task::block_in_place(|| begin(shared, dial, settings, agreed));
+    let (puller, session) = begun.map_err(ApplyError::from)?;
+    let acks = Arc::clone(session.acks());
+    let answers = outgoing.clone();
+    let applying = move || puller.run(session, queue, &answers);
+    let mut applying = shared.runtime.spawn_blocking(applying);
+    let (mut reading, mut writing) = tokio::io::split(socket);
+    let ended = tokio::select! {
+        ended = read(shared, dial, settings, &mut reading, incoming, &outgoing) => ended,
+        ended = write(settings, &mut writing, to_send) => ended,
+        ended = keep_time(shared, &acks, &outgoing) => ended,
+        ended = retry_refused(refused) => ended,
+        applied = &mut applying => {
+            let message = Message::Bye { reason: "done".to_owned() };
+            drop(write_message(&mut writing, &message, settings.timeout).await);
+            return Ok(applied.map_err(|_| ApplyError::Gone)??);
+        }
+    };
+    // Applies all received frames before the next attempt. An error of the session takes
+    // precedence.
+    applying.await.map_err(|_| ApplyError::Gone)??;
+    ended
+}
+
+/// Starts the session after the handshake.
+fn begin(
+    shared: &Arc<Shared>,
+    dial: &Arc<Dial>,
+    settings: &Settings,
+    agreed: Agreed,
+) -> Result<(Puller, ReceiverSession), ReceiveError> {
+    let Agreed {
+        hello,
+        welcome,
+        adoption,
+    } = agreed;
+    let puller = Puller {
+        shared: Arc::clone(shared),
+        dial: Arc::clone(dial),
+        adoption,
+        sync_always: settings.sync_always,
+        has_resynced: false.into(),
+    };
+    let mut session = ReceiverSession::begin(&puller, &shared.endpoint, (&hello, &welcome), now())?;
+    puller.note(session.take_progress());
+    let answers = welcome.databases.iter();
+    let partial = answers.filter(|answer| answer.verdict == Verdict::Partial);
+    dial.counts
+        .partial_resyncs
+        .fetch_add(partial.count() as u64, Ordering::Relaxed);
+    Ok((puller, session))
+}
+
+/// Time after which a link is replaced if the source has refused some of its databases, or put off a repair.
+const REFUSED_RETRY_DELAY: Duration = Duration::from_secs(5);
+
+async fn retry_refused(refused: Option<Refusal>) -> Result<(), Failure> {
+    let Some(refusal) = refused else {
+        return std::future::pending().await;
+    };
+    sleep(REFUSED_RETRY_DELAY).await;
+    Err(refusal.into())
+}
+
+async fn connect(shared: &Shared, dial: &Dial) -> Result<Socket, Failure> {
+    let target = &dial.wanted.target;
+    let port = u32::from(target.port) + u32::from(LINK_PORT_OFFSET);
+    let failed = |reason: String, is_gone| Failure::Connect {
+        target: format!("{target} at its link port {port} (client port + {LINK_PORT_OFFSET})"),
+        reason,
+        is_gone,
+    };
+    let port = u16::try_from(port).map_err(|_| failed("there is no such port".into(), false))?;
+    let instance = &shared.instance;
+    let is_encrypted = instance.config.read().tls_replication;
+    let connecting = socket::dial(instance, (&target.host, port), is_encrypted);
+    let Ok(connected) = timeout(CONNECT_TIMEOUT, connecting).await else {
+        let reason = format!("no answer for {} ms", CONNECT_TIMEOUT.as_millis());
+        return Err(failed(reason, false));
+    };
+    connected.map_err(|error| {
+        let is_gone = error.kind() == std::io::ErrorKind::ConnectionRefused;
+        failed(error.to_string(), is_gone)
+    })
+}
+
+async fn shake_hands(
+    shared: &Arc<Shared>,
+    settings: &Settings,
+    dial: &Dial,
+    (source, requested): (Source, Option<FullMode>),
+    socket: &mut Socket,
+) -> Result<Agreed, Failure> {
+    shared.check_not_cut()?;
+    let by_hand = dial.by_hand.load(Ordering::Relaxed);
+    let kind = dial.wanted.kind;
+    let hello = hello(shared, settings, source.format, kind, by_hand, requested);
+    write_message(
+        socket,
+        &Message::Hello(Box::new(hello.clone())),
+        settings.timeout,
+    )
+    .await?;
+    let mut buffer = Vec::new();
+    read_frame(socket, &mut buffer, FRAME_BYTES_MAX, settings.timeout).await?;
+    let welcome = match Message::decode(&buffer).map_err(WireError::from)? {
+        Message::Welcome(welcome) => *welcome,
+        Message::Refuse(refusal) => {
+            if refusal.code == RefuseCode::SecondProcess && source.is_trusted {
+                shared.stop_cloned(&refusal.reason);
+            }
+            if refusal.is_of_removed() && source.is_trusted {
+                shared.stop_removed(&refusal.reason);
+            }
+            return Err(refusal.into());
+        }
+        _ => return Err(WireError::Unexpected("neither welcome nor refusal").into()),
+    };
+    let held = welcome.databases.iter();
+    let held = held.map(|answer| (answer.number, &answer.origins, &answer.vv));
+    if kind == LinkKind::Peer {
+        let reservations = &shared.endpoint.reservations;
+        reservations.check_removed(welcome.server_id, held.clone())?;
+    }
+    let decision = check_welcome(&hello, &welcome, dial.wanted.expected)?;
+    check_lives(&shared.instance.store, shared.own(), held).inspect_err(|refusal| {
+        if source.is_trusted {
+            shared.stop_cloned(&refusal.reason);
+        }
+    })?;
+    let adoption = Adoption::new(&dial.wanted, &welcome, decision);
+    if !adoption.waits() {
+        adoption
+            .remember(&shared.instance)
+            .map_err(Failure::Persist)?;
+    }
+    Ok(Agreed {
+        hello,
+        welcome,
+        adoption,
+    })
+}
+
+async fn read(
+    shared: &Shared,
+    dial: &Dial,
+    settings: &Settings,
+    socket: &mut (impl AsyncRead + Unpin),
+    queue: mpsc::Sender<Received>,
+    outgoing: &mpsc::UnboundedSender<Vec<u8>>,
+) -> Result<(), Failure> {
+    let total = memory::total_bytes(shared.instance.config.read().maxmemory);
+    let room_kib = memory::queue_bytes(total) >> 10;
+    let room = Arc::new(Semaphore::new(room_kib));
+    let mut throttle = Throttle::default();
+    loop {
+        let mut payload = Vec::new();
+        read_frame(socket, &mut payload, FRAME_BYTES_MAX, settings.timeout).await?;
+        shared.check_not_cut()?;
+        dial.heard();
+        match Lane::of(&payload) {
+            Lane::Control => {
+                let message = Message::decode(&payload).map_err(WireError::from)?;
+                let mut answer = Vec::new();
+                receiver::control(&shared.endpoint, message, now(), &mut answer)?;
+                if !answer.is_empty() {
+                    drop(outgoing.send(answer));
+                }
+                continue;
+            }
+            Lane::State => {
+                let rate = shared.settings().throttle;
+                let wait = throttle.take(payload.len() as u64, rate, uptime_ms());
+                if wait > 0 {
+                    sleep(Duration::from_millis(wait)).await;
+                }
+            }
+            Lane::Log => {}
+        }
+        let kib = payload.len().div_ceil(1 << 10).clamp(1, room_kib) as u32;
+        let Ok(permit) = Arc::clone(&room).acquire_many_owned(kib).await else {
+            return Ok(());
+        };
+        if queue.send(Received::new(payload, permit)).await.is_err() {
+            // The applying thread has ended and returns the reason.
+            return Ok(());
+        }
+    }
+}
+
+async fn write(
+    settings: &Settings,
+    socket: &mut (impl AsyncWrite + Unpin),
+    mut to_send: mpsc::UnboundedReceiver<Vec<u8>>,
+) -> Result<(), Failure> {
+    loop {
+        let Some(mut bytes) = to_send.recv().await else {
+            return Ok(());
+        };
+        while let Ok(more) = to_send.try_recv() {
+            bytes.extend_from_slice(&more);
+        }
+        write_bytes(socket, &bytes, settings.timeout).await?;
+    }
+}
+
+/// Acknowledges durable records, syncs old ones, and sends pings.
+async fn keep_time(
+    shared: &Arc<Shared>,
+    acks: &Arc<Acks>,
+    outgoing: &mpsc::UnboundedSender<Vec<u8>>,
+) -> Result<(), Failure> {
+    loop {
+        let moved = shared.instance.logs.until_durable(|| acks.has_news());
+        drop(timeout(Duration::from_millis(ACK_PERIOD_MS), moved).await);
+        let is_writer = shared.instance.meta().role == StoredRole::Writer;
+        let mut bytes = Vec::new();
+        acks.tick(&shared.endpoint, is_writer, now(), &mut bytes);
+        if !bytes.is_empty() && outgoing.send(bytes).is_err() {
+            return Ok(());
+        }
+        if acks.wants_sync(now()) {
+            let acks = Arc::clone(acks);
+            drop(shared.runtime.spawn_blocking(move || acks.sync()).await);
+            shared.instance.logs.announce_durable();
+        }
+    }
+}

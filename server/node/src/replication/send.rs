@@ -1,0 +1,68 @@
+//! Sends the frames of a source's session to its receiver.
+
+use super::downstream::Attached;
+use super::shared::{PING_PERIOD, Settings, Shared};
+use super::wire::{WireError, write_bytes};
+use crate::base::machine::now;
+use tandem_link::SourceSession;
+use tandem_link::source::FeedError;
+use tokio::io::AsyncWrite;
+use tokio::task::block_in_place;
+use tokio::time::{Instant, sleep_until};
+
+/// Size above which the buffer for frames is released.
+const KEPT_BYTES: usize = 8 << 20;
+
+/// Reason why a link ends on the source's side.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ShipError {
+    /// The connection has failed.
+    #[error(transparent)]
+    Wire(#[from] WireError),
+    /// The log cannot be read, or the receiver needs log that was purged.
+    #[error(transparent)]
+    Feed(#[from] FeedError),
+}
+
+/// Sends until the connection fails or log that the receiver needs was purged.
+pub(crate) async fn ship(
+    shared: &Shared,
+    settings: &Settings,
+    attached: &Attached,
+    session: &mut SourceSession,
+    socket: &mut (impl AsyncWrite + Unpin),
+) -> Result<(), ShipError> {
+    let store = &shared.instance.store;
+    let mut out = Vec::new();
+    let mut tick = Instant::now() + PING_PERIOD;
+    loop {
+        out.clear();
+        attached.outbox.take(session, &mut out);
+        if !out.is_empty() {
+            write_bytes(socket, &out, settings.timeout).await?;
+        }
+        if session.is_ready(store) {
+            out.clear();
+            block_in_place(|| session.step(store, now(), &mut out))?;
+            if !out.is_empty() {
+                write_bytes(socket, &out, settings.timeout).await?;
+            }
+            out.shrink_to(KEPT_BYTES);
+        } else {
+            // A separate borrow, so that the scan need not be `Sync`.
+            let waiting = &mut *session;
+            let is_ready = move || waiting.is_ready(store);
+            tokio::select! {
+                () = shared.instance.logs.written.until(is_ready) => {}
+                () = attached.wake.notified() => {}
+                () = sleep_until(tick) => {}
+            }
+        }
+        if Instant::now() >= tick {
+            tick = Instant::now() + PING_PERIOD;
+            out.clear();
+            session.tick(now(), &mut out)?;
+            write_bytes(socket, &out, settings.timeout).await?;
+        }
+    }
+}

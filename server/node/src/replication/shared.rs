@@ -1,0 +1,175 @@
+//! State that all links of an instance share.
+
+use super::clones::Runs;
+use super::downstream::Attached;
+use super::seen_messages::Heard;
+use super::upstream::Dial;
+use super::wire::WireError;
+use super::{reservations, scan};
+use crate::base::log_limiter::LogLimiter;
+use crate::base::machine::uptime_ms;
+use crate::base::random::random_u64;
+use crate::instance::Instance;
+use crate::instance::identity::Target;
+use crate::notify::Frontend;
+use parking_lot::Mutex;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tandem_config::{AppendFsync, LinkSecrets, OnLostPlace};
+use tandem_link::Endpoint;
+use tandem_link::endpoint::Slots;
+use tandem_link::source::{BatchSizes, SourceSettings};
+use tandem_merge::Origin;
+
+pub(crate) struct Shared {
+    pub(crate) instance: Arc<Instance>,
+    pub(crate) frontend: Arc<Frontend>,
+    pub(crate) endpoint: Arc<Endpoint>,
+    pub(crate) runtime: tokio::runtime::Handle,
+    pub(crate) receivers: Mutex<Vec<Arc<Attached>>>,
+    pub(crate) dials: Mutex<Vec<Arc<Dial>>>,
+    /// Run ids of other masters, for detecting clones.
+    pub(crate) runs: Mutex<Runs>,
+    /// Ensures that only one link continues an interrupted full resync.
+    pub(crate) unfinished: Slots,
+    /// Instances from which a handover is in progress.
+    pub(crate) pulling: Mutex<Vec<Target>>,
+    /// Published messages that have arrived.
+    pub(crate) heard: Mutex<Heard>,
+    /// Number of received records that were present already.
+    pub(crate) duplicates: AtomicU64,
+    /// Uptime in milliseconds at which a simulated partition ends; 0 if there was none.
+    pub(crate) cut_until_ms: AtomicU64,
+    /// Limits log lines about refused receivers.
+    pub(crate) refusals: LogLimiter,
+}
+
+impl std::fmt::Debug for Shared {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Shared")
+            .field("endpoint", &self.endpoint)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Current settings of links.
+#[derive(Debug, Clone)]
+pub(crate) struct Settings {
+    pub(crate) port: u16,
+    pub(crate) announce_host: String,
+    pub(crate) announce_port: u16,
+    pub(crate) secrets: LinkSecrets,
+    pub(crate) allows_cleartext: bool,
+    pub(crate) timeout: Duration,
+    pub(crate) source: SourceSettings,
+    pub(crate) throttle: u64,
+    pub(crate) sync_always: bool,
+    pub(crate) merges_lost_place: bool,
+}
+
+/// Interval of pings in both directions.
+pub(crate) const PING_PERIOD: Duration = Duration::from_secs(1);
+
+impl Shared {
+    pub(crate) fn new(instance: Arc<Instance>, frontend: Arc<Frontend>) -> Self {
+        let reservations = reservations::load(&instance);
+        let full_resyncs_max = instance.config.read().max_rsync_parallel_num as usize;
+        let endpoint = Endpoint::new(random_u64(), reservations, full_resyncs_max);
+        Self {
+            instance,
+            frontend,
+            endpoint: Arc::new(endpoint),
+            runtime: tokio::runtime::Handle::current(),
+            receivers: Mutex::default(),
+            dials: Mutex::default(),
+            runs: Mutex::default(),
+            unfinished: Slots::new(1),
+            pulling: Mutex::default(),
+            heard: Mutex::new(Heard::new(random_u64())),
+            duplicates: AtomicU64::new(0),
+            cut_until_ms: AtomicU64::new(0),
+            refusals: LogLimiter::new(),
+        }
+    }
+
+    /// Fails during a simulated partition.
+    pub(crate) fn check_not_cut(&self) -> Result<(), WireError> {
+        let until_ms = self.cut_until_ms.load(Ordering::Relaxed);
+        if until_ms > 0 && uptime_ms() < until_ms {
+            return Err(WireError::Cut);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn settings(&self) -> Settings {
+        let config = self.instance.config.read();
+        Settings {
+            port: config.client_port(),
+            announce_host: config.replica_announce_ip.clone().unwrap_or_default(),
+            announce_port: config.replica_announce_port.unwrap_or(config.client_port()),
+            secrets: config.link_secrets(),
+            allows_cleartext: config.link_allow_cleartext,
+            timeout: config.repl_timeout.max(Duration::from_millis(500)),
+            source: SourceSettings {
+                window_bytes: config.sync_window(),
+                sizes: BatchSizes::default(),
+                begin_scan: scan::begin,
+            },
+            throttle: config.throttle_bytes_per_second,
+            sync_always: config.appendfsync == AppendFsync::Always,
+            merges_lost_place: config.on_lost_place == OnLostPlace::Merge,
+        }
+    }
+
+    /// Updates and stores the reservations. After an error, the next call tries to store them
+    /// again.
+    pub(crate) fn review_reservations(&self) -> io::Result<()> {
+        let receivers: Vec<_> = {
+            let all = self.receivers.lock();
+            all.iter().map(|one| Arc::clone(&one.receiver)).collect()
+        };
+        reservations::review(&self.instance, &self.endpoint, &receivers)
+    }
+
+    /// Returns the life under which this instance writes.
+    pub(crate) fn own(&self) -> Option<Origin> {
+        let meta = self.instance.meta();
+        self.instance.is_writable().then_some(Origin {
+            server_id: meta.server_id,
+            epoch: meta.writer_epoch,
+            incarnation: meta.incarnation,
+        })
+    }
+
+    /// Stops accepting writes permanently, because this volume or another one is a clone.
+    pub(crate) fn stop_cloned(&self, reason: &str) {
+        tracing::error!(
+            reason,
+            "own life was written elsewhere: this volume was cloned, writing stops; remove one of \
+             the two volumes and start with an empty one"
+        );
+        self.give_up_role();
+    }
+
+    /// Stops accepting writes that would reach no other member. An operator decides that by itself.
+    pub(crate) fn stop_removed(&self, reason: &str) {
+        if tandem_config::deployment::name().is_none() && self.instance.is_writable() {
+            tracing::error!(reason, "this master was removed, writing stops");
+            self.give_up_role();
+        }
+    }
+
+    fn give_up_role(&self) {
+        if let Err(error) = self
+            .instance
+            .stop_writing(|meta| meta.role = crate::instance::identity::StoredRole::Waiting)
+        {
+            tracing::error!(
+                error = &error as &dyn std::error::Error,
+                "role not persisted"
+            );
+        }
+    }
+}

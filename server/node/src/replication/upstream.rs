@@ -1,0 +1,238 @@
+//! A link that this instance dials, with its status.
+
+use crate::base::machine::uptime_ms;
+use crate::instance::identity::Target;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tandem_link::{FullMode, Welcome};
+use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
+
+/// Properties of a link. If one changes, the link is replaced.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Wanted {
+    pub(crate) kind: LinkKind,
+    pub(crate) target: Target,
+    /// Server id that the source must have.
+    pub(crate) expected: Option<u32>,
+    /// Incarnation of this instance as a writer. A new one is announced by a new handshake.
+    pub(crate) incarnation: u64,
+    /// Run of the local data. The handshake of an earlier run is no longer valid.
+    pub(crate) run: u64,
+}
+
+/// Statistics of all links to a source since the start of the process.
+#[derive(Debug, Default)]
+pub(crate) struct Counts {
+    pub(crate) full_resyncs: AtomicU64,
+    pub(crate) partial_resyncs: AtomicU64,
+    /// Number of applied records.
+    pub(crate) applied: AtomicU64,
+}
+
+/// A link that this instance dials.
+pub(crate) struct Dial {
+    pub(crate) wanted: Wanted,
+    /// Full resync that was requested.
+    pub(crate) requested_resync: Mutex<Option<FullMode>>,
+    /// Whether a person has requested the link.
+    pub(crate) by_hand: AtomicBool,
+    shown: Mutex<Shown>,
+    pub(crate) counts: Arc<Counts>,
+    /// Uptime in milliseconds at the last message of the source; 0 for none.
+    pub(crate) last_received_ms: AtomicU64,
+    lag_records: AtomicU64,
+    /// Uptime in milliseconds since which records may be missing; 0 if none are.
+    behind_since_ms: AtomicU64,
+    /// LSN in the source's log up to which each database was received.
+    pub(crate) received: Mutex<BTreeMap<u32, u64>>,
+    task: Mutex<Option<tokio::task::AbortHandle>>,
+    /// Number of the latest task. Only that task updates the status.
+    turn: AtomicU64,
+}
+
+impl std::fmt::Debug for Dial {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Dial")
+            .field("wanted", &self.wanted)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Drop for Dial {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+#[derive(Debug)]
+struct Shown {
+    state: LinkState,
+    reason: String,
+    server_id: u32,
+    instance_id: String,
+    run: u64,
+    /// Highest epoch of the source's group.
+    epoch: u64,
+}
+
+impl Dial {
+    /// Creates a link. It takes over the statistics of an older link to the same source.
+    pub(crate) fn new(wanted: Wanted, older: Option<&Self>) -> Arc<Self> {
+        let last = |of: fn(&Self) -> &AtomicU64, first| {
+            AtomicU64::new(older.map_or(first, |older| of(older).load(Ordering::Relaxed)))
+        };
+        Arc::new(Self {
+            wanted,
+            requested_resync: Mutex::new(None),
+            by_hand: AtomicBool::new(false),
+            shown: Mutex::new(Shown {
+                state: LinkState::Connecting,
+                reason: String::new(),
+                server_id: 0,
+                instance_id: String::new(),
+                run: 0,
+                epoch: 0,
+            }),
+            counts: older.map_or_else(Arc::default, |older| Arc::clone(&older.counts)),
+            last_received_ms: last(|older| &older.last_received_ms, 0),
+            lag_records: last(|older| &older.lag_records, 0),
+            behind_since_ms: last(|older| &older.behind_since_ms, uptime_ms().max(1)),
+            received: Mutex::default(),
+            task: Mutex::new(None),
+            turn: AtomicU64::new(0),
+        })
+    }
+
+    /// Whether the link has the same source and kind.
+    pub(crate) fn goes_to_source_of(&self, wanted: &Wanted) -> bool {
+        self.wanted.kind == wanted.kind && self.wanted.target == wanted.target
+    }
+
+    /// Updates the state and its reason, which can be empty. Logs a new refusal.
+    pub(crate) fn show(&self, state: LinkState, reason: &str) {
+        let mut shown = self.shown.lock();
+        let is_refusal = matches!(state, LinkState::LostPlace | LinkState::Refused);
+        if is_refusal && (shown.state != state || shown.reason != reason) {
+            tracing::warn!(
+                kind = ?self.wanted.kind,
+                target = %self.wanted.target,
+                ?state,
+                reason,
+                "link refused"
+            );
+        }
+        shown.state = state;
+        if shown.reason != reason {
+            reason.clone_into(&mut shown.reason);
+        }
+    }
+
+    /// Logs the end of a link, unless the reason is the same as before or [`Self::show`] logs it.
+    pub(crate) fn tell(&self, state: LinkState, reason: &str) {
+        let shown = self.shown.lock();
+        let is_refusal = matches!(state, LinkState::LostPlace | LinkState::Refused);
+        if !is_refusal && (shown.state != state || shown.reason != reason) {
+            tracing::info!(
+                kind = ?self.wanted.kind,
+                target = %self.wanted.target,
+                ?state,
+                reason,
+                "link lost, reconnecting"
+            );
+        }
+    }
+
+    /// Records the identity of the source.
+    pub(crate) fn met(&self, welcome: &Welcome) {
+        let mut shown = self.shown.lock();
+        shown.server_id = welcome.server_id;
+        (shown.run, shown.epoch) = (welcome.run, welcome.epoch);
+        welcome.instance_id.clone_into(&mut shown.instance_id);
+    }
+
+    /// Returns the run id of the source if it is this instance.
+    pub(crate) fn run_of(&self, instance_id: &str) -> Option<u64> {
+        let shown = self.shown.lock();
+        (shown.instance_id == instance_id).then_some(shown.run)
+    }
+
+    /// Whether this is an active link to a peer with the given server id that is another instance
+    /// than the given one, and whose epoch is at least as high.
+    pub(crate) fn is_linked_to_other(&self, server_id: u32, instance_id: &str, epoch: u64) -> bool {
+        let shown = self.shown.lock();
+        self.wanted.kind == LinkKind::Peer
+            && matches!(shown.state, LinkState::Streaming | LinkState::FullResync)
+            && shown.server_id == server_id
+            && shown.instance_id != instance_id
+            && shown.epoch >= epoch
+    }
+
+    /// Records a message of the source.
+    pub(crate) fn heard(&self) {
+        self.last_received_ms.store(uptime_ms(), Ordering::Relaxed);
+    }
+
+    /// Records how many records of the source are missing.
+    pub(crate) fn lags(&self, records: u64) {
+        self.lag_records.store(records, Ordering::Relaxed);
+        let is_behind = self.behind_since_ms.load(Ordering::Relaxed) > 0;
+        if is_behind != (records > 0) {
+            let since = if records > 0 { uptime_ms().max(1) } else { 0 };
+            self.behind_since_ms.store(since, Ordering::Relaxed);
+        }
+    }
+
+    /// Sets the task of the link and aborts the previous one.
+    pub(crate) fn run_by(&self, task: tokio::task::AbortHandle) {
+        if let Some(older) = self.task.lock().replace(task) {
+            older.abort();
+        }
+    }
+
+    /// Ends the link.
+    pub(crate) fn stop(&self) {
+        if let Some(task) = self.task.lock().take() {
+            task.abort();
+        }
+    }
+
+    /// Assigns a number to a new task, which replaces the previous one.
+    pub(crate) fn next_turn(&self) -> u64 {
+        self.turn.fetch_add(1, Ordering::AcqRel) + 1
+    }
+
+    /// Whether the task with this number is the latest.
+    pub(crate) fn is_turn(&self, turn: u64) -> bool {
+        self.turn.load(Ordering::Acquire) == turn
+    }
+
+    pub(crate) fn status(&self) -> LinkStatus {
+        let shown = self.shown.lock();
+        let heard = self.last_received_ms.load(Ordering::Relaxed);
+        // After a disconnect, the source may have written more records.
+        let behind_since = match self.behind_since_ms.load(Ordering::Relaxed) {
+            0 if shown.state == LinkState::Streaming => None,
+            0 => Some(heard),
+            since => Some(since),
+        };
+        LinkStatus {
+            kind: self.wanted.kind,
+            host: self.wanted.target.host.clone(),
+            port: self.wanted.target.port,
+            server_id: match shown.server_id {
+                0 => self.wanted.expected.unwrap_or(0),
+                named => named,
+            },
+            instance_id: shown.instance_id.clone(),
+            state: shown.state,
+            reason: shown.reason.clone(),
+            last_contact_ms: (heard > 0).then(|| uptime_ms().saturating_sub(heard)),
+            lag_records: self.lag_records.load(Ordering::Relaxed),
+            lag_ms: behind_since.map_or(0, |since| uptime_ms().saturating_sub(since)),
+            full_resyncs: self.counts.full_resyncs.load(Ordering::Relaxed),
+            partial_resyncs: self.counts.partial_resyncs.load(Ordering::Relaxed),
+        }
+    }
+}

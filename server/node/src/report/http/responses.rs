@@ -1,0 +1,192 @@
+//! Responses of the endpoints.
+
+use super::metrics;
+use super::subject::Subject;
+use crate::base::inbox::Message;
+use crate::instance::Instance;
+use crate::instance::identity::StoredRole;
+use crate::state::server::Server;
+use hyper::StatusCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use tandem_proto::status::{LinkKind, LinkState};
+use tandem_store::log::LogError;
+use tokio::time::Instant;
+
+/// Timeout for the event loops to respond.
+const TURN_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long the result of the last liveness check is reused.
+const ALIVE_AGE_MAX: Duration = Duration::from_millis(100);
+/// How long clients may be unable to connect before the process counts as dead.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Interval at which the responses of the event loops are counted.
+const TURN_LOOK: Duration = Duration::from_millis(2);
+/// Timeout of responses that read data.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// A response.
+#[derive(Debug)]
+pub(super) struct Answer {
+    pub(super) status: StatusCode,
+    pub(super) kind: &'static str,
+    pub(super) body: String,
+}
+
+impl Answer {
+    /// Creates a response with plain text.
+    pub(super) fn plain(status: StatusCode, body: impl Into<String>) -> Self {
+        Self {
+            status,
+            kind: "text/plain; charset=utf-8",
+            body: body.into(),
+        }
+    }
+}
+
+/// Responds to a path.
+pub(super) async fn answer(subject: &Arc<Subject>, path: &str) -> Answer {
+    match path {
+        "/livez" => is_alive(subject).await,
+        "/readyz" => {
+            look(subject, |subject| match readiness(subject) {
+                Ok(role) => Answer::plain(StatusCode::OK, format!("{role}\n")),
+                Err(reason) => {
+                    Answer::plain(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"))
+                }
+            })
+            .await
+        }
+        "/metrics" => {
+            look(subject, |subject| Answer {
+                status: StatusCode::OK,
+                kind: "application/openmetrics-text; version=1.0.0; charset=utf-8",
+                body: metrics::render(subject),
+            })
+            .await
+        }
+        _ => Answer::plain(
+            StatusCode::NOT_FOUND,
+            "there are /metrics, /livez and /readyz\n",
+        ),
+    }
+}
+
+/// Runs `find` on a separate thread, because it may wait for a lock.
+async fn look(subject: &Arc<Subject>, find: fn(&Arc<Subject>) -> Answer) -> Answer {
+    let subject = Arc::clone(subject);
+    let found = tokio::task::spawn_blocking(move || find(&subject));
+    match tokio::time::timeout(LOOK_TIMEOUT, found).await {
+        Ok(Ok(answer)) => answer,
+        _ => Answer::plain(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the server does not answer in time\n",
+        ),
+    }
+}
+
+/// Checks that every event loop handles a message. There are none while the log is recovered.
+/// Simultaneous requests share one check.
+async fn is_alive(subject: &Subject) -> Answer {
+    let Some(server) = subject.server() else {
+        return Answer::plain(StatusCode::OK, "recovering\n");
+    };
+    let mut looked = subject.looked.lock().await;
+    let is_recent = |(at, _): &&(Instant, bool)| at.elapsed() < ALIVE_AGE_MAX;
+    let is_alive = if let Some((_, is_alive)) = looked.as_ref().filter(is_recent) {
+        *is_alive
+    } else {
+        let is_alive = do_loops_turn(&server).await;
+        *looked = Some((Instant::now(), is_alive));
+        is_alive
+    };
+    if !is_alive {
+        return Answer::plain(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "an event loop does not respond\n",
+        );
+    }
+    match server.accepting.failure(ACCEPT_TIMEOUT) {
+        Some(reason) => Answer::plain(
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("connections are not accepted: {reason}\n"),
+        ),
+        None => Answer::plain(StatusCode::OK, "alive\n"),
+    }
+}
+
+async fn do_loops_turn(server: &Server) -> bool {
+    let turned = Arc::new(AtomicUsize::new(0));
+    server.send_all(&|| Message::Echo(Arc::clone(&turned)));
+    let deadline = Instant::now() + TURN_TIMEOUT;
+    while turned.load(Ordering::Acquire) < server.workers() {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        tokio::time::sleep(TURN_LOOK).await;
+    }
+    true
+}
+
+/// Returns the role if the instance is ready, or the reason why it is not.
+fn readiness(subject: &Subject) -> Result<&'static str, String> {
+    let Some(server) = subject.server() else {
+        return Err("the log is being recovered".to_owned());
+    };
+    serves(&server)
+}
+
+/// A primary remains ready while it rejects writes for a temporary reason (too few replicas, a full
+/// disk), so that clients can read and see the error.
+/// by itself (too few replicas, a full disk): its reads, and its error, must remain in reach.
+fn serves(server: &Server) -> Result<&'static str, String> {
+    if let Some(reason) = server.accepting.failure(Duration::ZERO) {
+        return Err(format!("connections are not accepted: {reason}"));
+    }
+    let instance = &server.instance;
+    let stopped = instance
+        .store
+        .opened()
+        .filter_map(|database| database.log.check().err())
+        .find(LogError::is_final);
+    if let Some(error) = stopped {
+        return Err(error.to_string());
+    }
+    match instance.meta().role {
+        StoredRole::Waiting => Err("it waits for its role".to_owned()),
+        StoredRole::Writer if instance.is_writable() => Ok("primary"),
+        StoredRole::Writer => Err(instance
+            .not_eligible()
+            .unwrap_or_else(|| "it is a primary that does not accept writes".to_owned())),
+        StoredRole::Replica => {
+            if server.is_stale() {
+                return Err(
+                    "the primary is unreachable and replica-serve-stale-data is \
+                            no"
+                    .to_owned(),
+                );
+            }
+            if let Some(reason) = instance.not_eligible() {
+                return Err(reason);
+            }
+            let streams = server.links().is_some_and(|links| {
+                links.status().0.iter().any(|link| {
+                    link.kind == LinkKind::Replica && link.state == LinkState::Streaming
+                })
+            });
+            if streams || has_data(instance) {
+                Ok("replica")
+            } else {
+                Err("it has no data and no link to its primary".to_owned())
+            }
+        }
+    }
+}
+
+/// Whether the instance has any data.
+fn has_data(instance: &Instance) -> bool {
+    instance
+        .store
+        .opened()
+        .any(|database| database.commit().history.vv.rows().next().is_some())
+}

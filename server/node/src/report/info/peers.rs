@@ -1,0 +1,53 @@
+//! The section `Peers`: other groups and the links with them in both directions.
+
+use super::text::{field, line};
+use crate::instance::identity::Target;
+use crate::state::server::Server;
+use tandem_proto::status::{LinkKind, LinkState};
+
+/// Whether there are other groups.
+pub(super) fn are_declared(server: &Server) -> bool {
+    !server.instance.meta().peers.is_empty()
+}
+
+pub(super) fn about(server: &Server, out: &mut String) {
+    let meta = server.instance.meta();
+    let links = server.links().map(|links| links.status());
+    let (dialled, receivers) = links.unwrap_or_default();
+    let is_hub = server.instance.config.read().hub;
+    line(out, "# Peers");
+    field(out, "hub", u8::from(is_hub));
+    field(out, "peers", meta.peers.len());
+    for (at, peer) in meta.peers.iter().enumerate() {
+        let target = &peer.target;
+        let mut links = dialled.iter().filter(|one| one.kind == LinkKind::Peer);
+        let link = links.find(|one| one.port == target.port && one.host == target.host);
+        let received = link.map_or_else(String::new, |link| {
+            format!(
+                ",state={},lag_records={},lag_seconds={},full_resyncs={}",
+                link.state.as_str(),
+                link.lag_records,
+                link.lag_ms / 1000,
+                link.full_resyncs
+            )
+        });
+        let mut receivers = receivers.iter().filter(|one| one.kind == LinkKind::Peer);
+        let receiver = receivers.find(|one| one.server_id == peer.server_id);
+        let sent = match receiver {
+            Some(one) => format!(
+                ",send_state={},send_lag_records={},send_lag_bytes={},send_lag_seconds={}",
+                one.state.as_str(),
+                one.lag_records,
+                one.lag_bytes,
+                one.last_durable_ms / 1000
+            ),
+            None => format!(",send_state={}", LinkState::Connecting.as_str()),
+        };
+        let (server_id, Target { host, port }) = (peer.server_id, target);
+        let text = format!("server_id={server_id},ip={host},port={port}{received}{sent}");
+        field(out, &format!("peer{at}"), text);
+        if let Some(link) = link.filter(|link| !link.reason.is_empty()) {
+            field(out, &format!("peer{at}_error"), &link.reason);
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! `TANDEM STATUS`: the state of the instance for the operator.
+
+use crate::base::machine::wall_ms;
+use crate::replication::Links;
+use crate::state::server::Server;
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use tandem_merge::{History, OriginIndex};
+use tandem_proto::status::{DatabaseStatus, InstanceStatus, VvRow};
+use tandem_store::Database;
+use tandem_store::log::LogError;
+
+/// Returns the state of the instance, with one row for the old origins of each group.
+pub fn status(server: &Server, links: &Links) -> InstanceStatus {
+    status_with(server, links, History::folded_lives)
+}
+
+/// Returns the state of the instance, with a row for every origin.
+pub fn full_status(server: &Server, links: &Links) -> InstanceStatus {
+    status_with(server, links, |_| Vec::new())
+}
+
+/// Chooses the sets of origins that become one row each.
+type Fold = fn(&History) -> Vec<Vec<OriginIndex>>;
+
+fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
+    let instance = &server.instance;
+    let meta = instance.meta();
+    let is_writer = instance.is_writable();
+    let obstacle = instance
+        .store
+        .opened()
+        .filter_map(|database| database.log.check().err())
+        .find(|error| !error.is_final());
+    let role = meta.role();
+    let reason = instance.not_eligible();
+    let (pulled, receivers) = links.status();
+    let (priority, is_hub) = {
+        let config = instance.config.read();
+        (config.replica_priority, config.hub)
+    };
+    InstanceStatus {
+        format: 1,
+        instance_id: meta.instance_id,
+        cluster_id: meta.cluster_id,
+        server_id: meta.server_id,
+        epoch: meta.epoch,
+        incarnation: is_writer.then(|| format!("{:016x}", meta.incarnation)),
+        role,
+        writable: is_writer && obstacle.is_none(),
+        not_writable_reason: server
+            .accepts_writes()
+            .err()
+            .filter(|_| !(is_hub && is_writer))
+            .or_else(|| obstacle.as_ref().map(ToString::to_string)),
+        eligible: reason.is_none(),
+        not_eligible_reason: reason,
+        priority,
+        now_ms: wall_ms(),
+        uptime_ms: instance.started.elapsed().as_millis() as u64,
+        pid: std::process::id(),
+        databases: instance
+            .store
+            .opened()
+            .map(|database| describe(database, fold))
+            .collect(),
+        links: pulled,
+        receivers,
+        reservations: links.reservations(),
+        members: meta.members,
+        last_sync_age_ms: server.instance.syncer.age_ms(),
+        poisoned: instance
+            .store
+            .opened()
+            .any(|database| database.log.is_poisoned()),
+        volume_full: matches!(obstacle, Some(LogError::Full)),
+        clock_skew_ms: server.upkeep.skew_ms.load(Ordering::Relaxed),
+        clients_gone_ms: Some(server.clients.writers_gone().as_millis() as u64),
+        siblings: meta
+            .siblings
+            .into_iter()
+            .map(|sibling| sibling.instance_id)
+            .collect(),
+        hub: is_hub,
+        memory_bytes: server.stats.memory_bytes.load(Ordering::Relaxed),
+        disk_bytes: server.stats.disk_bytes.load(Ordering::Relaxed),
+        cluster: server.gateway().and_then(|it| it.status()).map(Box::new),
+        rw: instance.routing.status(),
+    }
+}
+
+fn describe(database: &Database, fold: Fold) -> DatabaseStatus {
+    let keys = database.cells.reported_counts().keys.max(0) as u64;
+    let commit = database.commit();
+    let position = commit.position();
+    let history = &commit.history;
+    let row_of = |index: OriginIndex| {
+        let (origin, row) = (history.origins.origin(index)?, history.vv.row(index));
+        Some(VvRow {
+            server_id: origin.server_id,
+            epoch: origin.epoch,
+            incarnation: format!("{:016x}", origin.incarnation),
+            high: row.high,
+            holes: row.holes.clone(),
+        })
+    };
+    let folded = fold(history);
+    let summaries = folded.iter().filter_map(|lives| {
+        let rows: Vec<VvRow> = lives.iter().copied().filter_map(row_of).collect();
+        VvRow::summary(rows.iter())
+    });
+    let hidden: BTreeSet<&OriginIndex> = folded.iter().flatten().collect();
+    let listed = history.vv.rows().map(|(index, _)| index);
+    let listed = listed.filter(|index| !hidden.contains(index));
+    DatabaseStatus {
+        database: database.number,
+        version_vector: summaries.chain(listed.filter_map(row_of)).collect(),
+        segment: position.segment,
+        offset: position.offset,
+        keys,
+    }
+}

@@ -1,0 +1,17 @@
+//! State that commands work on: of the whole server, of one client, and of one turn of an I/O thread.
+
+pub mod accept_health;
+pub mod clients;
+pub mod failover;
+pub mod functions;
+pub mod interpreter;
+pub mod lookup;
+pub mod pause;
+pub(crate) mod rate_limits;
+pub mod scripts;
+pub mod server;
+pub mod session;
+mod tuning;
+pub mod turn;
+pub(crate) mod turn_boundary;
+pub mod upkeep;

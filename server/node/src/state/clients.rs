@@ -1,0 +1,349 @@
+//! The table of connected clients, for CLIENT LIST, CLIENT KILL and INFO.
+//!
+//! Administrators have a few places beyond `maxclients`. An operator that restarts must be able to
+//! reach a full server, or it would replace a healthy one. Such a place does not serve data
+//! commands, so other clients gain nothing from it, and idle occupants are disconnected when it is
+//! needed.
+
+use crate::base::inbox::{Inbox, Message, Ticket};
+use crate::notify::tracking::{Mailbox, Mode, Tracking};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+use tandem_acl::DEFAULT_USER;
+use tandem_proto::command::Named;
+
+/// Places for administrators beyond `maxclients`.
+pub const ADMIN_PLACES: usize = 16;
+/// Idle time after which an administrator can be disconnected for another one.
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Addresses of a connection.
+#[derive(Debug, Clone, Copy)]
+pub struct Address {
+    pub peer: SocketAddr,
+    pub local: Option<SocketAddr>,
+    /// File descriptor of the socket.
+    pub descriptor: i32,
+}
+
+/// Public information about a client.
+#[derive(Debug, Clone)]
+pub struct Client {
+    pub address: Address,
+    /// Name set by `CLIENT SETNAME`.
+    pub name: Vec<u8>,
+    /// Library name and version set by `CLIENT SETINFO`.
+    pub library: (Vec<u8>, Vec<u8>),
+    /// Fields that change with each command.
+    pub live: Arc<Live>,
+    pub inbox: Arc<Inbox>,
+    pub mailbox: Arc<Mailbox>,
+    pub tracking: Option<Arc<Tracking>>,
+    /// Name of the user.
+    pub user: String,
+}
+
+/// Connection state that the worker updates after each turn, for readers on other threads.
+#[derive(Debug)]
+pub struct Live {
+    pub since: Instant,
+    pub database: AtomicU32,
+    pub is_resp3: AtomicBool,
+    /// Number of subscriptions to channels, patterns and shard channels.
+    pub subscriptions: [AtomicU32; 3],
+    /// Number of commands queued by `MULTI`; -1 outside of a transaction.
+    pub queued: AtomicI64,
+    /// Size of these commands in bytes.
+    pub queued_bytes: AtomicU64,
+    /// Bytes received and not processed yet.
+    pub buffered: AtomicU64,
+    /// Bytes of replies not sent yet.
+    pub unsent: AtomicU64,
+    /// Whether the current command waits for the end of a pause.
+    pub is_postponed: AtomicBool,
+    /// Milliseconds from the start of the connection to the last command.
+    pub last_ms: AtomicU64,
+    /// Number of the last command or subcommand plus 1; 0 if there was none.
+    command: AtomicU32,
+}
+
+impl Default for Live {
+    fn default() -> Self {
+        Self {
+            since: Instant::now(),
+            database: AtomicU32::default(),
+            is_resp3: AtomicBool::default(),
+            subscriptions: Default::default(),
+            queued: AtomicI64::new(-1),
+            queued_bytes: AtomicU64::default(),
+            buffered: AtomicU64::default(),
+            unsent: AtomicU64::default(),
+            is_postponed: AtomicBool::default(),
+            last_ms: AtomicU64::default(),
+            command: AtomicU32::default(),
+        }
+    }
+}
+
+impl Live {
+    /// Records the last command.
+    #[inline]
+    pub fn ran(&self, named: Named) {
+        self.command.store(named.number() as u32 + 1, Relaxed);
+    }
+
+    /// Returns the last command as `config|get`, empty before the first.
+    pub fn command(&self) -> String {
+        let number = self.command.load(Relaxed).checked_sub(1);
+        let named = number.and_then(|number| Named::all().nth(number as usize));
+        named.map_or(String::new(), |named| named.name().into_owned())
+    }
+}
+
+impl Client {
+    /// Whether the client has any subscription.
+    pub fn is_listening(&self) -> bool {
+        let mut counts = self.live.subscriptions.iter();
+        counts.any(|count| count.load(Relaxed) > 0)
+    }
+
+    /// Whether the current command waits for the end of a pause.
+    pub fn is_postponed(&self) -> bool {
+        self.live.is_postponed.load(Relaxed)
+    }
+
+    /// Returns the field `flags` of `CLIENT LIST`.
+    fn flags(&self, is_blocked: bool) -> String {
+        let tracking = self.tracking.as_ref();
+        let flags = [
+            ('P', self.is_listening()),
+            ('x', self.live.queued.load(Relaxed) >= 0),
+            ('b', is_blocked || self.is_postponed()),
+            ('t', tracking.is_some()),
+            ('B', tracking.is_some_and(|one| one.mode == Mode::Broadcast)),
+        ];
+        let set = flags.into_iter().filter(|(_, is_set)| *is_set);
+        let flags: String = set.map(|(flag, _)| flag).collect();
+        if flags.is_empty() {
+            "N".to_owned()
+        } else {
+            flags
+        }
+    }
+
+    /// Formats the client as a line of `CLIENT LIST`.
+    pub fn line(&self, id: u64, is_blocked: bool) -> String {
+        let live = &self.live;
+        let age = live.since.elapsed();
+        let idle_ms = (age.as_millis() as u64).saturating_sub(live.last_ms.load(Relaxed));
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let (buffered, unsent) = (live.buffered.load(Relaxed), live.unsent.load(Relaxed));
+        let queued_bytes = live.queued_bytes.load(Relaxed);
+        format!(
+            "id={id} addr={} laddr={} fd={} name={} age={} idle={} flags={} db={} sub={} psub={} \
+             ssub={} multi={} qbuf={buffered} qbuf-free=0 argv-mem=0 multi-mem={queued_bytes} rbs={unsent} \
+             rbp={unsent} obl={unsent} oll=0 omem=0 tot-mem={} events=r cmd={} user={} redir={} \
+             resp={} lib-name={} lib-ver={}\n",
+            self.address.peer,
+            self.address
+                .local
+                .map(|local| local.to_string())
+                .unwrap_or_default(),
+            self.address.descriptor,
+            text(&self.name),
+            age.as_secs(),
+            idle_ms / 1000,
+            self.flags(is_blocked),
+            live.database.load(Relaxed),
+            live.subscriptions[0].load(Relaxed),
+            live.subscriptions[1].load(Relaxed),
+            live.subscriptions[2].load(Relaxed),
+            live.queued.load(Relaxed),
+            buffered + unsent + queued_bytes,
+            live.command(),
+            self.user,
+            Tracking::redirect_id(self.tracking.as_deref()),
+            if live.is_resp3.load(Relaxed) { 3 } else { 2 },
+            text(&self.library.0),
+            text(&self.library.1),
+        )
+    }
+}
+
+/// Commands that a client may run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Place {
+    /// All commands.
+    Ordinary,
+    /// Only administrative commands, because all ordinary places are taken.
+    Administrator,
+}
+
+#[derive(Debug, Default)]
+struct Table {
+    clients: BTreeMap<u64, Client>,
+    /// Clients on administrators' places: whether the client has run an administrative command, and
+    /// the time of the last one or of the connection.
+    administrators: BTreeMap<u64, (bool, Instant)>,
+}
+
+impl Table {
+    /// Frees an administrator's place if all are taken. Clients that never ran an administrative
+    /// command are disconnected first, then the one that has been idle longest.
+    fn make_room(&mut self) -> bool {
+        if self.administrators.len() < ADMIN_PLACES {
+            return true;
+        }
+        let silent = self.administrators.iter().min_by_key(|(_, seen)| **seen);
+        let Some((&id, &(is_known, at))) = silent else {
+            return false;
+        };
+        if is_known && at.elapsed() < ADMIN_TIMEOUT {
+            return false;
+        }
+        self.administrators.remove(&id);
+        if let Some(client) = self.clients.get(&id) {
+            client.inbox.send(Message::Kill(id));
+        }
+        true
+    }
+}
+
+/// All connected clients.
+#[derive(Debug, Default)]
+pub struct Clients {
+    table: Mutex<Table>,
+    next: AtomicU64,
+    writers: Mutex<Writers>,
+}
+
+/// Clients that have sent a write.
+#[derive(Debug)]
+struct Writers {
+    connected: BTreeSet<u64>,
+    /// When the last of them disconnected, or the start of the server.
+    gone: Instant,
+}
+
+impl Default for Writers {
+    fn default() -> Self {
+        Self {
+            connected: BTreeSet::new(),
+            gone: Instant::now(),
+        }
+    }
+}
+
+impl Clients {
+    /// Registers a connection. Returns its id and place, or `None` if there are `max` clients and
+    /// no administrator's place can be freed.
+    pub fn enter(
+        &self,
+        address: Address,
+        inbox: &Arc<Inbox>,
+        slot: usize,
+        max: usize,
+    ) -> Option<(u64, Client, Place)> {
+        let mut table = self.table.lock();
+        let place = if table.clients.len() - table.administrators.len() < max {
+            Place::Ordinary
+        } else if table.make_room() {
+            Place::Administrator
+        } else {
+            return None;
+        };
+        let id = self.next_id();
+        let live = Arc::new(Live::default());
+        let client = Client {
+            address,
+            name: Vec::new(),
+            library: (Vec::new(), Vec::new()),
+            live: Arc::clone(&live),
+            inbox: Arc::clone(inbox),
+            mailbox: Mailbox::new(inbox, Ticket { slot, client: id }),
+            tracking: None,
+            user: DEFAULT_USER.to_owned(),
+        };
+        if place == Place::Administrator {
+            table.administrators.insert(id, (false, live.since));
+        }
+        table.clients.insert(id, client.clone());
+        Some((id, client, place))
+    }
+
+    /// Returns an unused client id.
+    pub fn next_id(&self) -> u64 {
+        self.next.fetch_add(1, Relaxed) + 1
+    }
+
+    /// Removes a client.
+    pub fn leave(&self, id: u64) {
+        let mut table = self.table.lock();
+        table.clients.remove(&id);
+        table.administrators.remove(&id);
+        drop(table);
+        let mut writers = self.writers.lock();
+        if writers.connected.remove(&id) {
+            writers.gone = Instant::now();
+        }
+    }
+
+    /// Records that a client has sent a write.
+    pub fn wrote(&self, id: u64) {
+        self.writers.lock().connected.insert(id);
+    }
+
+    /// Returns the time since the last client that has written disconnected; zero while one is
+    /// connected.
+    pub fn writers_gone(&self) -> Duration {
+        let writers = self.writers.lock();
+        if writers.connected.is_empty() {
+            // Zero means that one is connected.
+            writers.gone.elapsed().max(Duration::from_millis(1))
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    /// Records that a client on an administrator's place has run an administrative command.
+    pub fn administers(&self, id: u64) {
+        if let Some(seen) = self.table.lock().administrators.get_mut(&id) {
+            *seen = (true, Instant::now());
+        }
+    }
+
+    /// Changes the public information about a client.
+    pub fn update(&self, id: u64, change: impl FnOnce(&mut Client)) {
+        if let Some(client) = self.table.lock().clients.get_mut(&id) {
+            change(client);
+        }
+    }
+
+    /// Returns the public information about a client.
+    pub fn get(&self, id: u64) -> Option<Client> {
+        self.table.lock().clients.get(&id).cloned()
+    }
+
+    /// Whether a client is connected.
+    pub fn is_here(&self, id: u64) -> bool {
+        self.table.lock().clients.contains_key(&id)
+    }
+
+    pub fn count(&self) -> usize {
+        self.table.lock().clients.len()
+    }
+
+    /// Returns a copy of the table.
+    pub fn list(&self) -> Vec<(u64, Client)> {
+        self.table
+            .lock()
+            .clients
+            .iter()
+            .map(|(id, client)| (*id, client.clone()))
+            .collect()
+    }
+}

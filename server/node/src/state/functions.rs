@@ -1,0 +1,170 @@
+//! Libraries of functions: kept as a hash in the database of the server's own, so that they are replicated,
+//! merged and recovered as data is.
+//!
+//! ```text
+//! FUNCTION LOAD ─▶ library name → text, in database 256 ◀─ records of other instances
+//!                              │ a watch tells that it was changed
+//!                              ▼
+//!                  functions by name, for FCALL
+//! ```
+
+use super::interpreter::Interpreter;
+use parking_lot::RwLock;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tandem_merge::{Draft, Kind, Stamp};
+use tandem_script::{Function, Library, digest};
+use tandem_store::{Locked, SYSTEM, Store, StoreError};
+
+/// The key of the hash.
+pub const KEY: &[u8] = b"functions";
+
+/// A library that is loaded.
+#[derive(Debug)]
+pub struct KnownLibrary {
+    /// It.
+    pub library: Library,
+    /// Whether one of its functions has asked for keys that were not named: its database is locked as a whole
+    /// from the start.
+    pub reaches_out: AtomicBool,
+}
+
+/// All libraries at a moment.
+#[derive(Debug, Default, Clone)]
+pub struct Libraries {
+    /// By name.
+    pub all: BTreeMap<String, Arc<KnownLibrary>>,
+    /// Names of libraries by the lower-case names of their functions.
+    functions: BTreeMap<String, String>,
+}
+
+impl Libraries {
+    /// Finds a function.
+    pub fn find(&self, name: &[u8]) -> Option<(Arc<KnownLibrary>, Function)> {
+        let library = self
+            .functions
+            .get(&str::from_utf8(name).ok()?.to_ascii_lowercase())?;
+        let known = self.all.get(library)?;
+        let mut functions = known.library.functions.iter();
+        let function =
+            functions.find(|function| function.name.as_bytes().eq_ignore_ascii_case(name))?;
+        Some((Arc::clone(known), function.clone()))
+    }
+
+    /// How many functions there are.
+    pub fn function_count(&self) -> usize {
+        self.functions.len()
+    }
+
+    /// A function of a library that another library has.
+    pub fn taken<'l>(&self, library: &'l Library) -> Option<&'l str> {
+        let mut names = library.functions.iter().map(|one| one.name.as_str());
+        names.find(|name| {
+            let owner = self.functions.get(&name.to_ascii_lowercase());
+            owner.is_some_and(|owner| *owner != library.name)
+        })
+    }
+
+    /// Adds a library that was not called yet, in place of one with the same name.
+    pub fn add_new(&mut self, library: Library) {
+        self.functions.retain(|_, owner| *owner != library.name);
+        self.add(Arc::new(KnownLibrary {
+            library,
+            reaches_out: AtomicBool::new(false),
+        }));
+    }
+
+    /// Adds a library. Of two that have the same function, the one whose name comes first keeps it: two masters
+    /// can load both at the same time.
+    fn add(&mut self, known: Arc<KnownLibrary>) {
+        let name = &known.library.name;
+        for function in &known.library.functions {
+            let owner = self.functions.entry(function.name.to_ascii_lowercase());
+            let owner = owner.or_insert_with(|| name.clone());
+            if owner != name {
+                tracing::warn!(
+                    function = function.name,
+                    library = name,
+                    other = owner,
+                    "two libraries have the same function: that of the first library is called"
+                );
+            }
+        }
+        self.all.insert(name.clone(), known);
+    }
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Set when the hash is changed; `None`: it was never read.
+    is_changed: Option<Arc<AtomicBool>>,
+    libraries: Arc<Libraries>,
+}
+
+/// The libraries of a server.
+#[derive(Debug, Default)]
+pub struct Functions(RwLock<State>);
+
+impl Functions {
+    /// The libraries as they were read last.
+    pub fn known(&self) -> Arc<Libraries> {
+        Arc::clone(&self.0.read().libraries)
+    }
+
+    /// The libraries as they are.
+    pub fn present(
+        &self,
+        store: &Store,
+        interpreter: &mut Interpreter,
+        now: Stamp,
+    ) -> Result<Arc<Libraries>, StoreError> {
+        let Some(database) = store.get(SYSTEM) else {
+            return Ok(Arc::default());
+        };
+        {
+            let state = self.0.read();
+            let is_changed = state.is_changed.as_ref();
+            if is_changed.is_some_and(|is_changed| !is_changed.load(Ordering::Relaxed)) {
+                return Ok(Arc::clone(&state.libraries));
+            }
+        }
+        Ok(self.read(&mut database.lock_one(KEY, now)?, interpreter))
+    }
+
+    /// The same for one who has the key locked.
+    pub fn read(&self, locked: &mut Locked<'_>, interpreter: &mut Interpreter) -> Arc<Libraries> {
+        let is_changed = locked.watch(KEY);
+        let before = self.known();
+        let mut libraries = Libraries::default();
+        let draft = Draft::new(&*locked, locked.origins_ref(), locked.own(), locked.now());
+        let mut codes: Vec<(Vec<u8>, Vec<u8>)> = draft
+            .elements(KEY, Kind::Hash)
+            .map(|(name, code)| (name.to_vec(), code.into_owned()))
+            .collect();
+        codes.sort();
+        for (name, code) in codes {
+            let name = String::from_utf8_lossy(&name);
+            let known = before.all.get(&*name);
+            if let Some(known) = known.filter(|known| known.library.digest == digest(&code)) {
+                libraries.add(Arc::clone(known));
+                continue;
+            }
+            match interpreter.machine.load(&code) {
+                Ok(library) => libraries.add_new(library),
+                // It could be loaded where it comes from.
+                Err(error) => tracing::error!(
+                    library = &*name,
+                    error = &error as &dyn std::error::Error,
+                    "a library of functions cannot be loaded"
+                ),
+            }
+        }
+        let libraries = Arc::new(libraries);
+        *self.0.write() = State {
+            is_changed: Some(is_changed),
+            libraries: Arc::clone(&libraries),
+        };
+        libraries
+    }
+}

@@ -1,0 +1,555 @@
+//! State that all client sessions share.
+
+use super::accept_health::Accepting;
+use super::clients::Clients;
+use super::failover::Failover;
+use super::functions::Functions;
+use super::pause::{Pause, Paused};
+use super::rate_limits::RateLimits;
+use super::scripts::Scripts;
+use super::tuning::Tuning;
+use super::turn::OutputLimits;
+use super::upkeep::Upkeep;
+use crate::base::inbox::{Inbox, Message, Ticket};
+use crate::base::machine::wall_ms;
+use crate::base::memory;
+use crate::base::writes::Durability;
+use crate::duplication::{self, Gateway};
+use crate::instance::identity::{Peer, StoredRole};
+use crate::instance::{Instance, RoleError};
+use crate::notify::Frontend;
+use crate::notify::monitor::Observers;
+use crate::notify::tracking::Tracker;
+use crate::replication::{Links, heartbeats};
+use crate::stats::Stats;
+use crate::stats::latency::{Event, Latency};
+use crate::stats::slowlog::Slowlog;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tandem_config::CommandNames;
+use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
+use tandem_store::disk::{Disk, RealDisk};
+
+/// Size of messages that wait for a worker above which publishing clients are throttled.
+const PUBLICATION_BYTES_MAX: usize = 32 << 20;
+
+/// How often it is looked whether all workers have begun a new turn.
+const WORKERS_PERIOD: Duration = Duration::from_micros(100);
+
+/// State that all client sessions share.
+#[derive(Debug)]
+pub struct Server {
+    pub instance: Arc<Instance>,
+    pub frontend: Arc<Frontend>,
+    /// Names under which clients reach commands.
+    pub names: CommandNames,
+    /// Connected clients.
+    pub clients: Clients,
+    /// Whether clients can connect.
+    pub accepting: Arc<Accepting>,
+    pub stats: Stats,
+    /// The maintenance thread.
+    pub upkeep: Upkeep,
+    pub slowlog: Slowlog,
+    pub latency: Latency,
+    /// Clients that have sent `MONITOR`.
+    pub observers: Observers,
+    /// Scripts that clients have sent.
+    pub scripts: Scripts,
+    /// Libraries of functions.
+    pub functions: Functions,
+    /// Keys that clients have cached.
+    pub tracker: Arc<Tracker>,
+    /// State of `CLIENT PAUSE`.
+    pub pause: Pause,
+    pub(crate) rate_limits: RateLimits,
+    /// State of `FAILOVER`.
+    pub failover: Failover,
+    /// Whether expired keys are removed (`DEBUG SET-ACTIVE-EXPIRE`).
+    pub sweeping: AtomicBool,
+    links: OnceLock<Arc<Links>>,
+    gateway: OnceLock<Arc<Gateway>>,
+    pub(crate) runtime: tokio::runtime::Handle,
+    inboxes: Vec<Arc<Inbox>>,
+    /// Number of messages that [`Server::send_next`] has sent.
+    assigned: AtomicUsize,
+    tuning: Tuning,
+    stop: tokio::sync::Notify,
+}
+
+impl Server {
+    /// Creates the state of a server. Commands that wait run on `runtime`.
+    pub fn new(
+        instance: Arc<Instance>,
+        frontend: Arc<Frontend>,
+        runtime: tokio::runtime::Handle,
+        inboxes: Vec<Arc<Inbox>>,
+    ) -> Arc<Self> {
+        let names = instance.config.read().command_names.clone();
+        let server = Arc::new(Self {
+            instance,
+            frontend,
+            names,
+            clients: Clients::default(),
+            accepting: Arc::default(),
+            stats: Stats::default(),
+            upkeep: Upkeep::default(),
+            slowlog: Slowlog::default(),
+            latency: Latency::default(),
+            observers: Observers::default(),
+            scripts: Scripts::default(),
+            functions: Functions::default(),
+            tracker: Arc::default(),
+            pause: Pause::default(),
+            rate_limits: RateLimits::default(),
+            failover: Failover::default(),
+            sweeping: AtomicBool::new(true),
+            links: OnceLock::new(),
+            gateway: OnceLock::new(),
+            runtime,
+            inboxes,
+            assigned: AtomicUsize::new(0),
+            tuning: Tuning::default(),
+            stop: tokio::sync::Notify::new(),
+        });
+        let now = server.wall_ms() / 1000;
+        server.stats.last_save.store(now, Ordering::Relaxed);
+        server.retune();
+        let held = Arc::downgrade(&server);
+        let wake = move || {
+            if let Some(server) = held.upgrade() {
+                server.wake_workers();
+            }
+        };
+        server.frontend.users.set_on_change(Box::new(wake.clone()));
+        server.instance.logs.set_on_durable(Box::new(wake));
+        server
+    }
+
+    /// Returns the Unix milliseconds of the wall clock.
+    pub fn wall_ms(&self) -> u64 {
+        wall_ms()
+    }
+
+    /// Returns the condition for sending replies to writes.
+    #[inline]
+    pub fn durability(&self) -> Durability {
+        if self.instance.syncer.syncs_always() {
+            Durability::Durable
+        } else {
+            Durability::Written
+        }
+    }
+
+    /// Returns which commands are delayed by `CLIENT PAUSE` or by a failover.
+    #[inline]
+    pub fn paused(&self) -> Option<Paused> {
+        let asked = self.pause.present().map(|(paused, _)| paused);
+        asked.or_else(|| self.failover.is_pausing().then_some(Paused::Writes))
+    }
+
+    /// Ends a `CLIENT PAUSE`. Keys that have expired meanwhile are removed at once.
+    pub fn end_pause(&self) {
+        self.pause.end();
+        self.wake_workers();
+        self.upkeep.wake();
+    }
+
+    /// Records the duration of a sync.
+    pub(crate) fn synced(&self, took: Duration) {
+        let event = match self.durability() {
+            Durability::Durable => Event::FsyncAlways,
+            Durability::Written => Event::Fsync,
+        };
+        self.latency.note(event, took);
+        self.instance.logs.announce_durable();
+    }
+
+    /// Whether protected mode rejects clients from this address.
+    pub fn denies(&self, address: IpAddr) -> bool {
+        let is_open = self.frontend.users.default_account().user.is_open();
+        self.instance.config.read().denies(address, !is_open)
+    }
+
+    /// Returns the largest number of clients.
+    pub fn clients_max(&self) -> usize {
+        self.tuning.clients_max.load(Ordering::Relaxed)
+    }
+
+    /// Returns the limits for ordinary clients and for clients with subscriptions.
+    pub fn output_limits(&self) -> (OutputLimits, OutputLimits) {
+        let [normal, pubsub] = &self.tuning.output;
+        (normal.get(), pubsub.get())
+    }
+
+    /// Whether too many messages wait for a worker, so that publishing clients have to wait.
+    pub fn is_behind_with_messages(&self) -> bool {
+        let mut inboxes = self.inboxes.iter();
+        inboxes.any(|inbox| inbox.publication_bytes() > PUBLICATION_BYTES_MAX)
+    }
+
+    /// Returns the largest size of an incomplete request or a queued transaction.
+    pub fn request_bytes_max(&self) -> usize {
+        self.tuning.request_bytes_max.load(Ordering::Relaxed)
+    }
+
+    /// Returns the idle time after which TCP keepalive probes are sent; `None` to disable them.
+    pub fn keepalive(&self) -> Option<Duration> {
+        let seconds = self.tuning.keepalive_s.load(Ordering::Relaxed);
+        (seconds > 0).then(|| Duration::from_secs(seconds))
+    }
+
+    /// Returns the largest size of an argument.
+    pub fn bulk_bytes_max(&self) -> usize {
+        self.tuning.bulk_bytes_max.load(Ordering::Relaxed)
+    }
+
+    /// Returns the idle time after which clients are disconnected; zero for never.
+    pub fn idle_timeout(&self) -> Duration {
+        Duration::from_secs(self.tuning.idle_timeout_s.load(Ordering::Relaxed))
+    }
+
+    /// Returns the threshold of the slow log; `Duration::MAX` if it is disabled.
+    pub fn slow_limit(&self) -> Duration {
+        match u64::try_from(self.tuning.slow_us.load(Ordering::Relaxed)) {
+            Ok(micros) => Duration::from_micros(micros),
+            Err(_) => Duration::MAX,
+        }
+    }
+
+    /// Checks whether clients' writes are accepted. The error is the text of the reply.
+    #[inline]
+    pub fn accepts_writes(&self) -> Result<(), String> {
+        let tuning = &self.tuning;
+        if self.instance.is_writable()
+            && tuning.replicas_needed.load(Ordering::Relaxed) == 0
+            && !self.instance.import.is_active()
+            && !tuning.is_hub.load(Ordering::Relaxed)
+        {
+            return Ok(());
+        }
+        self.judge_writes(self.instance.import.is_active())
+    }
+
+    /// Does the same for changes of users, which an import does not replace.
+    pub fn accepts_user_changes(&self) -> Result<(), String> {
+        self.judge_writes(false)
+    }
+
+    #[cold]
+    fn judge_writes(&self, is_imported: bool) -> Result<(), String> {
+        if self.instance.is_writable() {
+            if self.tuning.is_hub.load(Ordering::Relaxed) {
+                let refusal =
+                    "READONLY This is a hub, which only forwards writes; write to a member";
+                return Err(refusal.to_owned());
+            }
+            if is_imported {
+                let refusal = "READONLY You can't write during an import from Redis; end it with TANDEM IMPORT STOP";
+                return Err(refusal.to_owned());
+            }
+            let needed = self.tuning.replicas_needed.load(Ordering::Relaxed);
+            if self.tuning.replicas_good.load(Ordering::Relaxed) >= needed {
+                return Ok(());
+            }
+            return Err("NOREPLICAS Not enough good replicas to write.".to_owned());
+        }
+        Err(match self.instance.meta().role {
+            StoredRole::Replica => "READONLY You can't write against a read only replica.",
+            _ => {
+                "READONLY this instance waits for its role; write to the primary, or promote it \
+                 with SLAVEOF NO ONE"
+            }
+        }
+        .to_owned())
+    }
+
+    /// Whether reads are rejected because the primary is unreachable or data is missing.
+    #[inline]
+    pub fn is_stale(&self) -> bool {
+        self.tuning.is_stale.load(Ordering::Relaxed)
+    }
+
+    /// Returns the error for commands that [`is_stale`](Self::is_stale) rejects.
+    #[cold]
+    pub fn stale_reason(&self) -> &'static str {
+        if self.is_hollow() {
+            "LOADING files of this instance were damaged; it takes its data from another one"
+        } else {
+            "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'."
+        }
+    }
+
+    /// Whether most of a database is missing after damage.
+    fn is_hollow(&self) -> bool {
+        let mut opened = self.instance.store.opened();
+        opened.any(|database| database.is_hollow())
+    }
+
+    /// Returns the number of replicas that satisfy `min-replicas-max-lag`.
+    pub fn good_replicas(&self) -> usize {
+        self.tuning.replicas_good.load(Ordering::Relaxed)
+    }
+
+    /// Updates the state that depends on links: timely replicas and stale data.
+    pub fn judge_links(&self) {
+        let (needed, lag, serves_stale) = {
+            let config = self.instance.config.read();
+            (
+                config.min_replicas_to_write as usize,
+                config.min_replicas_max_lag,
+                config.replica_serve_stale_data,
+            )
+        };
+        let tuning = &self.tuning;
+        let mut stale = false;
+        if let Some(links) = self.links() {
+            if needed > 0 {
+                let good = links.count_in_time(lag);
+                tuning.replicas_good.store(good, Ordering::Relaxed);
+            }
+            stale = !serves_stale
+                && self.instance.meta().role == StoredRole::Replica
+                && !links.status().0.iter().any(is_up);
+        }
+        stale |= self.is_hollow();
+        // A lag of 0 disables the check, as in Redis.
+        let needed = if lag.is_zero() { 0 } else { needed };
+        tuning.replicas_needed.store(needed, Ordering::Relaxed);
+        tuning.is_stale.store(stale, Ordering::Relaxed);
+    }
+
+    /// Runs a background task.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.runtime.spawn(task);
+    }
+
+    /// Applies changed settings.
+    pub fn reconfigured(&self, effect: &tandem_config::Effect) {
+        self.retune();
+        self.judge_links();
+        let (group, pair) = (effect.has("server-id"), effect.has("double-master-"));
+        if group || pair {
+            self.rejoin(group, pair);
+        }
+    }
+
+    /// Applies changes of the server id and of the other master.
+    fn rejoin(&self, group_too: bool, pair_too: bool) {
+        let (server_id, peer) = {
+            let config = self.instance.config.read();
+            (config.server_id, config.double_master())
+        };
+        let is_pair = peer.is_some();
+        let peer = peer.map(Peer::from);
+        let joined = if group_too && server_id != 0 {
+            self.join_group(server_id)
+        } else {
+            Ok(())
+        };
+        let paired = joined.and_then(|()| {
+            if pair_too || is_pair {
+                self.instance.pair(peer).map_err(RoleError::Persist)?;
+            }
+            Ok(())
+        });
+        if let Err(error) = paired {
+            tracing::error!(
+                error = &error as &dyn std::error::Error,
+                "failed to apply the changed settings of the pair"
+            );
+        }
+    }
+
+    /// Changes the server id. If possible, the lives of the group are closed first, because
+    /// afterwards only those of this instance are recognised.
+    fn join_group(&self, server_id: u32) -> Result<(), RoleError> {
+        let mut replicas = Vec::new();
+        if let Some(links) = self.links() {
+            let counts = &self.upkeep.counts;
+            if heartbeats::write(&self.instance, links, &BTreeSet::new(), counts) {
+                self.log_grew();
+            }
+            let (_, receivers) = links.status();
+            replicas.extend(
+                receivers
+                    .into_iter()
+                    .filter(|one| one.kind == LinkKind::Replica)
+                    .map(|one| one.instance_id),
+            );
+        }
+        self.instance.join_group(server_id, &replicas)
+    }
+
+    /// Runs `CONFIG REWRITE`.
+    pub fn rewrite_config(&self) -> std::io::Result<()> {
+        let config = self.instance.current_config();
+        let Some(path) = &config.file else {
+            return Err(std::io::Error::other(
+                "the server is running without a config file; start it with --config FILE",
+            ));
+        };
+        let present = RealDisk.read(path)?.unwrap_or_default();
+        let text = config.rewrite(&present)?;
+        if let Some(primary) = &config.replicaof {
+            self.instance.update(|meta| {
+                let known = meta.configured_primaries.get_or_insert_default();
+                if !known.contains(primary) {
+                    known.push(primary.clone());
+                }
+            })?;
+        }
+        RealDisk.replace_as_it_was(path, &text)
+    }
+
+    /// Updates the atomics from the configuration.
+    pub fn retune(&self) {
+        let config = self.instance.config.read();
+        let tuning = &self.tuning;
+        self.instance.syncer.configure(config.appendfsync);
+        tuning.is_hub.store(config.hub, Ordering::Relaxed);
+        self.frontend.users.configure(&config);
+        self.rate_limits.configure(&config);
+        self.tracker.set_keys_max(config.tracking_table_max_keys);
+        tuning
+            .slow_us
+            .store(config.slowlog_log_slower_than, Ordering::Relaxed);
+        self.scripts.set_threshold(config.busy_reply_threshold);
+        self.slowlog.set_max(config.slowlog_max_len as usize);
+        self.latency.set_threshold(config.latency_monitor_threshold);
+        let classes = config.notify_keyspace_events;
+        self.frontend.notifier.set_classes(classes);
+        let output = config.client_output_buffer_limit;
+        let client_max = memory::client_bytes(memory::total_bytes(config.maxmemory));
+        tuning.output[0].set(output.normal, client_max);
+        tuning.output[1].set(output.pubsub, client_max);
+        let request_max = config.client_query_buffer_limit.min(client_max);
+        tuning
+            .request_bytes_max
+            .store(request_max as usize, Ordering::Relaxed);
+        let keepalive = config.tcp_keepalive.map_or(0, |idle| idle.as_secs());
+        tuning.keepalive_s.store(keepalive, Ordering::Relaxed);
+        tuning
+            .clients_max
+            .store(config.maxclients as usize, Ordering::Relaxed);
+        tuning
+            .bulk_bytes_max
+            .store(config.proto_max_bulk_len as usize, Ordering::Relaxed);
+        tuning.idle_timeout_s.store(
+            config.timeout.map_or(0, |timeout| timeout.as_secs()),
+            Ordering::Relaxed,
+        );
+    }
+
+    /// Returns the number of I/O threads.
+    pub fn workers(&self) -> usize {
+        self.inboxes.len()
+    }
+
+    /// Returns the links, or `None` before they are started.
+    pub fn links(&self) -> Option<&Arc<Links>> {
+        self.links.get()
+    }
+
+    /// Returns the gateway to other clusters, or `None` before the links are started.
+    pub(crate) fn gateway(&self) -> Option<&Arc<Gateway>> {
+        self.gateway.get()
+    }
+
+    /// Takes the links, and starts the gateway on them. Called once, at start.
+    pub(crate) fn set_links(&self, links: Arc<Links>) {
+        self.gateway.get_or_init(|| duplication::start(&links));
+        self.links.get_or_init(|| links);
+    }
+
+    /// Resolves when a shutdown is requested.
+    pub(crate) async fn asked_to_stop(&self) {
+        self.stop.notified().await;
+    }
+
+    /// Announces local writes, and syncs them for `appendfsync always`. Links sync what they receive themselves.
+    pub fn log_grew(&self) {
+        self.instance.announce_log();
+        if self.instance.syncer.syncs_always() {
+            self.instance.syncer.request();
+        }
+    }
+
+    /// Runs a command in the background and sends its reply.
+    pub fn run_elsewhere(
+        &self,
+        job: Pin<Box<dyn Future<Output = Vec<u8>> + Send>>,
+        ticket: Ticket,
+        inbox: Arc<Inbox>,
+    ) {
+        self.runtime.spawn(async move {
+            let reply = job.await;
+            inbox.send(Message::Reply(ticket, reply, Vec::new()));
+        });
+    }
+
+    /// Starts an orderly shutdown: closes client connections and syncs the logs.
+    pub fn shut_down(&self) {
+        if let Some(busy) = self.scripts.busy() {
+            busy.is_killed.store(true, Ordering::Relaxed);
+        }
+        self.stop.notify_one();
+    }
+
+    /// Sends a message to every worker.
+    pub(crate) fn send_all(&self, message: &dyn Fn() -> Message) {
+        for inbox in &self.inboxes {
+            inbox.send(message());
+        }
+    }
+
+    /// Sends a message to one worker after the other.
+    pub(crate) fn send_next(&self, message: Message) {
+        let next = self.assigned.fetch_add(1, Ordering::Relaxed);
+        self.inboxes[next % self.inboxes.len()].send(message);
+    }
+
+    /// Applies a change of the routing to the clients of the `rw-port`, and stores it. Clients do not wait for the
+    /// disk: an instance that restarts with an old route learns the new one before it runs a write.
+    pub(crate) fn rerouted(&self) {
+        self.send_all(&|| Message::Rerouted);
+        let instance = Arc::clone(&self.instance);
+        self.runtime.spawn_blocking(move || {
+            let stored = instance.update(|meta| {
+                meta.route = instance
+                    .routing
+                    .with(|it| it.stored())
+                    .or(meta.route.take());
+            });
+            if let Err(error) = stored {
+                let error = &error as &dyn std::error::Error;
+                tracing::warn!(error, "failed to store the route of -rw");
+            }
+        });
+    }
+
+    /// Waits until each worker has begun a new turn, or `is_over` says that this is of no use any more.
+    pub(crate) fn await_workers(&self, is_over: impl Fn() -> bool) {
+        let turned = Arc::new(AtomicUsize::new(0));
+        self.send_all(&|| Message::Echo(Arc::clone(&turned)));
+        while turned.load(Ordering::Acquire) < self.workers() && !is_over() {
+            std::thread::sleep(WORKERS_PERIOD);
+        }
+    }
+
+    /// Makes all workers check their waiting replies.
+    pub(crate) fn wake_workers(&self) {
+        for inbox in &self.inboxes {
+            inbox.wake();
+        }
+    }
+}
+
+/// Whether a link transfers records.
+fn is_up(link: &LinkStatus) -> bool {
+    link.state == LinkState::Streaming
+}

@@ -1,0 +1,153 @@
+//! State of one iteration of an I/O thread's event loop, which commands use.
+
+use super::interpreter::Interpreter;
+use super::lookup::Ahead;
+use crate::notify::unblock::Answer;
+use crate::stats::commands::CommandCounts;
+use smallvec::SmallVec;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tandem_merge::{EffectWriter, Stamp};
+use tandem_store::Receipt;
+
+/// Limits of replies that wait for a client (`client-output-buffer-limit`).
+#[derive(Debug, Clone, Copy)]
+pub struct OutputLimits {
+    /// Size at which the client is disconnected at once.
+    pub hard_bytes: usize,
+    /// Size at which the client is disconnected after `soft_duration`; 0 for no limit.
+    pub soft_bytes: usize,
+    pub soft_duration: Duration,
+}
+
+impl OutputLimits {
+    const NONE: Self = Self {
+        hard_bytes: usize::MAX,
+        soft_bytes: 0,
+        soft_duration: Duration::ZERO,
+    };
+}
+
+/// State of a turn, including the databases whose log has to be written at its end.
+#[derive(Debug)]
+pub struct Turn {
+    pub(crate) touched: SmallVec<[(u32, u64); 2]>,
+    /// Replies to blocked clients, sent after the log was written.
+    pub answers: Vec<Answer>,
+    /// Current time, read once per turn.
+    pub now: Stamp,
+    /// Unix milliseconds of the wall clock, read at the same time.
+    pub wall_ms: u64,
+    /// Number of this life, as in [`Instance::life`](crate::instance::Instance::life).
+    pub life: u32,
+    /// Buffer for the effects of a command.
+    pub effects: EffectWriter,
+    /// Reads that found a key, since the statistics were last updated.
+    pub hits: u64,
+    /// Reads that found no key, since then.
+    pub misses: u64,
+    /// Bytes received from clients, since then.
+    pub input_bytes: u64,
+    /// Bytes sent to clients, since then.
+    pub output_bytes: u64,
+    /// Statistics of each command in this thread.
+    pub counts: Arc<CommandCounts>,
+    /// Numbers of quick commands whose duration was not measured yet; see [`Turn::measure`].
+    quick: SmallVec<[usize; 16]>,
+    /// Recent average duration of a quick command.
+    quick_nanos: u64,
+    /// End of the last measured command.
+    pub clock: Instant,
+    /// Time after which the turn counts as a stall, and runs no more writes.
+    pub stalls_at: Instant,
+    /// Threshold for slow commands; `Duration::MAX` to disable it.
+    pub slow: Duration,
+    /// Limits of replies for ordinary clients.
+    pub output: OutputLimits,
+    /// Limits of replies for clients with subscriptions.
+    pub pubsub_output: OutputLimits,
+    /// Largest size of an incomplete request or a queued transaction.
+    pub request_bytes_max: usize,
+    /// Result of the lookup of the current command.
+    pub ahead: Ahead,
+    /// Set by commands that are known to be quick.
+    pub is_quick: bool,
+    /// Random generator for commands such as `RANDOMKEY`. Not for secrets.
+    pub random: fastrand::Rng,
+    /// For scripts, once there was one.
+    pub interpreter: Option<Interpreter>,
+}
+
+impl Turn {
+    /// One that writes nothing yet.
+    pub(crate) fn new(counts: Arc<CommandCounts>) -> Self {
+        Self {
+            counts,
+            quick: SmallVec::new(),
+            quick_nanos: 0,
+            touched: SmallVec::new(),
+            answers: Vec::new(),
+            now: 0,
+            wall_ms: 0,
+            life: 0,
+            effects: EffectWriter::default(),
+            hits: 0,
+            misses: 0,
+            input_bytes: 0,
+            output_bytes: 0,
+            clock: Instant::now(),
+            stalls_at: Instant::now(),
+            slow: Duration::MAX,
+            output: OutputLimits::NONE,
+            pubsub_output: OutputLimits::NONE,
+            request_bytes_max: usize::MAX,
+            ahead: Ahead::default(),
+            is_quick: false,
+            random: fastrand::Rng::with_seed(crate::base::random::random_u64()),
+            interpreter: None,
+        }
+    }
+
+    /// Notes a quick command. Several of them share one reading of the clock.
+    #[inline]
+    pub fn ran_quickly(&mut self, number: usize) {
+        self.quick.push(number);
+    }
+
+    /// Reads the clock and updates the statistics of the commands since the last reading. Quick
+    /// commands get equal shares, up to their recent average. The rest of the time belongs to
+    /// `ended`, and is returned.
+    pub fn measure(&mut self, ended: Option<usize>) -> Duration {
+        let now = Instant::now();
+        let passed = now.duration_since(self.clock).as_nanos() as u64;
+        self.clock = now;
+        let quick = self.quick.len() as u64;
+        let mut each = passed / (quick + u64::from(ended.is_some())).max(1);
+        if ended.is_some() {
+            each = each.min(self.quick_nanos);
+        } else if quick > 0 {
+            self.quick_nanos = each;
+        }
+        for number in self.quick.drain(..) {
+            self.counts.called(number, each);
+        }
+        let rest = passed - each * quick;
+        if let Some(number) = ended {
+            self.counts.called(number, rest);
+        }
+        Duration::from_nanos(rest)
+    }
+
+    /// Notes a write, so that the log is written up to it at the end of the turn.
+    #[inline]
+    pub fn wrote(&mut self, database: u32, receipt: &Receipt) {
+        match self
+            .touched
+            .iter_mut()
+            .find(|(number, _)| *number == database)
+        {
+            Some((_, lsn)) => *lsn = (*lsn).max(receipt.lsn),
+            None => self.touched.push((database, receipt.lsn)),
+        }
+    }
+}

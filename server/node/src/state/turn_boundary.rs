@@ -1,0 +1,41 @@
+//! Beginning and end of a turn: on I/O threads, and on the one that runs long scripts.
+
+use super::server::Server;
+use super::turn::Turn;
+use std::time::Instant;
+
+/// Takes over the present and the settings.
+pub(crate) fn begin_turn(server: &Server, turn: &mut Turn) {
+    let present = server.instance.clock.present();
+    (turn.now, turn.wall_ms) = (present.now, present.wall_ms);
+    turn.life = server.instance.life();
+    turn.clock = Instant::now();
+    turn.slow = server.slow_limit();
+    server.stats.commands.renew(&mut turn.counts);
+    (turn.output, turn.pubsub_output) = server.output_limits();
+    turn.request_bytes_max = server.request_bytes_max();
+}
+
+/// Writes the logs once for everything, then answers the clients that waited for what was written. Returns
+/// how many bytes there were.
+pub(crate) fn write_logs(server: &Server, turn: &mut Turn) -> u64 {
+    let mut written = 0;
+    for (number, lsn) in std::mem::take(&mut turn.touched) {
+        let Some(database) = server.instance.store.get(number) else {
+            continue;
+        };
+        written += lsn.saturating_sub(database.log.written()).max(1);
+        if let Err(error) = database.flush(lsn) {
+            tracing::warn!(error = &error as &dyn std::error::Error, "log not written");
+        }
+    }
+    if written > 0 {
+        server.log_grew();
+    }
+    let threshold = turn.slow;
+    for answer in turn.answers.drain(..) {
+        answer.log_slow(&server.slowlog, threshold);
+        answer.send();
+    }
+    written
+}

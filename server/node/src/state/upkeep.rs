@@ -1,0 +1,40 @@
+//! Controls the maintenance thread, and holds what it has measured.
+
+use crate::replication::heartbeats::Counts;
+use parking_lot::{Condvar, Mutex};
+use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::time::Duration;
+
+/// State of the maintenance thread.
+#[derive(Debug, Default)]
+pub struct Upkeep {
+    stop: Mutex<bool>,
+    signal: Condvar,
+    /// How far the latest timestamp of other groups is ahead of the wall clock, in milliseconds.
+    pub skew_ms: AtomicU64,
+    /// How far the instance's clock is ahead of the wall clock, in milliseconds.
+    pub clock_ahead_ms: AtomicI64,
+    /// Statistics of heartbeats.
+    pub counts: Counts,
+}
+
+impl Upkeep {
+    pub fn stop(&self) {
+        *self.stop.lock() = true;
+        self.signal.notify_one();
+    }
+
+    /// Starts the next round now.
+    pub fn wake(&self) {
+        self.signal.notify_one();
+    }
+
+    /// Waits for the next round. Returns false after `stop`.
+    pub fn rest(&self, period: Duration) -> bool {
+        let mut stop = self.stop.lock();
+        if !*stop {
+            self.signal.wait_for(&mut stop, period);
+        }
+        !*stop
+    }
+}

@@ -1,0 +1,113 @@
+//! Statistics for `INFO`. They are relaxed atomics: each is exact, but a set of them may be
+//! inconsistent.
+
+use super::commands::{CommandStats, Latencies};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tandem_proto::command::{CommandSpec, Flags};
+
+/// Number of log lines that could not be written.
+pub static LOG_LINES_DROPPED: AtomicU64 = AtomicU64::new(0);
+
+/// Category of a command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Family {
+    Read,
+    Write,
+    /// Administrative commands.
+    Admin,
+    /// Other commands, such as those about the connection and transactions.
+    Other,
+}
+
+impl Family {
+    /// All categories, in the order of their numbers.
+    pub const ALL: [Self; 4] = [Self::Read, Self::Write, Self::Admin, Self::Other];
+
+    /// Returns the value of the label in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Read => "read",
+            Self::Write => "write",
+            Self::Admin => "admin",
+            Self::Other => "other",
+        }
+    }
+
+    /// Returns the category of a command.
+    fn of(spec: &CommandSpec) -> Self {
+        match spec.flags {
+            flags if flags.contains(Flags::WRITE) => Self::Write,
+            flags if flags.contains(Flags::READONLY) => Self::Read,
+            flags if flags.contains(Flags::ADMIN) => Self::Admin,
+            _ => Self::Other,
+        }
+    }
+}
+
+/// Statistics since the start.
+#[derive(Debug, Default)]
+pub struct Stats {
+    pub connections: AtomicU64,
+    /// Resident memory at the last measurement.
+    pub memory_bytes: AtomicU64,
+    /// Size of the data and the logs at the last measurement.
+    pub disk_bytes: AtomicU64,
+    /// Connections that were rejected because there were too many.
+    pub rejected: AtomicU64,
+    /// Statistics of each command.
+    pub commands: CommandStats,
+    pub hits: AtomicU64,
+    /// Reads that found no key.
+    pub misses: AtomicU64,
+    /// Expired keys that were removed.
+    pub expired: AtomicU64,
+    /// Objects that were evicted from memory. They remain on disk.
+    pub evicted: AtomicU64,
+    pub input_bytes: AtomicU64,
+    pub output_bytes: AtomicU64,
+    /// Commands in the last second.
+    pub commands_per_second: AtomicU64,
+    /// Unix seconds of the last successful `SAVE`, or of the start.
+    pub last_save: AtomicU64,
+    /// Whether a `SAVE` is in progress.
+    pub saving: AtomicBool,
+}
+
+impl Stats {
+    /// Returns the number of commands by category.
+    pub fn families(&self) -> [u64; Family::ALL.len()] {
+        let mut families = [0; Family::ALL.len()];
+        for (named, calls) in self.commands.calls() {
+            families[Family::of(named.spec) as usize] += calls;
+        }
+        families
+    }
+
+    /// Returns the latencies of the commands in a category.
+    pub fn latencies(&self, family: Family) -> Latencies {
+        self.commands
+            .latencies(|named| Family::of(named.spec) == family)
+    }
+
+    /// Returns the number of commands.
+    pub fn commands_total(&self) -> u64 {
+        self.families().iter().sum()
+    }
+
+    /// Resets the statistics (`CONFIG RESETSTAT`).
+    pub fn reset(&self) {
+        for counter in [
+            &self.connections,
+            &self.rejected,
+            &self.hits,
+            &self.misses,
+            &self.expired,
+            &self.evicted,
+            &self.input_bytes,
+            &self.output_bytes,
+        ] {
+            counter.store(0, Ordering::Relaxed);
+        }
+        self.commands.reset();
+    }
+}
