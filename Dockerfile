@@ -9,8 +9,8 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/source/target \
     host=$(rustc -vV | sed -n 's/^host: //p') \
     && RUSTFLAGS="-C target-feature=+crt-static" \
-       cargo build --locked --release --package tandem --target "$host" \
-    && install -m 755 "target/$host/release/tandem" /tandem \
+       cargo build --locked --profile dist --package tandem --target "$host" \
+    && install -m 755 "target/$host/dist/tandem" /tandem \
     && strip --strip-debug /tandem
 
 FROM scratch
