@@ -25,7 +25,7 @@ replicas: 2
 # Namespaces to watch, with a Role in each. If empty, the operator watches all namespaces with a ClusterRole.
 watchNamespaces: []
 # With watchNamespaces only: create a ClusterRole for reading nodes. Without it, the operator does not notice a
-# drain, which then waits until you move the masters with `kubectl tandem switchover`.
+# drain, which then waits until you move the primaries with `kubectl tandem switchover`.
 nodes:
   enabled: true
 

@@ -20,7 +20,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.resource }} is not Ready'
-          description: 'It accepts writes, but a master, a replica or the replication between the masters is down. `kubectl get tandem` shows which.'
+          description: 'It accepts writes, but a primary, a replica or the replication between the masters is down. `kubectl get tandem` shows which.'
           runbook_url: 'RUNBOOKS#tandemdegraded'
       - alert: TandemPairCut
         expr: >-
@@ -43,7 +43,7 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: 'slot {{ $labels.slot }} of {{ $labels.namespace }}/{{ $labels.resource }} lost its master'
+          summary: 'slot {{ $labels.slot }} of {{ $labels.namespace }}/{{ $labels.resource }} lost its primary'
           description: 'A replica was promoted. `kubectl tandem explain` shows why, and whether writes are missing.'
           runbook_url: 'RUNBOOKS#tandemfailover'
       - alert: TandemFailoverStorm
@@ -57,7 +57,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.resource }} fails over repeatedly'
-          description: 'More than three failovers within 30 minutes. Healthy masters may be too slow to answer, for example because of a lack of CPU.'
+          description: 'More than three failovers within 30 minutes. Healthy primaries may be too slow to answer, for example because CPU is short.'
           runbook_url: 'RUNBOOKS#tandemfailoverstorm'
       - alert: TandemLagHigh
         expr: >-
@@ -67,7 +67,7 @@ groups:
           severity: warning
         annotations:
           summary: 'an instance of {{ $labels.namespace }}/{{ $labels.resource }} is far behind'
-          description: 'The replication lag is {{ $value }} records. If the master failed now, recent writes could be missing until its volume is back.'
+          description: 'The replication lag is {{ $value }} records. If the primary failed now, recent writes could be missing until its volume is back.'
           runbook_url: 'RUNBOOKS#tandemlaghigh'
       - alert: TandemResyncs
         expr: >-

@@ -2,7 +2,7 @@
 {{- .Values.nameOverride | default "tandem-operator" | trunc 50 | trimSuffix "-" -}}
 {{- end -}}
 
-{{- /* The release's own name when that already says tandem. */ -}}
+{{- /* Full name. It is the release name alone if that contains the chart name. */ -}}
 {{- define "tandem.fullname" -}}
 {{- if .Values.fullnameOverride -}}
 {{- .Values.fullnameOverride | trunc 50 | trimSuffix "-" -}}
@@ -22,13 +22,13 @@
 {{- .Values.serviceAccount.name | default (include "tandem.fullname" .) -}}
 {{- end -}}
 
-{{- /* What never changes over a release's life: the Deployment's selector. */ -}}
+{{- /* Labels of the Deployment's selector, which is immutable. */ -}}
 {{- define "tandem.selector" -}}
 app.kubernetes.io/name: {{ include "tandem.name" . }}
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end -}}
 
-{{- /* Labels or annotations from a list of maps, of which a later one wins. Numbers and booleans become strings. */ -}}
+{{- /* Merges a list of maps into labels or annotations; later maps take precedence. Numbers and booleans become strings. */ -}}
 {{- define "tandem.strings" -}}
 {{- $all := dict -}}
 {{- range . -}}
@@ -65,7 +65,7 @@ annotations:
 {{- include "tandem.metadataWith" (list . dict dict) -}}
 {{- end -}}
 
-{{- /* The first map with the fields of the second. A null removes a field. */ -}}
+{{- /* Overrides the first map with the fields of the second. A null removes a field. */ -}}
 {{- define "tandem.override" -}}
 {{- $all := first . -}}
 {{- range $key, $value := last . -}}
@@ -91,7 +91,7 @@ true
 {{- end -}}
 {{- end -}}
 
-{{- /* Labels by which the operator marks the pods of its instances. */ -}}
+{{- /* Labels that the operator puts on server pods. */ -}}
 {{- define "tandem.instances" -}}
 app.kubernetes.io/name: tandem
 app.kubernetes.io/managed-by: tandem

@@ -58,14 +58,14 @@ What the operator does with objects of the namespaces it serves. A test holds th
   verbs: [create, patch]
 {{- end -}}
 
-{{- /* Cordons and missing nodes. */ -}}
+{{- /* Rules for noticing cordoned and missing nodes. */ -}}
 {{- define "tandem.nodeRules" -}}
 - apiGroups: [""]
   resources: [nodes]
   verbs: [get, list, watch]
 {{- end -}}
 
-{{- /* The election of the leader, in the release's own namespace. */ -}}
+{{- /* Rules for leader election, in the release namespace. */ -}}
 {{- define "tandem.leaderRules" -}}
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
