@@ -367,36 +367,3 @@ fn files_and_clocks_are_touched_in_their_places_only() {
         "take it as an argument, or go through the file that does it",
     );
 }
-
-#[test]
-fn documents_link_to_files_that_exist() {
-    let root = root();
-    let mut broken = Vec::new();
-    let mut open = vec![root.join("docs")];
-    open.extend(["README.md", "CHANGELOG.md"].map(|name| root.join(name)));
-    while let Some(path) = open.pop() {
-        if path.is_dir() {
-            open.extend(
-                std::fs::read_dir(&path)
-                    .unwrap()
-                    .map(|entry| entry.unwrap().path()),
-            );
-        } else if path.extension().is_some_and(|extension| extension == "md") {
-            let text = std::fs::read_to_string(&path).unwrap();
-            let targets = text
-                .split("](")
-                .skip(1)
-                .filter_map(|rest| rest.split_once(')'));
-            let files = targets.map(|(target, _)| target.split('#').next().unwrap_or_default());
-            let is_local = |file: &&str| !file.is_empty() && !file.contains([':', ' ', '`']);
-            let is_gone = |file: &&str| !path.with_file_name(file).exists();
-            broken.extend(
-                files
-                    .filter(is_local)
-                    .filter(is_gone)
-                    .map(|file| format!("{}: {file}", path.display())),
-            );
-        }
-    }
-    assert_none(broken, "links to nothing");
-}

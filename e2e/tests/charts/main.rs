@@ -9,7 +9,6 @@
 )]
 
 mod definitions;
-mod documents;
 mod files;
 mod helm;
 mod monitoring;

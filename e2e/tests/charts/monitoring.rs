@@ -19,10 +19,10 @@ fn metrics_in(text: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// Names in the first cells of docs/metrics.md, and those that the operator registers.
+/// Names in the first cells of docs/reference/metrics.md, and those that the operator registers.
 fn known() -> BTreeSet<String> {
     let mut known = BTreeSet::new();
-    for line in read("docs/metrics.md")
+    for line in read("docs/reference/metrics.md")
         .lines()
         .filter(|line| line.starts_with("| `tandem_"))
     {

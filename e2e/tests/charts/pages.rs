@@ -1,8 +1,12 @@
-//! Pages that list what the code has: events, and the fields of the definition.
+//! The reference pages list exactly the events and resource fields that exist.
+
+use std::collections::BTreeSet;
 
 use serde_json::Value;
 
 use super::files::{documents, object, read};
+
+const EVENTS: &str = "docs/reference/events.md";
 
 /// Names between `enum Reason {` and its end.
 fn reasons() -> Vec<String> {
@@ -16,7 +20,7 @@ fn reasons() -> Vec<String> {
         .collect()
 }
 
-/// First cells of the rows of a page's tables, without the quotes.
+/// Splits each table row into the first name of its first cell and the remaining text.
 fn rows(page: &str) -> Vec<(String, String)> {
     page.lines()
         .filter_map(|line| line.strip_prefix("| `"))
@@ -26,9 +30,9 @@ fn rows(page: &str) -> Vec<(String, String)> {
 }
 
 #[test]
-fn every_event_is_in_the_catalogue_and_nothing_else() {
+fn the_reference_lists_every_event_and_no_other() {
     let mut known = reasons();
-    let page = read("docs/operations/events.md");
+    let page = read(EVENTS);
     let mut listed: Vec<String> = rows(&page).into_iter().map(|(name, _)| name).collect();
     assert!(known.len() > 10, "{known:?}");
     known.sort();
@@ -47,9 +51,9 @@ fn warnings() -> Vec<String> {
 }
 
 #[test]
-fn the_catalogue_says_how_loud_each_event_is() {
+fn the_reference_gives_the_type_of_each_event() {
     let warnings = warnings();
-    for (name, rest) in rows(&read("docs/operations/events.md")) {
+    for (name, rest) in rows(&read(EVENTS)) {
         let wanted = if warnings.contains(&name) {
             "Warning"
         } else {
@@ -60,10 +64,8 @@ fn the_catalogue_says_how_loud_each_event_is() {
     }
 }
 
-/// Fields whose contents Kubernetes documents, or the reference under another path.
-const FOREIGN: &[&str] = &[
-    "spec.backup.resources",
-    "spec.backup.scheduling",
+/// Fields whose contents Kubernetes documents. The reference lists only the field.
+const OPAQUE: &[&str] = &[
     ".extras.env",
     ".extras.sidecars",
     ".extras.volumes",
@@ -78,7 +80,7 @@ fn fields(schema: &Value, prefix: &str, found: &mut Vec<String>) {
     for (name, field) in schema["properties"].as_object().into_iter().flatten() {
         let path = format!("{prefix}{name}");
         found.push(path.clone());
-        if FOREIGN.iter().any(|foreign| path.ends_with(foreign)) {
+        if OPAQUE.iter().any(|opaque| path.ends_with(opaque)) {
             continue;
         }
         fields(field, &format!("{path}."), found);
@@ -99,53 +101,51 @@ fn fields_of(plural: &str) -> Vec<String> {
     known
 }
 
-/// Fields that a page describes.
-fn listed_in(page: &str) -> Vec<String> {
-    let names = rows(&read(page)).into_iter().map(|(name, _)| name);
-    names
-        .filter(|name| name.starts_with("spec.") || name.starts_with("status."))
-        .collect()
-}
-
-#[test]
-fn every_field_is_in_the_reference_and_nothing_else() {
-    let page = "docs/kubernetes/reference.md";
-    let (known, listed) = (fields_of("doublemasters"), listed_in(page));
-    let missing: Vec<&String> = known.iter().filter(|name| !listed.contains(name)).collect();
-    let unknown: Vec<&String> = listed.iter().filter(|name| !known.contains(name)).collect();
-    assert!(missing.is_empty(), "{page} lacks {missing:#?}");
-    assert!(
-        unknown.is_empty(),
-        "{page} has {unknown:#?}, which do not exist"
-    );
-}
-
-/// Paths with the same settings for one group of a `HubCluster`, and for all groups of a `DoubleMaster`.
-const SAME_SETTINGS: &[(&str, &str)] = &[
-    ("spec.members[].scheduling.", "spec.scheduling."),
-    ("spec.members[].service.", "spec.services.rw."),
+/// Fields whose contents are the same as those of another field, and are listed only there.
+const SAME_CONTENTS: &[(&str, &str)] = &[
+    ("spec.backup.resources.", "spec.resources."),
+    ("spec.backup.scheduling.", "spec.scheduling."),
+    ("spec.hub.resources.", "spec.resources."),
     ("spec.hub.scheduling.", "spec.scheduling."),
     ("spec.hub.storage.", "spec.storage."),
-    ("spec.hub.resources.", "spec.resources."),
+    ("spec.members[].scheduling.", "spec.scheduling."),
+    ("spec.members[].service.", "spec.services.rw."),
+    ("spec.services.a.", "spec.services.rw."),
+    ("spec.services.b.", "spec.services.rw."),
+    ("spec.services.duplication.", "spec.services.rw."),
+    ("spec.services.ro.", "spec.services.rw."),
+    ("status.lastFailure.", "status.lastFailover."),
 ];
 
-/// Its page describes the fields that a `DoubleMaster` does not have.
-#[test]
-fn every_field_of_a_hub_cluster_is_in_one_of_the_references() {
-    let page = "docs/kubernetes/hub-cluster.md";
-    let (known, listed) = (fields_of("hubclusters"), listed_in(page));
-    let shared = listed_in("docs/kubernetes/reference.md");
-    // Settings of one group are those of all, under another path.
-    let is_shared = |name: &&String| {
-        let mut paths = SAME_SETTINGS.iter();
-        let inner =
-            paths.find_map(|(own, of_all)| Some(format!("{of_all}{}", name.strip_prefix(own)?)));
-        shared.contains(name) || inner.is_some_and(|inner| shared.contains(&inner))
+/// Returns the fields in the first cells of a page, with their parents. `.name` is a sibling of the first field.
+fn listed_in(page: &str) -> BTreeSet<String> {
+    let mut listed = BTreeSet::new();
+    for (first, rest) in rows(page) {
+        if !first.starts_with("spec.") && !first.starts_with("status.") {
+            continue;
+        }
+        let (parent, _) = first.rsplit_once('.').unwrap();
+        let (cell, _) = rest.split_once('|').unwrap();
+        let siblings = cell.split('`').skip(1).step_by(2);
+        listed.extend(siblings.map(|name| format!("{parent}{name}")));
+        let parents = first.match_indices('.').skip(1).map(|(at, _)| &first[..at]);
+        listed.extend(parents.map(|path| path.trim_end_matches("[]").to_owned()));
+        listed.insert(first);
+    }
+    listed
+}
+
+/// Asserts that `page` lists only `known` fields, and that it lists all of them except those in `elsewhere`.
+fn assert_lists(page: &str, known: &[String], elsewhere: &BTreeSet<String>) {
+    let listed = listed_in(&read(page));
+    let is_listed = |name: &str| listed.contains(name) || elsewhere.contains(name);
+    let is_missing = |name: &&String| {
+        let mut aliases = SAME_CONTENTS.iter();
+        let alias =
+            aliases.find_map(|(from, to)| Some(format!("{to}{}", name.strip_prefix(from)?)));
+        !is_listed(alias.as_deref().unwrap_or(name))
     };
-    let missing: Vec<&String> = known
-        .iter()
-        .filter(|name| !listed.contains(name) && !is_shared(name))
-        .collect();
+    let missing: Vec<&String> = known.iter().filter(is_missing).collect();
     let unknown: Vec<&String> = listed.iter().filter(|name| !known.contains(name)).collect();
     assert!(missing.is_empty(), "{page} lacks {missing:#?}");
     assert!(
@@ -154,12 +154,32 @@ fn every_field_of_a_hub_cluster_is_in_one_of_the_references() {
     );
 }
 
+const DOUBLE_MASTER: &str = "docs/reference/doublemaster.md";
+
 #[test]
-fn every_field_of_a_duplication_is_on_its_page_and_nothing_else() {
+fn a_row_lists_its_fields_and_their_parents() {
+    let listed = listed_in("| `spec.a[].b`, `.c` | Like `.d` |\n| `Ready` | A condition |");
+    assert_eq!(
+        Vec::from_iter(listed),
+        ["spec.a", "spec.a[].b", "spec.a[].c"]
+    );
+}
+
+#[test]
+fn the_reference_lists_every_field_of_a_double_master_and_no_other() {
+    assert_lists(DOUBLE_MASTER, &fields_of("doublemasters"), &BTreeSet::new());
+}
+
+#[test]
+fn the_reference_lists_every_field_that_a_hub_cluster_adds_and_no_other() {
+    let shared = listed_in(&read(DOUBLE_MASTER));
+    let known = fields_of("hubclusters");
+    assert_lists("docs/reference/hubcluster.md", &known, &shared);
+}
+
+#[test]
+fn the_reference_lists_every_field_of_a_duplication_and_no_other() {
     let mut known = fields_of("duplications");
     known.retain(|name| !name.starts_with("status.conditions[]."));
-    let mut listed = listed_in("docs/kubernetes/duplication.md");
-    known.sort();
-    listed.sort();
-    assert_eq!(listed, known);
+    assert_lists("docs/reference/duplication.md", &known, &BTreeSet::new());
 }

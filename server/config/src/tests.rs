@@ -56,7 +56,7 @@ fn nothing_given_is_the_default() {
 
 #[test]
 fn the_reference_lists_every_key_with_its_default_and_whether_it_is_live() {
-    let page = include_str!("../../../docs/configuration.md");
+    let page = include_str!("../../../docs/reference/configuration.md");
     let mut listed = BTreeSet::new();
     for line in page.lines() {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();

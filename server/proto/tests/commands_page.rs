@@ -1,4 +1,4 @@
-//! `docs/commands.md` is made from the command table; `UPDATE_EXPECT=1` writes it.
+//! Generates `docs/reference/commands.md` from the command table. `UPDATE_EXPECT=1` writes the page.
 
 use expect_test::expect_file;
 use std::fmt::Write as _;
@@ -82,64 +82,62 @@ const REDIS: &[(&str, &str)] = &[
 
 const HEAD: &str = "# Commands
 
-Every command of Redis 7.2, and its complexity here. This page is generated from the command table of the server.
+Every command of Redis 7.2, with its complexity in Tandem. `COMMAND DOCS` describes each one. Those marked with * \
+[differ from Redis](../develop/compatibility.md) in some cases. This page is generated from the command table.
 
-A command marked with * answers differently from Redis in some cases: see [compatibility](compatibility.md).
-
-A collection is a tree with up to 64 entries per node. The table counts a lookup by name or at an end as O(1): a million \
+A collection is a tree with up to 64 entries per node. A lookup by name or at an end counts as O(1): a million \
 elements take four levels. See [limits](limits.md) for deleting and renaming large collections.
 ";
-const TABLE: &str = "\n| Command | Effect | Complexity |\n| --- | --- | --- |\n";
 
-/// Whether the page about compatibility has a row for the command, or for a subcommand of it.
-fn differs(name: &str, page: &str) -> bool {
-    let name = name.to_uppercase();
+/// Whether the compatibility page has a row for the command, or for one of its subcommands.
+fn differs(name: &str) -> bool {
+    let page = include_str!("../../../docs/develop/compatibility.md");
     let rows = page.lines().filter(|line| line.starts_with('|'));
     let mut first_cells = rows.filter_map(|row| row.split('|').nth(1));
     first_cells.any(|cell| {
         let mut quoted = cell.split('`').skip(1).step_by(2);
-        quoted.any(|one| one.split(' ').next() == Some(&name))
+        quoted.any(|one| one.split(' ').next() == Some(name))
     })
 }
 
-fn row(spec: &CommandSpec, page: &str) -> String {
-    let mark = if differs(spec.name, page) { " *" } else { "" };
-    let name = spec.name.to_uppercase();
-    format!(
-        "| `{name}`{mark} | {} | {} |\n",
-        spec.summary, spec.complexity
-    )
+/// Formats a table with one row for each complexity, in the order of first appearance.
+fn table(commands: &[&CommandSpec]) -> String {
+    let mut rows: Vec<(&str, Vec<String>)> = Vec::new();
+    for spec in commands {
+        let name = spec.name.to_uppercase();
+        let mark = if differs(&name) { "\\*" } else { "" };
+        let entry = format!("`{name}`{mark}");
+        match rows.iter_mut().find(|row| row.0 == spec.complexity) {
+            Some((_, entries)) => entries.push(entry),
+            None => rows.push((spec.complexity, vec![entry])),
+        }
+    }
+    let mut table = "\n| Commands | Complexity |\n|---|---|\n".to_owned();
+    for (complexity, entries) in rows {
+        table += &["| ", &entries.join(", "), " | ", complexity, " |\n"].concat();
+    }
+    table
 }
 
 #[test]
 fn the_page_lists_every_command() {
-    let compatibility = include_str!("../../../docs/compatibility.md");
     let mut page = HEAD.to_owned();
-    let mut listed = Vec::new();
+    let mut own: Vec<&CommandSpec> = all().iter().collect();
     for (title, names) in REDIS {
-        let names = names.split_whitespace();
-        let (there, missing): (Vec<&str>, Vec<&str>) =
-            names.partition(|name| lookup(name.as_bytes()).is_some());
-        writeln!(page, "\n## {title}").unwrap();
-        if !there.is_empty() {
-            page += TABLE;
+        let (mut supported, mut missing) = (Vec::new(), Vec::new());
+        for name in names.split_whitespace() {
+            match lookup(name.as_bytes()) {
+                Some(spec) => supported.push(spec),
+                None => missing.push(format!("`{}`", name.to_uppercase())),
+            }
         }
-        for spec in there.iter().filter_map(|name| lookup(name.as_bytes())) {
-            page += &row(spec, compatibility);
-            listed.push(spec.id);
-        }
+        own.retain(|spec| supported.iter().all(|listed| listed.id != spec.id));
+        write!(page, "\n## {title}\n{}", table(&supported)).unwrap();
         if !missing.is_empty() {
-            let missing = missing
-                .iter()
-                .map(|name| format!("`{}`", name.to_uppercase()));
-            let missing = missing.collect::<Vec<_>>().join(", ");
-            writeln!(page, "\nNot supported: {missing}.").unwrap();
+            writeln!(page, "\nNot supported: {}.", missing.join(", ")).unwrap();
         }
     }
-    page += "\n## Tandem\n";
-    page += TABLE;
-    for spec in all().iter().filter(|spec| !listed.contains(&spec.id)) {
-        page += &row(spec, compatibility);
-    }
-    expect_file!["../../../docs/commands.md"].assert_eq(&page);
+    page += "\n## Tandem\n\nSee [admin commands](admin-commands.md).\n";
+    page += &table(&own);
+    expect_file!["../../../docs/reference/commands.md"].assert_eq(&page);
 }

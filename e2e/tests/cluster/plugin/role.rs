@@ -12,7 +12,7 @@ use tandem_e2e::cluster::{Operator, Pair, Stage};
 use tandem_e2e::process::ScratchDirectory;
 use tandem_e2e::story::{binary, http};
 
-const PAGE: &str = include_str!("../../../../docs/kubernetes/plugin.md");
+const PAGE: &str = include_str!("../../../../docs/kubernetes/security.md");
 const USER: &str = "plugin-user";
 
 /// Binds the Roles of the page to [`USER`].

@@ -162,7 +162,7 @@ fn run(instance: Instance, database: usize, lines: &str) -> Result<String> {
 #[test]
 fn h19_conflicts_end_as_documented_with_a_hub_between_the_masters() -> Result<()> {
     let story = Story::begin("H19");
-    let page = include_str!("../../../../docs/conflicts.md");
+    let page = include_str!("../../../../docs/concepts/consistency.md");
     let cases = page.split("```cases").nth(1).context("no cases")?;
     let cases = cases.split("```").next().context("no end of the cases")?;
     let cases = cases

@@ -249,7 +249,7 @@ fn checkout(names: &mut Names) -> Result<()> {
     let alerts = read("charts/tandem/files/alerts.yaml")?;
     names.add("alert", between(&alerts, "- alert: ", '\n'));
     // Another test compares this page with the code.
-    let events = read("docs/operations/events.md")?;
+    let events = read("docs/reference/events.md")?;
     names.add("event", between(&events, "\n| `", '`'));
     let labels = read("operator/api/src/labels.rs")?;
     names.add("label", between(&labels, "= \"tandem.dev/", '"'));

@@ -119,9 +119,12 @@ fn what_is_no_request_for_a_page_is_refused() {
     assert!(text.contains("metrics-port"), "{text}");
 }
 
-/// The names that docs/metrics.md lists.
+/// The names that docs/reference/metrics.md lists.
 fn documented() -> BTreeSet<String> {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md");
+    let path = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../docs/reference/metrics.md"
+    );
     let text = std::fs::read_to_string(path).expect("the list of metrics");
     let rows = text
         .lines()
