@@ -1,9 +1,9 @@
-//! The generated definitions.
+//! Generates the CRDs.
 
 use kube::CustomResourceExt;
 use serde_json::Value;
 
-/// Upper bound of one definition, minified JSON with all descriptions, in bytes.
+/// Maximum size of one CRD as minified JSON with all descriptions, in bytes.
 pub const SIZE_MAX_BYTES: usize = 96 * 1024;
 
 /// Returns the definition of a kind, and the name of its file under `crds/`.
@@ -32,8 +32,7 @@ fn default_spec(schema: &mut Value) {
     }
 }
 
-/// Removes formats such as `uint8`: the API server warns of those that it does not know, and the
-/// bounds say the same.
+/// Removes formats such as `uint8`, which the API server does not know and warns about. The bounds are equivalent.
 fn drop_unknown_formats(value: &mut Value) {
     match value {
         Value::Object(fields) => {

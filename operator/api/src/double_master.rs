@@ -148,7 +148,7 @@ pub struct DoubleMasterSpec {
     #[serde(default, skip_serializing_if = "Metadata::is_empty")]
     pub common_metadata: Metadata,
 
-    /// User and groups of all pods. Without it, they are 65532, except on OpenShift, which assigns them.
+    /// User and groups of all pods. By default, all ids are 65532, except on OpenShift, which assigns them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub security_context: Option<SecurityContext>,
 
@@ -174,7 +174,7 @@ pub struct DoubleMasterSpec {
     #[serde(default)]
     pub extras: Extras,
 
-    /// Everyday operations: fencing, hibernation, restarts.
+    /// Maintenance operations: fencing, hibernation, pausing failover, and rolling restarts.
     #[serde(default)]
     pub maintenance: Maintenance,
 
@@ -247,8 +247,8 @@ mod tests {
         assert!(!spec.pause && spec.auth.is_none() && spec.config.is_empty());
     }
 
-    /// The definitions of another release add defaults for fields that this one does not have. One object that
-    /// cannot be read would hide all others of its list.
+    /// The CRDs of another release add defaults for fields that this one does not have. One object that cannot be
+    /// decoded would hide all others in its list.
     #[test]
     fn a_field_of_another_release_is_ignored() {
         let text = r#"{"later": 2, "failover": {"laterMs": 1}, "storage": {"later": 1}}"#;

@@ -78,7 +78,7 @@ pub struct DuplicationSpec {
         .message("two databases have the same target; give each one its own"))]
     pub databases: Vec<Database>,
 
-    /// Direction in which writes travel. It cannot change.
+    /// Direction of replication: `Both`, `Out` (this cluster only sends) or `In` (it only receives). It cannot change.
     #[serde(default)]
     pub direction: Direction,
 
@@ -93,19 +93,21 @@ pub struct DuplicationSpec {
     #[serde(default)]
     pub force: bool,
 
-    /// Whether writes are sent.
+    /// `Log` sends writes as they happen. `Paused` sends nothing and keeps the log.
     #[serde(default)]
     pub state: State,
 
-    /// What happens if both clusters already have data in a database.
+    /// Policy for a database that already has data in both clusters. `Refuse` does not start the duplication, unless
+    /// the other cluster sets `Merge`. `Merge` merges the data like concurrent writes.
     #[serde(default)]
     pub on_existing: OnExisting,
 
-    /// What happens if sending fails ten times at the same record.
+    /// Policy for a record that fails to be sent ten times. `Slow` retries indefinitely. `Skip` drops the pending log
+    /// and copies the current data instead.
     #[serde(default)]
     pub fail_mode: FailMode,
 
-    /// How much log is kept for the other cluster. Beyond that, all data is copied again.
+    /// Limits of the log that is kept for the other cluster. If they are exceeded, all data is copied again.
     #[serde(default)]
     pub keep: Keep,
 }
@@ -135,10 +137,10 @@ impl DuplicationSpec {
 /// A resource in the same namespace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Source {
-    /// Its kind.
+    /// Kind of the resource.
     #[schemars(extend("enum" = ["DoubleMaster", "HubCluster"]))]
     pub kind: String,
-    /// Its name.
+    /// Name of the resource.
     #[schemars(length(min = 1, max = 40))]
     pub name: String,
 }
@@ -147,7 +149,7 @@ pub struct Source {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Remote {
-    /// Its name, unique among all connected clusters. It cannot change.
+    /// Name of the other cluster, unique among all connected clusters. It cannot change.
     #[schemars(length(min = 1, max = 63), regex(pattern = r"^[a-z0-9-]+$"))]
     pub name: String,
     /// Secret with the invitation, as created by `kubectl tandem invite`.
@@ -156,7 +158,8 @@ pub struct Remote {
         regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$")
     )]
     pub secret_name: String,
-    /// Which cluster opens the connections. They carry writes in both directions.
+    /// Which cluster opens the connections: this one (`Out`) or the other one (`In`). They carry writes in both
+    /// directions.
     #[serde(default)]
     pub dial: Dial,
 }
@@ -176,10 +179,10 @@ pub enum Dial {
 #[x_kube(validation = Rule::new("self.target == oldSelf.target")
     .message("the target of a database cannot change; remove the database first, and then add it again"))]
 pub struct Database {
-    /// Its number in this cluster.
+    /// Number of the database in this cluster.
     #[schemars(range(min = 0, max = 255))]
     pub source: u32,
-    /// Its number in the other cluster.
+    /// Number of the database in the other cluster.
     #[schemars(range(min = 0, max = 255))]
     pub target: u32,
 }
@@ -206,20 +209,20 @@ pub enum State {
     Paused,
 }
 
-/// What happens if both clusters already have data in a database.
+/// Policy for a database that already has data in both clusters.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum OnExisting {
-    /// The duplication does not start, unless the other cluster says `Merge`.
+    /// The duplication does not start, unless the other cluster sets `Merge`.
     #[default]
     Refuse,
     /// The data is merged like concurrent writes.
     Merge,
 }
 
-/// What happens if sending fails ten times at the same record.
+/// Policy for a record that fails to be sent ten times.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum FailMode {
-    /// It is tried again for ever.
+    /// Sending is retried indefinitely.
     #[default]
     Slow,
     /// The pending log is skipped, and the current data is copied instead.
@@ -230,7 +233,7 @@ pub enum FailMode {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Keep {
-    /// Size of the log of each database, for example `100Gi`. By default, only the free space of the volume
+    /// Maximum size of the log of each database, for example `100Gi`. By default, only the free space of the volume
     /// limits it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(
@@ -238,7 +241,7 @@ pub struct Keep {
         regex(pattern = r"^[0-9]+(\.[0-9]+)?([kKMGTPE]i?)?$")
     )]
     pub max_bytes: Option<String>,
-    /// Seconds without progress. Unlimited by default.
+    /// Seconds for which the log is kept while the other cluster makes no progress. Unlimited by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 31_536_000))]
     pub max_age_seconds: Option<u32>,

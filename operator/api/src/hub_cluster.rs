@@ -142,7 +142,7 @@ pub struct HubClusterSpec {
         .message("promotionTimeoutMs must be at least collectMs + hangTimeoutMs"))]
     pub failover: Failover,
 
-    /// Type, labels and annotations of the Services that lead to all members.
+    /// Type, labels and annotations of the Services that all members share.
     #[serde(default)]
     pub services: HubServices,
 
@@ -154,7 +154,7 @@ pub struct HubClusterSpec {
     #[serde(default, skip_serializing_if = "Metadata::is_empty")]
     pub common_metadata: Metadata,
 
-    /// User and groups of all pods. Without it, they are 65532, except on OpenShift, which assigns them.
+    /// User and groups of all pods. By default, all ids are 65532, except on OpenShift, which assigns them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub security_context: Option<SecurityContext>,
 
@@ -180,7 +180,7 @@ pub struct HubClusterSpec {
     #[serde(default)]
     pub extras: Extras,
 
-    /// Everyday operations: fencing, hibernation, restarts.
+    /// Maintenance operations: fencing, hibernation, pausing failover, and rolling restarts.
     #[serde(default)]
     pub maintenance: Maintenance,
 
@@ -236,16 +236,16 @@ pub struct Member {
     #[schemars(range(min = 1, max = 2_147_483_647))]
     pub server_id: Option<u32>,
 
-    /// Scheduling, labels and annotations of its pods, in place of `spec.scheduling`.
+    /// Scheduling, labels and annotations of the member's pods. Replaces `spec.scheduling`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduling: Option<Scheduling>,
 
-    /// Type, labels and annotations of its Service.
+    /// Type, labels and annotations of the member's Service.
     #[serde(default)]
     pub service: Service,
 
-    /// Makes it a member that runs in another cluster, as a resource with a Duplication that connects to the
-    /// hub. It has no pods and no Service here.
+    /// Declares a member that runs in another cluster, as a resource with a Duplication that connects to the hub. It
+    /// has no pods and no Service here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external: Option<External>,
 }
@@ -266,33 +266,34 @@ fn default_replicas() -> u8 {
     1
 }
 
-/// The group that relays writes between the members. It holds all data and takes no clients.
+/// The group that relays writes between the members. It holds all data and serves no clients.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Hub {
-    /// Number of instances. One relays; the others can replace it.
+    /// Number of hub instances. One relays, and the others are its replicas.
     #[serde(default = "default_instances")]
     #[schemars(range(min = 1, max = 5))]
     pub instances: u8,
 
-    /// Persistent volume of each instance, in place of `spec.storage`. It needs room for all data and for
-    /// the log that is kept for absent members.
+    /// Persistent volume of each hub instance. Replaces `spec.storage`. It needs room for all data and for the log that
+    /// is kept for absent members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<Storage>,
 
-    /// Resource requests and limits of each instance, in place of `spec.resources`.
+    /// Resource requests and limits of each hub instance. Replaces `spec.resources`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
 
-    /// Scheduling, labels and annotations of its pods, in place of `spec.scheduling`.
+    /// Scheduling, labels and annotations of the hub's pods. Replaces `spec.scheduling`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduling: Option<Scheduling>,
 
-    /// How much log is kept for an absent member. A member that was away for longer needs a full resync.
+    /// Limits of the log that is kept for an absent member. A member that exceeds them needs a full resync.
     #[serde(default)]
     pub spool: Spool,
 
-    /// What happens when a member returns for which the log is no longer kept.
+    /// Policy for a member that returns after its log was purged. `Merge` starts a full resync automatically. `Report`
+    /// names the member in the condition `Connected`, and waits for `kubectl tandem resync`.
     #[serde(default)]
     pub on_lost_place: OnLostPlace,
 }
@@ -318,31 +319,31 @@ impl Default for Hub {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Spool {
-    /// Size of the log, for example `50Gi`. By default, only the free space of the volume limits it.
+    /// Maximum size of the log, for example `50Gi`. By default, only the free space of the volume limits it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(min = 1, max = 32),
         regex(pattern = r"^[0-9]+(\.[0-9]+)?([kKMGTPE]i?)?$")
     )]
     pub max_bytes: Option<String>,
-    /// Seconds since the member was last connected. Defaults to `member-absence-bound` of `spec.config`, which
-    /// is one day.
+    /// Seconds for which the log is kept after the member was last connected. Defaults to `member-absence-bound` of
+    /// `spec.config`, which is one day.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 31_536_000))]
     pub max_age_seconds: Option<u32>,
 }
 
-/// What happens when a member returns for which the log is no longer kept.
+/// Policy for a member that returns after its log was purged.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum OnLostPlace {
-    /// It merges all data of the hub by itself.
+    /// The member merges all data of the hub automatically.
     #[default]
     Merge,
-    /// The condition `Connected` names it, and it waits for `kubectl tandem resync`.
+    /// The condition `Connected` names the member, which waits for `kubectl tandem resync`.
     Report,
 }
 
-/// Settings of the Services that lead to all members.
+/// Settings of the Services that all members share.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct HubServices {

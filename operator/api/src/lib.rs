@@ -1,7 +1,7 @@
-//! The custom resources, as types: what a user writes and what status says back.
+//! The types of the custom resources: their specifications and their status.
 //!
-//! Used by the operator, by the local runtime and by the end-to-end stories; knows no client and no
-//! clock. The generated schemas live in `crds/` and a test fails when they drift.
+//! The operator, the local runtime and the end-to-end tests use them. This crate has no Kubernetes client and reads no
+//! clock. The CRDs in `crds/` are generated from these types, and a test checks that they are current.
 
 pub mod condition;
 pub mod crds;

@@ -7,59 +7,59 @@
 //! service       demo-rw         ServiceName   resource, suffix           <= 63
 //! ```
 //!
-//! Objects of two resources in one namespace never have the same name: every name is the name of the
-//! resource, alone or with a suffix. Some kinds have both (the Services `demo` and `demo-a`), so the name of
-//! a resource must not end in one of the [`SERVICE_SUFFIXES`]. Any further kind of resource needs suffixes
-//! of its own. An existing object that belongs to another owner is never changed.
+//! Objects of two resources in one namespace never have the same name, because every name is that of the resource,
+//! alone or with a suffix. Some objects exist in both forms (the Services `demo` and `demo-a`), so the name of a
+//! resource must not end in one of the [`SERVICE_SUFFIXES`]. A new kind of resource needs its own suffixes. An existing
+//! object that belongs to another owner is never changed.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Longest resource name: 63 of a DNS label, less `-<group>-<ordinal>` and a volume's suffix.
+/// Maximum length of a resource name. It leaves room for `-<group>-<ordinal>` and a volume's suffix in a DNS label.
 pub const RESOURCE_NAME_MAX: usize = 40;
 
 /// Suffixes of the Services of a resource. The name of a resource must not end in one of them.
 pub const SERVICE_SUFFIXES: [&str; 4] = ["rw", "ro", "a", "b"];
 
-/// Longest group name.
+/// Maximum length of a group name.
 pub const GROUP_NAME_MAX: usize = 12;
 
-/// A name that cannot be used.
+/// Reason why a name is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// Nothing was given.
+    /// The name is empty.
     #[error("the name is empty")]
     Empty,
-    /// Too long for what is appended to it.
+    /// The name leaves no room for suffixes.
     #[error("name `{name}` has {length} characters, at most {max} leave room for suffixes")]
     TooLong {
-        /// The refused name.
+        /// The invalid name.
         name: String,
-        /// Its length.
+        /// Length of the name.
         length: usize,
-        /// The bound.
+        /// Maximum length.
         max: usize,
     },
-    /// Not a DNS label.
+    /// The name is not a DNS label.
     #[error(
         "name `{name}` is no DNS label: lower-case letters, digits and `-`, beginning with a \
          letter and ending with a letter or digit"
     )]
     NotALabel {
-        /// The refused name.
+        /// The invalid name.
         name: String,
     },
     /// A group's name has a `-`, which separates the parts of an instance's name.
     #[error("name `{name}` of a group has a `-`; give letters and digits")]
     Divided {
-        /// The refused name.
+        /// The invalid name.
         name: String,
     },
     /// An instance's name does not end in `-<group>-<ordinal>`.
     #[error("name `{name}` is not `<resource>-<group>-<ordinal>`")]
     NotAnInstance {
-        /// The refused name.
+        /// The invalid name.
         name: String,
     },
 }
@@ -91,7 +91,7 @@ macro_rules! name_type {
         pub struct $name(String);
 
         impl $name {
-            /// The name as text.
+            /// Returns the name as text.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -134,11 +134,11 @@ name_type! {
     GroupName
 }
 name_type! {
-    /// Name of an instance: `<resource>-<group>-<ordinal>`. It never says which role it has.
+    /// Name of an instance: `<resource>-<group>-<ordinal>`. It does not indicate the role.
     InstanceName
 }
 name_type! {
-    /// Name of a service: `<resource>-<suffix>`.
+    /// Name of a Service: `<resource>-<suffix>`.
     ServiceName
 }
 
@@ -148,12 +148,12 @@ impl ResourceName {
         check_label(text, RESOURCE_NAME_MAX).map(|()| Self(text.into()))
     }
 
-    /// The instance with this ordinal in `group`.
+    /// Returns the name of the instance with this ordinal in `group`.
     pub fn instance(&self, group: &GroupName, ordinal: u8) -> InstanceName {
         InstanceName(format!("{self}-{group}-{ordinal}"))
     }
 
-    /// The service with this suffix.
+    /// Returns the name of the Service with this suffix.
     pub fn service(&self, suffix: &str) -> ServiceName {
         ServiceName(format!("{self}-{suffix}"))
     }
@@ -194,19 +194,19 @@ impl InstanceName {
         }
     }
 
-    /// The name of its resource.
+    /// Returns the name of its resource.
     pub fn resource(&self) -> &str {
         let mut parts = self.0.rsplitn(3, '-');
         parts.nth(2).unwrap_or_default()
     }
 
-    /// The name of its group.
+    /// Returns the name of its group.
     pub fn group(&self) -> &str {
         let mut parts = self.0.rsplitn(3, '-');
         parts.nth(1).unwrap_or_default()
     }
 
-    /// The number at the end; stable, and no hint at the role.
+    /// Returns the number at the end of the name. It is stable and independent of the role.
     pub fn ordinal(&self) -> u8 {
         self.0
             .rsplit_once('-')

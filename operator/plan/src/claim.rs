@@ -1,12 +1,12 @@
-//! The claim: who may be a group's primary, under which epoch.
+//! The claim: the record of which instance may be the primary of a group, and under which epoch.
 //!
-//! One record per group, changed only by compare-and-swap, always before the promotion it is for.
-//! The epoch only grows:  seen by any instance <= claim.epoch < next claim.epoch
+//! Each group has one claim. The operator updates it by compare-and-swap, always before the promotion that it permits.
+//! Its epoch only grows.
 //!
 //! ```text
-//! opened ──▶ next claim: epoch + 1
-//! not opened in its time ──▶ next claim: epoch + 2, and the one that lost it is shown the epoch
-//!                            between before the next one opens, so that it never opens late
+//! promoted             ──▶ next claim: epoch + 1
+//! promotion timed out  ──▶ next claim: epoch + 2. The former holder receives the epoch in between before the
+//!                          new holder is promoted, so that its own promotion cannot complete late.
 //! ```
 
 use serde::{Deserialize, Serialize};
@@ -14,67 +14,71 @@ use tandem_api::InstanceName;
 
 use crate::timing::Timing;
 
-/// The record.
+/// The claim of one group, like `targetPrimary` in `CloudNativePG`. Its instance is called the *holder*.
+///
+/// Invariant: `epoch` exceeds that of the previous claim.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
-    /// Epoch that `instance` writes under. Grows with each claim of the group.
+    /// Epoch under which `instance` writes.
     pub epoch: u64,
-    /// The one instance that may be promoted under it.
+    /// The only instance that may be promoted under this epoch.
     pub instance: InstanceName,
-    /// Unix milliseconds of the claim, by the clock of who made it.
+    /// Unix time of the claim in milliseconds, by the clock of the operator that made it.
     pub at_ms: u64,
-    /// Whether it took the role from an instance that was only silent: the next one of that kind
-    /// waits for the quiet time.
+    /// Whether the previous primary was replaced because of a timeout. Another such failover has to wait for the
+    /// cooldown.
     #[serde(default)]
     pub by_silence: bool,
     /// The last instance that accepted writes as primary. Any missing writes are from this instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<InstanceName>,
-    /// Instances that were claimed lately and did not open, the latest last.
+    /// Recent holders whose promotion failed, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub passed: Vec<Passed>,
 }
 
-/// An instance that was claimed and did not open.
+/// A former holder of the claim that did not become the primary.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Passed {
-    /// The instance.
+    /// The former holder.
     pub instance: InstanceName,
-    /// The highest epoch that it was given.
+    /// Highest epoch that was claimed for it.
     pub epoch: u64,
-    /// Unix milliseconds of the moment it lost the claim.
+    /// Unix time at which it lost the claim, in milliseconds.
     pub at_ms: u64,
-    /// How often in a row.
+    /// Number of its consecutive failed promotions.
     pub times: u32,
 }
 
 impl Passed {
-    /// Milliseconds until it may be chosen again without need; 0 when it may.
+    /// Returns the milliseconds until an automatic switchover may choose the instance again; 0 if it may now.
     pub fn rests_ms(&self, now_ms: u64, timing: &Timing) -> u64 {
         let until_ms = self.at_ms.saturating_add(timing.rest_ms(self.times));
         until_ms.saturating_sub(now_ms)
     }
 
-    /// Whether it is still to be counted: twice as long as it rests.
+    /// Whether the failure is still remembered, which it is for twice the backoff.
     fn counts(&self, now_ms: u64, timing: &Timing) -> bool {
         let rest_ms = timing.rest_ms(self.times);
         now_ms.saturating_sub(self.at_ms) < rest_ms.saturating_mul(2)
     }
 }
 
-/// The state that a new claim succeeds.
+/// The state of a group from which its next claim is derived.
+///
+/// Invariant: `claim.epoch` ≤ `highest_epoch` < epoch of the next claim.
 #[derive(Debug, Clone, Copy)]
 pub struct Before<'a> {
-    /// The claim before it.
+    /// The current claim.
     pub claim: Option<&'a Claim>,
-    /// Whether that one's instance was ever seen to write under it.
+    /// Whether the holder is known to have been promoted under the current claim.
     pub is_open: bool,
-    /// The highest epoch of the group that any instance has reported.
+    /// Highest epoch of the group in the claim, on a volume or in the status of any instance.
     pub epoch: u64,
 }
 
 impl Before<'_> {
-    /// The claim of `instance` that comes next.
+    /// Returns the next claim, with `instance` as its holder.
     pub fn next(&self, instance: InstanceName, now_ms: u64, timing: &Timing) -> Claim {
         let mut next = Claim {
             epoch: self.epoch + 1,
@@ -115,13 +119,13 @@ impl Before<'_> {
 }
 
 impl Claim {
-    /// Instances that did not open and are not forgotten.
+    /// Returns the failed promotions that are still remembered.
     pub fn passed_lately(&self, now_ms: u64, timing: &Timing) -> Vec<Passed> {
         let counts = |passed: &&Passed| passed.counts(now_ms, timing);
         self.passed.iter().filter(counts).cloned().collect()
     }
 
-    /// How long its instance has to open: longer with each that did not.
+    /// Returns the time that the holder has for its promotion. It doubles with repeated failures.
     pub fn promotion_timeout_ms(&self, timing: &Timing) -> u64 {
         let times = self.passed.iter().map(|passed| passed.times).max();
         timing.promotion_timeout_after(times.unwrap_or(0))

@@ -1,17 +1,16 @@
-//! Whether a group's primary is dead: a vote of those who watch it.
+//! Failure detection: decides by a vote of witnesses whether the primary of a group has failed.
 //!
-//! Observers are the operator, each replica of the group (its link to the suspect) and the writers of
-//! other groups (their link to it). An observer whose own process is known to have ended does not
-//! count; one that is merely silent counts, and has no vote to give; one that answers and never had a
-//! link to the suspect does not watch it, and does not count. Dead means: the operator has lost
-//! it, more than half of the observers have, and one of them is in the data plane when there is one.
+//! The witnesses are the operator, the replicas of the group, and the primaries of linked groups. An instance judges by
+//! its replication link to the suspect. A witness does not count if its process has exited, or if it answers but never
+//! had such a link. A silent witness counts, but cannot vote. The primary has failed if the operator and a majority of
+//! all witnesses have lost contact, including at least one instance if any is running.
 //!
-//! | replicas | observers                    | votes needed | then enough are                    |
-//! |----------|------------------------------|--------------|------------------------------------|
-//! | 0        | operator, peer               | 2 of 2       | operator + peer                    |
-//! | 1        | operator, replica, peer      | 2 of 3       | operator + replica, operator + peer |
-//! | 2        | operator, 2 replicas, peer   | 3 of 4       | operator + any two of the others   |
-//! | 0, no peer alive | operator             | 1 of 1       | operator: only a restart can follow |
+//! | Replicas         | Witnesses                  | Votes needed | Sufficient votes                     |
+//! |------------------|----------------------------|--------------|--------------------------------------|
+//! | 0                | operator, peer             | 2 of 2       | operator + peer                      |
+//! | 1                | operator, replica, peer    | 2 of 3       | operator + replica, operator + peer  |
+//! | 2                | operator, 2 replicas, peer | 3 of 4       | operator + any two others            |
+//! | 0, no peer alive | operator                   | 1 of 1       | operator; only a restart can follow  |
 //!
 //! The operator's vote is always required: if it reaches the suspect, clients can too. A broken replication link is
 //! repaired by repointing it, and writes to an isolated master are merged later.
@@ -19,10 +18,10 @@
 //! After recent [stalls](crate::stalls), all timeouts include a grace period. An instance that has just been stalled
 //! itself does not vote, because it may not have read its links yet.
 //!
-//! Three things are facts and need no vote: the process has ended; the instance itself says that it cannot make
-//! writes durable (failed or hung disk); a restarted process that never answered, which cannot write because it
-//! boots without a role. A process that ran before the operator started does not count as restarted while any
-//! witness reaches it, and the vote on it needs no more time than twice the silence that counts.
+//! Three failures need no vote: the process has exited; the instance reports that it cannot make writes durable (failed
+//! or hung disk); or a restarted process has never answered, and so cannot write, because it boots without a role. A
+//! process that predates the operator does not count as restarted while any witness reaches it, and the vote on it is
+//! conclusive after twice the hang timeout.
 
 use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
@@ -32,75 +31,75 @@ use crate::observed::{Address, InstanceObservation, Observed, Process};
 use crate::step::Step;
 use crate::timing::{MISSED_PROBES_MIN, Timing};
 
-/// Failed starts in a row after which an instance is taken for lost.
+/// Number of consecutive failed starts after which an instance counts as failed.
 const FAILED_STARTS_MAX: u32 = 2;
 
 /// Result of the vote.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// It answers.
+    /// The instance answers.
     Alive,
-    /// Its process runs since a short time and has not answered yet.
+    /// The process has just started and has not answered yet.
     Booting,
-    /// It is silent, but that is not established.
+    /// The instance is silent, but its failure is not confirmed.
     Suspect {
         /// The evidence that is still missing.
         missing: String,
     },
-    /// It does not serve.
+    /// The instance has failed.
     Dead(Cause),
 }
 
-/// Why an instance does not serve.
+/// Reason for replacing a primary.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
-    /// Its process ended, or was never started.
+    /// The process has exited, or was never started.
     Exited {
-        /// How it ended.
+        /// Exit status, or why the process does not run.
         how: String,
     },
-    /// A failed fsync: it refuses writes until it is restarted.
+    /// An fsync failed. The instance refuses writes until it is restarted.
     Poisoned,
     /// Writes wait for the disk.
     DiskHung {
-        /// Age of the oldest of them.
+        /// Age of the oldest write that is not durable.
         unsynced_ms: u64,
     },
-    /// It runs and does not answer.
+    /// The process runs but does not answer.
     Hung {
         /// Milliseconds since its last answer.
         silent_ms: u64,
     },
-    /// It was restarted and has not come back.
+    /// The process was restarted and has not answered since.
     NotBack {
         /// Milliseconds since it was started.
         since_ms: u64,
     },
-    /// It has the claim and did not open.
+    /// The promotion of the holder of the claim timed out.
     NotOpened {
         /// The claimed instance.
         instance: InstanceName,
         /// Milliseconds since the claim.
         waited_ms: u64,
     },
-    /// It lives, and a person asked for another one.
+    /// A user requested another primary.
     Requested,
-    /// It lives, and its place goes.
+    /// The pod is terminating, its node is being drained, or the instance is fenced.
     Leaving {
-        /// Why.
+        /// Which of these applies.
         why: String,
     },
-    /// It lives, and has to be replaced by one that the present specification wants.
+    /// The pod differs from the specification and has to be replaced.
     Outdated {
         /// The difference from the specification.
         what: String,
     },
-    /// It lives, and the wanted number of instances does not reach its ordinal.
+    /// A scale-down removes the instance.
     Surplus,
-    /// It lives, and would be lost together with the other slot's primary.
+    /// The primary shares its node with that of another group, so both could fail together.
     Together {
-        /// The node of both.
+        /// The shared node.
         node: String,
     },
 }
@@ -129,7 +128,7 @@ impl std::fmt::Display for Cause {
 }
 
 impl Cause {
-    /// The cause without its age, for what is told as long as it lasts.
+    /// Describes the cause without its duration, so that a message stays stable.
     pub fn kind(&self) -> String {
         match self {
             Self::DiskHung { .. } => "disk hung".into(),
@@ -140,41 +139,41 @@ impl Cause {
         }
     }
 
-    /// Whether it rests on silence alone, so that hysteresis applies.
+    /// Whether the cause is a timeout, to which the failover cooldown applies.
     pub fn is_silence(&self) -> bool {
         matches!(self, Self::Hung { .. } | Self::NotBack { .. })
     }
 }
 
-/// The vote of one observer.
+/// A witness and its vote.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Witness {
-    /// `operator`, or the instance.
+    /// `operator`, or the name of an instance.
     pub observer: String,
-    /// Its word.
+    /// Its vote.
     pub testimony: Testimony,
 }
 
-/// One observer's word.
+/// The vote of one witness on a suspect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Testimony {
-    /// Lost contact that long ago.
+    /// The witness has lost contact.
     Dead {
         /// Milliseconds since its last contact.
         silent_ms: u64,
     },
-    /// Has contact.
+    /// The witness has contact.
     Alive {
         /// Milliseconds since its last contact.
         silent_ms: u64,
     },
-    /// Has no link to it and never had: it does not watch, and is not counted.
+    /// The witness never had a link to the suspect, and does not count.
     NoLink,
-    /// Has nothing to say.
+    /// The witness cannot vote.
     Unknown {
-        /// Why.
+        /// Reason, as a phrase that follows the name of the witness.
         why: String,
     },
 }
@@ -194,17 +193,17 @@ impl std::fmt::Display for Witness {
     }
 }
 
-/// A verdict and what it rests on.
+/// A verdict and its evidence.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Judgement {
-    /// The verdict.
+    /// Whether the suspect has failed.
     pub verdict: Verdict,
-    /// Everyone asked; only the operator when a fact decided.
+    /// All witnesses, the operator first. Only the operator if no vote was needed.
     pub witnesses: Vec<Witness>,
 }
 
-/// Judges `suspect` by the data-plane `observers` (its replicas and the peers' writers) and the
-/// operator's own probes.
+/// Decides whether `suspect` has failed, from the operator's probes and from the links of `observers`: its replicas and
+/// the primaries of linked groups.
 pub fn judge(
     suspect: &InstanceName,
     observers: &[&InstanceName],
@@ -226,9 +225,8 @@ pub fn judge(
     }
 }
 
-/// The verdict on an instance that ran before the operator came and has not answered it: those who
-/// watched it all the time need not be waited for, and are believed when they hear it. Their words go
-/// with any verdict.
+/// Returns the verdict on an instance that predates the operator and has not answered it yet. The other witnesses have
+/// watched it all along, so their vote can end the startup grace period early, and their contact prevents a failover.
 fn at_first_sight(own: Judgement, vote: Judgement, silent_ms: u64, timing: &Timing) -> Judgement {
     let is_heard = vote
         .witnesses
@@ -246,7 +244,7 @@ fn at_first_sight(own: Judgement, vote: Judgement, silent_ms: u64, timing: &Timi
     }
 }
 
-/// Whether an instance is about to answer for the first time in this life of its process.
+/// Whether an instance is starting and may still give its first answer.
 pub fn is_booting(name: &InstanceName, observed: &Observed, timing: &Timing) -> bool {
     let seen = observed.instances.get(name);
     let judgement = match seen.filter(|seen| seen.process != Process::Absent) {
@@ -256,7 +254,7 @@ pub fn is_booting(name: &InstanceName, observed: &Observed, timing: &Timing) -> 
     judgement.is_some_and(|judgement| judgement.verdict == Verdict::Booting)
 }
 
-/// One that is about to be started boots; one that could not be started again and again is lost.
+/// Judges an instance without a process: it is booting, unless it is fenced or has repeatedly failed to start.
 fn not_started(name: &InstanceName, observed: &Observed) -> Judgement {
     if observed
         .instances
@@ -405,8 +403,8 @@ fn operator_testimony(seen: &InstanceObservation, timing: &Timing) -> Testimony 
     }
 }
 
-/// The word of an instance: its freshest contact with the suspect, by the link it dials and by the
-/// acks of the link that the suspect dials. Only an instance that is heard has a word.
+/// Returns the vote of an instance, from its latest contact with the suspect over links in either direction. An
+/// instance without a fresh status cannot vote.
 fn data_plane_testimony(
     observer: &InstanceObservation,
     suspect: &InstanceObservation,

@@ -1,5 +1,5 @@
-//! Why an instance does not do its part, in words that fit behind its name. Everything that a person
-//! reads of an instance comes from here: conditions, members, elections, what a plan waits for.
+//! Explains why an instance does not work, in phrases that follow its name. Conditions, the status, elections and wait
+//! reasons all use these phrases.
 
 use tandem_api::InstanceName;
 
@@ -8,7 +8,7 @@ use crate::placement::Trouble;
 use crate::step::Step;
 use crate::timing::Timing;
 
-/// Characters that are kept of a refusal. That of `OpenShift` lists every policy of the cluster.
+/// Number of characters of an admission error that are kept. `OpenShift` lists every policy of the cluster in it.
 const REFUSAL_MAX: usize = 800;
 
 /// Returns the persistent problem that keeps an instance from running.
@@ -62,7 +62,7 @@ fn silence_of(seen: &InstanceObservation, timing: &Timing) -> Option<String> {
         Process::Absent => "is not started yet".into(),
         Process::Exited { how, .. } => format!("has ended: {how}"),
         Process::Unknown => "is on a node that does not report".into(),
-        // One that runs has an address.
+        // A running container has an address.
         Process::Running { .. } if seen.address.host.is_empty() => {
             "waits for its container: its image or its volume is not there yet".into()
         }

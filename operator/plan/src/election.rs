@@ -1,10 +1,14 @@
 //! Elects a primary, and explains why the other instances were rejected.
 //!
-//! Order: one that did not open when it was claimed comes after all others; of those that kept up, one
-//! whose log lacks what absent receivers need comes after the others; then most records of the
-//! group's own origins, then most records in total (a version vector is a partial order; the promotion
-//! collects the rest), then the present holder of the claim, then priority, then name. Only whole
-//! data: an instance that is not eligible is never chosen.
+//! An instance with incomplete data is never elected. The others are ranked by these criteria, in order:
+//!
+//! 1. Fewest recent failed promotions.
+//! 2. Not far behind the best candidate.
+//! 3. Fewest absent receivers whose log it has purged.
+//! 4. Most records written by its group, then most records in total. Version vectors are only partially ordered, so
+//!    the promotion collects the rest.
+//! 5. Not about to leave its node.
+//! 6. The holder of the claim, then `replica-priority`, then the name.
 
 use std::cmp::Reverse;
 
@@ -17,30 +21,29 @@ use crate::diagnosis::{absence, silence};
 use crate::observed::Observed;
 use crate::timing::Timing;
 
-/// Records that a replica which keeps up may lack: they are on their way to it. The promotion collects
-/// them.
+/// Number of records that a replica may lack without being behind. They are in flight, and the promotion collects them.
 const IN_FLIGHT_RECORDS: u64 = 10_000;
 
 /// One instance in an election.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Candidate {
-    /// Its name.
+    /// Name of the instance.
     pub instance: InstanceName,
-    /// Records of the group's own origins that it holds.
+    /// Number of its records that its own group wrote.
     pub own_records: u64,
-    /// Records of all origins that it holds.
+    /// Number of all its records.
     pub total_records: u64,
-    /// Why it was not chosen; empty for the chosen one.
+    /// Why it was rejected; empty for the winner.
     pub refused: String,
 }
 
-/// The outcome.
+/// Result of an election.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Election {
-    /// The best, when there is one.
+    /// The winner, if any candidate is eligible.
     pub chosen: Option<InstanceName>,
-    /// Everyone considered, best first.
+    /// All candidates, best first.
     pub candidates: Vec<Candidate>,
 }
 
@@ -67,19 +70,18 @@ pub fn held(status: &InstanceStatus, server_id: u32) -> (u64, u64) {
     (own, total)
 }
 
-/// The candidates of an election.
+/// Input of an election.
 #[derive(Debug, Clone, Copy)]
 pub struct Electorate<'a> {
-    /// The candidates.
+    /// Instances that may be elected.
     pub candidates: &'a [InstanceName],
     /// All instances of the group.
     pub group: &'a [InstanceName],
     /// The group's server id.
     pub server_id: u32,
-    /// The present holder of the claim, who wins ties of data.
+    /// The holder of the claim, which wins ties.
     pub holder: Option<&'a InstanceName>,
-    /// Instances that were claimed lately and did not open: chosen last. What they alone hold is
-    /// collected from them.
+    /// Instances whose promotion failed recently. They rank last; the winner collects the writes that only they have.
     pub passed: &'a [Passed],
 }
 
@@ -98,7 +100,7 @@ pub fn elect(electorate: Electorate<'_>, observed: &Observed, timing: &Timing) -
             .is_some_and(|status| held(status, server_id).0 == 0)
     };
     // If all disks of the group are new, its earlier writes are on the peer, which returns them to the new primary.
-    // As long as one of them may hold it, the empty ones wait.
+    // While any instance of the group may still have them, empty instances are not eligible.
     let must_hold = if group.iter().all(is_new) {
         0
     } else {
@@ -168,7 +170,7 @@ fn most_known(server_id: u32, observed: &Observed) -> u64 {
         .unwrap_or(0)
 }
 
-/// The instance's standing; without a priority it cannot be chosen, and says why.
+/// Checks whether an instance is eligible.
 fn consider(
     name: &InstanceName,
     server_id: u32,

@@ -6,12 +6,12 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// How loud.
+/// Type of a Kubernetes Event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Severity {
-    /// A change that was meant.
+    /// An intended change.
     Normal,
-    /// Something was lost or is not as it should be.
+    /// A failure, or a problem that may need attention.
     Warning,
 }
 
@@ -22,27 +22,27 @@ pub enum Reason {
     FirstPrimary,
     /// A primary was lost and another instance takes over.
     FailoverStarted,
-    /// A claimed instance did not open, and another one is claimed.
+    /// A promotion timed out, and the claim moves to another instance.
     ClaimPassedOn,
     /// A restarted primary takes its role again.
     PrimaryResumes,
-    /// `-rw` points at another writer.
+    /// `-rw` routes to another master.
     WriterSwitched,
-    /// `-rw` has nothing to point at.
+    /// `-rw` has no target.
     WriterLost,
-    /// `-a`, `-b` points elsewhere.
+    /// The Service of a slot routes to another instance.
     SlotSwitched,
-    /// `-a`, `-b` has nothing to point at.
+    /// The Service of a slot has no target.
     SlotLost,
-    /// An old writer is made a replica.
+    /// A former primary is demoted to a replica.
     OldWriterFenced,
     /// A replica is pointed at its primary.
     ReplicaRepointed,
-    /// The writers are pointed at each other.
+    /// A master is connected to its peers.
     PeerFormed,
     /// A member has left the data set.
     MemberRemoved,
-    /// A link that lost its place merges the other's state.
+    /// A full resync starts, on request or because the source has purged the log that a link needs.
     ResyncRequested,
     /// A process is started.
     InstanceStarted,
@@ -50,9 +50,9 @@ pub enum Reason {
     InstanceRestarted,
     /// An instance is stopped, for a scale-down or for maintenance.
     InstanceStopped,
-    /// A primary that lives hands over to another instance.
+    /// A healthy primary hands its role over to a replica.
     SwitchoverStarted,
-    /// An instance is replaced by one that the present specification wants.
+    /// An outdated instance is replaced.
     InstanceReplaced,
     /// Requests and limits are changed while an instance runs.
     InstanceResized,
@@ -85,7 +85,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// How loud this reason is.
+    /// Returns the type of events with this reason.
     pub fn severity(self) -> Severity {
         match self {
             Self::FailoverStarted
@@ -135,12 +135,12 @@ impl fmt::Display for Reason {
 pub struct Event {
     /// Machine-readable reason.
     pub reason: Reason,
-    /// For people.
+    /// Human-readable description.
     pub message: String,
 }
 
 impl Event {
-    /// An event of this kind.
+    /// Creates an event.
     pub fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self {
             reason,

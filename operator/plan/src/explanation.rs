@@ -1,5 +1,4 @@
-//! Why a slot has the primary it has, and why it did or did not get another one: what a decision was
-//! made from, as plain values.
+//! The evidence behind the decision about a slot: why it has its primary, and whether it could fail over.
 
 use serde::{Deserialize, Serialize};
 use tandem_api::{GroupName, InstanceName};
@@ -7,13 +6,13 @@ use tandem_api::{GroupName, InstanceName};
 use crate::detection::Witness;
 use crate::election::Candidate;
 
-/// One slot explained.
+/// Explanation of the decision about one slot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Explanation {
     /// The slot.
     pub group: GroupName,
-    /// Its state, for people.
+    /// Human-readable state.
     pub state: String,
     /// The holder of the claim.
     pub holder: Option<InstanceName>,
@@ -23,8 +22,8 @@ pub struct Explanation {
     pub witnesses: Vec<Witness>,
     /// The candidates for a failover, best first. Those that are not eligible have a reason.
     pub candidates: Vec<Candidate>,
-    /// Why another primary is needed and cannot be had; empty when none is needed.
+    /// Why a necessary failover is impossible; empty otherwise.
     pub blocked: String,
-    /// Event that the link is waiting for.
+    /// Reasons for waiting.
     pub waits_for: Vec<String>,
 }

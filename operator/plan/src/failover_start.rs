@@ -16,7 +16,7 @@ pub enum Kind {
     Failover,
     /// The same instance takes its role again, under a new epoch.
     Resume,
-    /// The primary lives and hands over to another instance: nothing is lost.
+    /// A healthy primary hands its role over. No write is lost.
     Switchover,
 }
 
@@ -27,7 +27,7 @@ pub enum Kind {
 pub struct Loss {
     /// Records that the old primary was seen to hold and the new one was not.
     pub known_missing_records: u64,
-    /// Milliseconds before the end of which nothing is known: between its last answer and its loss.
+    /// Milliseconds between the last answer of the old primary and its failure. Writes of this period are unknown.
     pub unseen_ms: u64,
 }
 
@@ -37,20 +37,20 @@ pub struct Loss {
 pub struct FailoverStart {
     /// The group.
     pub group: GroupName,
-    /// Why.
+    /// Why the claim is made.
     pub kind: Kind,
     /// The reason for replacing the old primary.
     pub cause: Option<Cause>,
     /// Votes on the old primary.
     pub witnesses: Vec<Witness>,
-    /// Everyone considered, with why not.
+    /// All candidates, with the reasons for their rejection.
     pub candidates: Vec<Candidate>,
     /// The old primary.
     pub old: Option<InstanceName>,
-    /// Id of the old primary's data directory: it comes back with another one when its volume is lost.
+    /// Id of the old primary's data directory. If it returns with another id, its volume was lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub old_instance_id: Option<String>,
-    /// Its epoch.
+    /// Epoch of the previous claim.
     pub old_epoch: u64,
     /// The new primary.
     pub new: InstanceName,

@@ -1,4 +1,4 @@
-//! Plans for groups whose writers merge, each with its failover.
+//! Plans for a *fleet*: all groups of one resource, their links and their Services. Start reading at `plan`.
 
 mod bounds;
 mod conditions;

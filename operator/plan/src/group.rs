@@ -1,25 +1,33 @@
-//! One group's failover: who is its primary, and what brings the rest of it behind that one.
+//! Failover of one group: decides which instance is the primary, and points the others at it.
 //!
 //! ```text
-//!                 no claim                     claimed, not open
+//!                 no claim                  claimed, not promoted yet
 //!   Assembling ────────────▶ Opening ◀───────────────────────────┐
 //!       ▲                       │ promoted                       │ claim epoch + 1
-//!       │                       │   └─ not in its time: claim epoch + 2, another instance ──▶ Opening
+//!       │                       │   └─ timeout: claim epoch + 2 for another instance ──▶ Opening
 //!       │ restarted, no role    ▼          silence     vote      │
-//!       └─────────────────── Serving ─────▶ Suspect ───────▶ dead, a candidate
-//!                               ▲              │             dead, nobody (yet): Lost ─▶ restart
-//!                               └──────────────┘ heard again
+//!       └─────────────────── Serving ─────▶ Suspect ───────▶ failed, with a candidate
+//!                               ▲              │             failed, no candidate yet: Lost ─▶ restart
+//!                               └──────────────┘ answers again
 //! ```
 //!
-//! Invariants, each with its why:
-//! - a promotion is planned only under a claim of exactly its epoch and instance, which is on record
-//!   or made by the same plan: two planners, or a crash in between, cannot make two of one epoch;
-//! - an epoch is above any that an instance or a record of the group was seen to carry;
-//! - one disruptive step at a time: its effect is observed before the next is chosen;
-//! - an instance without whole data is never chosen;
-//! - an instance that lost its claim is shown a higher epoch before another one is promoted, as long
-//!   as it answers: so it never opens late; who does not answer is fenced when it comes back;
-//! - one that did not open comes last in the next choice, and has longer each time: no ping-pong.
+//! A failover takes several reconciles, each of which starts in [`decide()`]:
+//!
+//! 1. [`crate::detection`] confirms that the primary has failed.
+//! 2. `failover` holds an [election](crate::election), claims the next epoch and plans the promotion.
+//! 3. If that takes too long, `promotion_timeout` elects another instance, and `withdraw` demotes the first one.
+//! 4. `replicas` points the other instances at the new primary, and fences the old one when it returns.
+//! 5. `merged` reports when the new primary has the last writes of the old one.
+//!
+//! Invariants:
+//! - A promotion needs a claim with exactly its instance and epoch, either stored or made by the same plan. So neither
+//!   two operators nor a crash can produce two primaries of one epoch.
+//! - A new epoch exceeds every epoch seen on an instance, a volume or a record of the group.
+//! - One disruptive step runs at a time, so that its effect is observed before the next one is chosen.
+//! - An instance with incomplete data is never elected.
+//! - A former holder of the claim receives a higher epoch before another instance is promoted, so that its promotion
+//!   cannot complete late. If it does not answer, it is fenced when it returns.
+//! - A candidate whose promotion timed out ranks last, and the timeout doubles, so that the claim does not oscillate.
 
 mod decide;
 mod decision;

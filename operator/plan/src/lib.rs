@@ -6,10 +6,9 @@
 //!                         now   ─┘
 //! ```
 //!
-//! No client, no clock, no files, no async: everything that was seen comes in as plain values, with
-//! ages instead of instants, and everything to be done goes out as plain values. The same input gives
-//! the same plan. `group` is the failover of one group, `fleet` plans for all groups of a resource; both are
-//! used by every kind.
+//! The planner does no I/O and reads no clock. Observations and plans are plain values, with ages instead of instants,
+//! and the same input gives the same plan. [`group`] decides the failover of one group, and [`fleet`] plans for all
+//! groups of a resource. Every kind of resource uses both.
 
 pub mod claim;
 pub mod detection;

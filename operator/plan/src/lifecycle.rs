@@ -1,4 +1,4 @@
-//! Decides which processes to start, restart and stop. Says nothing about roles: every instance boots without one.
+//! Decides which processes to start, restart and stop. Roles do not matter here: every instance boots without one.
 
 use tandem_api::InstanceName;
 
@@ -12,15 +12,15 @@ use crate::timing::{BOOT_TIMEOUT_FACTOR, MISSED_PROBES_MIN, Timing, backoff_ms};
 /// Planned actions on processes.
 #[derive(Debug, Default)]
 pub struct Lifecycle {
-    /// Starts.
+    /// Starts, which can all run at once.
     pub starts: Vec<Step>,
     /// Restarts and stops, in the order in which they should be taken, one at a time.
     pub disruptive: Vec<Step>,
-    /// Restarts that wait.
+    /// Reasons for postponed restarts.
     pub waits_for: Vec<Waiting>,
 }
 
-/// Plans the processes of one group: `wanted` run, other known ones of it do not.
+/// Plans the steps that run the `wanted` instances of a group and stop the `unwanted` ones.
 pub fn plan(
     wanted: &[InstanceName],
     unwanted: &[InstanceName],
@@ -122,7 +122,7 @@ fn reason_to_restart(
     (silent_ms >= seen.with_grace(timeout_ms)).then(|| format!("no answer for {silent_ms} ms"))
 }
 
-/// The event of a lifecycle step.
+/// Returns the event that announces a lifecycle step.
 pub fn event(step: &Step, observed: &Observed) -> Option<Event> {
     match step {
         Step::Start { instance } => {

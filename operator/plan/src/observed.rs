@@ -15,23 +15,23 @@ use crate::stalls::Allowance;
 use crate::step::StepKey;
 use crate::timing::Timing;
 
-/// Everything a plan is made from, besides the specification and the time.
+/// The input of a plan, besides the specification and the time.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Observed {
     /// Instances that run, ran or left data, by name.
     pub instances: BTreeMap<InstanceName, InstanceObservation>,
     /// The current claims.
     pub claims: BTreeMap<GroupName, Claim>,
-    /// Where each service points now.
+    /// Current targets of each Service.
     pub services: BTreeMap<ServiceName, Vec<InstanceName>>,
     /// Recent attempts by step.
     pub attempts: BTreeMap<StepKey, Attempt>,
     /// User requests in order of priority.
     pub requests: Vec<Request>,
-    /// Identities noted on existing volumes, whether or not their instances run.
+    /// Identities recorded on existing volumes, whether or not their instances run.
     pub retained: BTreeMap<InstanceName, Retained>,
-    /// Instances that a service for writes leads to (0), or milliseconds since it did, for as long as
-    /// nodes may still send clients there; empty where services move at once.
+    /// Milliseconds since a Service for writes last routed to each instance; 0 if one still does. An entry lasts while
+    /// nodes may still send clients there. Empty if the runtime switches Services instantly.
     pub sent_to: BTreeMap<InstanceName, u64>,
     /// Problems with objects other than the instances.
     pub obstacles: Vec<Obstacle>,
@@ -43,26 +43,26 @@ pub struct Observed {
 pub struct Retained {
     /// Server id of the group that wrote it.
     pub server_id: u32,
-    /// Last epoch of that group that was noted on it.
+    /// Last epoch of that group that was recorded on the volume.
     pub epoch: u64,
 }
 
-/// One instance as seen from outside.
+/// The operator's view of one instance.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct InstanceObservation {
-    /// Its process (or container).
+    /// State of its process or container.
     pub process: Process,
-    /// Where it serves clients; the link port follows from it.
+    /// Address for clients. The link port is derived from it.
     pub address: Address,
-    /// The last answer to a probe, of whatever age.
+    /// The last answer to a probe, however old.
     pub answer: Option<Answer>,
     /// Milliseconds since the last answer, or since the process started when that is later.
     pub silent_ms: u64,
-    /// Probes missed in a row.
+    /// Number of consecutive failed probes.
     pub missed_probes: u32,
     /// Effect of recent stalls on its timeouts.
     pub allowance: Allowance,
-    /// Age of the oldest write that was seen in its log and is not durable yet; 0 when there is none.
+    /// Age of the oldest write in its log that is not durable yet; 0 if there is none.
     pub unsynced_ms: u64,
     /// Whether the process started before the operator did. If so, a missing answer does not mean that it is still
     /// starting.
@@ -71,8 +71,7 @@ pub struct InstanceObservation {
     pub busy: Option<StepKey>,
     /// State of its pod and node.
     pub placement: Placement,
-    /// Configuration keys that apply live, with the values this life of the process has; `None` when
-    /// they cannot have changed since its start.
+    /// Current values of the settings that apply live; `None` if they cannot have changed since the process started.
     pub settings: Option<BTreeMap<String, String>>,
 }
 
@@ -83,21 +82,21 @@ pub enum Process {
     /// Never started, or stopped on purpose.
     #[default]
     Absent,
-    /// Runs.
+    /// The process is running.
     Running {
         /// Milliseconds since it started.
         age_ms: u64,
     },
-    /// Ended by itself or was killed. A fact: it writes nothing any more.
+    /// The process has exited or was killed, so it certainly no longer writes.
     Exited {
-        /// Milliseconds since.
+        /// Milliseconds since the exit.
         age_ms: u64,
-        /// Exits in a row that followed soon after a start.
+        /// Number of consecutive exits soon after a start.
         quick_exits: u32,
-        /// How it ended.
+        /// Exit status or signal.
         how: String,
     },
-    /// Cannot be told (its node does not report).
+    /// The node does not report.
     Unknown,
 }
 
@@ -110,24 +109,24 @@ pub struct Answer {
     pub age_ms: u64,
 }
 
-/// A step that failed.
+/// Recent attempts at a step that has failed or had no effect yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempt {
     /// Milliseconds since the latest failure.
     pub age_ms: u64,
-    /// Failures in a row.
+    /// Number of consecutive failures.
     pub failures: u32,
     /// The error of the last attempt.
     pub error: String,
 }
 
 impl InstanceObservation {
-    /// Whether its process is known to have ended or was never there.
+    /// Whether the process has exited or does not exist.
     pub fn is_gone(&self) -> bool {
         matches!(self.process, Process::Absent | Process::Exited { .. })
     }
 
-    /// Milliseconds since the process started, when it runs and that is known.
+    /// Returns the milliseconds since the process started, if it is known to run.
     pub fn running_ms(&self) -> Option<u64> {
         match self.process {
             Process::Running { age_ms } => Some(age_ms),
@@ -135,7 +134,7 @@ impl InstanceObservation {
         }
     }
 
-    /// Whether this life of the process has answered at all.
+    /// Whether the current process has answered since it started.
     pub fn has_answered(&self) -> bool {
         let Some(answer) = &self.answer else {
             return false;
@@ -164,7 +163,7 @@ impl InstanceObservation {
         answer.is_none_or(|answer| answer.age_ms > timing.hang_ms)
     }
 
-    /// Its status when it answered within the hang timeout and its grace period, in this life.
+    /// Returns the status, if the current process has answered within the hang timeout and its grace period.
     pub fn heard(&self, timing: &Timing) -> Option<&InstanceStatus> {
         if !self.has_answered() {
             return None;
@@ -175,14 +174,14 @@ impl InstanceObservation {
             .map(|answer| &answer.status)
     }
 
-    /// Its last known status, of whatever age.
+    /// Returns the last known status, however old.
     pub fn last_status(&self) -> Option<&InstanceStatus> {
         self.answer.as_ref().map(|answer| &answer.status)
     }
 }
 
 impl Observed {
-    /// The status of an instance that is heard.
+    /// Returns the status of an instance that has answered recently.
     pub fn heard(&self, name: &InstanceName, timing: &Timing) -> Option<&InstanceStatus> {
         self.instances.get(name)?.heard(timing)
     }
@@ -195,7 +194,7 @@ impl Observed {
         })
     }
 
-    /// The name of the instance at an address.
+    /// Returns the instance with this address.
     pub fn name_at(&self, host: &str, port: u16) -> Option<&InstanceName> {
         self.instances
             .iter()
@@ -204,7 +203,7 @@ impl Observed {
     }
 }
 
-/// Whether this role takes writes.
+/// Whether an instance in this role is a primary.
 pub fn is_writer(role: Role) -> bool {
     match role {
         Role::Primary | Role::DoubleMaster => true,
@@ -218,7 +217,7 @@ pub(crate) fn accepts_writes(status: &InstanceStatus) -> bool {
     status.writable && !refusal.starts_with("NOREPLICAS")
 }
 
-/// The link of `kind` that goes to `address`.
+/// Returns the link of this kind whose source is `address`.
 pub fn link_to<'a>(
     status: &'a InstanceStatus,
     kind: LinkKind,

@@ -3,38 +3,38 @@
 use serde::{Deserialize, Serialize};
 use tandem_api::ConditionStatus;
 
-/// An obstacle.
+/// A problem with an object of a resource, other than an instance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Obstacle {
-    /// Its kind.
+    /// Determines the condition that reports it.
     pub kind: ObstacleKind,
-    /// Sentences for people; the last one is the remedy.
+    /// Human-readable description. The last sentence is the remedy.
     pub message: String,
-    /// Whether clients of the service `-rw` do not arrive because of it.
+    /// Whether it keeps the clients of `-rw` from reaching a master.
     #[serde(default)]
     pub cuts_off: bool,
 }
 
-/// Kind of an obstacle. Each has a condition of its own, which is absent when there is none of the kind.
+/// Kind of an obstacle. Each kind has its own condition, which exists only while there is such an obstacle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ObstacleKind {
-    /// An object that the resource needs exists already and is not the resource's.
+    /// An object that the resource needs exists and has another owner.
     NameTaken,
-    /// `spec.config` has a setting that no server takes.
+    /// `spec.config` has a setting that the server rejects.
     ConfigRefused,
     /// A Secret that pods need to start is missing or has no usable value.
     SecretMissing,
-    /// An object cannot be written as it should be.
+    /// An object cannot be created or updated.
     WriteFailed,
-    /// The service `-rw` points at a writer, and the cluster does not send clients there.
+    /// The Service `-rw` selects a master, but Kubernetes does not route clients to it.
     NotRouted,
-    /// A volume cannot have the size that the specification wants. Everything else is well.
+    /// A volume cannot be resized as specified. The resource stays ready.
     VolumeNotResized,
 }
 
 impl ObstacleKind {
-    /// Type, status and reason of its condition.
+    /// Returns the type, status and reason of its condition.
     pub fn condition(self) -> (&'static str, ConditionStatus, &'static str) {
         match self {
             Self::NameTaken => ("NameTaken", ConditionStatus::True, "NotOwned"),
@@ -46,8 +46,7 @@ impl ObstacleKind {
         }
     }
 
-    /// Reason of the condition `Ready` while there is such an obstacle; `None` when the resource is ready
-    /// nevertheless.
+    /// Returns the reason for the condition `Ready`, or `None` if this kind does not affect readiness.
     pub fn reason(self) -> Option<&'static str> {
         match self {
             Self::NameTaken => Some("NameTaken"),
@@ -59,7 +58,7 @@ impl ObstacleKind {
         }
     }
 
-    /// Whether it may be why instances are missing, so that it is named before them.
+    /// Whether it can keep instances from starting. `Ready` then names it before the missing instances.
     pub fn is_cause(self) -> bool {
         matches!(
             self,

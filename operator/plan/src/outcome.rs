@@ -14,16 +14,15 @@ use crate::request::Reply;
 use crate::state::State;
 use crate::step::Step;
 
-/// Everything to do now. A plan leaves nothing to choose; when there is nothing to do it has no
-/// claims, no steps, no events, and its services are those observed.
+/// All actions of one reconcile. Executing a plan takes no further decisions. An idle plan has no claims, steps or
+/// events, and its Services equal the observed ones.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Plan<S> {
     /// Instances that should exist.
     pub instances: Vec<DesiredInstance>,
     /// One entry per group, in the order of their names.
     pub groups: Vec<GroupPlan>,
-    /// Where each service has to point. Only instances that were seen to be usable, so switching to
-    /// them needs no claim and comes before everything else.
+    /// Targets of each Service. They were observed to be usable, so switching to them needs no claim and comes first.
     pub services: BTreeMap<ServiceName, Vec<InstanceName>>,
     /// The instances that answer, each with its port for the clients of `-rw` if it has one.
     pub rw_ports: BTreeMap<InstanceName, Option<u16>>,
@@ -31,21 +30,20 @@ pub struct Plan<S> {
     pub status: S,
     /// Announcements of the planned changes.
     pub events: Vec<Event>,
-    /// Requests that are answered, done or refused, and can be taken away once this plan was carried
-    /// out. One that is still worked on is not among them.
+    /// Outcomes of user requests, which the runtime removes after executing this plan. Pending requests are absent.
     pub replies: Vec<Reply>,
     /// Reasons for waiting.
     pub waits_for: Vec<Waiting>,
-    /// Why each group has the primary it has, and could it get another one.
+    /// Evidence for the decision about each group.
     pub explanations: Vec<Explanation>,
-    /// Look again after this many milliseconds, whatever happens.
+    /// Milliseconds until the next reconcile, at the latest.
     pub requeue_after_ms: u64,
 }
 
 /// An instance that should exist.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DesiredInstance {
-    /// Its name.
+    /// Name of the instance.
     pub name: InstanceName,
     /// Its group.
     pub group: GroupName,
@@ -54,35 +52,41 @@ pub struct DesiredInstance {
 }
 
 /// The plan for one group.
+///
+/// Invariants:
+/// - At most one step is disruptive, and that step comes first.
+/// - At most one instance is promoted: the holder of the new claim or, without one, of the stored claim.
+/// - A new claim expects the stored one, and has a higher epoch.
+/// - `failover` describes the new claim.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupPlan {
     /// The group.
     pub group: GroupName,
     /// Its server id.
     pub server_id: u32,
-    /// The state it was found in, or is brought into by the claim below.
+    /// The observed state, or the one that `claim` leads to.
     pub state: State,
     /// The claim to make before any step.
     pub claim: Option<ClaimStep>,
     /// Why that claim is made.
     pub failover: Option<FailoverStart>,
-    /// Steps, at most one of them disruptive and that one first.
+    /// Commands to its instances, in order.
     pub steps: Vec<Step>,
     /// Instances that follow the primary and stream from it.
     pub followers: Vec<InstanceName>,
-    /// Followers whose own writes of the time before this primary are all held by it, with the ids of
-    /// their data directories.
+    /// Followers whose writes from earlier epochs have all reached the primary, with the ids of their data directories.
     pub merged: BTreeMap<InstanceName, String>,
-    /// Instances that answer and do not (yet).
+    /// Instances that answer but do not stream from the primary yet.
     pub not_following: Vec<InstanceName>,
-    /// Whether its primary streams from the other group's.
+    /// Whether the primary streams from all its peers.
     pub paired: bool,
-    /// Instances that still have the role but nothing that clients need: their place may go (no
-    /// budget has to protect them). A primary without replicas whose peer serves.
+    /// Primaries that no disruption budget has to protect: they have no replica, and a peer serves their clients.
     pub released: Vec<InstanceName>,
 }
 
 /// A compare-and-swap of a group's claim.
+///
+/// Invariant: `expected.epoch` < `claim.epoch`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClaimStep {
     /// The group.
@@ -93,17 +97,17 @@ pub struct ClaimStep {
     pub claim: Claim,
 }
 
-/// Something that has to happen by itself, or by a person.
+/// Something that a plan waits for: an event, or an action of the user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Waiting {
-    /// For what.
+    /// The awaited event, as a phrase that follows "waits for".
     pub what: String,
-    /// Why.
+    /// The reason for waiting.
     pub why: String,
 }
 
 impl Waiting {
-    /// A wait for `what`, because of `why`.
+    /// Creates a reason for waiting.
     pub fn new(what: impl Into<String>, why: impl Into<String>) -> Self {
         Self {
             what: what.into(),
@@ -119,7 +123,7 @@ impl fmt::Display for Waiting {
 }
 
 impl<S> Plan<S> {
-    /// Whether it changes nothing: no claim, no step, no event.
+    /// Whether the plan has no claims, steps or events.
     pub fn is_idle(&self) -> bool {
         self.events.is_empty()
             && self
@@ -128,7 +132,7 @@ impl<S> Plan<S> {
                 .all(|group| group.claim.is_none() && group.steps.is_empty())
     }
 
-    /// All steps, group by group.
+    /// Returns the steps of all groups.
     pub fn steps(&self) -> impl Iterator<Item = &Step> {
         self.groups.iter().flat_map(|group| &group.steps)
     }

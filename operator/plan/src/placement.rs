@@ -7,32 +7,30 @@ use serde::{Deserialize, Serialize};
 pub(crate) const ONLY_COPY: &str = "its volume was deleted, and no other instance has all its writes yet; if that \
                                     lasts, give its slot a working replica, or delete the pod to give them up";
 
-/// Where and how an instance is placed.
+/// State of an instance's pod, node and volume.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Placement {
-    /// The node it is on.
+    /// Name of its node.
     pub node: Option<String>,
-    /// Why it will have to go from there: `node n1 is cordoned`. Its role is moved first.
+    /// Why it has to leave its node, for example `node n1 is cordoned`. A primary switches over first.
     pub leaving: Option<String>,
-    /// Its end was asked for already (a pod with a deletion time): nothing can be started in its
-    /// place until it is gone, and it may be stuck there for good.
+    /// Whether its pod has a deletion timestamp. No replacement can start until the pod is gone, which may be never.
     pub terminating: bool,
     /// The parts that differ from the specification, such as `image`. The instance has to be replaced.
     pub outdated: Option<String>,
     /// Whether only its requests and limits are outdated, and can be changed while it runs.
     pub resizable: bool,
-    /// Whether its volume was deleted, and only exists until the instance is replaced. It is outdated then.
+    /// Whether its volume was deleted, and only exists until the pod is replaced. It implies `outdated`.
     pub volume_deleted: bool,
     /// Whether `spec.maintenance` stops it. The planner sets this.
     pub fenced: bool,
     /// A persistent problem that keeps it from running.
     pub trouble: Option<Trouble>,
-    /// Whether the machine takes it for ready; `None` when it does not say.
+    /// Readiness according to the runtime, if it reports any.
     pub ready: Option<bool>,
-    /// Whether the machine starts its process again by itself, as a kubelet does: nothing has to be
-    /// planned for that.
+    /// Whether the runtime restarts the process by itself, as a kubelet does. No start is planned then.
     pub restarts_itself: bool,
 }
 
@@ -45,43 +43,43 @@ pub enum Trouble {
         /// The error.
         why: String,
     },
-    /// Its image cannot be had.
+    /// Its image cannot be pulled.
     Image {
         /// The image.
         image: String,
-        /// Whether the registry knows the image and refuses to give it.
+        /// Whether the registry denies access.
         is_denied: bool,
     },
-    /// No node can take it.
+    /// Its pod cannot be scheduled.
     Unschedulable {
-        /// Why, by the scheduler's word or, when that is known, by the node that its volume is on.
+        /// The scheduler's message or, if known, the node to which its volume is bound.
         why: String,
     },
     /// It was killed at its memory limit.
     OutOfMemory {
         /// Restarts so far.
         times: u32,
-        /// The limit, as the specification has it.
+        /// The memory limit, as specified.
         limit: Option<String>,
     },
-    /// Its process ends soon after each start.
+    /// Its process exits soon after each start.
     CrashLoop {
         /// Restarts so far.
         times: u32,
-        /// How it ended last.
+        /// Status of the last exit.
         how: String,
     },
-    /// Something else that the machine says.
+    /// Any other problem that the runtime reports.
     Other {
-        /// The machine's word for it.
+        /// The runtime's reason, in CamelCase.
         reason: String,
-        /// The machine's message.
+        /// The runtime's message.
         message: String,
     },
 }
 
 impl Trouble {
-    /// One CamelCase word, stable across releases.
+    /// Returns the reason for a condition: one CamelCase word, stable across releases.
     pub fn reason(&self) -> &str {
         match self {
             Self::NotCreated { .. } => "NotCreated",
@@ -112,7 +110,7 @@ impl Trouble {
         }
     }
 
-    /// The sentence about all instances that have this trouble.
+    /// Describes the problem in one sentence for all affected instances.
     pub fn of(&self, names: &[&str]) -> String {
         match (self, names) {
             (Self::Image { .. }, _) => format!("{self} ({})", names.join(", ")),
@@ -122,7 +120,7 @@ impl Trouble {
     }
 }
 
-/// In words that fit behind the instance's name.
+/// Formats a phrase that follows the name of the instance.
 impl std::fmt::Display for Trouble {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -164,7 +162,7 @@ fn restarts(times: u32) -> String {
 }
 
 impl Placement {
-    /// Why it will not stay: it is being ended, or its place goes.
+    /// Returns why the instance will stop: its pod is terminating, its node is being drained, or it is fenced.
     pub fn going(&self) -> Option<&str> {
         if self.terminating {
             return Some(self.leaving.as_deref().unwrap_or("it is being ended"));

@@ -1,6 +1,6 @@
-//! The report of a failover: what happened, who saw it, how long each phase took, what may be missing.
+//! The report of a failover: its cause, its witnesses, the duration of each phase, and the writes that may be missing.
 //!
-//! A plan opens it together with the claim; who carries the plan out marks the phases as they happen.
+//! The operator opens the report when it writes the claim, and marks the phases as they complete.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -16,27 +16,27 @@ use crate::outcome::GroupPlan;
 use crate::state::State;
 use crate::suffix::SUFFIX_RW;
 
-/// A phase, in the order in which they are aimed at. Only claim and promote stop the line.
+/// Phases of a failover, in their intended order. Only the claim and the promotion block later phases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
-    /// The loss was established.
+    /// The failure was confirmed.
     Detected,
-    /// `-rw` points at a writer again.
+    /// `-rw` routes to a master again.
     RwSwitched,
     /// The claim is written.
     Claimed,
-    /// The new primary is open.
+    /// The new primary accepts writes.
     Promoted,
-    /// `-a` or `-b` points at it.
+    /// The Service of the slot routes to the new primary.
     SlotSwitched,
-    /// Every instance of the group that answers follows it.
+    /// Every reachable instance of the group replicates from the new primary.
     Repointed,
-    /// The writers pull from each other again.
+    /// The masters replicate from each other again.
     Paired,
-    /// The old primary is back, follows, and what it alone held was taken.
+    /// The old primary has returned as a replica, and its last writes were merged.
     TailTaken,
-    /// The old primary is back with another volume: what it alone held is gone.
+    /// The old primary has returned with another volume. The writes that only it had are lost.
     TailLost,
 }
 
@@ -57,7 +57,7 @@ impl Phase {
     }
 }
 
-/// A phase and when it was reached.
+/// A completed phase and its time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PhaseTime {
@@ -67,7 +67,7 @@ pub struct PhaseTime {
     pub ms: u64,
 }
 
-/// The report.
+/// The report of one failover or switchover.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FailoverReport {
@@ -76,7 +76,7 @@ pub struct FailoverReport {
     pub start: FailoverStart,
     /// Unix milliseconds of the last sign of life of the old primary.
     pub lost_at_ms: u64,
-    /// The same as RFC 3339.
+    /// `lost_at_ms` in RFC 3339.
     pub started_at: String,
     /// Phases reached so far.
     pub phases: Vec<PhaseTime>,
@@ -89,7 +89,7 @@ pub struct FailoverReport {
     pub rw_outage_ms: Option<u64>,
     /// Number of records that the new primary collected from other instances.
     pub collected_records: Option<u64>,
-    /// Whether the plan considers everything restored.
+    /// Whether all phases are complete.
     pub closed: bool,
 }
 
@@ -112,9 +112,7 @@ impl FailoverReport {
         report
     }
 
-    /// Notes that `phase` was reached, once.
-    ///
-    /// Returns whether that is news.
+    /// Records that `phase` is complete. Returns `false` if that was already known.
     pub fn mark(&mut self, phase: Phase, now_ms: u64) -> bool {
         if self.reached(phase).is_some() {
             return false;
@@ -127,9 +125,8 @@ impl FailoverReport {
         true
     }
 
-    /// Marks every phase that `holds` now; closes the report when nothing is left to restore.
-    ///
-    /// Returns whether anything is news.
+    /// Marks the phases that are currently complete, and closes the report after the last one. Returns whether the
+    /// report changed.
     pub fn advance(&mut self, holds: &[Phase], now_ms: u64) -> bool {
         let mut is_news = self.take_back_rw(holds);
         for phase in holds {
@@ -152,7 +149,7 @@ impl FailoverReport {
         is_news
     }
 
-    /// `-rw` may have moved to a writer that was lost at the same moment: then clients still wait.
+    /// Reverts `RwSwitched` if `-rw` has moved to a master that failed at the same time, because clients still wait.
     fn take_back_rw(&mut self, holds: &[Phase]) -> bool {
         let is_lost_again = self.rw_outage_ms.is_some() && !holds.contains(&Phase::RwSwitched);
         if is_lost_again {
@@ -167,14 +164,14 @@ impl FailoverReport {
         self.start.kind == Kind::Failover
     }
 
-    /// Whether clients are served again: the slot has its primary, and `-rw` a writer.
+    /// Whether clients are served again: the slot has a primary, and `-rw` a target.
     pub fn is_served(&self) -> bool {
         [Phase::Promoted, Phase::SlotSwitched, Phase::RwSwitched]
             .iter()
             .all(|phase| self.reached(*phase).is_some())
     }
 
-    /// When `phase` was reached, in milliseconds since the loss.
+    /// Returns the milliseconds from the failure to the completion of `phase`.
     pub fn reached(&self, phase: Phase) -> Option<u64> {
         self.phases
             .iter()
@@ -236,7 +233,7 @@ impl FailoverReport {
             return None;
         }
         if self.reached(Phase::TailTaken).is_some() {
-            // An operator that never heard it cannot tell whether this is the volume that it had.
+            // An operator that never reached the old primary cannot tell whether it still has the same volume.
             let sure = self.start.old_instance_id.as_ref();
             let sure = sure.map_or("", |_| "Nothing is missing: ");
             return Some(format!("{sure}the last writes of {old} were merged."));
@@ -284,7 +281,7 @@ impl FailoverReport {
     }
 }
 
-/// The phases of a failover that hold, by what a plan found and where services point now.
+/// Returns the phases of a failover that are complete, according to a plan and the current Service targets.
 pub fn phases_that_hold(
     start: &FailoverStart,
     groups: &[GroupPlan],
@@ -313,7 +310,7 @@ pub fn phases_that_hold(
         return phases;
     }
     phases.push(Phase::Promoted);
-    // A group that takes no clients has no service.
+    // A group without clients has no Service.
     let suffix = start.group.as_str();
     if of(suffix).is_none() || first(suffix) == Some(&start.new) {
         phases.push(Phase::SlotSwitched);

@@ -1,13 +1,13 @@
 //! User requests and their outcomes.
 //!
-//! A request is text on the object, and a plan that sees it either acts on it, or refuses it with the reason, or
-//! still works on it. The runtime removes answered requests.
+//! A request is an annotation of the resource. A plan starts it, refuses it with a reason, or leaves it pending. The
+//! runtime removes answered requests.
 //!
 //! ```text
-//! switchover  a            slot a gets another primary, without a lost write
-//! switchover  a=dm-a-1     that one
-//! failover    a[=dm-a-1]   the same, without waiting for the old one
-//! resync      dm-a-1       it takes its source's whole state
+//! switchover  a            moves the primary role of slot a without losing a write
+//! switchover  a=dm-a-1     the same, to this instance
+//! failover    a[=dm-a-1]   the same, without waiting for the old primary
+//! resync      dm-a-1       copies all data from the source of this instance
 //! ```
 
 use std::fmt;
@@ -19,16 +19,16 @@ use tandem_api::{GroupName, InstanceName};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RequestKind {
-    /// Another primary, without a lost write.
+    /// Replaces the primary without losing a write.
     Switchover,
-    /// Another primary, at once.
+    /// Replaces the primary immediately.
     Failover,
-    /// A full resync.
+    /// Starts a full resync.
     Resync,
 }
 
 impl RequestKind {
-    /// The word, as in the annotation `tandem.dev/<word>`.
+    /// Returns the name, as in the annotation `tandem.dev/<name>`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Switchover => "switchover",
@@ -37,15 +37,15 @@ impl RequestKind {
         }
     }
 
-    /// All of them.
+    /// All types of request.
     pub const ALL: [Self; 3] = [Self::Switchover, Self::Failover, Self::Resync];
 }
 
-/// A request as it was written: not checked yet.
+/// A request as the user wrote it, not validated yet.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Request {
-    /// Its kind.
+    /// The requested operation.
     pub kind: RequestKind,
     /// `<slot>`, `<slot>=<instance>` or `<instance>`.
     pub text: String,
@@ -60,11 +60,11 @@ impl fmt::Display for Request {
 /// The target of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
-    /// A slot, and perhaps whom it shall get.
+    /// A slot and an optional target instance.
     Slot {
         /// The slot.
         group: GroupName,
-        /// The wanted primary; the best one when absent.
+        /// The requested primary. Without one, the best candidate is elected.
         to: Option<InstanceName>,
     },
     /// One instance.
@@ -72,7 +72,7 @@ pub enum Target {
 }
 
 impl Request {
-    /// Reads the text, or says what is wrong with it.
+    /// Parses the target. The error describes the expected form.
     pub fn target(&self) -> Result<Target, String> {
         let wanted = match self.kind {
             RequestKind::Switchover | RequestKind::Failover => "<slot> or <slot>=<instance>",
@@ -97,9 +97,9 @@ impl Request {
 pub struct Reply {
     /// The request.
     pub request: Request,
-    /// Whether it is done, or begun so that nothing stops it; otherwise it is refused.
+    /// Whether the request is complete or irrevocably started. Otherwise it was refused.
     pub done: bool,
-    /// For people.
+    /// Human-readable outcome.
     pub message: String,
 }
 

@@ -49,7 +49,7 @@ pub struct Stalls {
 
 #[derive(Debug, Clone, Default)]
 struct History {
-    /// Life of the process and time of its last answer; `None` once it refuses connections.
+    /// The last answer; `None` once the instance refuses connections.
     answered: Option<(u64, u64)>,
     /// Time since that answer in which the operator was stalled.
     excused_ms: u64,
@@ -103,7 +103,7 @@ impl Stalls {
         }
     }
 
-    /// Records an answer of the process in this life.
+    /// Records an answer. `process_id` must change with every restart, so that a restart does not count as a stall.
     pub fn answered(&mut self, name: &InstanceName, life: u64, now_ms: u64, timing: &Timing) {
         let history = self.instances.entry(name.clone()).or_default();
         history.excused_ms = 0;

@@ -5,30 +5,30 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
 
-/// The state of a group, in the order in which the predicates are asked.
+/// State of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum State {
-    /// No primary, and instances that may hold more have not answered yet.
+    /// There is no primary, and instances that may have newer data have not answered yet.
     Assembling {
-        /// Those.
+        /// The instances that are still starting.
         waiting_for: Vec<InstanceName>,
     },
-    /// A primary is claimed and has to open.
+    /// An instance holds the claim and is being promoted.
     Opening {
         /// The claimed instance.
         primary: InstanceName,
         /// The claimed epoch.
         epoch: u64,
     },
-    /// The claimed primary writes.
+    /// The holder of the claim is the primary.
     Serving {
         /// The primary.
         primary: InstanceName,
         /// Its epoch.
         epoch: u64,
     },
-    /// The primary is silent, which is not yet established as its end.
+    /// The primary is silent, but its failure is not confirmed.
     Suspect {
         /// The primary.
         primary: InstanceName,
@@ -39,13 +39,13 @@ pub enum State {
     },
     /// No primary, and no eligible candidate.
     Lost {
-        /// Why.
+        /// Why no instance can be promoted.
         why: String,
     },
 }
 
 impl State {
-    /// The instance that writes or may still write.
+    /// Returns the primary, even if it is suspected.
     pub fn primary(&self) -> Option<&InstanceName> {
         match self {
             Self::Serving { primary, .. } | Self::Suspect { primary, .. } => Some(primary),
@@ -53,7 +53,7 @@ impl State {
         }
     }
 
-    /// The instance that writes, by its own recent word.
+    /// Returns the primary, if it has recently confirmed its role.
     pub fn serving(&self) -> Option<&InstanceName> {
         match self {
             Self::Serving { primary, .. } => Some(primary),
@@ -61,7 +61,7 @@ impl State {
         }
     }
 
-    /// Describes the state: the rest of a sentence that is about its slot, without ages.
+    /// Describes the state for a message about the slot. The text has no durations, so that it stays stable.
     pub fn sentence(&self) -> String {
         match self {
             Self::Assembling { waiting_for } => {
@@ -80,7 +80,7 @@ impl State {
         }
     }
 
-    /// The epoch of the claim.
+    /// Returns the epoch of the claim, if its holder is or is becoming the primary.
     pub fn epoch(&self) -> Option<u64> {
         match self {
             Self::Opening { epoch, .. }

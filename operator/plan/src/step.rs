@@ -1,4 +1,4 @@
-//! One bounded command to one instance.
+//! Steps: single commands to single instances, each with a bounded duration.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,31 +12,30 @@ use tandem_proto::status::Route;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Step {
-    /// Makes it its group's writer.
+    /// Makes the holder of the claim the primary.
     Promote {
         /// The claimed instance.
         instance: InstanceName,
         /// The claimed epoch.
         epoch: u64,
-        /// Instances to collect from before it opens.
+        /// Instances from which it fetches missing writes before it accepts clients.
         collect_from: Vec<InstanceName>,
     },
-    /// Takes the writer role from an instance that holds it under an older epoch: it follows the
-    /// primary, which first pulls what it alone holds.
+    /// Demotes a primary of an older epoch to a replica. The new primary first fetches the writes that only it has.
     Fence {
-        /// The old writer.
+        /// The old primary.
         instance: InstanceName,
-        /// The epoch it is shown.
+        /// Epoch of the new primary.
         epoch: u64,
         /// The primary to follow.
         primary: InstanceName,
     },
-    /// Tells an instance that lost its claim the epoch between that one and the present one: it never
-    /// opens under its own again, and does not write.
+    /// Sends a former holder of the claim the epoch between its own and the current one. It then accepts no writes, and
+    /// its pending promotion can no longer complete.
     Withdraw {
-        /// The instance that did not open.
+        /// The former holder.
         instance: InstanceName,
-        /// The epoch it is shown, one below the claim's.
+        /// The epoch of the current claim, minus one.
         epoch: u64,
     },
     /// Points a replica, or an instance without role, at the primary.
@@ -48,27 +47,27 @@ pub enum Step {
         /// The primary.
         primary: InstanceName,
     },
-    /// Tells a writer which writers of other groups it pulls from: these and no others.
+    /// Replaces the list of peers from which a primary replicates.
     Peer {
-        /// The writer told.
+        /// The primary.
         instance: InstanceName,
-        /// The other writers.
+        /// The primaries of the linked groups.
         peers: Vec<Peer>,
     },
-    /// Tells an instance that a group has left the data set, so that it is refused from then on.
+    /// Removes a group from the data set. The instance refuses that group from then on.
     Remove {
-        /// The instance told.
+        /// The instance that receives the command.
         instance: InstanceName,
         /// Server id of the group.
         server_id: u32,
     },
-    /// Tells the writing groups.
+    /// Sets the list of groups that share the data set.
     Members {
-        /// The instance told.
+        /// The instance that receives the command.
         instance: InstanceName,
-        /// Their server ids.
+        /// Server ids of all those groups.
         server_ids: Vec<u32>,
-        /// Ids of all instances of its own group, when it knows of others that are gone for good.
+        /// Ids of all instances of its own group, if it still lists others that are gone for good. Empty otherwise.
         instances: Vec<String>,
     },
     /// Asks for a full resync of a link.
@@ -77,9 +76,9 @@ pub enum Step {
         instance: InstanceName,
         /// The source of the resync.
         source: InstanceName,
-        /// Epoch of the claim of the instance's group: with another one their roles are others.
+        /// Epoch of the group's claim. Under another epoch, the roles may have changed.
         epoch: u64,
-        /// Why, and what becomes of its own state.
+        /// Why it is needed, and whether it merges or replaces the data.
         mode: Resync,
     },
     /// Starts a process that does not run.
@@ -91,16 +90,15 @@ pub enum Step {
     Restart {
         /// The instance.
         instance: InstanceName,
-        /// Why.
+        /// Reason for the restart.
         reason: String,
     },
-    /// Stops an instance that is not wanted any more; its data stays.
+    /// Stops an instance and keeps its data.
     Stop {
         /// The instance.
         instance: InstanceName,
     },
-    /// Ends an instance in order and starts it again as the specification wants it now (a new pod on
-    /// the same volume).
+    /// Shuts an instance down and recreates it from the current specification: a new pod on the same volume.
     Replace {
         /// The instance.
         instance: InstanceName,
@@ -112,10 +110,10 @@ pub enum Step {
         /// The instance.
         instance: InstanceName,
     },
-    /// Has the clients of a writer connect again, each between two commands: they are sent to another
-    /// one by now, and it takes the writes of those that come back.
+    /// Closes the client connections of a primary, each between two commands, so that the clients reconnect to the new
+    /// target of their Service. The primary still accepts writes from clients that return.
     Disconnect {
-        /// The writer that they leave.
+        /// The primary that is being drained.
         instance: InstanceName,
     },
     /// Makes a master the only one that serves the clients of `-rw`.
@@ -124,14 +122,14 @@ pub enum Step {
         instance: InstanceName,
         /// The route that names it.
         route: Route,
-        /// Instances that may serve those clients now. They stop first, and it waits for their writes.
+        /// Instances that may serve those clients now. They stop first, and the new holder waits for their writes.
         from: Vec<InstanceName>,
-        /// Whether the clients can stay where they are, so that the step fails rather than miss a write.
+        /// Whether the clients can stay with the old holder. If so, the step fails rather than miss a write.
         is_planned: bool,
     },
-    /// Tells an instance that another one serves the clients of `-rw`.
+    /// Makes an instance forward the clients of `-rw` to their holder.
     ForwardRw {
-        /// The instance told.
+        /// The forwarding instance.
         instance: InstanceName,
         /// The route that names the holder.
         route: Route,
@@ -145,7 +143,7 @@ pub enum Step {
     },
 }
 
-/// The writer of another group.
+/// The primary of a linked group.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Peer {
     /// The instance.
@@ -154,26 +152,26 @@ pub struct Peer {
     pub server_id: u32,
 }
 
-/// Returns the names of peers as a list for people.
+/// Returns the names of peers, separated by commas.
 pub(crate) fn names(peers: &[Peer]) -> String {
     let names: Vec<&str> = peers.iter().map(|peer| peer.instance.as_str()).collect();
     names.join(", ")
 }
 
-/// Why a full resync is asked for.
+/// Reason for a full resync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Resync {
-    /// A writer's link lost its place: the states are merged.
+    /// The peer has purged log that a primary needs. The data is merged.
     Mend,
-    /// A person asked for it, of a writer: the states are merged.
+    /// A user requested it for a primary. The data is merged.
     Merge,
-    /// A person asked for it, of a replica: it takes its primary's state instead of its own.
+    /// A user requested it for a replica. The primary's data replaces that of the replica.
     Replace,
 }
 
 impl Step {
-    /// The instance it acts on.
+    /// Returns the instance that the step acts on.
     pub fn instance(&self) -> &InstanceName {
         match self {
             Self::Promote { instance, .. }
@@ -236,8 +234,8 @@ impl Step {
         }
     }
 
-    /// Whether it takes something away from clients or decides who writes: at most one at a time per group, and only
-    /// under a claim that was read again just before.
+    /// Whether the step interrupts clients or changes the primary. A group runs one such step at a time, and only after
+    /// the claim was read again.
     pub fn is_disruptive(&self) -> bool {
         match self {
             Self::Promote { .. }
@@ -260,7 +258,7 @@ impl Step {
         }
     }
 
-    /// The epoch it carries, when it carries one.
+    /// Returns the epoch of the step, if it has one.
     pub fn epoch(&self) -> Option<u64> {
         match self {
             Self::Promote { epoch, .. }

@@ -1,8 +1,8 @@
-//! Names of services behind that of their resource.
+//! Suffixes that the Services append to the name of their resource.
 
-/// Suffix of the service that points at one writer.
+/// Suffix of the Service that routes to one master.
 pub const SUFFIX_RW: &str = "rw";
-/// Suffix of the service that points at the replicas.
+/// Suffix of the Service that routes to the replicas.
 pub const SUFFIX_RO: &str = "ro";
-/// Suffix of the service that other clusters connect to.
+/// Suffix of the Service that other clusters connect to.
 pub const SUFFIX_DUPLICATION: &str = "duplication";

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use tandem_api::instances::Failover;
 
 /// Number of consecutive failed probes, in addition to the timeout, before the operator votes an instance
-/// failed. An operator that was itself suspended has heard nothing for a long time, but no probe has failed.
+/// failed. An operator that was itself suspended has had no answer for a long time, but no probe has failed.
 pub const MISSED_PROBES_MIN: u32 = 2;
 
 /// Factor for `restart_hung_ms` while a process has not answered since its start: it may be recovering a

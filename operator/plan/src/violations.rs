@@ -1,4 +1,5 @@
-//! Invariants of every plan. Tests and debug builds check them.
+//! Checks a plan against the observations that it was made from, for tests and debug builds. Invariants that hold for
+//! any observation are asserted in [`GroupPlan`].
 
 use crate::observed::Observed;
 use crate::outcome::{GroupPlan, Plan};

@@ -13,7 +13,7 @@ pub struct DuplicationStatus {
     /// Generation of the resource that this status describes.
     #[serde(default)]
     pub observed_generation: i64,
-    /// `Ready`, `SwitchingOver` and `WriterMoved`.
+    /// The conditions `Ready`, `SwitchingOver` and `WriterMoved`.
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
     #[serde(default)]
     pub conditions: Vec<Condition>,
@@ -23,7 +23,7 @@ pub struct DuplicationStatus {
     /// The cluster that accepts writes, or `Any`. A list if the databases differ.
     #[serde(default)]
     pub writer: String,
-    /// Age of the oldest write that the other cluster lacks.
+    /// Age of the oldest write that the other cluster lacks, in seconds.
     #[serde(default)]
     pub lag_seconds: u64,
     /// State of every database.
@@ -42,21 +42,21 @@ impl DuplicationStatus {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct DatabaseStatus {
-    /// Its number in this cluster.
+    /// Number of the database in this cluster.
     pub source: u32,
-    /// Its number in the other cluster.
+    /// Number of the database in the other cluster.
     pub target: u32,
     /// Id of the duplication in `DUP` commands.
     pub dup_id: u64,
-    /// Its phase.
+    /// Phase of the database: `DS_INIT`, `DS_PREPARE`, `DS_APP`, `DS_LOG` or `DS_PAUSE`.
     pub status: String,
-    /// Number of records that are durable in the other cluster. It never falls, and is absent until the log
-    /// is reserved on all instances.
+    /// Number of records that are durable in the other cluster. It never decreases, and is absent until the log is
+    /// reserved on all instances.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub confirmed: Option<u64>,
     /// Number of records that the other cluster lacks.
     pub pending: u64,
-    /// Age of the oldest of them.
+    /// Age of the oldest write that the other cluster lacks, in seconds.
     pub lag_seconds: u64,
     /// The cluster that accepts writes, or `Any`.
     pub writer: String,

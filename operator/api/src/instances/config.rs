@@ -1,8 +1,9 @@
-//! Configuration keys of a server: which belong to the operator, which a running server takes.
+//! The server's configuration keys: those reserved for the operator, those that apply live, and those that need a
+//! restart.
 
-/// Keys that the operator sets itself, that name a file, or that would cut the operator off; in every
-/// spelling. Together with [`LIVE_KEYS`] and [`START_KEYS`] these are all keys of the server, which a
-/// test of the operator compares with the server's own table.
+/// Reserved keys, with their aliases: the operator sets them, they name a file, or they would lock the operator out.
+/// Together with [`LIVE_KEYS`] and [`START_KEYS`], these are all keys of the server; a test of the operator checks
+/// that.
 pub const OPERATOR_KEYS: [&str; 56] = [
     "port",
     "bind",
@@ -80,14 +81,14 @@ pub const START_KEYS: [&str; 14] = [
     "link-allow-cleartext",
 ];
 
-/// A key that a running server takes; a change of any other one needs a start.
+/// A key that can be changed without a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LiveKey {
-    /// Its first spelling.
+    /// Canonical name.
     pub name: &'static str,
-    /// Another spelling.
+    /// Alternative name.
     pub alias: Option<&'static str>,
-    /// The value when nothing is said, so that a removed line takes effect, too.
+    /// The server's default, which is restored when the key is removed from the specification.
     pub default: &'static str,
 }
 
@@ -153,19 +154,19 @@ pub const LIVE_KEYS: [LiveKey; 31] = [
     live("write-throttling-by-size", ""),
 ];
 
-/// Returns all keys that users may set, in every spelling.
+/// Returns all keys that users may set, with their aliases.
 pub fn user_keys() -> impl Iterator<Item = &'static str> {
     let live = LIVE_KEYS.iter().flat_map(|key| [Some(key.name), key.alias]);
     live.flatten().chain(START_KEYS)
 }
 
-/// CEL rule of `spec.config`: no key is the operator's.
+/// Returns the CEL rule that rejects reserved keys in `spec.config`.
 pub(crate) fn none_of_the_operator() -> String {
     format!("self.all(k, !(k in {}))", cel_list(OPERATOR_KEYS))
 }
 
-/// CEL rule of `spec.config`: every key is one that the server has. The operator's own keys are refused
-/// by a rule of their own, which says so.
+/// Returns the CEL rule that rejects unknown keys in `spec.config`. Reserved keys pass, so that the other rule reports
+/// them with its own message.
 pub(crate) fn all_known() -> String {
     let known = user_keys().chain(OPERATOR_KEYS);
     format!("self.all(k, k in {})", cel_list(known))
@@ -176,7 +177,7 @@ fn cel_list(words: impl IntoIterator<Item = &'static str>) -> String {
     format!("[{}]", quoted.join(","))
 }
 
-/// The live key of this spelling.
+/// Returns the live key with this name or alias.
 pub fn live_key(name: &str) -> Option<&'static LiveKey> {
     LIVE_KEYS
         .iter()

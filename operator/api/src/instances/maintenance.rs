@@ -1,15 +1,15 @@
-//! Everyday operations, as state that the operator maintains. `kubectl tandem` has a command for each.
+//! Maintenance operations, declared as state. `kubectl tandem` has a command for each.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::names::InstanceName;
 
-/// Everyday operations.
+/// Maintenance operations.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Maintenance {
-    /// Instances that are stopped and keep their volumes unchanged. A master hands over its role first.
+    /// Names of instances to stop, keeping their volumes unchanged. A master switches over first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 128), inner(length(max = 63)))]
     pub fenced: Vec<String>,
@@ -18,7 +18,8 @@ pub struct Maintenance {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub hibernate: bool,
 
-    /// A failed master is restarted, but no replica is promoted. `-rw` still moves to another master.
+    /// Disables automatic failover: a failed master is restarted, but no replica is promoted. `-rw` still moves to
+    /// another master.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub pause_failover: bool,
 

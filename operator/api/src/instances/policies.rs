@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Budgets {
-    /// Whether the operator creates them.
+    /// Whether the operator creates the disruption budgets.
     pub enabled: bool,
     /// Lets node autoscalers remove the nodes of instances. Any one pod can then be evicted at a time, and a
     /// master hands over its role while it shuts down.
@@ -27,7 +27,7 @@ impl Default for Budgets {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct NetworkPolicy {
-    /// Whether the operator creates it.
+    /// Whether the operator creates the network policies.
     pub enabled: bool,
     /// Adds egress rules, for a namespace that denies egress. The pods can then reach only each other, DNS, the
     /// ports below, and what other policies allow.
@@ -48,10 +48,10 @@ impl Default for NetworkPolicy {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Egress {
-    /// Ports of other clusters, for the instances.
+    /// Ports that the instances may connect to in other clusters.
     #[schemars(length(max = 16), inner(range(min = 1)))]
     pub duplication_ports: Vec<u16>,
-    /// Ports of the object store, for the backup Jobs.
+    /// Ports of the object store that the backup Jobs may connect to.
     #[schemars(length(max = 16), inner(range(min = 1)))]
     pub backup_ports: Vec<u16>,
 }

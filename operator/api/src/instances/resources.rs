@@ -26,7 +26,7 @@ pub struct Resources {
     pub limits: BTreeMap<String, Quantity>,
 }
 
-/// A quantity as people write it: `cpu: 2` as well as `cpu: "2"`.
+/// A quantity in a manifest, which may be a number or a string: `cpu: 2` or `cpu: "2"`.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Written {

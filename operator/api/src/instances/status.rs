@@ -31,20 +31,20 @@ pub struct FleetStatus {
     #[serde(default)]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
     pub conditions: Vec<Condition>,
-    /// Instances that accept writes.
+    /// Instances that accept writes, separated by commas.
     #[serde(default)]
     pub writers: String,
-    /// Epochs of the groups, in their order, for example `2/1`.
+    /// Epoch of each group, in the order of `groups`, for example `2/1`. It grows with every promotion.
     #[serde(default)]
     pub epochs: String,
-    /// Server ids of the groups, in their order.
+    /// Server id of each group, in the order of `groups`.
     #[serde(default)]
     pub server_ids: String,
     /// Largest replication lag of all links, in records.
     #[serde(default)]
     pub lag_records: u64,
-    /// Number of groups that accept clients and exchange their writes with the others, of all that clients
-    /// write to, for example `3/3`.
+    /// Active members out of all members, for example `3/3`. An active member serves clients and replicates with the
+    /// others.
     #[serde(default)]
     pub active_members: String,
     /// State of every group: a master and its replicas.
@@ -63,7 +63,7 @@ pub struct FleetStatus {
     /// `kubectl tandem delete-volume` deletes them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unused_volumes: Vec<String>,
-    /// What the operator is waiting for, and why.
+    /// Events that the operator is waiting for, each with its reason.
     #[serde(default)]
     pub waits_for: Vec<String>,
     /// Summary of the latest failover or switchover.
@@ -75,7 +75,7 @@ pub struct FleetStatus {
     /// Connections to other clusters, if there are any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub duplication: Option<GatewayStatus>,
-    /// Outcome of the latest backups, with `spec.backup`.
+    /// Outcome of the latest backups, if `spec.backup` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatus>,
 }
@@ -136,23 +136,23 @@ pub struct GroupStatus {
     pub name: String,
     /// Server id of its instances; 0 for an external member.
     pub server_id: u32,
-    /// Its master.
+    /// Instance that is the primary of the group. Absent while there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub primary: Option<String>,
-    /// Epoch of its master.
+    /// Epoch of the primary. It grows with every promotion.
     pub epoch: u64,
-    /// How far it takes part in the exchange of writes: `Joining` (clients do not reach it yet), `Syncing`
-    /// (a full resync is running), `Active`, `Lagging`, `Isolated` (no master, or no connection to the
-    /// others), `LostPlace` (it waits for a full resync) or `Leaving`.
+    /// Replication state: `Joining` (not open to clients yet), `Syncing` (a full resync is running), `Active`,
+    /// `Lagging`, `Isolated` (no primary, or no connection to the other groups), `LostPlace` (waiting for a full
+    /// resync) or `Leaving`.
     pub state: String,
-    /// Why it is not `Active`.
+    /// Why the group is not `Active`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// Replication lag to and from the groups that it is linked with, in records.
+    /// Largest replication lag to or from the linked groups, in records.
     pub lag_records: u64,
-    /// The same in seconds.
+    /// Largest replication lag to or from the linked groups, in seconds.
     pub lag_seconds: u64,
-    /// Full resyncs of its master from other groups since the process started.
+    /// Number of full resyncs of the primary from other groups since its process started.
     pub full_resyncs: u64,
 }
 
@@ -164,8 +164,8 @@ pub struct MemberStatus {
     pub name: String,
     /// Group of the instance.
     pub slot: String,
-    /// `primary`, `double_master`, `replica` or `waiting`; `starting`, `hung`, `exited`, `absent`,
-    /// `stopped` or `unknown` if the instance does not answer.
+    /// Role of the instance: `primary`, `double_master`, `replica` or `waiting`. If it does not answer: `starting`,
+    /// `hung`, `exited`, `absent`, `stopped` or `unknown`.
     pub role: String,
     /// Server id of the group.
     pub server_id: u32,
@@ -220,11 +220,11 @@ pub struct MemberStatus {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct LinkSummary {
-    /// `replica`, `peer` or `handover`.
+    /// Kind of the link: `replica`, `peer` or `handover`.
     pub kind: String,
     /// Source instance, or its address if it does not belong to this resource.
     pub source: String,
-    /// `connecting`, `full_resync`, `streaming`, `lost_place` or `refused`.
+    /// State of the link: `connecting`, `full_resync`, `streaming`, `lost_place` or `refused`.
     pub state: String,
     /// Replication lag in records.
     pub lag_records: u64,
@@ -303,24 +303,24 @@ pub struct GatewayStatus {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RemoteSummary {
-    /// Its name.
+    /// Name of the other cluster.
     pub name: String,
-    /// Whether it is an external member.
+    /// Whether the cluster is an external member of this hub.
     pub member: bool,
     /// Whether the gateways are connected.
     #[serde(default)]
     pub connected: bool,
-    /// One of the states of a group.
+    /// Replication state, with the same values as `groups[].state`.
     pub state: String,
-    /// Why writes do not flow.
+    /// Why writes are not being replicated.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
     /// The cluster that accepts writes, or `Any`.
     pub writer: String,
-    /// Lag to and from it, in records.
+    /// Replication lag to and from the other cluster, in records.
     pub lag_records: u64,
-    /// Age of the oldest write that it lacks.
+    /// Age of the oldest write that the other cluster lacks, in seconds.
     pub lag_seconds: u64,
-    /// Full copies of a database since the gateway started.
+    /// Number of full copies of a database since the gateway started.
     pub full_resyncs: u64,
 }

@@ -1,4 +1,4 @@
-//! From the raw object to values that nothing later has to check again.
+//! Validates a `DoubleMaster` and converts it to a [`Fleet`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use tandem_proto::status::SERVER_ID_MAX;
 use super::links::edges;
 use crate::fleet::{Fleet, GroupSpec, InvalidSpec, Part, Settings, Template, assign, check_size};
 
-/// Checks an object.
+/// Returns the fleet of a resource, or its first invalid field.
 pub(super) fn validate(object: &DoubleMaster) -> Result<Fleet, InvalidSpec> {
     let spec = &object.spec;
     check_size("spec.storage.size", &spec.storage.size)?;

@@ -13,6 +13,6 @@ pub struct Declared {
     pub objects: Vec<Duplication>,
     /// Whether these are known to be all objects. Otherwise no remote is removed.
     pub is_complete: bool,
-    /// Contents of Secrets by name, or what is wrong with them. Secrets that do not exist are absent.
+    /// Contents of Secrets by name, or why they are invalid. Secrets that do not exist are absent.
     pub invitations: BTreeMap<String, Result<Invitation, String>>,
 }

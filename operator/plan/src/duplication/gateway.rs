@@ -40,7 +40,7 @@ impl<'a> Gateway<'a> {
         self.status.cluster.as_deref()
     }
 
-    /// Whether it knows that it is the gateway.
+    /// Whether the instance reports that its group is the gateway.
     pub(super) fn is_active(self) -> bool {
         self.cluster()
             .is_some_and(|cluster| cluster.gateway == self.status.server_id)
@@ -62,7 +62,7 @@ impl<'a> Gateway<'a> {
     }
 }
 
-/// State of the choice between two plans.
+/// Memory of the choice of the gateway between two plans.
 #[derive(Debug, Default)]
 pub(super) struct Choice {
     last: Option<InstanceName>,

@@ -14,7 +14,7 @@ const ADDRESSES: &str = "addresses";
 pub struct SharedKey(pub(super) String);
 
 impl SharedKey {
-    /// Makes a key of random bytes.
+    /// Creates a key from random bytes.
     pub fn new(random: [u8; 32]) -> Self {
         Self(hex(&random))
     }

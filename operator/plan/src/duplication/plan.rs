@@ -1,4 +1,4 @@
-//! The table of contents: gateway, declared remotes, remotes to remove.
+//! The driver: chooses the gateway, configures the declared remotes, and removes the others.
 
 use std::collections::BTreeMap;
 
@@ -24,9 +24,9 @@ pub enum Ingress {
     /// Not known. An existing Service stays, because a new one might get another address.
     #[default]
     Unknown,
-    /// None does.
+    /// No other cluster connects.
     Closed,
-    /// A Service leads to this instance. Without one, it keeps its target.
+    /// The Service routes to this instance. With `None`, it keeps its target.
     Open(Option<InstanceName>),
 }
 
@@ -78,7 +78,7 @@ impl Planner {
         self.outcomes = outcomes;
     }
 
-    /// Plans. `masters` are those of all groups that have one; `now_ms` is Unix time.
+    /// Plans the next commands. `masters` are the primaries of all groups that have one; `now_ms` is Unix time.
     pub fn plan(
         &mut self,
         fleet: &Fleet,

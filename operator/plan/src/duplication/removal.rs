@@ -21,8 +21,8 @@ pub(super) struct Removal {
     began_ms: u64,
     connected_ms: u64,
     disconnected_ms: u64,
-    /// By database, the number of received records at which the handover is complete. The member
-    /// may go on writing, so there need not be a moment without missing records.
+    /// By database, the number of received records at which the handover is complete. The member may keep writing, so
+    /// the lag need not ever reach zero.
     goals: BTreeMap<u32, u64>,
 }
 

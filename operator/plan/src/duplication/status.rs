@@ -12,14 +12,14 @@ use super::wanted::{Problem, Wanted};
 use super::writer;
 use crate::events::{Event, Reason};
 
-/// The news for one object.
+/// New status and events of one `Duplication`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Report {
     /// Name of the object.
     pub name: String,
-    /// Its uid.
+    /// Uid of the object.
     pub uid: Option<String>,
-    /// Its status. The next plan needs it.
+    /// The new status, which the next plan reads back.
     pub status: DuplicationStatus,
     /// Changes since the previous status.
     pub events: Vec<Event>,
@@ -95,7 +95,7 @@ pub(super) fn problem(
     Some((reason, format!("Database {}: {why}", worst.terms.database)))
 }
 
-/// Returns the state of a database, with what `previous` remembers of the same duplication.
+/// Returns the status of a database, keeping the fields that `previous` remembers for the same duplication.
 pub(super) fn database(
     found: &server::DuplicationStatus,
     previous: &[DatabaseStatus],

@@ -16,16 +16,16 @@ pub enum Command {
     Forget,
     /// Creates a duplication, or updates its terms.
     Add {
-        /// Its definition.
+        /// Definition of the duplication.
         terms: Terms,
         /// Whether it is created paused.
         is_paused: bool,
     },
     /// Resumes the duplication with this database and id.
     Start(u32, u64),
-    /// Pauses it.
+    /// Pauses the duplication with this database and id.
     Pause(u32, u64),
-    /// Removes it.
+    /// Removes the duplication with this database and id.
     Remove(u32, u64),
     /// Starts a switchover.
     Writer {
@@ -33,7 +33,7 @@ pub enum Command {
         database: u32,
         /// Name of the new writer, or `Any`.
         cluster: String,
-        /// Whether the previous writer is not waited for.
+        /// Whether to proceed without the previous writer.
         force: bool,
     },
 }

@@ -9,7 +9,7 @@ use super::status::{phase, writers};
 use super::wanted::Problem;
 use crate::fleet::LAGGING_MS;
 
-/// Describes a remote with the states of a group.
+/// Summarises a remote, using the same states as for a group.
 pub(super) fn remote(
     name: &str,
     is_member: bool,
@@ -62,7 +62,7 @@ pub fn add_summary(
     status.duplication = summary;
 }
 
-/// Says in the conditions that clients have to write elsewhere, or that they may have nowhere to write.
+/// Reports in the conditions that another cluster is the writer, and whether it is reachable.
 fn add_writer(status: &mut FleetStatus, writer: &RemoteSummary, previous: &[Condition]) {
     let name = &writer.name;
     let (reason, message) = if writer.connected {

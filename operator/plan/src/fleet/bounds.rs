@@ -1,5 +1,5 @@
-//! Bounds and forms of values, as the definition of the resource has them: an object that comes from a
-//! file has been through no API server.
+//! Checks of ranges and formats. They repeat the rules of the CRD, because a manifest of `tandem local` does not pass
+//! through an API server.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::invalid::InvalidSpec;
 use super::specification::RW_PORT_KEY;
 use crate::timing::Timing;
 
-/// Bounds of the intervals, as the definition of the resource has them.
+/// Checks the intervals against the ranges in the CRD.
 pub(super) fn check_intervals(timing: &Timing) -> Result<(), InvalidSpec> {
     let intervals = [
         ("probeIntervalMs", timing.probe_interval_ms, 20, 60_000),
@@ -59,7 +59,7 @@ pub(super) fn check_intervals(timing: &Timing) -> Result<(), InvalidSpec> {
     Ok(())
 }
 
-/// A Kubernetes quantity of bytes: a number and perhaps a unit.
+/// Whether a text is a Kubernetes quantity of bytes: a number and an optional unit.
 fn is_size(text: &str) -> bool {
     let number = text.trim_end_matches('i');
     let number = number
@@ -72,7 +72,7 @@ fn is_size(text: &str) -> bool {
         && parts.all(|part| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-/// The name of a Secret, which is also that of a file: never a path.
+/// Whether a text is a valid name of a Secret. `tandem local` uses it as a file name, so it must not be a path.
 fn is_secret_name(text: &str) -> bool {
     let is_word = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     text.len() <= 253
@@ -106,10 +106,10 @@ pub(super) fn check_secret(
     }
 }
 
-/// Checks the configuration of the instances, as far as it can be told without a server.
+/// Checks the server configuration, as far as that is possible without a server.
 ///
 /// # Errors
-/// A key that belongs to the operator, and one that is no key with a value of one line.
+/// Fails for reserved keys, malformed keys and multi-line values.
 pub fn check_config(config: &BTreeMap<String, String>) -> Result<(), InvalidSpec> {
     for (key, value) in config {
         // The port can only be switched off, because policies and Services depend on its number.

@@ -1,5 +1,5 @@
-//! Conditions: what holds of the whole, each with a stable word and, for people, what is wrong and what
-//! to do. The text has no ages and counters, so that it changes only when the matter does.
+//! Conditions of a resource. Each has a stable reason, and a message with the problem and its remedy. Messages contain
+//! no ages or counters, so that they change only with the situation.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,7 @@ pub(super) fn conditions(view: &View<'_>, previous: &[Condition]) -> Vec<Conditi
             condition(view, "Ready", ConditionStatus::True, "AllServing", message)
         }
         Some(part) => {
-            // The word of what keeps an instance from running says more than that it is missing.
+            // Prefer the pod's specific reason to "missing".
             let found = troubles(view, &view.groups.iter().collect::<Vec<_>>());
             let reason = match found.first() {
                 Some((trouble, _)) if part.kind != "Ready" => trouble.reason(),
@@ -88,7 +88,7 @@ fn troubles<'v>(view: &View<'_>, groups: &[&'v GroupState<'_>]) -> Vec<(Trouble,
         }
     }
     let mut found: Vec<_> = found.into_iter().collect();
-    // That of most instances first.
+    // The problem that affects the most instances comes first.
     found.sort_by_key(|(_, names)| std::cmp::Reverse(names.len()));
     found
 }
@@ -156,7 +156,7 @@ fn writable(view: &View<'_>) -> Condition {
     }
 }
 
-/// Why a group takes no writes, when it does not: a sentence.
+/// Returns a sentence on why a group accepts no writes, or `None` if it does.
 fn not_writing(view: &View<'_>, state: &GroupState<'_>) -> Option<String> {
     let Some(primary) = state.decision.state.serving() else {
         let found = troubles(view, &[state]);
@@ -191,7 +191,7 @@ fn hibernation(view: &View<'_>) -> Condition {
     condition(view, "Ready", ConditionStatus::False, reason, message)
 }
 
-/// Members that clients do not reach yet.
+/// Reports members that are not open to clients yet.
 fn joining(view: &View<'_>) -> Option<Condition> {
     let members = view.groups.iter();
     let joins = members.filter(|state| state.spec.takes_clients() && !state.takes_clients);
@@ -211,7 +211,7 @@ fn joining(view: &View<'_>) -> Option<Condition> {
     })
 }
 
-/// Instances that take nothing more until their volumes grow.
+/// Reports instances whose volumes are full.
 fn full_volumes(view: &View<'_>) -> Option<Condition> {
     let names: Vec<&str> = view
         .groups
@@ -302,7 +302,7 @@ fn not_following(view: &View<'_>, state: &GroupState<'_>) -> String {
     all.join(" ")
 }
 
-/// Reports volumes that name another group. The user has to decide what happens to them.
+/// Reports volumes that hold the data of another group. The user has to decide what happens to them.
 fn foreign_volumes(view: &View<'_>) -> Option<Condition> {
     let found: Vec<String> = view
         .groups
@@ -332,8 +332,7 @@ fn foreign_volumes(view: &View<'_>) -> Option<Condition> {
     })
 }
 
-/// Whether the instances are on their way to what the specification wants: until the last one that was
-/// replaced runs.
+/// Reports whether a rollout or scaling is in progress. It ends when the last new instance answers.
 fn progressing(view: &View<'_>) -> Condition {
     let names = |names: &[InstanceName]| -> String {
         let names: Vec<&str> = names.iter().map(InstanceName::as_str).collect();
@@ -381,7 +380,7 @@ fn progressing(view: &View<'_>) -> Condition {
     }
 }
 
-/// Whether a group needs another primary and cannot have one.
+/// Reports whether a group needs another primary and cannot get one.
 fn failover_blocked(view: &View<'_>) -> Condition {
     let blocked: Vec<_> = view
         .groups

@@ -1,4 +1,4 @@
-//! Status of each group: its master, and how far it takes part in the exchange of writes.
+//! Status of each group: its primary, and the state of its replication with other groups.
 
 use tandem_api::InstanceName;
 use tandem_api::instances::GroupStatus;
@@ -11,7 +11,7 @@ use super::view::View;
 /// Lag from which a group counts as lagging.
 pub(crate) const LAGGING_MS: u64 = 10_000;
 
-/// How far a group takes part in the exchange of writes.
+/// State of the replication between a group and the others. The names appear in the status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum SyncState {
     Joining,
@@ -30,7 +30,7 @@ pub(super) fn groups(view: &View<'_>) -> Vec<GroupStatus> {
         .collect()
 }
 
-/// Returns how many of the groups that clients write to are active, and how many there are.
+/// Returns the number of active members out of all members, for example `2/3`.
 pub(super) fn active_members(view: &View<'_>, groups: &[GroupStatus]) -> String {
     let members = || {
         let all = view.groups.iter().zip(groups);
@@ -68,7 +68,7 @@ fn group(view: &View<'_>, index: usize) -> Option<GroupStatus> {
     })
 }
 
-/// Links to and from the groups that a group is linked with.
+/// Returns the links to and from a group.
 fn links<'v>(view: &View<'v>, index: usize) -> Vec<&'v LinkStatus> {
     let edges = view.fleet.edges.iter();
     let own = edges.filter(|edge| edge.receiver == index || edge.source == index);
@@ -100,7 +100,7 @@ fn sync_state(view: &View<'_>, index: usize, links: &[&LinkStatus]) -> (SyncStat
     let missing = missing(view, index);
     let why = || missing.join(" ");
     let is_any = |state: LinkState| links.iter().any(|link| link.state == state);
-    // A hub goes on relaying while some of its members are away.
+    // A hub keeps relaying while some of its members are absent.
     let is_cut = if own.spec.part == Part::Hub {
         !is_any(LinkState::Streaming)
     } else {
@@ -121,7 +121,7 @@ fn sync_state(view: &View<'_>, index: usize, links: &[&LinkStatus]) -> (SyncStat
     }
 }
 
-/// Why writes do not flow to and from a group.
+/// Returns a sentence for each broken link to or from a group.
 fn missing(view: &View<'_>, index: usize) -> Vec<String> {
     let mut found = Vec::new();
     for (receiver, steps) in view.steps.iter().enumerate() {

@@ -1,5 +1,5 @@
-//! The gate before anything is taken away on purpose: what is not as it should be, one line each.
-//! Empty means: every instance is heard, in its role and streaming, and the groups exchange their writes.
+//! The health check before any voluntary disruption. A resource is healthy if every instance answers, has its role and
+//! streams, and the groups replicate to each other.
 
 use tandem_api::InstanceName;
 

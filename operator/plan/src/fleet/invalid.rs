@@ -12,16 +12,16 @@ pub enum InvalidSpec {
     /// metadata.name is absent or unusable.
     #[error("metadata.name is invalid")]
     Name(#[source] NameError),
-    /// A number of instances is out of range.
+    /// A count is out of range.
     #[error("{field} is {found}; it must be between {least} and {most}")]
     Count {
         /// The field.
         field: String,
-        /// The refused number.
+        /// The invalid number.
         found: usize,
-        /// The least possible one.
+        /// The minimum.
         least: usize,
-        /// The largest possible one.
+        /// The maximum.
         most: usize,
     },
     /// A server id is out of range.
@@ -29,17 +29,17 @@ pub enum InvalidSpec {
     ServerId {
         /// The field.
         field: String,
-        /// The refused id.
+        /// The invalid id.
         found: u32,
     },
-    /// Two groups have one id.
+    /// Two groups have the same server id.
     #[error("{fields} is {found} for both {one} and {other}; use different ids")]
     EqualServerIds {
         /// The field.
         fields: &'static str,
-        /// One group.
+        /// The first group.
         one: String,
-        /// The other one.
+        /// The second group.
         other: String,
         /// The id.
         found: u32,
@@ -64,7 +64,7 @@ pub enum InvalidSpec {
         /// The key.
         key: String,
     },
-    /// A configuration key or value that cannot stand on one line.
+    /// A configuration key is malformed, or its value has several lines.
     #[error("spec.config contains `{key}`, which is not a valid key with a one-line value")]
     MalformedKey {
         /// The key.
@@ -76,11 +76,11 @@ pub enum InvalidSpec {
          first or raise the second"
     )]
     TooManyAcks {
-        /// Acks.
+        /// Value of `durableAcks`.
         acks: u8,
         /// Field with the number of replicas.
         field: String,
-        /// Replicas.
+        /// Number of replicas.
         replicas: u8,
     },
     /// An interval is out of range.
@@ -88,11 +88,11 @@ pub enum InvalidSpec {
     Interval {
         /// The field.
         field: &'static str,
-        /// The refused value.
+        /// The invalid value.
         found: u64,
-        /// The least possible one.
+        /// The minimum.
         least: u64,
-        /// The largest possible one.
+        /// The maximum.
         most: u64,
     },
     /// A size is not a Kubernetes quantity.
@@ -100,7 +100,7 @@ pub enum InvalidSpec {
     Size {
         /// The field.
         field: &'static str,
-        /// The refused text.
+        /// The invalid text.
         found: String,
     },
     /// The name of the Secret is invalid.
@@ -111,7 +111,7 @@ pub enum InvalidSpec {
     SecretName {
         /// The field.
         field: &'static str,
-        /// The refused name.
+        /// The invalid name.
         found: String,
     },
     /// The hang timeout is shorter than two probe intervals.

@@ -1,4 +1,4 @@
-//! New members of a resource with a hub: clients reach one when it has received the data of the others.
+//! Keeps clients away from a new member of a hub until it has received the data of the others.
 
 use tandem_proto::status::LinkState;
 
@@ -11,7 +11,7 @@ use crate::observed::Observed;
 /// Number of records that a new member may lack when it accepts its first clients, besides one percent of all.
 const MISSING_MAX: u64 = 1000;
 
-/// Keeps clients from the members that have not received the data of the others yet.
+/// Clears `takes_clients` of the members that have not caught up yet.
 pub(super) fn hold_back_clients(fleet: &Fleet, groups: &mut [GroupState<'_>], observed: &Observed) {
     let Some(hub) = fleet.hub() else {
         return;
@@ -31,7 +31,7 @@ pub(super) fn hold_back_clients(fleet: &Fleet, groups: &mut [GroupState<'_>], ob
 }
 
 fn is_open(fleet: &Fleet, own: &GroupState<'_>, hub: &GroupState<'_>, observed: &Observed) -> bool {
-    // A Service with a target belongs to a member that was open before.
+    // A member whose Service has a target has already joined.
     let service = fleet.name.service(own.spec.name.as_str());
     if observed
         .services
@@ -41,7 +41,7 @@ fn is_open(fleet: &Fleet, own: &GroupState<'_>, hub: &GroupState<'_>, observed: 
         return true;
     }
     let has_data = holds_writes_of_others(fleet, own, observed);
-    // So does one whose master was replaced.
+    // So has a member that has had a failover.
     if has_data && own.claim.is_some_and(|claim| claim.epoch > 1) {
         return true;
     }
@@ -50,12 +50,12 @@ fn is_open(fleet: &Fleet, own: &GroupState<'_>, hub: &GroupState<'_>, observed: 
             has_caught_up(fleet, own, hub, observed)
         }
         Some(link) if link.state == LinkState::FullResync => false,
-        // A member that has data of others is only cut off from them, for example after a restart of everything.
+        // A member with data of others has joined and is only disconnected, for example after a full restart.
         _ => has_data,
     }
 }
 
-/// Whether the primary of a member holds what the hub holds, but for the writes of the last moment.
+/// Whether the primary of a member has the records of the hub, except for the latest few.
 fn has_caught_up(
     fleet: &Fleet,
     own: &GroupState<'_>,

@@ -13,11 +13,11 @@ use crate::step::{Peer, Resync, Step};
 /// State of one link, and the step that it needs.
 #[derive(Debug, Default)]
 pub(super) struct Peering {
-    /// Why the receiver's primary does not stream from the source's; `None` when it does.
+    /// Why the link is not streaming; `None` if it is.
     pub(super) missing: Option<String>,
     /// Full resync, needed if the source has purged the log that the receiver needs.
     pub(super) resync: Option<Step>,
-    /// Event that the link is waiting for.
+    /// Reason for waiting.
     pub(super) waits_for: Option<Waiting>,
 }
 
@@ -30,7 +30,7 @@ impl Peering {
     }
 }
 
-/// Returns the link over which the primary of `own` receives the writes of `source`.
+/// Returns the link over which the primary of `receiver` gets the writes of `source`.
 pub(super) fn link_between<'o>(
     fleet: &Fleet,
     own: &GroupState<'_>,
@@ -42,7 +42,7 @@ pub(super) fn link_between<'o>(
     link_to(status, LinkKind::Peer, &peer.address)
 }
 
-/// Plans the link over which the primary of `own` receives the writes of `source`.
+/// Plans the link over which the primary of `receiver` gets the writes of `source`.
 pub(super) fn plan_link(
     fleet: &Fleet,
     own: &GroupState<'_>,
@@ -102,7 +102,7 @@ pub(super) fn plan_link(
     }
 }
 
-/// Whether a link that lost its place waits for a person.
+/// Whether a link that needs purged log waits for `kubectl tandem resync`.
 fn is_left_to_people(fleet: &Fleet) -> bool {
     let stated = fleet.derived_config.get(ON_LOST_PLACE_KEY);
     stated.is_some_and(|stated| stated == "report")
@@ -146,7 +146,7 @@ pub(super) fn plan_peers(
     })
 }
 
-/// Whether the primary of `own` receives the writes of `source`.
+/// Whether the primary of `receiver` streams from that of `source`.
 pub(super) fn streams_from(
     fleet: &Fleet,
     own: &GroupState<'_>,

@@ -92,7 +92,7 @@ fn why_needed(
     observed: &Observed,
 ) -> Option<&'static str> {
     let (own, seen) = (groups.get(index)?, observed.instances.get(name)?);
-    // A new operator asks before it takes an instance for unreachable.
+    // A new operator waits for a first answer before it considers an instance unreachable.
     if seen.ran_before && seen.answer.is_none() && seen.silent_ms < fleet.timing.startup_grace_ms {
         return Some("it has not answered yet");
     }

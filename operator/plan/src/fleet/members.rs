@@ -1,5 +1,5 @@
-//! Membership lists that each instance receives: the writing groups, and the instances of its own group. While one
-//! of those is away, nothing is forgotten that it might still hold.
+//! Membership lists that each instance receives: the groups of the data set, and the instances of its own group. While
+//! one of those is absent, the instance keeps the metadata that it needs to merge that one's writes.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ pub(super) fn plan_members(fleet: &Fleet, own: &GroupState<'_>, observed: &Obser
         };
         let mut told = status.members.clone();
         told.sort_unstable();
-        // A member that has left a hub is not forgotten, but refused from then on.
+        // A member that has left a hub is not just dropped from the list, but refused from then on.
         let left = told
             .iter()
             .filter(|id| fleet.hub().is_some() && !wanted.contains(id));
@@ -58,8 +58,8 @@ pub(crate) fn hub_members<'o>(fleet: &Fleet, observed: &'o Observed) -> Option<&
     (!members.is_empty()).then_some(members)
 }
 
-/// Ids of all instances of a group, when everything that may hold data of it answers. Others are gone for
-/// good: their volumes were lost and replaced.
+/// Returns the ids of all instances of a group, if every instance that has a volume answers. Any other id belongs to a
+/// volume that was lost and replaced.
 fn whole_group(fleet: &Fleet, own: &GroupState<'_>, observed: &Observed) -> Option<Vec<String>> {
     let volumes = observed.retained.keys().filter(|name| {
         let group = fleet.group_of(name);

@@ -27,17 +27,17 @@ use crate::suffix::SUFFIX_RW;
 /// Age up to which a claim counts as the answer to a switchover request that names no instance.
 const ANSWERED_MS: u64 = 10_000;
 
-/// Results of the switchovers that users requested.
+/// Outcomes of the user requests of one plan.
 #[derive(Debug, Default)]
 pub(super) struct Answers {
     pub(super) replies: Vec<Reply>,
     pub(super) events: Vec<Event>,
-    /// A full resync that was asked for, answered once its step is taken.
+    /// A requested full resync. It is answered once its step is in the plan.
     pub(super) resync: Option<(Request, Step)>,
 }
 
 impl Answers {
-    /// Answers the request for a full resync when its step is among those that are taken.
+    /// Answers the request for a full resync if its step is among `steps`.
     pub(super) fn resync_taken<'a>(&mut self, mut steps: impl Iterator<Item = &'a Step>) {
         let taken = self
             .resync
@@ -105,7 +105,7 @@ pub(super) fn answer_requests(
                 }
             }
         };
-        // One that is not answered yet is found again in the next round.
+        // The next plan sees a pending request again.
         if let Some(outcome) = outcome {
             answers.reply(request, outcome);
         }
@@ -121,12 +121,12 @@ struct Wanted<'a> {
     is_forced: bool,
 }
 
-/// Result of such a request.
+/// Outcome of an accepted [`SwitchoverRequest`].
 #[derive(Debug)]
 struct Asked {
-    /// Index of the group that switches over.
+    /// The group that switches over, by index, and its next action.
     leave: Option<(usize, Leave)>,
-    /// `None` while clients leave the primary.
+    /// `None` while the clients are being drained from the primary.
     answer: Option<String>,
 }
 
@@ -334,7 +334,7 @@ fn leave(
                 Some(why) => Next::Wait(Waiting::new(what, why)),
                 None => Next::SwitchOver(Box::new(decision)),
             },
-            // Not worth a word: nothing is lost by staying.
+            // Spreading is optional, so the lack of a candidate is not reported.
             Err(_) if matches!(cause, Cause::Together { .. }) => return None,
             Err(why) => {
                 let blocked = Blocked::new("NoSwitchoverCandidate", why.clone());
@@ -373,7 +373,7 @@ fn cause(
     if is_surplus {
         return is_well().then_some(Cause::Surplus);
     }
-    // Not between two steps of a roll, which moves roles itself.
+    // A rollout moves primaries itself, so spreading waits until it ends.
     if !roll.outdated.is_empty() {
         return None;
     }
@@ -398,8 +398,9 @@ fn is_apart(placement: &Placement, taken: &BTreeSet<&str>) -> bool {
     node.is_some_and(|node| !taken.contains(node))
 }
 
-/// The node that several primaries share, when that of the group at `index` is the one to go elsewhere: one
-/// that `-rw` does not lead to, unless only the other one can. Roles that changed lately rest first.
+/// Returns the node that the primary of the group at `index` shares with another one, if this primary is the one to
+/// move. The primary that `-rw` routes to moves only if no other can. All roles must have been stable for the spread
+/// delay.
 fn together<'o>(
     fleet: &Fleet,
     groups: &[GroupState<'_>],

@@ -1,15 +1,15 @@
-//! Conditions of what is wrong around the instances, and what it means for `Ready` and `Writable`.
+//! Reports obstacles as conditions, and applies them to `Ready` and `Writable`.
 
 use tandem_api::condition::{Condition, ConditionStatus, rfc3339};
 
 use super::view::View;
 use crate::obstacle::{Obstacle, ObstacleKind};
 
-/// Longest message of a condition, in bytes: the definition refuses a status with a longer one.
+/// Maximum length of a condition's message in bytes. The CRD rejects a status with a longer one.
 const MESSAGE_MAX: usize = 4096;
 
-/// Adds a condition for each kind of obstacle. A resource with obstacles is not ready, and not writable
-/// when clients do not arrive.
+/// Adds a condition for each kind of obstacle. A resource with obstacles is not ready, and not writable if clients
+/// cannot reach a master.
 pub(super) fn add_obstacles(
     view: &View<'_>,
     mut conditions: Vec<Condition>,
@@ -59,7 +59,7 @@ pub(super) fn add_obstacles(
     conditions
 }
 
-/// As many whole messages of a kind as a condition has room for, with another one behind them.
+/// Joins the messages of one kind, up to half the limit, which leaves room to append another message.
 fn messages(obstacles: &[&Obstacle], kind: ObstacleKind) -> String {
     let mut text = String::new();
     for obstacle in obstacles.iter().filter(|obstacle| obstacle.kind == kind) {

@@ -1,4 +1,5 @@
-//! The table of contents: groups, their steps, services, events, status.
+//! The driver: decides the roles of each group, then plans the rollout, switchovers, Services, steps, events and
+//! status.
 
 use std::collections::BTreeMap;
 
@@ -30,10 +31,10 @@ use crate::suffix::SUFFIX_RW;
 /// Plan for a resource without additions of its kind.
 pub type FleetPlan = Plan<FleetStatus>;
 
-/// Looked again after this long when nothing is awaited.
+/// Time until the next reconcile if the plan waits for nothing.
 const IDLE_MS: u64 = 1000;
 
-/// Plans. `previous` are the conditions published last; `now_ms` is Unix time.
+/// Plans one reconcile. `previous` are the last published conditions; `now_ms` is Unix time.
 pub fn plan(fleet: &Fleet, observed: &Observed, previous: &[Condition], now_ms: u64) -> FleetPlan {
     let fleet = fleet.in_force(&observed.retained);
     let observed = mark_fenced(&fleet, observed);
@@ -133,8 +134,8 @@ fn plan_in_force(
     }
 }
 
-/// For each group, its primary when that has no instance to hand over to and its place goes, once clients
-/// have another master.
+/// Returns for each group the primary that may be evicted: it has to leave its node, has no replica to switch over to,
+/// and its clients have moved to another master.
 fn released(
     fleet: &Fleet,
     groups: &[GroupState<'_>],
@@ -166,7 +167,7 @@ fn released(
     groups.iter().enumerate().map(of).collect()
 }
 
-/// Plans the steps of all groups. One full resync from another group at a time is enough load.
+/// Plans the steps of all groups. Only one full resync between groups runs at a time, to limit the load.
 fn plan_steps(
     fleet: &Fleet,
     groups: &[GroupState<'_>],

@@ -6,7 +6,7 @@ use crate::observed::Observed;
 use crate::outcome::Waiting;
 use crate::timing::Timing;
 
-/// Absent receivers for which the primary no longer keeps log.
+/// Reports the absent receivers for which the primary no longer keeps log.
 pub(super) fn given_up(
     own: &GroupState<'_>,
     groups: &[GroupState<'_>],

@@ -1,4 +1,4 @@
-//! A full resync that a person asks for: of a replica from its primary, of a primary from another group's.
+//! Plans a requested full resync: of a replica from its primary, or of a primary from a peer.
 
 use tandem_api::InstanceName;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
@@ -10,7 +10,7 @@ use crate::group::Clock;
 use crate::observed::{Observed, is_writer, link_to};
 use crate::step::{Resync, Step};
 
-/// The step, or what is answered instead: that there is nothing to do, or why it cannot be done.
+/// Returns the step that resyncs an instance, or why none is planned.
 pub(super) fn resync(
     fleet: &Fleet,
     groups: &[GroupState<'_>],
@@ -92,7 +92,7 @@ pub(super) fn resync(
     })
 }
 
-/// Records that one shows and another does not.
+/// Returns the number of records that `status` reports and `other` does not.
 fn alone(status: &InstanceStatus, other: &InstanceStatus) -> u64 {
     status
         .rows_to_compare(other)

@@ -2,12 +2,12 @@
 //! healthy.
 //!
 //! ```text
-//! outdated and in trouble ─▶ replaced first and at once (a newer specification heals a bad one)
-//! only its resources      ─▶ gate ─▶ resized in place, whatever its role
-//! outdated replica        ─▶ gate ─▶ replaced
-//! outdated primary        ─▶ gate ─▶ hands over, is a replica then
-//! the same, no replicas   ─▶ gate ─▶ -rw at another group ─▶ replaced
-//! its volume was deleted  ─▶ as above, but only a replica whose writes the primary has is replaced
+//! outdated and unable to run ─▶ replaced first, without a health check (a newer specification can fix it)
+//! only resources differ      ─▶ health check ─▶ resized in place, in any role
+//! outdated replica           ─▶ health check ─▶ replaced
+//! outdated primary           ─▶ health check ─▶ switchover, then replaced as a replica
+//! the same, without replicas ─▶ health check ─▶ -rw moves to another group ─▶ replaced
+//! its volume was deleted     ─▶ as above, but only a replica whose writes the primary has is replaced
 //! ```
 
 use tandem_api::InstanceName;
@@ -26,7 +26,9 @@ use crate::suffix::SUFFIX_RW;
 /// Time without routes and clients after which a former primary can be replaced without refusing a connection.
 const QUIET_MS: u64 = 1200;
 
-/// The next action of a rolling update; at most one of `replace` and `switch_over`.
+/// The next action of a rolling update.
+///
+/// Invariant: at most one of `replace` and `switch_over` is set.
 #[derive(Debug, Default)]
 pub(super) struct Roll {
     /// Step that replaces an instance.
@@ -44,7 +46,7 @@ pub(super) struct Roll {
 pub(super) fn plan_roll(fleet: &Fleet, groups: &[GroupState<'_>], observed: &Observed) -> Roll {
     let mut roll = Roll::default();
     let outdated = to_replace(groups, observed, &mut roll.waits_for);
-    // One that is being deleted still runs what it was made for.
+    // A terminating pod still runs the old specification.
     let is_outdated = |name: &&InstanceName| {
         let seen = observed.instances.get(*name);
         seen.is_some_and(|seen| seen.placement.outdated.is_some())
@@ -128,7 +130,7 @@ pub(super) fn plan_roll(fleet: &Fleet, groups: &[GroupState<'_>], observed: &Obs
     roll
 }
 
-/// Whether a former primary still forwards clients, or lost its Services so recently that some may come.
+/// Whether a former primary still forwards clients, or left its Services so recently that more may arrive.
 fn is_still_routed(fleet: &Fleet, name: &InstanceName, observed: &Observed) -> bool {
     let status = observed.heard(name, &fleet.timing);
     let both = observed.sent_to.get(name).zip(status);
@@ -137,7 +139,7 @@ fn is_still_routed(fleet: &Fleet, name: &InstanceName, observed: &Observed) -> b
     })
 }
 
-/// Returns the outdated instances that can be replaced, each with the index of its group and what has changed.
+/// Returns the outdated instances that can be replaced.
 fn to_replace<'a>(
     groups: &'a [GroupState<'_>],
     observed: &'a Observed,
@@ -159,7 +161,7 @@ fn to_replace<'a>(
     found
 }
 
-/// Whether an instance has to keep running, because its deleted volume would end with it.
+/// Whether an instance has to keep running, because its deleted volume has writes that exist nowhere else.
 fn is_only_copy(group: &GroupState<'_>, name: &InstanceName, observed: &Observed) -> bool {
     let hands_over = group.decision.state.primary() == Some(name) && group.spec.replicas > 0;
     let is_deleted = observed
@@ -169,7 +171,7 @@ fn is_only_copy(group: &GroupState<'_>, name: &InstanceName, observed: &Observed
     is_deleted && !hands_over && !group.decision.merged.contains_key(name)
 }
 
-/// Names an updated instance that has not run for the pause of the rollout. A crash starts the pause again.
+/// Returns why the rollout pauses: an updated instance has not run long enough. A crash restarts the pause.
 fn too_young(fleet: &Fleet, observed: &Observed) -> Option<String> {
     let seconds = u64::from(fleet.maintenance.rollout_pause_seconds?);
     let (name, _) = observed.instances.iter().find(|(_, seen)| {

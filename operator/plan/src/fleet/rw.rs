@@ -1,7 +1,7 @@
 //! Moves the clients of `-rw` between masters, so that they write to one at a time.
 //!
-//! A Service only decides where new connections go, and nodes follow it late. So these clients arrive at a port of
-//! their own, which only its *holder* serves and all other instances forward.
+//! A Service only decides where new connections go, and nodes apply its changes late. So these clients connect to a
+//! dedicated port, which only its *holder* serves. All other instances forward them.
 //!
 //! ```text
 //! TakeRw on the new holder ─▶ it reports the port as open ─┬─▶ the Service moves
@@ -49,7 +49,8 @@ fn holder(observed: &Observed) -> Option<&InstanceName> {
     Some(name)
 }
 
-/// Returns the instance that has the clients. One without the port cannot record that it has got them.
+/// Returns the instance that serves the clients. An instance without the port cannot report that, so the Service
+/// decides.
 pub(super) fn current<'o>(fleet: &Fleet, observed: &'o Observed) -> Option<&'o InstanceName> {
     let routed = routed(fleet, observed);
     let status = routed.and_then(|name| observed.heard(name, &fleet.timing));
@@ -88,7 +89,7 @@ fn answering<'o>(
     all.filter_map(|(name, seen)| Some((name, seen.heard(&fleet.timing)?)))
 }
 
-/// Returns the target of the Service, and the steps that bring the clients to `wanted`.
+/// Returns the target of the Service, and the steps that move the clients to `wanted`.
 pub(super) fn plan_move(
     fleet: &Fleet,
     wanted: &InstanceName,

@@ -53,7 +53,7 @@ pub(crate) fn assign(uid: &str, groups: &mut [GroupSpec], on_volumes: &BTreeMap<
     }
 }
 
-/// Generates the id of one group. It is deterministic and none of `taken`.
+/// Generates the id of one group, deterministically and avoiding `taken`.
 fn draw(uid: &str, group: &GroupName, taken: &[u32]) -> u32 {
     let range = u64::from(SERVER_ID_MAX - DRAWN_MIN) + 1;
     let nth = |attempt: u32| {
@@ -66,7 +66,7 @@ fn draw(uid: &str, group: &GroupName, taken: &[u32]) -> u32 {
         .unwrap_or(DRAWN_MIN)
 }
 
-/// FNV-1a with a finisher, so that every bit of the text moves every bit of the outcome.
+/// FNV-1a with a finalizer, so that every input bit affects every output bit.
 fn hash(text: &str) -> u64 {
     let mixed = text.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)

@@ -1,9 +1,8 @@
-//! Where the services point: `-rw` at one writer, `-ro` at the replicas, and that of each group at its
-//! primary.
+//! Chooses the targets of the Services: one master for `-rw`, the replicas for `-ro`, and its primary for the Service
+//! of each group.
 //!
-//! Targets are only ever instances that said a moment ago that they can serve, so that switching
-//! needs no claim. `-rw` stays where it is as long as it can: moving it is never the aim, and a
-//! writer that came back does not take it back.
+//! A new target has just reported that it can serve, so switching needs no claim. `-rw` moves only when it must, and
+//! does not fail back.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +58,7 @@ pub(super) fn plan_services(
         let stays = |name: &&InstanceName| {
             still_writes(state, name, observed) || is_awaited(name, fleet, observed)
         };
-        // While the role moves on purpose another master takes the group's clients: no write is refused.
+        // During a switchover, another master serves the group's clients, so that no write is refused.
         let peer = stand_in(fleet, groups, index, current, observed);
         let is_away = state.decision.state.serving().is_none() && current == peer;
         let primary = state.decision.state.primary();
@@ -73,8 +72,8 @@ pub(super) fn plan_services(
     (services, steps)
 }
 
-/// Returns the target for a member of a hub that has no master: the next member that has its writes. While all
-/// are behind the replica that is being promoted, the target does not change, as with `-rw`.
+/// Returns the target for a member of a hub that has no primary: the next member that has its writes. If all of them
+/// lag behind the replica that is being promoted, the target does not change, as with `-rw`.
 fn next_member<'g>(
     fleet: &Fleet,
     groups: &'g [GroupState<'_>],
@@ -95,8 +94,8 @@ fn next_member<'g>(
         .or_else(|| others().next().and(current))
 }
 
-/// Whether this operator has not heard any instance yet that ran before it came: it has just begun, or
-/// none takes its password. Clients stay where an operator sent them that had.
+/// Whether instances predate this operator and none has answered: it has just started, or they reject its password. The
+/// Services then keep the targets that the previous operator set.
 fn has_no_answers(groups: &[GroupState<'_>], observed: &Observed) -> bool {
     let mut seen = groups
         .iter()
@@ -105,8 +104,8 @@ fn has_no_answers(groups: &[GroupState<'_>], observed: &Observed) -> bool {
     seen.clone().any(|one| one.ran_before) && seen.all(|one| one.answer.is_none())
 }
 
-/// Whether an instance that ran before this operator came may still answer its first question. Others of
-/// its resource may have been quicker; clients stay until its silence says something.
+/// Whether an instance that predates this operator may still answer its first probe. It keeps its clients for two hang
+/// timeouts, even if other instances have already answered.
 fn is_awaited(name: &InstanceName, fleet: &Fleet, observed: &Observed) -> bool {
     observed.instances.get(name).is_some_and(|seen| {
         seen.ran_before
@@ -141,7 +140,7 @@ fn writer(
         .iter()
         .copied()
         .find(|name| may_write(name) && !is_left(name) && !has_failed_to_take(name, observed));
-    // A writer that shall go is left first, when another one can take over.
+    // Clients leave a primary that steps down, if another master can take them.
     if current.is_some_and(is_left) && other.is_some() {
         return other.cloned();
     }
@@ -168,9 +167,9 @@ fn writer(
     current
         .filter(|name| stays(name))
         .or_else(|| complete.min_by_key(is_foreign))
-        // A master that is behind would hand out ids and jobs again, so clients wait for the promotion.
+        // A lagging master would hand out ids and jobs a second time, so clients wait for the promotion.
         .or_else(|| writing().next().and(current))
-        // No primary accepts writes (full disks): reads go on where they went, errors say why.
+        // No primary accepts writes (full disks). Keep the target, so that reads work and writes get a clear error.
         .or_else(|| usable.iter().copied().find(|name| Some(*name) == current))
         .or_else(|| usable.first().copied())
         .cloned()
@@ -192,8 +191,8 @@ fn awaited_successor<'o>(
     }
 }
 
-/// Whether the observers of a group's primary have lost it, and another master can serve its clients. The
-/// primary keeps its role. Moving clients is safe because the other master accepts writes already.
+/// Whether the witnesses have lost a primary, and another master can serve its clients. The primary keeps its role.
+/// Moving the clients is safe, because the other master already accepts writes.
 fn is_left_alone(
     name: &InstanceName,
     fleet: &Fleet,
@@ -227,8 +226,8 @@ fn is_unreachable(decision: &Decision, fleet: &Fleet) -> bool {
     is_lost && !instances.iter().any(hears)
 }
 
-/// The primary of another group that can take the clients of the group at `index`, since it writes and
-/// stays: the present one, or that of the next group.
+/// Returns a primary of another group that can take the clients of the group at `index`: it accepts writes and is not
+/// stepping down. Prefers `current`, then the next group.
 pub(super) fn stand_in<'g>(
     fleet: &Fleet,
     groups: &'g [GroupState<'_>],
@@ -258,34 +257,33 @@ fn stand_ins<'g>(
         .filter(move |peer| may_write(peer, fleet, observed))
 }
 
-/// Whether an instance takes writes, by its own recent word.
+/// Whether an instance has recently reported that it accepts writes.
 fn may_write(name: &InstanceName, fleet: &Fleet, observed: &Observed) -> bool {
     observed
         .heard(name, &fleet.timing)
         .is_some_and(accepts_writes)
 }
 
-/// Nodes send new clients by the present rules of a service within this, as a rule: they write them at
-/// once, but not more often than once a second.
+/// Time in which nodes usually apply a change of a Service. They update their rules at most once a second.
 const ROUTES_MS: u64 = 1200;
-/// Clients that were disconnected and are still sent to the same instance are back within this.
+/// Time in which a disconnected client returns if its node still routes it to the same instance.
 const RECONNECT_MS: u64 = 500;
-/// A pod that is being deleted does not wait for nodes that are late: its end comes first.
+/// Time after which a terminating pod stops waiting for slow nodes, because it is about to be killed.
 const ENDING_MS: u64 = ROUTES_MS + 300;
 
-/// How far the clients of a primary that has to go have left it. It takes their writes until then.
+/// Progress of moving the clients away from a primary that steps down. It accepts their writes until they are gone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Departure {
-    /// Services lead to it, or did a moment ago.
+    /// A Service routes to it, or did until just now.
     Routed,
-    /// Some are connected, or came back: a node still sends them there.
+    /// Clients are connected or have reconnected, so a node still routes to it.
     Connected,
-    /// They have left, or have nowhere to go.
+    /// The clients have left, or no other master can take them.
     Done,
 }
 
 impl Departure {
-    /// Returns the event that the change of roles waits for, if any.
+    /// Returns why the change of roles has to wait, if it does.
     pub(super) fn awaited(self) -> Option<&'static str> {
         match self {
             Self::Routed => Some("its clients are moved to the other master first"),
@@ -297,7 +295,7 @@ impl Departure {
     }
 }
 
-/// How far the clients of the primary of the group at `index` have left it.
+/// Returns how far the primary of the group at `index` is drained of clients.
 pub(super) fn departure(
     fleet: &Fleet,
     groups: &[GroupState<'_>],
@@ -334,8 +332,7 @@ pub(super) fn departure(
     }
 }
 
-/// Whether an instance whose role goes to another one still writes: clients stay until that one is
-/// open.
+/// Whether an old primary still accepts writes during a promotion. Its clients stay until the promotion is complete.
 fn still_writes(state: &GroupState<'_>, name: &InstanceName, observed: &Observed) -> bool {
     matches!(state.decision.state, State::Opening { .. })
         && state.members.contains(name)

@@ -1,4 +1,4 @@
-//! The settings that the specifications of all kinds have, from the raw fields to a [`Fleet`].
+//! Validates the settings that all kinds of resource share, and builds a [`Fleet`] from them.
 
 use std::collections::BTreeMap;
 

@@ -42,7 +42,7 @@ pub const HUB_KEY: &str = "hub";
 /// Configuration key of the port for the clients of `-rw`.
 pub const RW_PORT_KEY: &str = "rw-port";
 
-/// Server configuration key for what happens when a link lost its place.
+/// Server configuration key for what a link does if its source has purged the log that it needs.
 pub const ON_LOST_PLACE_KEY: &str = "on-lost-place";
 
 /// Pod and volume settings of a group.
@@ -62,12 +62,12 @@ pub struct Template {
     pub termination_grace_seconds: u32,
 }
 
-/// Part that a group has in its resource.
+/// Function of a group in its resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
     /// Clients write to it, and it has a Service.
     Member,
-    /// It relays the writes of the members, and takes no clients.
+    /// It relays the writes of the members, and has no clients.
     Hub,
     /// It was removed from the specification, and hands its writes over before it stops.
     Leaving,
@@ -86,7 +86,7 @@ pub struct GroupSpec {
     pub is_drawn: bool,
     /// Number of replicas of its primary.
     pub replicas: u8,
-    /// Part that it has in its resource.
+    /// Function of the group in its resource.
     pub part: Part,
     /// Pod and volume settings.
     pub template: Arc<Template>,
@@ -149,15 +149,15 @@ pub struct Fleet {
     pub network_policy: NetworkPolicy,
     /// Labels and annotations of all objects.
     pub common_metadata: Metadata,
-    /// User and groups of the pods, if the specification states them.
+    /// User and groups of the pods, if specified.
     pub security_context: Option<SecurityContext>,
     /// Whether volumes outlive the resource.
     pub reclaim_policy: ReclaimPolicy,
     /// Additions to the pods.
     pub extras: PodExtras,
-    /// Everyday operations.
+    /// Fences, hibernation and other maintenance settings.
     pub maintenance: Maintenance,
-    /// Observe only.
+    /// Whether reconciliation is suspended, so that only the status is updated.
     pub pause: bool,
 }
 
@@ -174,8 +174,8 @@ impl AsMut<Self> for Fleet {
 }
 
 impl Fleet {
-    /// Returns the instances of a group: `replicas` + 1, the lowest ordinals, and the holder of the claim,
-    /// which stays until another one has taken its role. A removed group has none.
+    /// Returns the desired instances of a group: the ordinals 0 to `replicas`, and the holder of the claim, which stays
+    /// until it has switched over. A removed group has none.
     pub fn instances(&self, group: &GroupSpec, claim: Option<&Claim>) -> Vec<InstanceName> {
         if group.part == Part::Removed {
             return Vec::new();
@@ -241,8 +241,8 @@ impl Fleet {
         storages
     }
 
-    /// Settings that apply live and differ from what an instance has; one that is no longer stated
-    /// goes back to the server's default.
+    /// Returns the live settings that differ from those that an instance has. A setting that was removed from the
+    /// specification returns to the server's default.
     pub fn settings_to_apply(&self, have: &BTreeMap<String, String>) -> BTreeMap<String, String> {
         let first_spelling =
             |key: &str| live_key(key).map_or(key.to_string(), |key| key.name.into());

@@ -1,4 +1,4 @@
-//! The state of all groups together: which instances each has, and what the group module decides.
+//! The working state of each group during a plan: its instances and the decision about its roles.
 
 use tandem_api::InstanceName;
 use tandem_proto::status::InstanceStatus;
@@ -12,40 +12,40 @@ use crate::outcome::Waiting;
 use crate::state::State;
 use crate::step::{Step, StepKey};
 
-/// Primaries of other groups that are asked about a silent primary, at most: a majority must not need
-/// groups that are far away.
+/// Maximum number of other groups' primaries that vote on a silent primary, so that a majority does not depend on
+/// distant groups.
 const OUTSIDE_MAX: usize = 2;
 
 /// A group with its decision.
 #[derive(Debug)]
 pub(super) struct GroupState<'a> {
-    /// Its specification.
+    /// Specification of the group.
     pub(super) spec: &'a GroupSpec,
     is_failover_paused: bool,
     /// Whether writes may flow to and from it.
     pub(super) may_exchange: bool,
     /// Whether clients may write to it now.
     pub(super) takes_clients: bool,
-    /// Instances that it should have.
+    /// Its desired instances.
     pub(super) instances: Vec<InstanceName>,
-    /// Instances of it that are known and should not run.
+    /// Its known instances that should not run.
     pub(super) unwanted: Vec<InstanceName>,
-    /// Its claim as observed.
+    /// The stored claim.
     pub(super) claim: Option<&'a Claim>,
-    /// Instances that are wanted or still run: all that have a say and may hold something.
+    /// Instances that are desired or still running. They vote, and may have data.
     pub(super) members: Vec<InstanceName>,
-    /// Claimed primaries of groups that it has links with: witnesses.
+    /// Holders of the claims of linked groups, which vote in failure detection.
     pub(super) outside: Vec<InstanceName>,
-    /// Reason for replacing its primary: `-rw` leaves it first.
+    /// Why its primary steps down. `-rw` moves away first.
     pub(super) leave_cause: Option<Cause>,
-    /// Decision of its failover.
+    /// Decision about its roles.
     pub(super) decision: Decision,
 }
 
-/// Decision of a planning stage that a primary must be replaced.
+/// Decision that a healthy primary must give up its role or its clients.
 #[derive(Debug)]
 pub(super) struct Leave {
-    /// Reason.
+    /// Why it steps down.
     pub(super) cause: Cause,
     /// Next action.
     pub(super) next: Next,
@@ -65,7 +65,7 @@ pub(super) enum Next {
 }
 
 impl GroupState<'_> {
-    /// The group as the group module takes it.
+    /// Returns the input for [`crate::group`].
     pub(super) fn group(&self) -> Group<'_> {
         Group {
             name: &self.spec.name,
@@ -76,7 +76,7 @@ impl GroupState<'_> {
         }
     }
 
-    /// Applies the decision of a later stage.
+    /// Applies the decision of a later planning stage that the primary steps down.
     pub(super) fn accept(&mut self, leave: Leave) {
         self.leave_cause = Some(leave.cause);
         match leave.next {
@@ -91,7 +91,7 @@ impl GroupState<'_> {
     }
 }
 
-/// Decides each group by itself.
+/// Decides the roles of each group independently.
 pub(super) fn decide_groups<'a>(
     fleet: &'a Fleet,
     observed: &'a Observed,
@@ -146,7 +146,7 @@ fn decide_group<'a>(
         outside: &outside,
         is_failover_paused: fleet.maintenance.pause_failover,
     };
-    // One that the hub has had stop writing, to take over its last writes: nothing is promoted in its place.
+    // The hub demotes the primary of a leaving member to fetch its last writes. No other instance may be promoted.
     let ended = claim.filter(|claim| {
         let status = observed.heard(&claim.instance, clock.timing);
         let is_stopped =
@@ -180,7 +180,7 @@ fn decide_group<'a>(
     }
 }
 
-/// Whether the hub was asked lately to remove a group.
+/// Whether the hub was recently asked to remove a group.
 fn is_being_removed(spec: &GroupSpec, observed: &Observed) -> bool {
     let running = observed
         .instances
@@ -190,9 +190,9 @@ fn is_being_removed(spec: &GroupSpec, observed: &Observed) -> bool {
     steps.any(|step| matches!(step, Step::Remove { server_id, .. } if *server_id == spec.server_id))
 }
 
-/// Whether writes may flow to and from a group. A pair is always complete. In a larger resource, all others
-/// know the group first: data about an origin is cleaned up when every known group has confirmed it (MODEL.md,
-/// rule 10).
+/// Whether writes may flow to and from a group. That is always so in a pair. With a hub, all other groups must know the
+/// group first, because metadata of an origin is dropped once every known group has confirmed it (rule 10 of the merge
+/// model).
 fn may_exchange(fleet: &Fleet, spec: &GroupSpec, observed: &Observed) -> bool {
     let Some(hub) = fleet.hub().and_then(|hub| fleet.groups.get(hub)) else {
         return true;
@@ -212,8 +212,8 @@ fn may_exchange(fleet: &Fleet, spec: &GroupSpec, observed: &Observed) -> bool {
         let status = status(other);
         status.is_none_or(|status| status.members.contains(&spec.server_id))
     });
-    // Groups that meet for the first time agree on the id of their data set. The hub does so with one member,
-    // and the others take that id.
+    // Groups that connect for the first time agree on a cluster id. The hub does so with one member, and the others
+    // adopt that id.
     let data_set = |group: &GroupSpec| status(group).map(|status| &status.cluster_id);
     let of_hub = data_set(hub);
     let mut members = groups().filter(|group| group.part != Part::Hub);

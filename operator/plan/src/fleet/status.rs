@@ -1,4 +1,4 @@
-//! Status: members, services, conditions. Says what is seen, and of each thing that is not well why.
+//! Builds the status of a resource: instances, Services and conditions, with a reason for every problem.
 
 use tandem_api::FleetStatus;
 use tandem_api::InstanceName;
@@ -16,7 +16,7 @@ use crate::observed::{InstanceObservation, Observed, Process, is_writer};
 use crate::outcome::Waiting;
 use crate::timing::Timing;
 
-/// Builds the status.
+/// Returns the status to publish.
 pub(super) fn build(view: &View<'_>, waits_for: &[Waiting], previous: &[Condition]) -> FleetStatus {
     let members: Vec<MemberStatus> = view
         .groups
@@ -162,7 +162,7 @@ fn describe(member: &mut MemberStatus, status: &InstanceStatus, observed: &Obser
         .collect();
 }
 
-/// Why an instance that answers does not take writes or may not be promoted.
+/// Returns why a reachable instance refuses writes or cannot be promoted.
 fn hindrances(seen: &InstanceObservation) -> String {
     let Some(status) = seen.last_status() else {
         return String::new();

@@ -1,5 +1,5 @@
-//! The steps of a group: its failover's, its processes', those of its links; filtered so that nothing is
-//! done twice at once or too fast, and at most one of them is disruptive.
+//! Collects the steps of a group from its failover, its processes and its links. Then drops those that are in progress
+//! or in backoff, and all disruptive steps but one.
 
 use tandem_api::InstanceName;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
@@ -17,29 +17,29 @@ use crate::outcome::Waiting;
 use crate::step::{Resync, Step, names};
 use crate::timing::{Timing, backoff_ms};
 
-/// Steps of one group with what they announce.
+/// The steps of one group, with their events.
 #[derive(Debug, Default)]
 pub(super) struct GroupSteps {
-    /// At most one disruptive, first.
+    /// At most one step is disruptive, and that step comes first.
     pub(super) steps: Vec<Step>,
-    /// Their events.
+    /// Events that announce the steps.
     pub(super) events: Vec<Event>,
     /// Reasons for steps that were held back.
     pub(super) waits_for: Vec<Waiting>,
-    /// Groups whose writes its primary should receive and does not, by their index, with the reason.
+    /// Links from peers that should be streaming and are not.
     pub(super) unpaired: Vec<(usize, String)>,
 }
 
-/// Actions that the resource requests of one group.
+/// Actions for one group that were decided for the resource as a whole.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Extra<'a> {
-    /// Holds back a full resync, since one at a time is enough load.
+    /// Whether another full resync is running, which holds back those of this group.
     pub(super) resync_elsewhere: bool,
-    /// The replacement whose turn it is.
+    /// The next step of the rollout.
     pub(super) replace: Option<&'a Step>,
-    /// A full resync that a person asked for.
+    /// A full resync that a user requested.
     pub(super) resync: Option<&'a Step>,
-    /// Whether clients of its primary have to be told to connect again.
+    /// Whether the clients of its primary have to be disconnected.
     pub(super) disconnect: bool,
     /// The steps of all groups that move `-rw`.
     pub(super) rw: &'a [Step],
@@ -120,7 +120,7 @@ pub(super) fn plan_group(
     steps
 }
 
-/// Takes the first disruptive step and all gentle ones that need not wait, with their events.
+/// Selects the first disruptive step and all other steps that need not wait, and adds their events.
 fn choose(
     own: &GroupState<'_>,
     (disruptive, gentle): (Vec<Step>, Vec<Step>),
@@ -177,8 +177,8 @@ fn next_stop(own: &GroupState<'_>, observed: &Observed) -> Option<Step> {
     Some(Step::Stop { instance })
 }
 
-/// Has the hub take over the writes of each group that leaves, and refuse it from then on. First its master has
-/// merged what each of its instances holds.
+/// Plans the removal of each leaving group: the hub fetches its writes, and refuses it from then on. Before that, the
+/// group's primary must have merged the writes of all its instances.
 fn plan_removals(
     groups: &[GroupState<'_>],
     own: &GroupState<'_>,
@@ -215,19 +215,19 @@ fn plan_removals(
     steps
 }
 
-/// Why a step has to wait: another one is under way on the instance, or it was tried just now.
+/// Returns why a step has to wait: another step is running on the instance, or this one is in backoff.
 fn held_back(step: &Step, observed: &Observed) -> Option<String> {
     let key = step.key();
     let seen = observed.instances.get(step.instance());
     if let Some(busy) = seen.and_then(|seen| seen.busy.as_ref()) {
         let waits = match step {
-            // One that collects from fewer does not wait for one that collects from more.
+            // A promotion with fewer sources does not wait for the running one.
             Step::Promote { .. } => *busy == key,
             Step::Withdraw { .. } => matches!(busy.step(), Step::Withdraw { .. }),
             Step::Start { .. } | Step::Restart { .. } => {
                 matches!(busy.step(), Step::Start { .. } | Step::Restart { .. })
             }
-            // Clients wait for it.
+            // Clients are waiting for this step.
             Step::TakeRw { .. } => false,
             _ => true,
         };
@@ -247,8 +247,8 @@ fn held_back(step: &Step, observed: &Observed) -> Option<String> {
     })
 }
 
-/// Instances beyond the wanted number that can be stopped: what each alone held was taken, or it does
-/// not answer. Never while the slot has no primary: they may be all it has.
+/// Returns the instances that a scale-down can stop: those that stream from the primary or do not answer. Returns none
+/// while the slot has no primary, because they may have its only data.
 fn surplus(
     own: &GroupState<'_>,
     observed: &Observed,
@@ -271,7 +271,7 @@ fn surplus(
     done
 }
 
-/// Wanted instances less those whose volume holds another group's data, which are not started.
+/// Returns the desired instances, except those whose volume holds another group's data, which must not start.
 fn without_foreign_volumes(
     own: &GroupState<'_>,
     observed: &Observed,
@@ -289,7 +289,7 @@ fn without_foreign_volumes(
     (wanted, waits_for)
 }
 
-/// The server id that an instance's volume names, when it is not that of its group.
+/// Returns the server id on an instance's volume, if it differs from that of its group.
 pub(super) fn foreign_volume(
     own: &GroupState<'_>,
     name: &InstanceName,
@@ -306,7 +306,7 @@ fn plan_settings(fleet: &Fleet, own: &GroupState<'_>, observed: &Observed) -> Ve
             let status = observed.heard(name, &fleet.timing)?;
             let have = observed.instances.get(name)?.settings.as_ref()?;
             let mut settings = fleet.settings_to_apply(have);
-            // The switch changes with a restart of the operator, which does not know what it was.
+            // The emergency switch changes with a restart of the operator, which then does not know its previous value.
             if status.cluster.is_some() && !have.contains_key(DUPLICATION_KEY) {
                 settings
                     .entry(DUPLICATION_KEY.into())
@@ -318,7 +318,7 @@ fn plan_settings(fleet: &Fleet, own: &GroupState<'_>, observed: &Observed) -> Ve
         .collect()
 }
 
-/// Whether an instance has a full resync from another group under way.
+/// Whether an instance is receiving a full resync from another group.
 pub(super) fn resyncs_from_peer(status: &InstanceStatus) -> bool {
     status
         .links
@@ -355,7 +355,7 @@ fn event(step: &Step, observed: &Observed) -> Option<Event> {
             server_id,
         } => {
             let status = observed.instances.get(instance)?.last_status()?;
-            // The others only forget it.
+            // Other instances only drop the member from their lists.
             (status.hub && is_writer(status.role)).then(|| {
                 let message = format!(
                     "{instance} takes over the writes of server id {server_id}, whose member was removed"

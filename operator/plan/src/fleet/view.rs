@@ -12,7 +12,7 @@ use super::steps::GroupSteps;
 use crate::election::held;
 use crate::observed::Observed;
 
-/// One look at a resource, and what was planned from it.
+/// The observations of one reconcile, and the decisions made from them.
 pub(super) struct View<'a> {
     pub(super) fleet: &'a Fleet,
     pub(super) groups: &'a [GroupState<'a>],

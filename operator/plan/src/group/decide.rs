@@ -14,7 +14,7 @@ use crate::outcome::ClaimStep;
 use crate::state::State;
 use crate::step::{Step, StepKey};
 
-/// Decides what a group needs.
+/// Decides the roles of a group: the entry point of its state machine.
 pub fn decide(group: Group<'_>, observed: &Observed, clock: Clock<'_>) -> Decision {
     let claim = observed.claims.get(group.name);
     if let Some(decision) = adopt_newer_writer(group, claim, observed, clock) {
@@ -112,7 +112,7 @@ fn suspect(claim: &Claim, missing: &str, witnesses: &[Witness]) -> Decision {
         format!("others to confirm that {} is lost", claim.instance),
         why.clone(),
     );
-    // The operator alone never decides: it may be the one that is cut off.
+    // The operator never decides alone, because it may itself be partitioned from the primary.
     decision.blocked = is_lost_to_operator.then(|| {
         Blocked::new(
             "NotEstablished",
@@ -126,7 +126,7 @@ fn suspect(claim: &Claim, missing: &str, witnesses: &[Witness]) -> Decision {
     decision
 }
 
-/// A writer above the claim was promoted by hand, or the claims are lost: it is believed.
+/// Adopts a primary whose epoch exceeds the claim: it was promoted by hand, or the claim was lost.
 fn adopt_newer_writer(
     group: Group<'_>,
     claim: Option<&Claim>,
@@ -191,7 +191,7 @@ fn waits_in_vain(sources: &[InstanceName], observed: &Observed) -> bool {
     })
 }
 
-/// A claimed instance that answers is promoted.
+/// Continues the promotion of a holder that answers, or holds a new election if its epoch cannot be used.
 fn opening(
     group: Group<'_>,
     claim: &Claim,
@@ -219,8 +219,8 @@ fn opening(
         }
         return decision;
     }
-    // The epoch was used, but its holder does not know it, so the holder has lost its data. That life is over, and
-    // what it wrote is not written again under the same epoch.
+    // If the epoch was used but the holder does not report it, the holder has lost its data. It must not write under
+    // the same epoch again.
     let was_used = has_opened(group, claim, observed);
     if status.epoch < claim.epoch && status.eligible && !was_used {
         let mut decision = Decision::in_state(opening);

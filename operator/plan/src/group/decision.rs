@@ -11,59 +11,59 @@ use crate::state::State;
 use crate::step::Step;
 use crate::timing::Timing;
 
-/// A group as its kind presents it.
+/// The description of a group that a decision needs.
 #[derive(Debug, Clone, Copy)]
 pub struct Group<'a> {
-    /// Its name.
+    /// Name of the slot.
     pub name: &'a GroupName,
-    /// Its server id.
+    /// Server id of all its instances.
     pub server_id: u32,
-    /// Its instances.
+    /// All instances that take part in votes and elections.
     pub instances: &'a [InstanceName],
-    /// Writers of other groups that pull from this one: witnesses.
+    /// Primaries of linked groups, which vote in failure detection.
     pub outside: &'a [InstanceName],
-    /// Whether only the holder of the claim may fill a vacancy.
+    /// Whether only the holder of the claim may be promoted.
     pub is_failover_paused: bool,
 }
 
 /// The decision about the roles of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
-    /// Its state.
+    /// The state of the group.
     pub state: State,
     /// The claim to make first.
     pub claim: Option<ClaimStep>,
-    /// Why it is made.
+    /// Why the claim is made.
     pub failover: Option<FailoverStart>,
-    /// The one step that decides who writes.
+    /// The step that changes the primary, if any.
     pub disruptive: Option<Step>,
-    /// Steps behind it, in any order.
+    /// Non-disruptive steps that follow it, in any order.
     pub repairs: Vec<Step>,
     /// Instances that stream from the primary.
     pub followers: Vec<InstanceName>,
-    /// Those of them whose earlier writes the primary all holds, with the ids of their data directories.
+    /// Followers whose writes from earlier epochs have all reached the primary, with the ids of their data directories.
     pub merged: BTreeMap<InstanceName, String>,
-    /// Instances that answer and do not.
+    /// Instances that answer but do not stream from the primary.
     pub not_following: Vec<InstanceName>,
     /// Reasons for waiting.
     pub waits_for: Vec<Waiting>,
-    /// Why another primary is needed and cannot be had.
+    /// Why a necessary failover is impossible.
     pub blocked: Option<Blocked>,
     /// Votes on a primary that does not answer.
     pub witnesses: Vec<Witness>,
 }
 
-/// Why there is no failover.
+/// Why a failover is impossible.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Blocked {
-    /// One CamelCase word, stable.
+    /// Reason of the condition `FailoverBlocked`: one CamelCase word, stable across releases.
     pub reason: &'static str,
-    /// For people.
+    /// Human-readable explanation.
     pub message: String,
 }
 
 impl Blocked {
-    /// A block with its word.
+    /// Creates a reason with its explanation.
     pub fn new(reason: &'static str, message: impl Into<String>) -> Self {
         Self {
             reason,
@@ -73,7 +73,7 @@ impl Blocked {
 }
 
 impl Decision {
-    /// A decision without any action.
+    /// Returns a decision without any action.
     pub(crate) fn in_state(state: State) -> Self {
         Self {
             state,
@@ -97,7 +97,7 @@ impl Decision {
     }
 }
 
-/// The times a decision needs.
+/// The current time and the timeouts.
 #[derive(Debug, Clone, Copy)]
 pub struct Clock<'a> {
     /// Intervals and timeouts.
@@ -106,7 +106,7 @@ pub struct Clock<'a> {
     pub now_ms: u64,
 }
 
-/// Why there is no primary.
+/// The reason why a group needs a new primary.
 pub(super) struct Vacancy {
     pub(super) cause: Option<Cause>,
     pub(super) witnesses: Vec<Witness>,

@@ -1,4 +1,4 @@
-//! A decision explained.
+//! Collects the evidence for the decision about a group.
 
 use tandem_api::InstanceName;
 

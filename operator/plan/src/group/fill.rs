@@ -1,4 +1,4 @@
-//! A group without a primary gets one: who, under which epoch, and what the report says of it.
+//! Gives a group a new primary: elects it, claims the next epoch, plans the promotion and describes the failover.
 
 use tandem_api::InstanceName;
 
@@ -13,8 +13,8 @@ use crate::outcome::ClaimStep;
 use crate::state::State;
 use crate::step::Step;
 
-/// Fills a vacancy that is not urgent: instances that were just started and may hold more are heard first, within a
-/// bound.
+/// Elects a primary once no instance is starting, because such an instance may have the newest data. The startup grace
+/// period bounds the wait.
 pub(super) fn fill_when_assembled(
     group: Group<'_>,
     claim: Option<&Claim>,
@@ -40,7 +40,7 @@ pub(super) fn fill_when_assembled(
     )
 }
 
-/// Claims the role for the best candidate and promotes it, or says that there is none.
+/// Claims the next epoch for the best candidate and plans its promotion, or reports that no instance is eligible.
 pub(super) fn fill(
     group: Group<'_>,
     claim: Option<&Claim>,
@@ -210,7 +210,7 @@ pub(super) fn start_report(
     }
 }
 
-/// Records of the group's own origins, and of all, that an instance was last seen to hold.
+/// Returns the record counts in the last known status of an instance.
 fn held_by(name: &InstanceName, server_id: u32, observed: &Observed) -> (u64, u64) {
     let status = observed
         .instances
@@ -219,7 +219,7 @@ fn held_by(name: &InstanceName, server_id: u32, observed: &Observed) -> (u64, u6
     status.map_or((0, 0), |status| held(status, server_id))
 }
 
-/// Returns the state that the next claim of a group succeeds.
+/// Returns the state from which the next claim of a group is derived.
 pub(super) fn before<'a>(
     group: Group<'_>,
     claim: Option<&'a Claim>,
@@ -232,7 +232,7 @@ pub(super) fn before<'a>(
     }
 }
 
-/// Whether any instance has reported the epoch of a claim: its instance has written under it.
+/// Whether the holder has been promoted under a claim, which shows in any report of its epoch.
 pub(super) fn has_opened(group: Group<'_>, claim: &Claim, observed: &Observed) -> bool {
     highest_seen(group, None, observed) >= claim.epoch
 }

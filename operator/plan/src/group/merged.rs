@@ -10,8 +10,8 @@ use crate::claim::Claim;
 use crate::observed::Observed;
 use crate::state::State;
 
-/// A group whose master was made to stop writing for good. Nothing is promoted; its other instances still have
-/// to hand over what they alone hold.
+/// Decides for a leaving group whose primary the hub has demoted for good. No instance is promoted, but the others
+/// still have to hand over the writes that only they have.
 pub(crate) fn stopped(
     group: Group<'_>,
     claim: &Claim,
@@ -31,8 +31,8 @@ pub(crate) fn stopped(
     decision
 }
 
-/// Followers of whose slot's earlier writers the primary holds all that they hold, with the ids of their
-/// data directories.
+/// Returns the followers whose writes from earlier epochs have all reached the primary, with the ids of their data
+/// directories.
 pub(super) fn merged(
     group: Group<'_>,
     decision: &Decision,
@@ -56,14 +56,14 @@ pub(super) fn merged(
         .collect()
 }
 
-/// Whether the primary of this epoch holds all that `other` has from the earlier writers of their group.
+/// Whether the primary of `epoch` has all records that `other` holds from earlier epochs of their group.
 pub(crate) fn has_merged(
     primary: &InstanceStatus,
     other: &InstanceStatus,
     server_id: u32,
     epoch: u64,
 ) -> bool {
-    // Those writers have ended, so what two answers of different age say can be compared.
+    // Those origins no longer write, so answers of different ages are comparable.
     let rows = other.rows_to_compare(primary);
     rows.filter(|(row, _)| row.server_id == server_id && row.epoch < epoch)
         .all(|(row, held)| {

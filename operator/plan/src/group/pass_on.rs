@@ -1,5 +1,5 @@
-//! A claimed instance that does not open loses the claim: to the next best one, or back to the one that had the role
-//! when it still writes, because no instance holds more data then.
+//! Moves the claim when a promotion times out: to the next best candidate, or back to the old primary if it is still
+//! running, because no instance has more data then.
 
 use super::decision::{Blocked, Clock, Decision, Group, Vacancy};
 use super::fill::{fill, has_opened};
@@ -11,15 +11,15 @@ use crate::timing::MISSED_PROBES_MIN;
 
 /// Outcome for a claim whose instance has not become writable.
 pub(super) enum Passing {
-    /// Its time is not over, or it was open.
+    /// The timeout has not expired, or the holder was promoted.
     NotDue,
-    /// It goes to another instance.
+    /// The claim moves to another instance.
     To(Box<Decision>),
     /// The claim should move, but no instance is eligible.
     NoCandidate(Blocked),
 }
 
-/// Takes the claim from an instance that had its time to open.
+/// Elects another instance if the promotion of the holder has timed out.
 pub(super) fn pass_on(
     group: Group<'_>,
     claim: &Claim,
@@ -56,7 +56,8 @@ pub(super) fn pass_on(
     Passing::NoCandidate(Blocked::new("ClaimNotOpened", others))
 }
 
-/// An operator that just came, or was stopped itself, has not given it its time.
+/// Whether this operator has attempted the promotion, or found the holder unreachable. An operator that has just
+/// started or was suspended must not enforce the timeout before that.
 fn was_tried(claim: &Claim, observed: &Observed, clock: Clock<'_>) -> bool {
     let Some(seen) = observed.instances.get(&claim.instance) else {
         return false;

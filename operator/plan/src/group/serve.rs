@@ -1,4 +1,4 @@
-//! A group whose primary serves: every other instance that answers is brought behind it.
+//! Keeps the other instances of a group replicating from its primary.
 
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
 
@@ -10,7 +10,7 @@ use crate::outcome::Waiting;
 use crate::state::State;
 use crate::step::Step;
 
-/// The primary serves: everyone else who answers is brought behind it.
+/// Points all reachable replicas at the primary, and fences any former primary.
 pub(super) fn serving(
     group: Group<'_>,
     claim: &Claim,

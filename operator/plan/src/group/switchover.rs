@@ -1,5 +1,5 @@
-//! A primary that lives gives its role to another instance: claim, promote it while it collects from
-//! the old one, then the old one is fenced behind it and what it took meanwhile is handed over.
+//! Plans a switchover. A replica gets the claim, and collects the writes of the healthy primary during its promotion.
+//! The old primary is fenced afterwards, and hands over the writes that it accepted in between.
 
 use tandem_api::InstanceName;
 
@@ -16,9 +16,9 @@ use crate::state::State;
 /// Parameters of a switchover.
 #[derive(Debug, Clone)]
 pub struct Switchover {
-    /// Why the primary shall go.
+    /// Why the primary is replaced.
     pub cause: Cause,
-    /// Whether it is called a failover: a person did not want to wait for the old one.
+    /// Whether the user requested a failover, which does not wait for the old primary.
     pub is_forced: bool,
     /// The eligible instances.
     pub candidates: Vec<InstanceName>,
@@ -86,7 +86,7 @@ pub fn switch_over(
     );
     start.kind = kind;
     if kind == Kind::Switchover {
-        // The old primary lives: it is collected from, and what it takes until it is fenced follows.
+        // No write is lost: the old primary hands over everything that it accepts until it is fenced.
         start.loss = crate::failover_start::Loss::default();
         start.lost_ms_ago = 0;
     }

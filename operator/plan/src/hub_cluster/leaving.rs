@@ -42,7 +42,7 @@ fn leaving(
         Some(status.server_id)
     };
     let server_id = instances.iter().find_map(on_volume);
-    // Instances that never answered have nothing to hand over. No other one lists this id.
+    // Instances that never answered have nothing to hand over. No instance lists server id 0.
     let server_id = server_id.or_else(|| instances.iter().find_map(told));
     let server_id = server_id.unwrap_or(0);
     let is_gone = |name: &&InstanceName| {
@@ -53,11 +53,11 @@ fn leaving(
     let claim = observed.claims.get(&name);
     let master = claim.and_then(|claim| observed.heard(&claim.instance, &fleet.timing));
     let members = hub_members(fleet, observed);
-    // The hub has the master of a group stop writing before it takes the group off its list. One that writes
-    // is only missing there, because the hub was away when it joined.
+    // The hub demotes the primary of a group before it removes the group from its list. A group that still writes is
+    // only missing there because the hub was down when it joined.
     let writes = master.is_some_and(|status| is_writer(status.role));
     let is_removed = members.is_some_and(|members| !members.contains(&server_id)) && !writes;
-    // Until the hub answers, nothing says that its instances are still needed.
+    // While the hub does not answer, nothing indicates that stopped instances are still needed.
     if (is_removed || members.is_none()) && instances.iter().all(is_gone) {
         return None;
     }

@@ -1,4 +1,4 @@
-//! From the raw object to values that nothing later has to check again.
+//! Validates a `HubCluster` and converts it to a [`Fleet`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const MEMBERS_MAX: usize = 20;
 const INSTANCES_MAX: usize = 5;
 const ABSENCE_SECONDS_DEFAULT: u32 = 86_400;
 
-/// Checks an object.
+/// Returns the fleet of a resource, or its first invalid field.
 pub(super) fn validate(object: &HubCluster) -> Result<Fleet, InvalidSpec> {
     let spec = &object.spec;
     check_size("spec.storage.size", &spec.storage.size)?;
@@ -166,7 +166,7 @@ fn template(
     })
 }
 
-/// Checks that names and stated server ids are unique, and that no name is that of another group or Service.
+/// Checks that names and configured server ids are unique, and that no name is reserved for the hub or a Service.
 fn check_different(groups: &[GroupSpec]) -> Result<(), InvalidSpec> {
     let mut names = BTreeSet::from([HUB, SUFFIX_DUPLICATION, SUFFIX_RO, SUFFIX_RW]);
     let mut ids = BTreeMap::new();

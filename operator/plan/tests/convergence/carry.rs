@@ -1,4 +1,4 @@
-//! How plans are carried out in the world: as late, as often and as incompletely as may be.
+//! Executes plans in the simulated world. A plan may be stale, repeated or executed only in part.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,8 @@ use tandem_proto::status::{LinkKind, LinkState, Role};
 use crate::world::{Instance, Late, Link, Scope, World, merge, writers_services};
 
 impl World {
-    /// Carries out a plan that may be late: claims are swapped only against what they expect, and
-    /// each step with an epoch is refused when the claim has moved on.
+    /// Executes a plan that may be stale. Claims are updated by compare-and-swap, and a step with an epoch fails if the
+    /// claim has changed.
     pub(crate) fn apply(&mut self, plan: &FleetPlan, scope: Scope) -> Result<(), String> {
         for name in writers_services(&self.services) {
             self.left.insert(name.clone(), self.now);
@@ -79,7 +79,7 @@ impl World {
         Ok(Some(Ok(())))
     }
 
-    /// The outer error is a broken invariant, the inner one a step that did not work.
+    /// Executes one step. The outer error is a violated invariant, the inner one a failed step.
     fn carry_out(&mut self, step: &Step, plan: &FleetPlan) -> Result<Result<(), String>, String> {
         if let Some(done) = self.of_process(step, plan)? {
             return Ok(done);
@@ -197,7 +197,7 @@ impl World {
                 opens_from: 0,
             });
         if instance.exited_at.is_none() {
-            // A new pod: made as the specification wants it now.
+            // A new pod has the current specification.
             instance.revision = revision;
         }
         instance.running_since = Some(now);
@@ -217,7 +217,7 @@ impl World {
         let instance = &self.instances[name];
         let already = is_writer(instance.role) && instance.epoch == epoch;
         if instance.opens_from > self.now && !already {
-            // It hangs in its promotion, which goes on long after who asked has given up.
+            // The promotion hangs, and completes long after the operator has given up.
             self.late.push(Late {
                 at: instance.opens_from,
                 instance: name.clone(),
@@ -281,7 +281,7 @@ impl World {
         Ok(())
     }
 
-    /// A hub has the master of a group stop writing, and takes over all that it holds. Others only forget it.
+    /// A hub demotes the primary of the group and merges all its data. Other instances only drop the group.
     fn remove_group(&mut self, name: &InstanceName, server_id: u32) -> Result<(), String> {
         let is_master = |link: &Link| link.kind == LinkKind::Peer;
         let links = self.instances[name].links.iter();

@@ -1,4 +1,4 @@
-//! One seed: chaos for a while, then peace, then everything has to be as if nothing had been.
+//! One seeded run: a period of random faults, then a calm period after which the resource must have recovered.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,11 +17,11 @@ const TICK_MS: u64 = 100;
 const CHAOS_TICKS: u64 = 150;
 const PEACE_TICKS: u64 = 800;
 
-/// Longest time that `-rw` may lack a target although a primary is available and all witnesses answer: detection,
-/// and the quiet time after a failover by silence.
+/// Longest time that `-rw` may lack a target although a primary is available and all witnesses answer: detection plus
+/// the failover cooldown.
 const RW_AWAY_MS: u64 = 4000;
 
-/// Runs a resource that `make` makes of a specification.
+/// Runs one seed on the fleet that `make` builds from a specification.
 pub(crate) fn run(seed: u64, make: fn(serde_json::Value) -> Fleet) -> Result<(), String> {
     let mut dice = Dice(fastrand::Rng::with_seed(seed));
     let replicas = dice.below(3);
@@ -65,7 +65,7 @@ pub(crate) fn run(seed: u64, make: fn(serde_json::Value) -> Fleet) -> Result<(),
             world.apply(&planned, Scope::Whole).map_err(at)?;
         }
         if is_chaos && let Some(plan) = late.take_if(|_| dice.one_in(3)) {
-            // A second planner was slow: its plan is of a world that is gone.
+            // A second planner was slow, and executes a stale plan.
             world.apply(&plan, Scope::Whole)?;
         }
         if is_chaos && late.is_none() && dice.one_in(10) {
@@ -99,7 +99,7 @@ fn world_time(tick: u64) -> String {
     format!("{} ms", tick * TICK_MS)
 }
 
-/// Nothing more goes wrong, and everything that was ever there is wanted again.
+/// Ends all faults, and makes every instance that ever existed desired again.
 fn make_peace(world: &mut World) {
     world.valid.maintenance = Maintenance::default();
     world.revision += world.revision % 2;
@@ -199,7 +199,7 @@ fn check_peace(world: &World, written: &BTreeMap<Origin, u64>) -> Result<(), Str
     if world.valid.timing.spread_delay_ms > 0 && has_free_node {
         return Err(format!("masters share one of the nodes {nodes:?}:\n{plan}"));
     }
-    // Writers go on writing, so a row of a life that still writes may be one tick behind elsewhere.
+    // Writes continue, so replicas and peers may lag a few records behind an active origin.
     for (name, instance) in &world.instances {
         if instance.running_since.is_none() {
             continue;

@@ -24,14 +24,14 @@ impl Dice {
     }
 }
 
-/// Disturbances of a run other than faults.
+/// The kinds of disturbance that a run includes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Troubles {
     pub(crate) people: bool,
     pub(crate) faults: bool,
 }
 
-/// Something happens, or nothing.
+/// Applies a random fault and a random user action, each of which may be none.
 pub(crate) fn disturb(world: &mut World, dice: &mut Dice, troubles: Troubles) {
     let names: Vec<InstanceName> = world.instances.keys().cloned().collect();
     if names.is_empty() {
@@ -89,7 +89,7 @@ fn people(world: &mut World, dice: &mut Dice, names: &[InstanceName], name: &Ins
     match dice.below(90) {
         0..=2 => {
             let until = world.now + 500 + dice.below(8000);
-            // One node, with whatever is on it.
+            // Cordons a random set of instances, as if they shared a node.
             for name in names {
                 if dice.one_in(2)
                     && let Some(instance) = world.instances.get_mut(name)

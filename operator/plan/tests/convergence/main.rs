@@ -1,6 +1,6 @@
-//! Plans applied to a simulated world: whatever is killed, hung, delayed or done twice, cordoned, deleted, rolled,
-//! scaled or asked for, no two instances ever write under one epoch, nothing written is missing at the end, `-rw`
-//! gets a target, and the plan gets idle.
+//! Runs plans against a simulated world in which instances are killed, hung, cordoned, deleted, updated and scaled, and
+//! plans are delayed or repeated. Two instances must never write under one epoch. In the end, no write may be missing,
+//! `-rw` must have a target, and the plan must be idle.
 
 #![expect(
     clippy::unwrap_used,
@@ -20,7 +20,7 @@ use tandem_api::DoubleMaster;
 use tandem_plan::Kind as _;
 use tandem_plan::fleet::Fleet;
 
-/// Seeds of an ordinary run; `TANDEM_PLAN_SEEDS` asks for more.
+/// Default number of seeds. `TANDEM_PLAN_SEEDS` overrides it.
 const SEEDS: u64 = 300;
 
 fn pair(spec: serde_json::Value) -> Fleet {
@@ -66,13 +66,13 @@ fn any_chaos_converges_and_never_has_two_owners_of_an_epoch() {
     run_all(pair);
 }
 
-/// The same of a kind that has three groups, one of which only relays: the planner knows no pairs.
+/// Three groups, one of which only relays, show that the planner does not assume a pair.
 #[test]
 fn any_chaos_of_a_star_converges_too() {
     run_all(star::star);
 }
 
-/// Replays one seed: `TANDEM_PLAN_SEED=7 cargo test -p tandem-plan --test convergence replay`.
+/// Replays one seed: `TANDEM_PLAN_SEED=7 cargo test -p tandem-plan --test planner replay`.
 #[test]
 fn replay() {
     let seed = std::env::var("TANDEM_PLAN_SEED")

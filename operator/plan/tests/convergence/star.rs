@@ -1,11 +1,11 @@
-//! Members that exchange their writes through a hub, and come and go.
+//! The simulated topologies: a pair, and a hub whose third member is added and removed.
 
 use tandem_api::GroupName;
 use tandem_plan::fleet::{Fleet, GroupSpec, Part};
 
 use crate::world::World;
 
-/// Names of the third member, one after the other.
+/// Successive names of the third member.
 const NAMES: [&str; 4] = ["c", "d", "e", "f"];
 /// Server id of the hub; those of the third member follow.
 const HUB_ID: u32 = 7;
@@ -28,7 +28,7 @@ fn group(fleet: &Fleet, name: &str, server_id: u32, part: Part) -> GroupSpec {
     }
 }
 
-/// Adds a third member, or removes the one that there is. None returns under its old name.
+/// Adds a third member, or removes it. A name is never reused.
 pub(crate) fn change_members(world: &mut World) {
     let fleet = &mut world.valid;
     if fleet.hub().is_none() {

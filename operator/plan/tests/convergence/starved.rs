@@ -1,4 +1,4 @@
-//! A machine that is short of CPU: instances and the planner stall again and again, and nothing has failed.
+//! CPU starvation: instances and the planner stall repeatedly, although nothing has failed.
 
 use tandem_api::InstanceName;
 use tandem_plan::detection::Testimony;

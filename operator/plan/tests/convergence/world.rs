@@ -1,5 +1,5 @@
-//! A world of processes, data and links in which plans are carried out: the least that has the
-//! properties the planner counts on (handover before following, merge between writers).
+//! A simulated world of processes, data and links. It models only what the planner relies on: an instance hands over
+//! its writes before it becomes a replica, and masters merge their writes.
 
 use std::collections::BTreeMap;
 
@@ -33,16 +33,16 @@ pub(crate) struct Instance {
     pub(crate) members: Vec<u32>,
     pub(crate) answer: Option<(InstanceStatus, u64)>,
     pub(crate) missed: u32,
-    /// Specification that it was made from.
+    /// Revision of the specification that its pod was created from.
     pub(crate) revision: u32,
     pub(crate) cordoned_until: u64,
-    /// Its end was asked for and comes then.
+    /// Time at which its terminating pod disappears.
     pub(crate) ends_at: Option<u64>,
-    /// A promotion does not end before that.
+    /// Earliest time at which a promotion can complete.
     pub(crate) opens_from: u64,
 }
 
-/// A promotion that goes on by itself.
+/// A promotion that completes after its command has timed out.
 #[derive(Debug, Clone)]
 pub(crate) struct Late {
     pub(crate) at: u64,
@@ -69,20 +69,20 @@ pub(crate) struct World {
     pub(crate) owners: BTreeMap<(u32, u64), InstanceName>,
     pub(crate) incarnations: u64,
     pub(crate) requests: Vec<Request>,
-    /// Specification that is wanted; odd ones have an image that does not run.
+    /// Current revision of the specification. Odd revisions have a broken image.
     pub(crate) revision: u32,
     pub(crate) late: Vec<Late>,
     /// The last time that each instance was the target of a service for writes.
     pub(crate) left: BTreeMap<InstanceName, u64>,
-    /// Clients of a service that was moved are still sent to its old target for a while.
+    /// Whether nodes keep routing clients to the old target of a Service for a while.
     pub(crate) lingers: bool,
-    /// So much later nodes learn of another target, and send their clients to the old one until then.
+    /// Delay with which nodes apply a change of a Service.
     pub(crate) late_ms: u64,
-    /// When the present planner came.
+    /// Time at which the current planner started.
     pub(crate) planner_since: u64,
-    /// How far the nodes of each group are shifted against those of the one before.
+    /// Offset between the nodes of one group and those of the next.
     pub(crate) shift: u64,
-    /// Members that came later.
+    /// Number of members added so far.
     pub(crate) members_added: usize,
     /// Stalls that the planner has seen; `None` if its timeouts are fixed.
     pub(crate) stalls: Option<Stalls>,
@@ -90,16 +90,16 @@ pub(crate) struct World {
     pub(crate) planner_stalled_until: u64,
 }
 
-/// Nodes of the cluster.
+/// Number of nodes in the cluster.
 const NODES: u64 = 3;
 
 /// Silence after which a receiver closes its link.
 const LINK_TIMEOUT_MS: u64 = 10_000;
 
-/// How long an old target of a service is remembered as one.
+/// Time for which a former target of a Service is remembered.
 const LINGER_MS: u64 = 60_000;
 
-/// The targets of the services for writes.
+/// Returns the targets of the Services for writes.
 pub(crate) fn writers_services(
     services: &BTreeMap<ServiceName, Vec<InstanceName>>,
 ) -> impl Iterator<Item = &InstanceName> {
@@ -138,7 +138,7 @@ impl World {
             .is_some_and(|instance| instance.running_since.is_some() && !self.is_hung(instance))
     }
 
-    /// Since when it answers without a break.
+    /// Returns the time since which an instance has answered without interruption.
     fn up_since(&self, name: &InstanceName) -> Option<u64> {
         let instance = self.instances.get(name)?;
         let since = instance.running_since?.max(instance.hung_until);
@@ -150,7 +150,7 @@ impl World {
         instance.hung_until > self.now || instance.revision % 2 == 1
     }
 
-    /// Lets time pass: ends, late promotions, probes, links, writes.
+    /// Advances the clock: removes terminated pods, completes late promotions, writes, replicates and probes.
     pub(crate) fn pass(&mut self, ms: u64) -> Result<(), String> {
         self.now += ms;
         let now = self.now;
@@ -193,8 +193,8 @@ impl World {
         Ok(())
     }
 
-    /// Promotions that went on by themselves come through. An instance that answered all the time
-    /// since it lost its claim never opens when another one has.
+    /// Completes the late promotions that are due. An instance that has been reachable since it lost the claim must
+    /// never become a primary after its successor has.
     fn open_late(&mut self) -> Result<(), String> {
         let now = self.now;
         let due: Vec<Late> = self.late.extract_if(.., |late| late.at <= now).collect();
@@ -320,7 +320,7 @@ impl World {
         }
     }
 
-    /// Milliseconds since a client was sent to an instance; 0 while some are.
+    /// Returns the milliseconds since a client was last routed to an instance; 0 while clients are.
     fn clients_gone_ms(&self, name: &InstanceName) -> u64 {
         if writers_services(&self.services).any(|target| target == name) {
             return 0;
@@ -484,7 +484,7 @@ impl World {
         }
     }
 
-    /// Its pod goes; the volume stays.
+    /// Removes the pod of an instance and keeps its volume.
     pub(crate) fn remove(&mut self, name: &InstanceName) {
         if let Some(instance) = self.instances.get_mut(name) {
             (instance.running_since, instance.exited_at) = (None, None);
@@ -520,7 +520,7 @@ impl World {
         }
     }
 
-    /// Two writers of one group under one epoch, if there are.
+    /// Describes two instances of one group that write under the same epoch, if there are any.
     pub(crate) fn two_owners(&self) -> Option<String> {
         let mut writers = BTreeMap::new();
         for (name, instance) in &self.instances {

@@ -1,4 +1,4 @@
-//! Silence: who has to say so, for 0, 1 and 2 replicas.
+//! Failure detection: the votes that are needed with 0, 1 and 2 replicas.
 
 use std::fmt::Write as _;
 
@@ -8,8 +8,8 @@ use tandem_plan::state::State;
 use crate::WHOLE;
 use crate::fixture::{plan_of, text_of};
 
-/// The state of slot `a` whose primary is silent, by what its observers say: `d` has lost it, `a` is
-/// in contact, `n` has no link to it, `s` is silent itself, `x` has ended. The peer comes first.
+/// Returns the state of slot `a` when its primary is silent. Each letter is a witness, the peer first: `d` has lost
+/// contact, `a` has contact, `n` has no link, `s` is silent itself, and `x` has exited.
 fn verdict(replicas: u8, observers: &str) -> String {
     let mut yaml = format!(
         "
@@ -84,7 +84,7 @@ fn the_table_of_votes_is_as_documented() {
         (2, "xxd", "failover"),
         (2, "xad", "failover"),
         (2, "xaa", "suspect"),
-        // An instance without a link to it is no witness, but at least one instance has to be.
+        // An instance without a link to the suspect does not count, but at least one instance has to vote.
         (2, "nnd", "failover"),
         (2, "nda", "failover"),
         (2, "naa", "suspect"),
@@ -227,7 +227,7 @@ instances:
         .and_then(|start| start.cause.as_ref());
     assert_eq!(cause.unwrap().to_string(), "disk hung for 10500 ms");
 
-    // Shared storage hangs for all. The claim would otherwise go round with every reconcile.
+    // Shared storage hangs for all instances. The claim must not move with every reconcile.
     let plan = plan_of(&yaml.replace("follows: dm-a-0,", "follows: dm-a-0, unsynced: 10500,"));
     let text = plan.to_string();
     assert!(plan.groups[0].failover.is_none(), "{text}");
@@ -255,13 +255,13 @@ instances:
             .map(ToString::to_string)
             .unwrap_or_default()
     };
-    // Lost with its node: replica and peer know it, the rest of startupGraceMs is not waited for.
+    // The primary was lost with its node. Replica and peer confirm it, which cuts startupGraceMs short.
     assert_eq!(state(1100, true, 9000), "assembling,");
     assert_eq!(state(1200, true, 9000), "opening");
-    // One that was just started boots.
+    // A process that has just started gets the whole grace period.
     assert_eq!(state(1200, false, 9000), "assembling,");
     assert_eq!(state(3000, false, 9000), "opening");
-    // Others hear it: the operator is the one that is cut off.
+    // The other witnesses reach it, so the operator is partitioned.
     assert_eq!(state(1200, true, 30), "assembling,");
     assert_eq!(state(3000, true, 30), "suspect");
 }

@@ -85,7 +85,7 @@ impl World {
         world
     }
 
-    /// A hub from whose members `tj` was removed.
+    /// A hub whose external member `tj` was removed from the specification.
     fn leaving() -> Self {
         let mut world = Self::streaming();
         let spec = from_value(json!({"members": [{"name": "a"}, {"name": "b"}]})).unwrap();

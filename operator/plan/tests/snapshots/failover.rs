@@ -1,4 +1,4 @@
-//! A primary is lost.
+//! Failover after the loss of a primary.
 
 use expect_test::expect;
 use tandem_api::InstanceName;
@@ -190,7 +190,7 @@ instances:
     )));
 }
 
-/// It has just come, or no instance takes its password: another one sent clients where they are.
+/// The operator has just started, or all instances reject its password. The previous operator's targets stay.
 #[test]
 fn an_operator_without_answers_moves_no_service() {
     let services = |more: &str| {

@@ -1,4 +1,4 @@
-//! A world in a few lines of YAML, turned into what a plan is made from.
+//! Builds the input of a plan from a few lines of YAML.
 //!
 //! ```yaml
 //! spec: {replicasPerMaster: 1}
@@ -85,17 +85,17 @@ struct InstanceFixture {
     absent: bool,
     /// Milliseconds since its process started.
     running: u64,
-    /// Never answered.
+    /// Whether it has never answered.
     mute: bool,
     /// Milliseconds since its last answer.
     age: u64,
     missed: u32,
-    /// It ran before the operator came.
+    /// Whether it was running before the operator started.
     ran_before: bool,
     busy: Option<String>,
     placement: Placement,
     settings: Option<BTreeMap<String, String>>,
-    /// Its process cannot be seen.
+    /// Whether the state of its process is unknown.
     unknown: bool,
     role: Role,
     epoch: u64,
@@ -115,7 +115,7 @@ struct InstanceFixture {
     read_only: bool,
     poisoned: bool,
     volume_full: bool,
-    /// Id of its data directory, when that is not the one it always had.
+    /// Id of its data directory, if that was replaced.
     directory: Option<String>,
     /// Milliseconds since the last client that wrote was disconnected.
     clients_gone: Option<u64>,
@@ -166,7 +166,7 @@ impl Default for InstanceFixture {
     }
 }
 
-/// The plan of a fixture.
+/// Returns the plan for a fixture of a `DoubleMaster`.
 pub(crate) fn plan_of(yaml: &str) -> FleetPlan {
     let mut fixture: Fixture<DoubleMasterSpec> = serde_saphyr::from_str(yaml).expect("a fixture");
     let spec = fixture.spec.take();
@@ -175,7 +175,7 @@ pub(crate) fn plan_of(yaml: &str) -> FleetPlan {
     plan_for(&DoubleMaster::new("dm", spec), fixture)
 }
 
-/// The plan of a fixture of a `HubCluster`, as text.
+/// Returns the plan for a fixture of a `HubCluster`, as text.
 pub(crate) fn hub_text_of(yaml: &str) -> String {
     let mut fixture: Fixture<HubClusterSpec> = serde_saphyr::from_str(yaml).expect("a fixture");
     let spec = fixture.spec.take().expect("members");
@@ -234,7 +234,7 @@ where
     plan
 }
 
-/// The key of a step, from its text.
+/// Parses the text of a step, and returns its key.
 fn key(text: &str) -> StepKey {
     let name = |word: &str| InstanceName::parse(word).expect("an instance");
     let number = |word: &str| word.parse().expect("an epoch");
@@ -267,7 +267,7 @@ fn key(text: &str) -> StepKey {
     step.key()
 }
 
-/// The same as text, less the last line when it says nothing of interest.
+/// Returns the plan for a fixture of a `DoubleMaster`, as text.
 pub(crate) fn text_of(yaml: &str) -> String {
     plan_of(yaml).to_string()
 }

@@ -1,4 +1,4 @@
-//! From nothing to a pair, and from data to a pair.
+//! Bootstrap of a pair, from empty volumes and from existing data.
 
 use expect_test::expect;
 

@@ -1,10 +1,10 @@
-//! Members that come to a hub, exchange their writes through it, and leave.
+//! Members that join a hub, replicate through it, and leave.
 
 use expect_test::expect;
 
 use crate::fixture::hub_text_of;
 
-/// Members `a` and `b` without replicas and a hub of one instance, all linked, and what differs.
+/// Returns the plan for `members` and a hub of one instance. `more` is appended to the fixture.
 fn cluster(members: &str, more: &str) -> String {
     hub_text_of(&format!(
         "
@@ -171,7 +171,7 @@ fn the_hub_takes_over_the_writes_of_a_removed_member_before_it_stops() {
         event Normal MemberRemoved: shop-hub-0 takes over the writes of server id 4, whose member was removed
         look again in 1000 ms
     "#]].assert_eq(&cluster(AB, &leaving));
-    // The hub had it stop writing.
+    // The hub has demoted the member's primary.
     let removed = with("[1, 2, 3]", "[shop-a-0, shop-b-0]");
     let removed = removed.replace("shop-c-0: {role: double_master", "shop-c-0: {role: waiting");
     expect![[r#"

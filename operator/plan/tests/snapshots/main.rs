@@ -1,4 +1,4 @@
-//! Worlds in, plans out: each case of the failover as the plan's own text.
+//! Single plans for fixed observations, mostly compared as text.
 
 #![expect(
     clippy::needless_raw_string_hashes,
@@ -20,7 +20,7 @@ mod resync;
 mod rw;
 mod texts;
 
-/// Both slots whole, one replica each: what the cases below vary.
+/// Claims and Services of a healthy pair with one replica per slot.
 pub(crate) const WHOLE: &str = "
 claims:
   a: {epoch: 1, instance: dm-a-0}

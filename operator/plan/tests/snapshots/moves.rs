@@ -1,4 +1,4 @@
-//! Switchovers, drains, rolls, scaling: what is taken away on purpose, and what comes first.
+//! Voluntary disruptions and their order: switchovers, drains, rollouts and scaling.
 
 use tandem_plan::Step;
 use tandem_plan::failover_start::Kind;
@@ -6,7 +6,7 @@ use tandem_plan::fleet::FleetPlan;
 
 use crate::fixture::plan_of;
 
-/// Two healthy slots with a replica each; `a0` ... `b1` add to an instance, `rest` to the world.
+/// Plans for two healthy slots with one replica each. `a0` to `b1` add fields to the instances, `rest` to the fixture.
 pub(crate) fn world(rest: &str, [a0, a1, b0, b1]: [&str; 4]) -> FleetPlan {
     plan_of(&format!(
         "
@@ -90,7 +90,7 @@ fn a_switchover_moves_rw_first_and_collects_from_the_old_primary() {
 
 const ASKED: &str = "requests: [{kind: switchover, text: a}]";
 
-/// A switchover of slot `a` whose services moved `left_ms` ago; `a0` adds to its primary.
+/// Plans a switchover of slot `a` whose Services moved `left_ms` ago. `a0` adds fields to its primary.
 fn leaving(left_ms: u64, a0: &str) -> FleetPlan {
     let services = if left_ms == 0 { "dm-a-0" } else { "dm-b-0" };
     plan_of(&format!(
@@ -112,7 +112,7 @@ instances:
 fn a_primary_that_hands_over_takes_writes_until_no_node_sends_it_clients() {
     let promotion = "promote dm-a-1 epoch 2 collecting from dm-a-0";
     let connected = ", clients_gone: 0";
-    // Its services lead to the other master first, and nodes take that into their rules.
+    // The Services move to the other master first, and nodes need time to apply that.
     for left_ms in [0, 1199] {
         let plan = leaving(left_ms, connected);
         assert!(steps(&plan).is_empty(), "{plan}");
@@ -120,7 +120,7 @@ fn a_primary_that_hands_over_takes_writes_until_no_node_sends_it_clients() {
         assert_eq!(target(&plan, "dm-a"), "dm-b-0");
         assert!(plan.replies.is_empty(), "the request waits, too: {plan}");
     }
-    // Those that are connected connect again. A node that is late sends them back, for as long as it takes.
+    // Connected clients are disconnected, again and again while a slow node routes them back.
     for left_ms in [1200, 32_000] {
         let plan = leaving(left_ms, connected);
         assert_eq!(steps(&plan), ["disconnect dm-a-0"]);
@@ -128,7 +128,7 @@ fn a_primary_that_hands_over_takes_writes_until_no_node_sends_it_clients() {
         assert_eq!(steps(&back), ["disconnect dm-a-0"]);
     }
     assert_eq!(steps(&leaving(1200, ", clients_gone: 500")), [promotion]);
-    // A release that does not tell is given the time that nodes need as a rule.
+    // An older release does not report its clients, and gets the time that nodes usually need.
     assert_eq!(steps(&leaving(1200, "")), [promotion]);
     // A pod that is being deleted ends soon, even with connected clients.
     let ending = ", clients_gone: 0, placement: {terminating: true}";
@@ -169,7 +169,7 @@ instances:
 #[test]
 fn clients_of_a_primary_without_a_place_for_them_do_not_hold_it_up() {
     let reached = "sent_to: {dm-a-0: 0}";
-    // The other slot cannot take them: nothing is gained by waiting.
+    // The other slot cannot take the clients, so waiting gains nothing.
     let both = world(reached, [LEAVING, WELL, ", read_only: true", WELL]);
     assert_eq!(
         steps(&both),
@@ -249,7 +249,7 @@ fn two_primaries_that_are_well_on_one_node_part_after_a_rest() {
     const NOWHERE: &str = "";
     let after = |rest_ms: u64| format!("spec: {{failover: {{spreadDelayMs: {rest_ms}}}}}");
     let apart = "promote dm-b-1 epoch 2 collecting from dm-b-0";
-    // That of slot b goes: `-rw` leads to the other one.
+    // The primary of slot b moves, because `-rw` routes to the other one.
     let plan = world(&after(60_000), [ON_1, ON_2, ON_1, ON_2]);
     assert_eq!(steps(&plan), [apart]);
     assert_eq!(target(&plan, "dm-rw"), "dm-a-0");
@@ -258,7 +258,7 @@ fn two_primaries_that_are_well_on_one_node_part_after_a_rest() {
         cause.and_then(Option::as_ref).map(ToString::to_string),
         Some("both masters are on node n1".to_string())
     );
-    // Its replica would be no better off: then the other slot's goes.
+    // If its replica is on the same node, the primary of slot a moves instead.
     let other = world(&after(60_000), [ON_1, ON_2, ON_1, ON_1]);
     assert_eq!(
         steps(&other),
@@ -379,7 +379,7 @@ fn progress_ends_when_the_last_instance_runs_what_was_asked_for() {
     assert_eq!(progress(", absent: true"), "True Starting");
     assert_eq!(progress(", mute: true, running: 50"), "True Starting");
     assert_eq!(progress(WELL), "False UpToDate");
-    // One that runs and does not answer any more is another matter.
+    // A hung instance does not count as progress.
     assert_eq!(progress(", age: 9000, missed: 9"), "False UpToDate");
 }
 

@@ -1,4 +1,4 @@
-//! Obstacles show in conditions, and in `Ready` when clients or the specification are concerned.
+//! Obstacles appear as conditions, and in `Ready` if they affect clients or the specification.
 
 use expect_test::expect;
 
@@ -13,7 +13,7 @@ instances:
   dm-b-1: {role: replica, epoch: 1, follows: dm-b-0}
 ";
 
-/// Conditions of a resource whose instances are all well, one a line.
+/// Returns the conditions of a resource with healthy instances, one per line.
 fn conditions(obstacles: &str) -> String {
     let plan = plan_of(&format!("{WHOLE}{ALL_RUN}obstacles: {obstacles}\n"));
     let lines = plan.status.conditions.iter().map(|condition| {

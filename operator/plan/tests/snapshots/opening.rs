@@ -1,4 +1,4 @@
-//! A claimed instance that does not open: who gets the claim, and that it never opens late.
+//! Promotion timeouts: which instance gets the claim next, and how a late promotion is prevented.
 
 use expect_test::expect;
 use tandem_plan::Step;
@@ -7,7 +7,8 @@ use tandem_plan::fleet::FleetPlan;
 
 use crate::fixture::{plan_of, text_of};
 
-/// Slot `a` was claimed for `dm-a-1`, which answers and does not open; `a0` and `a2` are the others.
+/// Returns a fixture in which `dm-a-1` holds the claim and answers, but its promotion fails. `a0` and `a2` add fields
+/// to the other instances.
 fn claimed(age: u64, rest: &str, a0: &str, a2: &str) -> String {
     format!(
         "
@@ -104,7 +105,7 @@ instances:
     let first = |plan: FleetPlan| steps(&plan).first().cloned().unwrap_or_default();
     let silent = "role: replica, epoch: 1, age: 9000, missed: 9";
     let promoted = "promote dm-a-2 epoch 4 collecting from dm-a-1";
-    // It may still open under its epoch, or has done so in this moment.
+    // Its promotion may still complete, or just has.
     assert_eq!(
         first(next("role: replica, epoch: 1", "")),
         "withdraw dm-a-1 epoch 3"
@@ -115,7 +116,7 @@ instances:
     );
     let busy = "role: replica, epoch: 1, busy: promote dm-a-1 epoch 2";
     assert_eq!(first(next(busy, "")), "withdraw dm-a-1 epoch 3");
-    // It knows, cannot be told, or does not take it.
+    // It has the newer epoch, is unreachable, or keeps refusing the command.
     assert_eq!(first(next("role: waiting, epoch: 3", "")), promoted);
     assert_eq!(first(next(silent, "")), "promote dm-a-2 epoch 4");
     let refused = "withdraw dm-a-1 epoch 3: {age_ms: 9000, failures: 3, error: refused}";
@@ -215,7 +216,7 @@ instances:
         chosen(&world(leaving, "", just - 400, ", link: connecting")),
         "dm-a-1"
     );
-    // A person may insist, and need knows no rest.
+    // The backoff applies neither to a user's request nor to a failover.
     let named = "{kind: switchover, text: a=dm-a-1}";
     assert_eq!(chosen(&world("", named, just, "")), "dm-a-1");
     let any = "{kind: switchover, text: a}";

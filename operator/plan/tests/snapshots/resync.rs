@@ -1,11 +1,11 @@
-//! Full resyncs that a person asks for, and links that only call themselves streaming.
+//! Requested full resyncs, and links that report streaming but carry no data.
 
 use tandem_plan::Step;
 use tandem_plan::fleet::FleetPlan;
 
 use crate::fixture::plan_of;
 
-/// Two healthy slots with a replica each and a request; `a0` ... `b1` add to an instance.
+/// Plans a resync request for two healthy slots with one replica each. `a0` to `b1` add fields to the instances.
 fn asked(instance: &str, [a0, a1, b0, b1]: [&str; 4]) -> FleetPlan {
     plan_of(&format!(
         "
@@ -25,7 +25,7 @@ fn steps(plan: &FleetPlan) -> Vec<String> {
     plan.steps().map(Step::to_string).collect()
 }
 
-/// The answer, `done` or `refused` before it; empty while there is none.
+/// Returns the reply, prefixed with `done` or `refused`; empty while the request is pending.
 fn answer(plan: &FleetPlan) -> String {
     plan.replies.first().map_or_else(String::new, |reply| {
         let word = if reply.done { "done" } else { "refused" };
@@ -49,7 +49,7 @@ fn a_replica_that_is_asked_to_takes_the_state_of_its_primary() {
     let event = "Warning ResyncRequested: dm-a-1 replaces its data with that of dm-a-0, as \
                  requested";
     assert!(said.iter().any(|line| line == event), "{plan}");
-    // One whose link is refused is what a person asks for; it holds nothing that would be lost.
+    // A refused link is the usual reason for a request. This replica has no write that would be lost.
     let refused = asked(
         "dm-a-1",
         [WELL, ", holds: {1: 8}, link: refused", WELL, WELL],
@@ -109,7 +109,7 @@ fn a_resync_that_would_do_harm_or_nothing_is_refused_with_the_reason() {
             "{plan}"
         );
     }
-    // Without a peer, SLAVEOF would make a follower of it.
+    // Without a peer link, SLAVEOF would demote the primary.
     let unpaired = plan_of(
         "
 requests: [{kind: resync, text: dm-a-0}]

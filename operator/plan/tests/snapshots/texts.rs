@@ -1,4 +1,4 @@
-//! Messages for the engineer on call: what is wrong, with whom, and what to do.
+//! Messages for the engineer on call: the problem, the affected instance and the remedy.
 
 use tandem_plan::fleet::FleetPlan;
 
@@ -17,7 +17,7 @@ fn member<'p>(plan: &'p FleetPlan, name: &str) -> &'p str {
     plan.status.member(name).map_or("", |member| &member.reason)
 }
 
-/// A whole pair, of which `a1` says otherwise.
+/// Plans for a healthy pair in which `dm-a-1` has the fields `a1`.
 fn with_replica(a1: &str) -> FleetPlan {
     plan_of(&format!(
         "{WHOLE}
@@ -98,7 +98,8 @@ fn what_is_missing_without_a_word_of_the_machine_is_said_as_it_is_seen() {
     );
 }
 
-/// After a failover of slot `a` from `dm-a-0`, which held `old` and now says `a0`.
+/// Returns the message on missing writes after a failover from `dm-a-0`, which had `old` records and now has the fields
+/// `a0`.
 fn missing(old: u64, a0: &str) -> String {
     use tandem_plan::report::{FailoverReport, phases_that_hold};
     let before = plan_of(&format!(
