@@ -109,9 +109,9 @@ pub struct HubClusterSpec {
         "type": "string", "maxLength": 1024, "pattern": r"^[^\x00-\x1f\x7f]*$"
     }))]
     #[x_kube(
-        validation = Rule::new(config::none_of_the_operator())
+        validation = Rule::new(config::no_reserved_keys())
         .message("this key is set by the operator; remove it from spec.config"),
-        validation = Rule::new(config::all_known())
+        validation = Rule::new(config::no_unknown_keys())
         .message("unknown configuration key; docs/configuration.md lists the valid keys"),
     )]
     pub config: BTreeMap<String, String>,

@@ -43,7 +43,7 @@ pub enum NameError {
     },
     /// The name is not a DNS label.
     #[error(
-        "name `{name}` is no DNS label: lower-case letters, digits and `-`, beginning with a \
+        "name `{name}` is not a DNS label: lower-case letters, digits and `-`, beginning with a \
          letter and ending with a letter or digit"
     )]
     NotALabel {
@@ -52,7 +52,7 @@ pub enum NameError {
     },
     /// A group's name has a `-`, which separates the parts of an instance's name.
     #[error("name `{name}` of a group has a `-`; give letters and digits")]
-    Divided {
+    ContainsHyphen {
         /// The invalid name.
         name: String,
     },
@@ -164,7 +164,7 @@ impl GroupName {
     pub fn parse(text: &str) -> Result<Self, NameError> {
         check_label(text, GROUP_NAME_MAX)?;
         if text.contains('-') {
-            return Err(NameError::Divided { name: text.into() });
+            return Err(NameError::ContainsHyphen { name: text.into() });
         }
         Ok(Self(text.into()))
     }

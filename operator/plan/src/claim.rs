@@ -52,15 +52,17 @@ pub struct Passed {
 
 impl Passed {
     /// Returns the milliseconds until an automatic switchover may choose the instance again; 0 if it may now.
-    pub fn rests_ms(&self, now_ms: u64, timing: &Timing) -> u64 {
-        let until_ms = self.at_ms.saturating_add(timing.rest_ms(self.times));
+    pub fn backoff_left_ms(&self, now_ms: u64, timing: &Timing) -> u64 {
+        let until_ms = self
+            .at_ms
+            .saturating_add(timing.candidate_backoff_ms(self.times));
         until_ms.saturating_sub(now_ms)
     }
 
     /// Whether the failure is still remembered, which it is for twice the backoff.
-    fn counts(&self, now_ms: u64, timing: &Timing) -> bool {
-        let rest_ms = timing.rest_ms(self.times);
-        now_ms.saturating_sub(self.at_ms) < rest_ms.saturating_mul(2)
+    fn is_recent(&self, now_ms: u64, timing: &Timing) -> bool {
+        let backoff_ms = timing.candidate_backoff_ms(self.times);
+        now_ms.saturating_sub(self.at_ms) < backoff_ms.saturating_mul(2)
     }
 }
 
@@ -68,20 +70,20 @@ impl Passed {
 ///
 /// Invariant: `claim.epoch` ≤ `highest_epoch` < epoch of the next claim.
 #[derive(Debug, Clone, Copy)]
-pub struct Before<'a> {
+pub struct ClaimHistory<'a> {
     /// The current claim.
     pub claim: Option<&'a Claim>,
     /// Whether the holder is known to have been promoted under the current claim.
-    pub is_open: bool,
+    pub was_promoted: bool,
     /// Highest epoch of the group in the claim, on a volume or in the status of any instance.
-    pub epoch: u64,
+    pub highest_epoch: u64,
 }
 
-impl Before<'_> {
+impl ClaimHistory<'_> {
     /// Returns the next claim, with `instance` as its holder.
-    pub fn next(&self, instance: InstanceName, now_ms: u64, timing: &Timing) -> Claim {
+    pub fn next_claim(&self, instance: InstanceName, now_ms: u64, timing: &Timing) -> Claim {
         let mut next = Claim {
-            epoch: self.epoch + 1,
+            epoch: self.highest_epoch + 1,
             instance,
             at_ms: now_ms,
             by_silence: false,
@@ -91,8 +93,12 @@ impl Before<'_> {
         let Some(claim) = self.claim else {
             return next;
         };
-        next.passed = claim.passed_lately(now_ms, timing);
-        if self.is_open {
+        debug_assert!(
+            claim.epoch <= self.highest_epoch,
+            "the highest epoch of a group includes that of its claim"
+        );
+        next.passed = claim.recent_failed_promotions(now_ms, timing);
+        if self.was_promoted {
             next.from = Some(claim.instance.clone());
             next.passed
                 .retain(|passed| passed.instance != claim.instance);
@@ -103,7 +109,7 @@ impl Before<'_> {
             return next;
         }
         next.epoch += 1;
-        let before = next
+        let earlier = next
             .passed
             .iter()
             .position(|passed| passed.instance == claim.instance)
@@ -112,7 +118,7 @@ impl Before<'_> {
             instance: claim.instance.clone(),
             epoch: claim.epoch,
             at_ms: now_ms,
-            times: before.map_or(0, |passed| passed.times) + 1,
+            times: earlier.map_or(0, |passed| passed.times) + 1,
         });
         next
     }
@@ -120,9 +126,9 @@ impl Before<'_> {
 
 impl Claim {
     /// Returns the failed promotions that are still remembered.
-    pub fn passed_lately(&self, now_ms: u64, timing: &Timing) -> Vec<Passed> {
-        let counts = |passed: &&Passed| passed.counts(now_ms, timing);
-        self.passed.iter().filter(counts).cloned().collect()
+    pub fn recent_failed_promotions(&self, now_ms: u64, timing: &Timing) -> Vec<Passed> {
+        let is_recent = |passed: &&Passed| passed.is_recent(now_ms, timing);
+        self.passed.iter().filter(is_recent).cloned().collect()
     }
 
     /// Returns the time that the holder has for its promotion. It doubles with repeated failures.
@@ -145,20 +151,20 @@ mod tests {
     #[test]
     fn each_attempt_is_counted_until_one_opens_or_it_is_forgotten() {
         let timing = Timing::from(&Failover::default());
-        let after = |claim: &Claim, is_open, to, at_ms| {
-            let before = Before {
+        let after = |claim: &Claim, was_promoted, to, at_ms| {
+            let history = ClaimHistory {
                 claim: Some(claim),
-                is_open,
-                epoch: claim.epoch,
+                was_promoted,
+                highest_epoch: claim.epoch,
             };
-            before.next(name(to), at_ms, &timing)
+            history.next_claim(name(to), at_ms, &timing)
         };
-        let none = Before {
+        let none = ClaimHistory {
             claim: None,
-            is_open: false,
-            epoch: 0,
+            was_promoted: false,
+            highest_epoch: 0,
         };
-        let first = none.next(name(0), 0, &timing);
+        let first = none.next_claim(name(0), 0, &timing);
         let second = after(&first, true, 1, 10);
         assert_eq!((second.epoch, second.from.clone()), (2, Some(name(0))));
         let third = after(&second, false, 2, 20);
@@ -175,17 +181,17 @@ mod tests {
             Some((1, 2))
         );
         assert!(fifth.promotion_timeout_ms(&timing) > third.promotion_timeout_ms(&timing));
-        let opened = after(&fifth, true, 0, 50);
-        assert_eq!((opened.epoch, opened.from.clone()), (9, Some(name(2))));
+        let promoted = after(&fifth, true, 0, 50);
+        assert_eq!((promoted.epoch, promoted.from.clone()), (9, Some(name(2))));
         assert_eq!(
-            opened
+            promoted
                 .passed
                 .iter()
                 .map(|p| p.instance.ordinal())
                 .collect::<Vec<_>>(),
             [1]
         );
-        let long = 50 + 4 * timing.rest_ms(2);
-        assert!(after(&opened, true, 1, long).passed.is_empty());
+        let long = 50 + 4 * timing.candidate_backoff_ms(2);
+        assert!(after(&promoted, true, 1, long).passed.is_empty());
     }
 }

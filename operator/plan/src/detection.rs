@@ -212,30 +212,35 @@ pub fn judge(
 ) -> Judgement {
     let seen = observed.instances.get(suspect);
     let Some(seen) = seen.filter(|seen| seen.process != Process::Absent) else {
-        return not_started(suspect, observed);
+        return verdict_without_process(suspect, observed);
     };
-    let own = by_own_word(seen, timing);
+    let own = verdict_without_vote(seen, timing);
     match own {
         Some(own) if seen.ran_before && !seen.has_answered() => {
-            let vote = by_vote(suspect, seen, observers, observed, timing);
-            at_first_sight(own, vote, seen.silent_ms, timing)
+            let vote = verdict_by_vote(suspect, seen, observers, observed, timing);
+            verdict_after_operator_start(own, vote, seen.silent_ms, timing)
         }
         Some(own) => own,
-        None => by_vote(suspect, seen, observers, observed, timing),
+        None => verdict_by_vote(suspect, seen, observers, observed, timing),
     }
 }
 
 /// Returns the verdict on an instance that predates the operator and has not answered it yet. The other witnesses have
 /// watched it all along, so their vote can end the startup grace period early, and their contact prevents a failover.
-fn at_first_sight(own: Judgement, vote: Judgement, silent_ms: u64, timing: &Timing) -> Judgement {
-    let is_heard = vote
+fn verdict_after_operator_start(
+    own: Judgement,
+    vote: Judgement,
+    silent_ms: u64,
+    timing: &Timing,
+) -> Judgement {
+    let has_contact = vote
         .witnesses
         .iter()
         .skip(1)
         .any(|witness| matches!(witness.testimony, Testimony::Alive { .. }));
     match (&own.verdict, &vote.verdict) {
         (_, Verdict::Dead(_)) if silent_ms >= 2 * timing.hang_ms => vote,
-        (Verdict::Dead(_), _) if is_heard => vote,
+        (Verdict::Dead(_), _) if has_contact => vote,
         (Verdict::Booting, _) => Judgement {
             witnesses: vote.witnesses,
             ..own
@@ -248,20 +253,20 @@ fn at_first_sight(own: Judgement, vote: Judgement, silent_ms: u64, timing: &Timi
 pub fn is_booting(name: &InstanceName, observed: &Observed, timing: &Timing) -> bool {
     let seen = observed.instances.get(name);
     let judgement = match seen.filter(|seen| seen.process != Process::Absent) {
-        None => Some(not_started(name, observed)),
-        Some(seen) => by_own_word(seen, timing),
+        None => Some(verdict_without_process(name, observed)),
+        Some(seen) => verdict_without_vote(seen, timing),
     };
     judgement.is_some_and(|judgement| judgement.verdict == Verdict::Booting)
 }
 
 /// Judges an instance without a process: it is booting, unless it is fenced or has repeatedly failed to start.
-fn not_started(name: &InstanceName, observed: &Observed) -> Judgement {
+fn verdict_without_process(name: &InstanceName, observed: &Observed) -> Judgement {
     if observed
         .instances
         .get(name)
         .is_some_and(|seen| seen.placement.fenced)
     {
-        return by_fact(
+        return failed_without_vote(
             Cause::Exited {
                 how: "stopped for maintenance".into(),
             },
@@ -275,7 +280,7 @@ fn not_started(name: &InstanceName, observed: &Observed) -> Judgement {
     match observed.attempts.get(&key) {
         Some(attempt) if attempt.failures >= FAILED_STARTS_MAX && !attempt.error.is_empty() => {
             let how = format!("cannot be started: {}", attempt.error);
-            by_fact(Cause::Exited { how }, 0)
+            failed_without_vote(Cause::Exited { how }, 0)
         }
         _ => Judgement {
             verdict: Verdict::Booting,
@@ -284,7 +289,7 @@ fn not_started(name: &InstanceName, observed: &Observed) -> Judgement {
     }
 }
 
-fn by_fact(cause: Cause, silent_ms: u64) -> Judgement {
+fn failed_without_vote(cause: Cause, silent_ms: u64) -> Judgement {
     let witness = Witness {
         observer: "operator".into(),
         testimony: Testimony::Dead { silent_ms },
@@ -296,17 +301,20 @@ fn by_fact(cause: Cause, silent_ms: u64) -> Judgement {
 }
 
 /// Returns a verdict if the state of the process or the suspect's own status is conclusive.
-fn by_own_word(seen: &InstanceObservation, timing: &Timing) -> Option<Judgement> {
+fn verdict_without_vote(seen: &InstanceObservation, timing: &Timing) -> Option<Judgement> {
     if let Process::Exited { how, age_ms, .. } = &seen.process {
-        return Some(by_fact(Cause::Exited { how: how.clone() }, *age_ms));
+        return Some(failed_without_vote(
+            Cause::Exited { how: how.clone() },
+            *age_ms,
+        ));
     }
-    if let Some(status) = seen.heard(timing) {
+    if let Some(status) = seen.fresh_status(timing) {
         let age_ms = seen.answer.as_ref().map_or(0, |answer| answer.age_ms);
         if status.poisoned {
-            return Some(by_fact(Cause::Poisoned, age_ms));
+            return Some(failed_without_vote(Cause::Poisoned, age_ms));
         }
         if seen.has_hung_disk(timing) {
-            return Some(by_fact(
+            return Some(failed_without_vote(
                 Cause::DiskHung {
                     unsynced_ms: seen.unsynced_ms,
                 },
@@ -328,11 +336,11 @@ fn by_own_word(seen: &InstanceObservation, timing: &Timing) -> Option<Judgement>
             witnesses: Vec::new(),
         })
     } else {
-        Some(by_fact(Cause::NotBack { since_ms }, since_ms))
+        Some(failed_without_vote(Cause::NotBack { since_ms }, since_ms))
     }
 }
 
-fn by_vote(
+fn verdict_by_vote(
     suspect: &InstanceName,
     seen: &InstanceObservation,
     observers: &[&InstanceName],
@@ -398,7 +406,7 @@ fn operator_testimony(seen: &InstanceObservation, timing: &Timing) -> Testimony 
     } else if seen.has_answered() {
         Testimony::Alive { silent_ms }
     } else {
-        let why = format!("has asked it for {silent_ms} ms");
+        let why = format!("has probed it for {silent_ms} ms without an answer");
         Testimony::Unknown { why }
     }
 }
@@ -410,7 +418,10 @@ fn data_plane_testimony(
     suspect: &InstanceObservation,
     timing: &Timing,
 ) -> Testimony {
-    let Some(status) = observer.heard(timing).filter(|_| !observer.is_late(timing)) else {
+    let Some(status) = observer
+        .fresh_status(timing)
+        .filter(|_| !observer.is_late(timing))
+    else {
         return Testimony::Unknown {
             why: "does not answer".into(),
         };

@@ -17,7 +17,7 @@ pub fn trouble(observed: &Observed, name: &InstanceName, timing: &Timing) -> Opt
         return not_created(observed, name);
     };
     let trouble = seen.placement.trouble.clone();
-    trouble.filter(|_| seen.heard(timing).is_none())
+    trouble.filter(|_| seen.fresh_status(timing).is_none())
 }
 
 /// Returns the error of the last attempt to create an instance.
@@ -35,20 +35,20 @@ fn not_created(observed: &Observed, name: &InstanceName) -> Option<Trouble> {
 }
 
 /// Explains why an instance does not answer; returns `None` if it does.
-pub fn silence(observed: &Observed, name: &InstanceName, timing: &Timing) -> Option<String> {
+pub fn why_silent(observed: &Observed, name: &InstanceName, timing: &Timing) -> Option<String> {
     match observed.instances.get(name) {
-        Some(seen) => silence_of(seen, timing),
-        None => Some(absence(observed, name)),
+        Some(seen) => why_silent_instance(seen, timing),
+        None => Some(why_absent(observed, name)),
     }
 }
 
 /// Explains why an instance does not exist.
-pub fn absence(observed: &Observed, name: &InstanceName) -> String {
+pub fn why_absent(observed: &Observed, name: &InstanceName) -> String {
     not_created(observed, name).map_or("does not exist yet".into(), |why| why.to_string())
 }
 
-fn silence_of(seen: &InstanceObservation, timing: &Timing) -> Option<String> {
-    if seen.heard(timing).is_some() {
+fn why_silent_instance(seen: &InstanceObservation, timing: &Timing) -> Option<String> {
+    if seen.fresh_status(timing).is_some() {
         return None;
     }
     if let Some(trouble) = &seen.placement.trouble {
@@ -66,7 +66,9 @@ fn silence_of(seen: &InstanceObservation, timing: &Timing) -> Option<String> {
         Process::Running { .. } if seen.address.host.is_empty() => {
             "waits for its container: its image or its volume is not there yet".into()
         }
-        Process::Running { .. } if !seen.has_answered() => "starts and has not answered yet".into(),
+        Process::Running { .. } if !seen.has_answered() => {
+            "is starting and has not answered yet".into()
+        }
         Process::Running { .. } => "does not answer".into(),
     })
 }
@@ -92,7 +94,7 @@ mod tests {
                 placement,
                 ..InstanceObservation::default()
             };
-            silence_of(&seen, &timing).unwrap_or_default()
+            why_silent_instance(&seen, &timing).unwrap_or_default()
         };
         let why = "its volume is bound to node1".to_string();
         let pending = Placement {
@@ -109,7 +111,7 @@ mod tests {
         );
         assert_eq!(
             words("h", Placement::default()),
-            "starts and has not answered yet"
+            "is starting and has not answered yet"
         );
     }
 
@@ -117,7 +119,7 @@ mod tests {
     fn a_refused_instance_is_reported_with_the_refusal() {
         let name = InstanceName::parse("dm-a-0").unwrap();
         let mut observed = Observed::default();
-        assert_eq!(absence(&observed, &name), "does not exist yet");
+        assert_eq!(why_absent(&observed, &name), "does not exist yet");
         let attempt = Attempt {
             age_ms: 0,
             failures: 1,
@@ -129,7 +131,7 @@ mod tests {
             .attempts
             .insert(Step::Start { instance }.key(), attempt);
         assert_eq!(
-            absence(&observed, &name),
+            why_absent(&observed, &name),
             "cannot be created: forbidden: exceeded quota"
         );
     }

@@ -14,10 +14,10 @@ use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
-use tandem_proto::status::InstanceStatus;
+use tandem_proto::status::{InstanceStatus, VvRow};
 
 use crate::claim::Passed;
-use crate::diagnosis::{absence, silence};
+use crate::diagnosis::{why_absent, why_silent};
 use crate::observed::Observed;
 use crate::timing::Timing;
 
@@ -47,32 +47,58 @@ pub struct Election {
     pub candidates: Vec<Candidate>,
 }
 
-/// Records of `server_id`'s origins, and of all, that a status shows; holes are not held.
+/// Returns the number of records that an instance holds from the group with this server id.
+pub fn records_from(status: &InstanceStatus, server_id: u32) -> u64 {
+    let rows = rows(status).filter(|row| row.server_id == server_id);
+    rows.map(records_in).sum()
+}
+
+/// Returns the number of records that an instance holds from all groups.
+pub(crate) fn total_records(status: &InstanceStatus) -> u64 {
+    rows(status).map(records_in).sum()
+}
+
+/// Returns [`records_from`] and the number of all records.
 pub fn held(status: &InstanceStatus, server_id: u32) -> (u64, u64) {
-    let mut own = 0;
-    let mut total = 0;
-    for row in status
-        .databases
-        .iter()
-        .flat_map(|database| &database.version_vector)
-    {
-        let holes: u64 = row
-            .holes
-            .iter()
-            .map(|(from, to)| to.saturating_sub(*from) + 1)
-            .sum();
-        let records = row.high.saturating_sub(holes);
-        total += records;
-        if row.server_id == server_id {
-            own += records;
+    (records_from(status, server_id), total_records(status))
+}
+
+fn rows(status: &InstanceStatus) -> impl Iterator<Item = &VvRow> {
+    let databases = status.databases.iter();
+    databases.flat_map(|database| &database.version_vector)
+}
+
+/// Returns the number of records of one origin, without its holes.
+fn records_in(row: &VvRow) -> u64 {
+    let holes = row.holes.iter();
+    let missing: u64 = holes.map(|(from, to)| to.saturating_sub(*from) + 1).sum();
+    row.high.saturating_sub(missing)
+}
+
+impl Candidate {
+    /// Describes an instance by its last known status. `refused` is empty if it is eligible.
+    pub(crate) fn new(
+        name: &InstanceName,
+        server_id: u32,
+        refused: String,
+        observed: &Observed,
+    ) -> Self {
+        let status = observed
+            .instances
+            .get(name)
+            .and_then(|seen| seen.last_status());
+        Self {
+            instance: name.clone(),
+            own_records: status.map_or(0, |status| records_from(status, server_id)),
+            total_records: status.map_or(0, total_records),
+            refused,
         }
     }
-    (own, total)
 }
 
 /// Input of an election.
 #[derive(Debug, Clone, Copy)]
-pub struct Electorate<'a> {
+pub struct ElectionInput<'a> {
     /// Instances that may be elected.
     pub candidates: &'a [InstanceName],
     /// All instances of the group.
@@ -86,47 +112,58 @@ pub struct Electorate<'a> {
 }
 
 /// Elects a primary.
-pub fn elect(electorate: Electorate<'_>, observed: &Observed, timing: &Timing) -> Election {
-    let Electorate {
+pub fn elect(input: ElectionInput<'_>, observed: &Observed, timing: &Timing) -> Election {
+    let ElectionInput {
         candidates,
         group,
         server_id,
         holder,
         passed,
-    } = electorate;
+    } = input;
     let is_new = |name: &InstanceName| {
         observed
-            .heard(name, timing)
-            .is_some_and(|status| held(status, server_id).0 == 0)
+            .fresh_status(name, timing)
+            .is_some_and(|status| records_from(status, server_id) == 0)
     };
     // If all disks of the group are new, its earlier writes are on the peer, which returns them to the new primary.
     // While any instance of the group may still have them, empty instances are not eligible.
-    let must_hold = if group.iter().all(is_new) {
+    let known_records = if group.iter().all(is_new) {
         0
     } else {
-        most_known(server_id, observed)
+        most_records_reported(server_id, observed)
     };
     let mut ranked: Vec<(Option<u32>, Candidate)> = candidates
         .iter()
-        .map(|name| consider(name, server_id, must_hold, observed, timing))
+        .map(|name| {
+            let verdict = eligibility(name, server_id, known_records, observed, timing);
+            let priority = verdict.as_ref().ok().copied();
+            let refused = verdict.err().unwrap_or_default();
+            (priority, Candidate::new(name, server_id, refused, observed))
+        })
         .collect();
     let is_leaving = |name: &InstanceName| {
         let seen = observed.instances.get(name);
-        seen.is_some_and(|seen| seen.placement.going().is_some())
+        seen.is_some_and(|seen| seen.placement.leaving_reason().is_some())
     };
     let attempts = |name: &InstanceName| {
         let found = passed.iter().find(|passed| passed.instance == *name);
         found.map_or((0, 0), |passed| (passed.times, passed.at_ms))
     };
-    let able = || ranked.iter().filter(|(priority, _)| priority.is_some());
-    let most_own = able().map(|(_, one)| one.own_records).max().unwrap_or(0);
-    let most_total = able().map(|(_, one)| one.total_records).max().unwrap_or(0);
+    let eligible = || ranked.iter().filter(|(priority, _)| priority.is_some());
+    let most_own = eligible()
+        .map(|(_, one)| one.own_records)
+        .max()
+        .unwrap_or(0);
+    let most_total = eligible()
+        .map(|(_, one)| one.total_records)
+        .max()
+        .unwrap_or(0);
     let is_behind = |one: &Candidate| {
         one.own_records + IN_FLIGHT_RECORDS < most_own
             || one.total_records + IN_FLIGHT_RECORDS < most_total
     };
-    let lost_places = |name: &InstanceName| {
-        let status = observed.heard(name, timing);
+    let lost_reservations = |name: &InstanceName| {
+        let status = observed.fresh_status(name, timing);
         let all = status.iter().flat_map(|status| &status.reservations);
         all.filter(|one| one.needs_full_resync).count()
     };
@@ -135,7 +172,7 @@ pub fn elect(electorate: Electorate<'_>, observed: &Observed, timing: &Timing) -
             priority.is_none(),
             attempts(&candidate.instance),
             is_behind(candidate),
-            lost_places(&candidate.instance),
+            lost_reservations(&candidate.instance),
             Reverse(candidate.own_records),
             Reverse(candidate.total_records),
             is_leaving(&candidate.instance),
@@ -153,99 +190,68 @@ pub fn elect(electorate: Electorate<'_>, observed: &Observed, timing: &Timing) -
         .into_iter()
         .map(|(_, candidate)| {
             let times = attempts(&candidate.instance).0;
-            explain(candidate, best.as_ref(), chosen.as_ref(), times)
+            explain_rejection(candidate, best.as_ref(), chosen.as_ref(), times)
         })
         .collect();
     Election { chosen, candidates }
 }
 
 /// Returns the most records of this group that any instance has reported holding.
-fn most_known(server_id: u32, observed: &Observed) -> u64 {
+fn most_records_reported(server_id: u32, observed: &Observed) -> u64 {
     observed
         .instances
         .values()
         .filter_map(|seen| seen.last_status())
-        .map(|status| held(status, server_id).0)
+        .map(|status| records_from(status, server_id))
         .max()
         .unwrap_or(0)
 }
 
-/// Checks whether an instance is eligible.
-fn consider(
+/// Returns the `replica-priority` of an eligible instance, or why it is not eligible.
+fn eligibility(
     name: &InstanceName,
     server_id: u32,
-    must_hold: u64,
+    known_records: u64,
     observed: &Observed,
     timing: &Timing,
-) -> (Option<u32>, Candidate) {
-    let refuse = |own_records, total_records, why: String| {
-        (
-            None,
-            Candidate {
-                instance: name.clone(),
-                own_records,
-                total_records,
-                refused: why,
-            },
-        )
-    };
+) -> Result<u32, String> {
     let Some(seen) = observed.instances.get(name) else {
-        return refuse(0, 0, absence(observed, name));
+        return Err(why_absent(observed, name));
     };
-    let (own_records, total_records) = seen
-        .last_status()
-        .map_or((0, 0), |status| held(status, server_id));
-    let Some(status) = seen.heard(timing) else {
-        let why = silence(observed, name, timing).unwrap_or_default();
-        return refuse(own_records, total_records, why);
+    let Some(status) = seen.fresh_status(timing) else {
+        return Err(why_silent(observed, name, timing).unwrap_or_default());
     };
     if seen.is_late(timing) {
-        return refuse(own_records, total_records, "does not answer".into());
+        return Err("does not answer".into());
     }
     if !status.eligible {
-        let why = status
-            .not_eligible_reason
-            .as_deref()
-            .unwrap_or("no reason was given");
-        let why = format!("has incomplete data: {why}");
-        return refuse(own_records, total_records, why);
+        let why = status.not_eligible_reason.as_deref();
+        let why = why.unwrap_or("no reason was given");
+        return Err(format!("has incomplete data: {why}"));
     }
-    if status.poisoned {
-        return refuse(own_records, total_records, "has a failed disk".into());
+    let defects = [
+        (status.poisoned, "has a failed disk"),
+        (seen.has_hung_disk(timing), "has a hung disk"),
+        (status.volume_full, "has a full volume"),
+        (seen.placement.terminating, "is being deleted"),
+        (seen.placement.fenced, "is fenced"),
+        (
+            status.priority == 0,
+            "has replica-priority 0, which is never promoted",
+        ),
+    ];
+    if let Some((_, why)) = defects.into_iter().find(|(applies, _)| *applies) {
+        return Err(why.into());
     }
-    if seen.has_hung_disk(timing) {
-        return refuse(own_records, total_records, "has a hung disk".into());
+    if records_from(status, server_id) == 0 && known_records > 0 {
+        return Err(format!(
+            "is empty, while {known_records} records of its slot are known"
+        ));
     }
-    if status.volume_full {
-        return refuse(own_records, total_records, "has a full volume".into());
-    }
-    if seen.placement.terminating {
-        return refuse(own_records, total_records, "is being deleted".into());
-    }
-    if seen.placement.fenced {
-        return refuse(own_records, total_records, "is fenced".into());
-    }
-    if status.priority == 0 {
-        return refuse(
-            own_records,
-            total_records,
-            "has replica-priority 0, which is never promoted".into(),
-        );
-    }
-    if own_records == 0 && must_hold > 0 {
-        let why = format!("is empty, while {must_hold} records of its slot are known");
-        return refuse(own_records, total_records, why);
-    }
-    let candidate = Candidate {
-        instance: name.clone(),
-        own_records,
-        total_records,
-        refused: String::new(),
-    };
-    (Some(status.priority), candidate)
+    Ok(status.priority)
 }
 
-fn explain(
+fn explain_rejection(
     mut candidate: Candidate,
     best: Option<&Candidate>,
     chosen: Option<&InstanceName>,
@@ -272,9 +278,9 @@ fn explain(
     } else if candidate.own_records > best.own_records
         || candidate.total_records > best.total_records
     {
-        format!("has less log than {chosen}, which receivers that are away need")
+        format!("has less log than {chosen}, which absent receivers need")
     } else {
-        format!("is as good; {chosen} comes first by role, priority or name")
+        format!("is equally up to date; {chosen} comes first by role, priority or name")
     };
     candidate
 }

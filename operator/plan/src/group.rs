@@ -32,15 +32,15 @@
 mod decide;
 mod decision;
 mod explain;
-mod fill;
+mod failover;
 mod merged;
-mod pass_on;
-mod serve;
+mod promotion_timeout;
+mod replicas;
 mod switchover;
 mod withdraw;
 
 pub use decide::decide;
 pub use decision::{Blocked, Clock, Decision, Group};
 pub(crate) use explain::explain;
-pub(crate) use merged::{has_merged, stopped};
+pub(crate) use merged::{decide_demoted, has_merged};
 pub use switchover::{Switchover, switch_over};

@@ -58,7 +58,7 @@ fn plan_one(
 ) {
     let instance = || name.clone();
     if seen.placement.terminating {
-        let why = seen.placement.going().unwrap_or_default();
+        let why = seen.placement.leaving_reason().unwrap_or_default();
         plan.waits_for
             .push(Waiting::new(format!("{name} to be deleted"), why));
         return;
@@ -107,7 +107,10 @@ fn reason_to_restart(
     running_ms: u64,
     timing: &Timing,
 ) -> Option<String> {
-    if seen.heard(timing).is_some_and(|status| status.poisoned) {
+    if seen
+        .fresh_status(timing)
+        .is_some_and(|status| status.poisoned)
+    {
         return Some("its disk failed: an fsync returned an error".into());
     }
     if seen.missed_probes < MISSED_PROBES_MIN {

@@ -164,7 +164,7 @@ impl InstanceObservation {
     }
 
     /// Returns the status, if the current process has answered within the hang timeout and its grace period.
-    pub fn heard(&self, timing: &Timing) -> Option<&InstanceStatus> {
+    pub fn fresh_status(&self, timing: &Timing) -> Option<&InstanceStatus> {
         if !self.has_answered() {
             return None;
         }
@@ -182,8 +182,8 @@ impl InstanceObservation {
 
 impl Observed {
     /// Returns the status of an instance that has answered recently.
-    pub fn heard(&self, name: &InstanceName, timing: &Timing) -> Option<&InstanceStatus> {
-        self.instances.get(name)?.heard(timing)
+    pub fn fresh_status(&self, name: &InstanceName, timing: &Timing) -> Option<&InstanceStatus> {
+        self.instances.get(name)?.fresh_status(timing)
     }
 
     /// Whether an operator that has just started still waits for the first answers.

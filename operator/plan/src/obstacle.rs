@@ -59,7 +59,7 @@ impl ObstacleKind {
     }
 
     /// Whether it can keep instances from starting. `Ready` then names it before the missing instances.
-    pub fn is_cause(self) -> bool {
+    pub fn prevents_start(self) -> bool {
         matches!(
             self,
             Self::NameTaken | Self::ConfigRefused | Self::SecretMissing

@@ -194,6 +194,6 @@ impl<S> fmt::Display for Plan<S> {
         for waiting in &self.waits_for {
             writeln!(f, "waits for {waiting}")?;
         }
-        writeln!(f, "look again in {} ms", self.requeue_after_ms)
+        writeln!(f, "requeue after {} ms", self.requeue_after_ms)
     }
 }

@@ -163,9 +163,9 @@ fn restarts(times: u32) -> String {
 
 impl Placement {
     /// Returns why the instance will stop: its pod is terminating, its node is being drained, or it is fenced.
-    pub fn going(&self) -> Option<&str> {
+    pub fn leaving_reason(&self) -> Option<&str> {
         if self.terminating {
-            return Some(self.leaving.as_deref().unwrap_or("it is being ended"));
+            return Some(self.leaving.as_deref().unwrap_or("it is being deleted"));
         }
         self.leaving
             .as_deref()

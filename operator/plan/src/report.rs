@@ -128,9 +128,9 @@ impl FailoverReport {
     /// Marks the phases that are currently complete, and closes the report after the last one. Returns whether the
     /// report changed.
     pub fn advance(&mut self, holds: &[Phase], now_ms: u64) -> bool {
-        let mut is_news = self.take_back_rw(holds);
+        let mut has_changed = self.revert_rw_switch(holds);
         for phase in holds {
-            is_news |= self.mark(*phase, now_ms);
+            has_changed |= self.mark(*phase, now_ms);
         }
         let all = [
             Phase::Promoted,
@@ -144,13 +144,13 @@ impl FailoverReport {
         let restored = is_back && all.iter().all(|phase| self.reached(*phase).is_some());
         if restored && !self.closed {
             self.closed = true;
-            is_news = true;
+            has_changed = true;
         }
-        is_news
+        has_changed
     }
 
     /// Reverts `RwSwitched` if `-rw` has moved to a master that failed at the same time, because clients still wait.
-    fn take_back_rw(&mut self, holds: &[Phase]) -> bool {
+    fn revert_rw_switch(&mut self, holds: &[Phase]) -> bool {
         let is_lost_again = self.rw_outage_ms.is_some() && !holds.contains(&Phase::RwSwitched);
         if is_lost_again {
             self.phases.retain(|time| time.phase != Phase::RwSwitched);

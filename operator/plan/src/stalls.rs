@@ -50,12 +50,18 @@ pub struct Stalls {
 #[derive(Debug, Clone, Default)]
 struct History {
     /// The last answer; `None` once the instance refuses connections.
-    answered: Option<(u64, u64)>,
+    answered: Option<LastAnswer>,
     /// Time since that answer in which the operator was stalled.
     excused_ms: u64,
     resumed_at_ms: Option<u64>,
     /// Stalls of the window of `resumed_at_ms`, and of the one before.
     windows: [Tally; 2],
+}
+
+#[derive(Debug, Clone, Copy)]
+struct LastAnswer {
+    process_id: u64,
+    at_ms: u64,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -104,12 +110,15 @@ impl Stalls {
     }
 
     /// Records an answer. `process_id` must change with every restart, so that a restart does not count as a stall.
-    pub fn answered(&mut self, name: &InstanceName, life: u64, now_ms: u64, timing: &Timing) {
+    pub fn answered(&mut self, name: &InstanceName, process_id: u64, now_ms: u64, timing: &Timing) {
         let history = self.instances.entry(name.clone()).or_default();
         history.excused_ms = 0;
-        let before = history.answered.replace((life, now_ms));
-        let before = before.filter(|(former, _)| *former == life);
-        if let Some(length_ms) = before.and_then(|(_, at_ms)| stall_ms(at_ms, now_ms, timing)) {
+        let before = history.answered.replace(LastAnswer {
+            process_id,
+            at_ms: now_ms,
+        });
+        let before = before.filter(|last| last.process_id == process_id);
+        if let Some(length_ms) = before.and_then(|last| stall_ms(last.at_ms, now_ms, timing)) {
             let [mut current, previous] = history.windows_at(now_ms);
             current.count += 1;
             current.longest_ms = current.longest_ms.max(length_ms);
@@ -129,8 +138,8 @@ impl Stalls {
     /// before it plans. This ends after one hang timeout in which the operator runs.
     pub fn is_catching_up(&self, now_ms: u64, timing: &Timing) -> bool {
         self.instances.values().any(|history| {
-            history.answered.is_some_and(|(_, at_ms)| {
-                let silent_ms = now_ms.saturating_sub(at_ms);
+            history.answered.is_some_and(|last| {
+                let silent_ms = now_ms.saturating_sub(last.at_ms);
                 silent_ms > timing.hang_ms && silent_ms <= timing.hang_ms + history.excused_ms
             })
         })

@@ -49,7 +49,7 @@ const PROMOTION_TIMEOUT_MS_MIN: u64 = 2000;
 const TIMEOUT_DOUBLINGS_MAX: u32 = 4;
 
 /// Maximum number of doublings of the time that a failed candidate is avoided.
-const REST_DOUBLINGS_MAX: u32 = 6;
+const BACKOFF_DOUBLINGS_MAX: u32 = 6;
 
 impl From<&Failover> for Timing {
     fn from(spec: &Failover) -> Self {
@@ -95,8 +95,8 @@ impl Timing {
     }
 
     /// Time for which an instance is avoided after `times` failed promotions in a row.
-    pub fn rest_ms(&self, times: u32) -> u64 {
-        self.promotion_timeout_ms << times.min(REST_DOUBLINGS_MAX)
+    pub fn candidate_backoff_ms(&self, times: u32) -> u64 {
+        self.promotion_timeout_ms << times.min(BACKOFF_DOUBLINGS_MAX)
     }
 }
 

@@ -100,7 +100,11 @@ const fn live(name: &'static str, default: &'static str) -> LiveKey {
     }
 }
 
-const fn also(name: &'static str, alias: &'static str, default: &'static str) -> LiveKey {
+const fn live_with_alias(
+    name: &'static str,
+    alias: &'static str,
+    default: &'static str,
+) -> LiveKey {
     LiveKey {
         name,
         alias: Some(alias),
@@ -115,7 +119,7 @@ pub const LIVE_KEYS: [LiveKey; 31] = [
     live("appendfsync", "everysec"),
     live("binlog-size-max", "0"),
     live("binlog-space-percent", "50"),
-    also("busy-reply-threshold", "lua-time-limit", "5000"),
+    live_with_alias("busy-reply-threshold", "lua-time-limit", "5000"),
     live(
         "client-output-buffer-limit",
         "normal 1073741824 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60",
@@ -127,20 +131,20 @@ pub const LIVE_KEYS: [LiveKey; 31] = [
     live("max-clock-skew", "10"),
     live("maxclients", "10000"),
     live("maxmemory", "0"),
-    also("min-replicas-max-lag", "min-slaves-max-lag", "10"),
+    live_with_alias("min-replicas-max-lag", "min-slaves-max-lag", "10"),
     live("notify-keyspace-events", ""),
     live("read-throttling", ""),
-    also("repl-ping-replica-period", "repl-ping-slave-period", "10"),
+    live_with_alias("repl-ping-replica-period", "repl-ping-slave-period", "10"),
     live("repl-timeout", "60"),
-    also("replica-priority", "slave-priority", "100"),
-    also("replica-read-only", "slave-read-only", "yes"),
-    also("replica-serve-stale-data", "slave-serve-stale-data", "yes"),
-    also(
+    live_with_alias("replica-priority", "slave-priority", "100"),
+    live_with_alias("replica-read-only", "slave-read-only", "yes"),
+    live_with_alias("replica-serve-stale-data", "slave-serve-stale-data", "yes"),
+    live_with_alias(
         "slowlog-log-slower-than",
         "commandlog-execution-slower-than",
         "10000",
     ),
-    also(
+    live_with_alias(
         "slowlog-max-len",
         "commandlog-slow-execution-max-len",
         "128",
@@ -161,13 +165,13 @@ pub fn user_keys() -> impl Iterator<Item = &'static str> {
 }
 
 /// Returns the CEL rule that rejects reserved keys in `spec.config`.
-pub(crate) fn none_of_the_operator() -> String {
+pub(crate) fn no_reserved_keys() -> String {
     format!("self.all(k, !(k in {}))", cel_list(OPERATOR_KEYS))
 }
 
 /// Returns the CEL rule that rejects unknown keys in `spec.config`. Reserved keys pass, so that the other rule reports
 /// them with its own message.
-pub(crate) fn all_known() -> String {
+pub(crate) fn no_unknown_keys() -> String {
     let known = user_keys().chain(OPERATOR_KEYS);
     format!("self.all(k, k in {})", cel_list(known))
 }

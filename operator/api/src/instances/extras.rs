@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 /// Volumes that the operator adds to a pod. Sidecars can mount them.
-const OWN_VOLUMES: [&str; 4] = ["data", "config", "tls", "users"];
+const RESERVED_VOLUMES: [&str; 4] = ["data", "config", "tls", "users"];
 /// Ports of the server. Services and network policies refer to them by name or by number.
-const OWN_PORTS: [(&str, i32); 5] = [
+const RESERVED_PORTS: [(&str, i32); 5] = [
     ("tandem-rw", 5379),
     ("redis", 6379),
     ("link", 8379),
@@ -82,7 +82,9 @@ impl Extras {
         let extras = PodExtras {
             env: parse("env", &self.env, |name| name.starts_with("TANDEM_"))?,
             sidecars: parse("sidecars", &self.sidecars, |name| name == "tandem")?,
-            volumes: parse("volumes", &self.volumes, |name| OWN_VOLUMES.contains(&name))?,
+            volumes: parse("volumes", &self.volumes, |name| {
+                RESERVED_VOLUMES.contains(&name)
+            })?,
         };
         self.volumes.iter().try_for_each(check_volume)?;
         extras.sidecars.iter().try_for_each(check_sidecar)?;
@@ -111,7 +113,7 @@ fn check_sidecar(sidecar: &Container) -> Result<(), String> {
         if port.host_port.is_some() {
             return refuse("hostPort is not allowed; remove it");
         }
-        for (name, number) in OWN_PORTS {
+        for (name, number) in RESERVED_PORTS {
             if port.container_port == number || port.name.as_deref() == Some(name) {
                 return refuse(&format!(
                     "port {number} and its name `{name}` belong to the server; choose others"

@@ -29,7 +29,7 @@ pub struct Resources {
 /// A quantity in a manifest, which may be a number or a string: `cpu: 2` or `cpu: "2"`.
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Written {
+enum NumberOrText {
     Number(serde_json::Number),
     Text(String),
 }
@@ -37,10 +37,10 @@ enum Written {
 fn quantities<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<BTreeMap<String, Quantity>, D::Error> {
-    let written = BTreeMap::<String, Written>::deserialize(deserializer)?;
+    let written = BTreeMap::<String, NumberOrText>::deserialize(deserializer)?;
     let quantity = |value| match value {
-        Written::Number(number) => Quantity(number.to_string()),
-        Written::Text(text) => Quantity(text),
+        NumberOrText::Number(number) => Quantity(number.to_string()),
+        NumberOrText::Text(text) => Quantity(text),
     };
     Ok(written
         .into_iter()

@@ -11,7 +11,7 @@ use super::metadata::Metadata;
 pub struct Storage {
     /// Volume size, for example `20Gi`. Volumes can be expanded if the storage class allows it, and never
     /// shrink. After a refused expansion, set the previous size again.
-    #[serde(default = "usual_size")]
+    #[serde(default = "default_size")]
     #[schemars(
         length(min = 1, max = 32),
         regex(pattern = r"^[0-9]+(\.[0-9]+)?([kKMGTPE]i?)?$")
@@ -29,14 +29,14 @@ pub struct Storage {
     pub metadata: Metadata,
 }
 
-fn usual_size() -> String {
+fn default_size() -> String {
     "10Gi".into()
 }
 
 impl Default for Storage {
     fn default() -> Self {
         Self {
-            size: usual_size(),
+            size: default_size(),
             class_name: None,
             expand: true,
             metadata: Metadata::default(),

@@ -19,12 +19,12 @@ pub(super) struct Gateway<'a> {
 
 /// The gateway's view of one remote.
 #[derive(Debug, Default)]
-pub(super) struct Found<'a> {
+pub(super) struct RemoteView<'a> {
     pub(super) remote: Option<&'a RemoteStatus>,
     pub(super) duplications: Vec<&'a DuplicationStatus>,
 }
 
-impl<'a> Found<'a> {
+impl<'a> RemoteView<'a> {
     pub(super) fn database(&self, database: u32) -> Option<&'a DuplicationStatus> {
         let mut all = self.duplications.iter().copied();
         all.find(|one| one.terms.database == database)
@@ -50,12 +50,12 @@ impl<'a> Gateway<'a> {
         self.cluster().map_or(&[], |cluster| &cluster.remotes)
     }
 
-    pub(super) fn find(self, remote: &str) -> Found<'a> {
+    pub(super) fn find(self, remote: &str) -> RemoteView<'a> {
         let all = self.cluster().into_iter();
         let all = all.flat_map(|cluster| &cluster.duplications);
         let mut duplications: Vec<_> = all.filter(|one| one.terms.remote == remote).collect();
         duplications.sort_by_key(|one| one.terms.database);
-        Found {
+        RemoteView {
             remote: self.remotes().iter().find(|one| one.name == remote),
             duplications,
         }
@@ -64,12 +64,12 @@ impl<'a> Gateway<'a> {
 
 /// Memory of the choice of the gateway between two plans.
 #[derive(Debug, Default)]
-pub(super) struct Choice {
+pub(super) struct GatewayChoice {
     last: Option<InstanceName>,
     missing_since_ms: Option<u64>,
 }
 
-impl Choice {
+impl GatewayChoice {
     /// Returns the gateway, or the master that is to become it.
     pub(super) fn choose<'a>(
         &mut self,
@@ -87,7 +87,7 @@ impl Choice {
         let mut candidates: Vec<Gateway<'a>> = masters
             .filter(|name| fleet.hub().is_none() || is_hub(*name))
             .filter_map(|instance| {
-                let status = observed.heard(instance, &fleet.timing)?;
+                let status = observed.fresh_status(instance, &fleet.timing)?;
                 Some(Gateway { instance, status })
             })
             .collect();
@@ -99,7 +99,7 @@ impl Choice {
             return Some(*active);
         }
         let instances = observed.instances.values();
-        let mut heard = instances.filter_map(|seen| seen.heard(&fleet.timing));
+        let mut heard = instances.filter_map(|seen| seen.fresh_status(&fleet.timing));
         if heard.all(|status| status.cluster.is_none()) {
             return candidates.first().copied();
         }

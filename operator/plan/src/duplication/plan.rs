@@ -7,7 +7,7 @@ use tandem_api::duplication::Dial;
 use tandem_api::instances::{GatewayStatus, RemoteSummary};
 
 use super::declared::Declared;
-use super::gateway::{Choice, Found, Gateway};
+use super::gateway::{Gateway, GatewayChoice, RemoteView};
 use super::invitation::check_cluster_name;
 use super::removal::{Removal, was_member, writes_for_others};
 use super::status::{self, Report};
@@ -66,7 +66,7 @@ impl DuplicationPlan {
 /// Plans for one resource. It holds only timers and recent answers, which a restart may lose.
 #[derive(Debug, Default)]
 pub struct Planner {
-    choice: Choice,
+    choice: GatewayChoice,
     removals: BTreeMap<(InstanceName, String), Removal>,
     /// Answers to the latest steps. A success counts for one plan, an error until the next attempt.
     outcomes: Vec<Outcome>,
@@ -104,7 +104,7 @@ impl Planner {
         for one in &wanted {
             let found = match active {
                 Some(gateway) => Some(gateway.find(&one.spec.remote.name)),
-                None => (gateway.is_some() && in_use.is_none()).then(Found::default),
+                None => (gateway.is_some() && in_use.is_none()).then(RemoteView::default),
             };
             if let Some(found) = found.as_ref().filter(|_| active.is_some()) {
                 plan.add(&one.spec.remote.name, one.commands(found));
@@ -149,12 +149,12 @@ impl Planner {
         &self,
         plan: &mut DuplicationPlan,
         wanted: &Wanted<'_>,
-        found: Option<&Found<'_>>,
+        found: Option<&RemoteView<'_>>,
         now_ms: u64,
     ) {
         let (spec, remote) = (wanted.spec, &wanted.spec.remote.name);
         let problem = status::problem(wanted, found, self.refusal(&plan.steps, remote));
-        let nothing = Found::default();
+        let nothing = RemoteView::default();
         let found = found.unwrap_or(&nothing);
         plan.describe(summary::remote(
             remote,

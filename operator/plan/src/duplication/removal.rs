@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tandem_proto::status::duplication::{Direction, DuplicationStatus, Phase};
 
-use super::gateway::Found;
+use super::gateway::RemoteView;
 use super::step::Command;
 use super::wanted::Wanted;
 use crate::fleet::Fleet;
@@ -27,7 +27,7 @@ pub(super) struct Removal {
 }
 
 /// Whether a remote is defined like an external member. Its declaration is gone by now.
-pub(super) fn was_member(fleet: &Fleet, found: &Found<'_>) -> bool {
+pub(super) fn was_member(fleet: &Fleet, found: &RemoteView<'_>) -> bool {
     let is_both = |one: &&DuplicationStatus| one.terms.direction == Direction::Both;
     fleet.hub().is_some()
         && found
@@ -38,7 +38,7 @@ pub(super) fn was_member(fleet: &Fleet, found: &Found<'_>) -> bool {
 
 /// Whether a remote is the writer of a database that is exchanged with a remaining one. The servers
 /// would keep that database closed after the removal.
-pub(super) fn writes_for_others(found: &Found<'_>, remaining: &[Wanted<'_>]) -> bool {
+pub(super) fn writes_for_others(found: &RemoteView<'_>, remaining: &[Wanted<'_>]) -> bool {
     found.duplications.iter().any(|one| {
         let mut others = remaining.iter().flat_map(|other| &other.terms).flatten();
         one.writer.cluster.as_ref() == Some(&one.terms.remote)
@@ -61,7 +61,7 @@ impl Removal {
     /// Returns the commands that remove the remote, once it is time.
     pub(super) fn commands(
         &mut self,
-        found: &Found<'_>,
+        found: &RemoteView<'_>,
         is_member: bool,
         now_ms: u64,
     ) -> Vec<Command> {
@@ -83,7 +83,7 @@ impl Removal {
         all.chain([Command::Forget]).collect()
     }
 
-    fn has_received(&mut self, found: &Found<'_>) -> bool {
+    fn has_received(&mut self, found: &RemoteView<'_>) -> bool {
         let mut is_complete = true;
         for one in &found.duplications {
             let received = one.traffic.received_records;

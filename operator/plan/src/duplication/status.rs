@@ -7,7 +7,7 @@ use tandem_api::duplication::{DatabaseStatus, DuplicationStatus};
 use tandem_api::{Condition, ConditionStatus, Duplication};
 use tandem_proto::status::duplication::{self as server, Phase};
 
-use super::gateway::Found;
+use super::gateway::RemoteView;
 use super::wanted::{Problem, Wanted};
 use super::writer;
 use crate::events::{Event, Reason};
@@ -26,13 +26,13 @@ pub struct Report {
 }
 
 /// Returns the phase of the least advanced database.
-pub(super) fn phase(found: &Found<'_>) -> Phase {
+pub(super) fn phase(found: &RemoteView<'_>) -> Phase {
     let phases = found.duplications.iter().map(|one| one.phase);
     phases.min().unwrap_or_default()
 }
 
 /// Returns the writers of all databases.
-pub(super) fn writers(found: &Found<'_>) -> String {
+pub(super) fn writers(found: &RemoteView<'_>) -> String {
     let all = found.duplications.iter();
     let names: BTreeSet<&str> = all.map(|one| writer::name(&one.writer)).collect();
     Vec::from_iter(names).join(",")
@@ -42,7 +42,7 @@ pub(super) fn writers(found: &Found<'_>) -> String {
 /// without a gateway. `refusal` is the error of a command that is still due.
 pub(super) fn problem(
     wanted: &Wanted<'_>,
-    found: Option<&Found<'_>>,
+    found: Option<&RemoteView<'_>>,
     refusal: Option<&str>,
 ) -> Option<Problem> {
     let terms = match (&wanted.terms, &wanted.invitation) {
@@ -144,7 +144,7 @@ impl Report {
     pub(super) fn describe_writer(
         &mut self,
         wanted: &str,
-        found: &Found<'_>,
+        found: &RemoteView<'_>,
         pending: Option<&str>,
         now_ms: u64,
     ) {

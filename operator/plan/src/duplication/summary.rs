@@ -4,7 +4,7 @@ use tandem_api::instances::{GatewayStatus, GroupStatus, RemoteSummary};
 use tandem_api::{Condition, ConditionStatus, FleetStatus};
 use tandem_proto::status::duplication::Phase;
 
-use super::gateway::Found;
+use super::gateway::RemoteView;
 use super::status::{phase, writers};
 use super::wanted::Problem;
 use crate::fleet::LAGGING_MS;
@@ -13,7 +13,7 @@ use crate::fleet::LAGGING_MS;
 pub(super) fn remote(
     name: &str,
     is_member: bool,
-    found: &Found<'_>,
+    found: &RemoteView<'_>,
     problem: Option<Problem>,
 ) -> RemoteSummary {
     let all = || found.duplications.iter();
@@ -80,7 +80,7 @@ fn add_writer(status: &mut FleetStatus, writer: &RemoteSummary, previous: &[Cond
         )
     };
     for kind in ["Ready", "Writable"] {
-        overrule(status, kind, writer.connected, (reason, &message), previous);
+        overrule(status, kind, writer.connected, reason, &message, previous);
     }
 }
 
@@ -89,7 +89,8 @@ fn overrule(
     status: &mut FleetStatus,
     kind: &str,
     holds: bool,
-    (reason, message): (&str, &str),
+    reason: &str,
+    message: &str,
     previous: &[Condition],
 ) {
     let mut all = status.conditions.iter_mut();
@@ -125,7 +126,13 @@ fn add_member(status: &mut FleetStatus, remote: &RemoteSummary, previous: &[Cond
     status.active_members = format!("{}/{}", active + u32::from(is_active), all + 1);
     if !is_active {
         let message = format!("Member {}: {}.", remote.name, remote.reason);
-        let why = ("ExternalMember", message.as_str());
-        overrule(status, "Connected", false, why, previous);
+        overrule(
+            status,
+            "Connected",
+            false,
+            "ExternalMember",
+            &message,
+            previous,
+        );
     }
 }

@@ -6,7 +6,7 @@ use tandem_api::instances::bytes;
 use tandem_proto::status::duplication::{self as server, Phase, Terms};
 
 use super::declared::Declared;
-use super::gateway::Found;
+use super::gateway::RemoteView;
 use super::invitation::{Invitation, SharedKey, check_cluster_name};
 use super::step::Command;
 use crate::fleet::{Fleet, check_size};
@@ -144,7 +144,7 @@ fn terms(fleet: &Fleet, spec: &DuplicationSpec) -> Result<Vec<Terms>, String> {
 impl Wanted<'_> {
     /// Returns the commands that make the definitions on the gateway match. Without a usable
     /// invitation, the keys and addresses stay as they are.
-    pub(super) fn commands(&self, found: &Found<'_>) -> Vec<Command> {
+    pub(super) fn commands(&self, found: &RemoteView<'_>) -> Vec<Command> {
         let mut commands = Vec::new();
         let Ok(all) = &self.terms else {
             return commands;

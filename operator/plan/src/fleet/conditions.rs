@@ -6,24 +6,24 @@ use std::collections::BTreeMap;
 use tandem_api::InstanceName;
 use tandem_api::condition::{Condition, ConditionStatus, rfc3339};
 
+use super::phrases::{other, pair_or_more};
 use super::specification::Part;
 use super::state::GroupState;
-use super::steps::foreign_volume;
-use super::view::View;
-use super::words::{other, pair_or_more};
-use crate::diagnosis::{silence, trouble};
+use super::status_input::StatusInput;
+use super::steps::{BrokenLink, foreign_volume};
+use crate::diagnosis::{trouble, why_silent};
 use crate::observed::{Process, accepts_writes};
 use crate::placement::Trouble;
 use crate::state::State;
 use crate::suffix::SUFFIX_RW;
 
-pub(super) fn conditions(view: &View<'_>, previous: &[Condition]) -> Vec<Condition> {
-    let writable = writable(view);
-    let paired = paired(view);
-    let redundant = redundant(view);
-    let foreign = foreign_volumes(view);
-    let full = full_volumes(view);
-    let joining = joining(view);
+pub(super) fn conditions(input: &StatusInput<'_>, previous: &[Condition]) -> Vec<Condition> {
+    let writable = writable(input);
+    let paired = paired(input);
+    let redundant = redundant(input);
+    let foreign = foreign_volumes(input);
+    let full = full_volumes(input);
+    let joining = joining(input);
     let missing = foreign
         .iter()
         .chain(&full)
@@ -32,30 +32,30 @@ pub(super) fn conditions(view: &View<'_>, previous: &[Condition]) -> Vec<Conditi
         .find(|part| part.status != ConditionStatus::True);
     let ready = match missing {
         None => {
-            let masters = pair_or_more(view.fleet, "Both", "All");
+            let masters = pair_or_more(input.fleet, "Both", "All");
             let message = format!("{masters} masters accept writes, and all replicas are in sync.");
-            condition(view, "Ready", ConditionStatus::True, "AllServing", message)
+            condition(input, "Ready", ConditionStatus::True, "AllServing", message)
         }
         Some(part) => {
             // Prefer the pod's specific reason to "missing".
-            let found = troubles(view, &view.groups.iter().collect::<Vec<_>>());
+            let found = troubles(input, &input.groups.iter().collect::<Vec<_>>());
             let reason = match found.first() {
                 Some((trouble, _)) if part.kind != "Ready" => trouble.reason(),
                 _ => &part.reason,
             };
-            condition(view, "Ready", part.status, reason, part.message.clone())
+            condition(input, "Ready", part.status, reason, part.message.clone())
         }
     };
-    let ready = if view.fleet.pause {
+    let ready = if input.fleet.pause {
         let message = "spec.pause is set: nothing is started, promoted or repaired. Remove it.";
-        condition(view, "Ready", ready.status, "Paused", message)
-    } else if view.fleet.maintenance.hibernate {
-        hibernation(view)
+        condition(input, "Ready", ready.status, "Paused", message)
+    } else if input.fleet.maintenance.hibernate {
+        hibernation(input)
     } else {
         ready
     };
-    let progressing = progressing(view);
-    let blocked = failover_blocked(view);
+    let progressing = progressing(input);
+    let blocked = failover_blocked(input);
     [ready, writable, paired, redundant, progressing, blocked]
         .into_iter()
         .map(|condition| condition.keep_transition(previous))
@@ -63,7 +63,7 @@ pub(super) fn conditions(view: &View<'_>, previous: &[Condition]) -> Vec<Conditi
 }
 
 fn condition(
-    view: &View<'_>,
+    input: &StatusInput<'_>,
     kind: &str,
     status: ConditionStatus,
     reason: &str,
@@ -74,16 +74,19 @@ fn condition(
         status,
         reason: reason.into(),
         message: message.into(),
-        observed_generation: view.fleet.generation,
-        last_transition_time: rfc3339(view.now_ms),
+        observed_generation: input.fleet.generation,
+        last_transition_time: rfc3339(input.now_ms),
     }
 }
 
 /// Returns the problems that prevent instances of these groups from running, with the affected instances.
-fn troubles<'v>(view: &View<'_>, groups: &[&'v GroupState<'_>]) -> Vec<(Trouble, Vec<&'v str>)> {
+fn troubles<'v>(
+    input: &StatusInput<'_>,
+    groups: &[&'v GroupState<'_>],
+) -> Vec<(Trouble, Vec<&'v str>)> {
     let mut found: BTreeMap<Trouble, Vec<&str>> = BTreeMap::new();
-    for name in groups.iter().flat_map(|group| &group.members) {
-        if let Some(trouble) = trouble(view.observed, name, &view.fleet.timing) {
+    for name in groups.iter().flat_map(|group| &group.participants) {
+        if let Some(trouble) = trouble(input.observed, name, &input.fleet.timing) {
             found.entry(trouble).or_default().push(name.as_str());
         }
     }
@@ -100,35 +103,36 @@ fn sentences(found: &[(Trouble, Vec<&str>)]) -> String {
     each.collect::<Vec<_>>().join(" ")
 }
 
-fn writable(view: &View<'_>) -> Condition {
-    let rw = view.fleet.name.service(SUFFIX_RW);
-    let has_target = view
+fn writable(input: &StatusInput<'_>) -> Condition {
+    let rw = input.fleet.name.service(SUFFIX_RW);
+    let has_target = input
         .services
         .get(&rw)
         .is_some_and(|targets| !targets.is_empty());
     let serving = || {
-        view.groups
+        input
+            .groups
             .iter()
             .filter(|state| state.spec.takes_clients())
     };
     let without: Vec<(&GroupState<'_>, String)> = serving()
-        .filter_map(|state| Some((state, not_writing(view, state)?)))
+        .filter_map(|state| Some((state, why_not_writable(input, state)?)))
         .collect();
     let yes = ConditionStatus::True;
     match without.as_slice() {
         [] => {
-            let reason = pair_or_more(view.fleet, "BothMastersWrite", "AllMastersWrite");
-            condition(view, "Writable", yes, reason, "")
+            let reason = pair_or_more(input.fleet, "BothMastersWrite", "AllMastersWrite");
+            condition(input, "Writable", yes, reason, "")
         }
         some if has_target && some.len() < serving().count() => {
-            let reason = pair_or_more(view.fleet, "OneMasterWrites", "SomeMastersWrite");
-            let others = pair_or_more(view.fleet, "the other slot does", "others do");
+            let reason = pair_or_more(input.fleet, "OneMasterWrites", "SomeMastersWrite");
+            let others = pair_or_more(input.fleet, "the other slot does", "others do");
             let each = some.iter().map(|(state, why)| {
                 let slot = &state.spec.name;
                 format!("Slot {slot} does not accept writes; {others}. {why}")
             });
             let message = each.collect::<Vec<_>>().join(" ");
-            condition(view, "Writable", yes, reason, message)
+            condition(input, "Writable", yes, reason, message)
         }
         _ => {
             let slots: Vec<&GroupState<'_>> = without.iter().map(|(state, _)| *state).collect();
@@ -142,7 +146,7 @@ fn writable(view: &View<'_>) -> Condition {
                 (false, false) => ("Starting", "No master yet"),
                 (false, true) => ("NoMaster", "No master"),
             };
-            let found = troubles(view, &slots);
+            let found = troubles(input, &slots);
             let why = if found.is_empty() || refuses {
                 let mut each: Vec<&str> = without.iter().map(|(_, why)| why.as_str()).collect();
                 each.dedup();
@@ -151,15 +155,15 @@ fn writable(view: &View<'_>) -> Condition {
                 sentences(&found)
             };
             let message = format!("{head}: {why}");
-            condition(view, "Writable", ConditionStatus::False, reason, message)
+            condition(input, "Writable", ConditionStatus::False, reason, message)
         }
     }
 }
 
 /// Returns a sentence on why a group accepts no writes, or `None` if it does.
-fn not_writing(view: &View<'_>, state: &GroupState<'_>) -> Option<String> {
+fn why_not_writable(input: &StatusInput<'_>, state: &GroupState<'_>) -> Option<String> {
     let Some(primary) = state.decision.state.serving() else {
-        let found = troubles(view, &[state]);
+        let found = troubles(input, &[state]);
         let text = if found.is_empty() {
             format!("{}.", state.decision.state.sentence())
         } else {
@@ -172,14 +176,14 @@ fn not_writing(view: &View<'_>, state: &GroupState<'_>) -> Option<String> {
             "{primary} still receives the data of the other members."
         ));
     }
-    let status = view.observed.heard(primary, &view.fleet.timing)?;
+    let status = input.observed.fresh_status(primary, &input.fleet.timing)?;
     let why = status.not_writable_reason.as_deref().unwrap_or_default();
     let why = why.trim_end_matches('.');
     (!accepts_writes(status)).then(|| format!("{primary} refuses writes: {why}."))
 }
 
-fn hibernation(view: &View<'_>) -> Condition {
-    let mut instances = view.observed.instances.values();
+fn hibernation(input: &StatusInput<'_>) -> Condition {
+    let mut instances = input.observed.instances.values();
     let (reason, message) = if instances.all(|seen| seen.process == Process::Absent) {
         (
             "Hibernated",
@@ -188,12 +192,12 @@ fn hibernation(view: &View<'_>) -> Condition {
     } else {
         ("Hibernating", "The instances are being stopped.")
     };
-    condition(view, "Ready", ConditionStatus::False, reason, message)
+    condition(input, "Ready", ConditionStatus::False, reason, message)
 }
 
 /// Reports members that are not open to clients yet.
-fn joining(view: &View<'_>) -> Option<Condition> {
-    let members = view.groups.iter();
+fn joining(input: &StatusInput<'_>) -> Option<Condition> {
+    let members = input.groups.iter();
     let joins = members.filter(|state| state.spec.takes_clients() && !state.takes_clients);
     let names: Vec<&str> = joins.map(|state| state.spec.name.as_str()).collect();
     let message = format!(
@@ -202,7 +206,7 @@ fn joining(view: &View<'_>) -> Option<Condition> {
     );
     (!names.is_empty()).then(|| {
         condition(
-            view,
+            input,
             "Ready",
             ConditionStatus::False,
             "MemberJoining",
@@ -212,13 +216,13 @@ fn joining(view: &View<'_>) -> Option<Condition> {
 }
 
 /// Reports instances whose volumes are full.
-fn full_volumes(view: &View<'_>) -> Option<Condition> {
-    let names: Vec<&str> = view
+fn full_volumes(input: &StatusInput<'_>) -> Option<Condition> {
+    let names: Vec<&str> = input
         .groups
         .iter()
         .flat_map(|state| &state.instances)
         .filter(|name| {
-            let status = view.observed.heard(name, &view.fleet.timing);
+            let status = input.observed.fresh_status(name, &input.fleet.timing);
             status.is_some_and(|status| status.volume_full)
         })
         .map(InstanceName::as_str)
@@ -227,16 +231,23 @@ fn full_volumes(view: &View<'_>) -> Option<Condition> {
         "The volume of {} is full. Raise spec.storage.size, or make space.",
         names.join(", ")
     );
-    (!names.is_empty())
-        .then(|| condition(view, "Ready", ConditionStatus::False, "VolumeFull", message))
+    (!names.is_empty()).then(|| {
+        condition(
+            input,
+            "Ready",
+            ConditionStatus::False,
+            "VolumeFull",
+            message,
+        )
+    })
 }
 
-fn paired(view: &View<'_>) -> Condition {
+fn paired(input: &StatusInput<'_>) -> Condition {
     let mut missing = Vec::new();
-    for (state, steps) in view.groups.iter().zip(view.steps) {
-        for (source, why) in &steps.unpaired {
-            let source = view.fleet.groups.get(*source);
-            let source = source.map(|source| other(view.fleet, source));
+    for (state, steps) in input.groups.iter().zip(input.steps) {
+        for BrokenLink { source, why } in &steps.unpaired {
+            let source = input.fleet.groups.get(*source);
+            let source = source.map(|source| other(input.fleet, source));
             missing.push(format!(
                 "Slot {} does not receive the writes of {}: {why}.",
                 state.spec.name,
@@ -246,26 +257,26 @@ fn paired(view: &View<'_>) -> Condition {
     }
     let status = ConditionStatus::of(missing.is_empty());
     let reason = if missing.is_empty() {
-        pair_or_more(view.fleet, "BothStream", "AllStream")
+        pair_or_more(input.fleet, "BothStream", "AllStream")
     } else {
         "PeerLinkDown"
     };
-    let kind = pair_or_more(view.fleet, "Paired", "Connected");
-    condition(view, kind, status, reason, missing.join(" "))
+    let kind = pair_or_more(input.fleet, "Paired", "Connected");
+    condition(input, kind, status, reason, missing.join(" "))
 }
 
-fn redundant(view: &View<'_>) -> Condition {
+fn redundant(input: &StatusInput<'_>) -> Condition {
     let wanted = |state: &GroupState<'_>| match state.spec.part {
         Part::Member | Part::Hub => usize::from(state.spec.replicas),
         Part::Leaving | Part::Removed => 0,
     };
-    let missing: Vec<String> = view
+    let missing: Vec<String> = input
         .groups
         .iter()
         .filter(|state| state.decision.followers.len() < wanted(state))
         .map(|state| {
             let (slot, count) = (&state.spec.name, state.decision.followers.len());
-            let why = not_following(view, state);
+            let why = not_following(input, state);
             let wanted = wanted(state);
             format!("Slot {slot} has {count} of {wanted} replicas. {why}")
         })
@@ -276,21 +287,21 @@ fn redundant(view: &View<'_>) -> Condition {
     } else {
         "ReplicasMissing"
     };
-    condition(view, "Redundant", status, reason, missing.join(" "))
+    condition(input, "Redundant", status, reason, missing.join(" "))
 }
 
 /// Returns a sentence for each instance of a group that does not follow its primary.
-fn not_following(view: &View<'_>, state: &GroupState<'_>) -> String {
+fn not_following(input: &StatusInput<'_>, state: &GroupState<'_>) -> String {
     let primary = state.decision.state.primary();
-    let found = troubles(view, &[state]);
-    let told: Vec<&str> = found.iter().flat_map(|(_, names)| names.clone()).collect();
+    let found = troubles(input, &[state]);
+    let reported: Vec<&str> = found.iter().flat_map(|(_, names)| names.clone()).collect();
     let others = state.instances.iter().filter(|name| {
         Some(*name) != primary
             && !state.decision.followers.contains(name)
-            && !told.contains(&name.as_str())
+            && !reported.contains(&name.as_str())
     });
     let others = others.map(|name| {
-        let why = silence(view.observed, name, &view.fleet.timing);
+        let why = why_silent(input.observed, name, &input.fleet.timing);
         let why = why.unwrap_or_else(|| match primary {
             Some(_) => "has not caught up yet".into(),
             None => "has no master to follow".into(),
@@ -303,13 +314,13 @@ fn not_following(view: &View<'_>, state: &GroupState<'_>) -> String {
 }
 
 /// Reports volumes that hold the data of another group. The user has to decide what happens to them.
-fn foreign_volumes(view: &View<'_>) -> Option<Condition> {
-    let found: Vec<String> = view
+fn foreign_volumes(input: &StatusInput<'_>) -> Option<Condition> {
+    let found: Vec<String> = input
         .groups
         .iter()
         .flat_map(|group| group.instances.iter().map(move |name| (group, name)))
         .filter_map(|(group, name)| {
-            let found = foreign_volume(group, name, view.observed)?;
+            let found = foreign_volume(group, name, input.observed)?;
             let wanted = group.spec.server_id;
             Some(format!(
                 "The volume of {name} holds data of server id {found}, not {wanted}."
@@ -323,7 +334,7 @@ fn foreign_volumes(view: &View<'_>) -> Option<Condition> {
     );
     (!found.is_empty()).then(|| {
         condition(
-            view,
+            input,
             "Ready",
             ConditionStatus::False,
             "ServerIdConflict",
@@ -333,56 +344,56 @@ fn foreign_volumes(view: &View<'_>) -> Option<Condition> {
 }
 
 /// Reports whether a rollout or scaling is in progress. It ends when the last new instance answers.
-fn progressing(view: &View<'_>) -> Condition {
+fn progressing(input: &StatusInput<'_>) -> Condition {
     let names = |names: &[InstanceName]| -> String {
         let names: Vec<&str> = names.iter().map(InstanceName::as_str).collect();
         names.join(", ")
     };
     let yes = ConditionStatus::True;
-    let surplus: Vec<InstanceName> = view
+    let surplus: Vec<InstanceName> = input
         .groups
         .iter()
         .flat_map(|group| {
             let is_left = matches!(group.spec.part, Part::Leaving | Part::Removed);
-            let members = group.members.iter();
+            let members = group.participants.iter();
             members.filter(move |name| is_left || name.ordinal() > group.spec.replicas)
         })
         .cloned()
         .collect();
-    let comes = |name: &&InstanceName| {
-        let seen = view.observed.instances.get(*name);
+    let is_starting = |name: &&InstanceName| {
+        let seen = input.observed.instances.get(*name);
         seen.is_none_or(|seen| !seen.has_answered() && !seen.ran_before && !seen.placement.fenced)
     };
-    let coming: Vec<InstanceName> = view
+    let starting: Vec<InstanceName> = input
         .groups
         .iter()
-        .flat_map(|group| group.instances.iter().filter(comes).cloned())
+        .flat_map(|group| group.instances.iter().filter(is_starting).cloned())
         .collect();
-    let held = view.roll.waits_for.first();
+    let held = input.rollout.waits_for.first();
     if let Some(held) = held {
-        let outdated = names(&view.roll.outdated);
+        let outdated = names(&input.rollout.outdated);
         let message = format!(
             "{outdated} must still be replaced; this waits because {}",
             held.why
         );
-        condition(view, "Progressing", yes, "WaitingForHealth", message)
-    } else if !view.roll.outdated.is_empty() {
-        let message = format!("{} must still be replaced", names(&view.roll.outdated));
-        condition(view, "Progressing", yes, "Replacing", message)
-    } else if !coming.is_empty() {
-        let message = format!("waiting for {} to start", names(&coming));
-        condition(view, "Progressing", yes, "Starting", message)
+        condition(input, "Progressing", yes, "WaitingForHealth", message)
+    } else if !input.rollout.outdated.is_empty() {
+        let message = format!("{} must still be replaced", names(&input.rollout.outdated));
+        condition(input, "Progressing", yes, "Replacing", message)
+    } else if !starting.is_empty() {
+        let message = format!("waiting for {} to start", names(&starting));
+        condition(input, "Progressing", yes, "Starting", message)
     } else if !surplus.is_empty() {
         let message = format!("{} must still be removed", names(&surplus));
-        condition(view, "Progressing", yes, "ScalingDown", message)
+        condition(input, "Progressing", yes, "ScalingDown", message)
     } else {
-        condition(view, "Progressing", ConditionStatus::False, "UpToDate", "")
+        condition(input, "Progressing", ConditionStatus::False, "UpToDate", "")
     }
 }
 
 /// Reports whether a group needs another primary and cannot get one.
-fn failover_blocked(view: &View<'_>) -> Condition {
-    let blocked: Vec<_> = view
+fn failover_blocked(input: &StatusInput<'_>) -> Condition {
+    let blocked: Vec<_> = input
         .groups
         .iter()
         .filter_map(|group| Some((group, group.decision.blocked.as_ref()?)))
@@ -392,11 +403,11 @@ fn failover_blocked(view: &View<'_>) -> Condition {
         .map(|(group, blocked)| format!("Slot {}: {}.", group.spec.name, blocked.message))
         .collect();
     let status = ConditionStatus::of(!blocked.is_empty());
-    let idle = if view.fleet.maintenance.pause_failover {
+    let idle = if input.fleet.maintenance.pause_failover {
         "FailoverPaused"
     } else {
         "NotNeeded"
     };
     let reason = blocked.first().map_or(idle, |(_, blocked)| blocked.reason);
-    condition(view, "FailoverBlocked", status, reason, message.join(" "))
+    condition(input, "FailoverBlocked", status, reason, message.join(" "))
 }

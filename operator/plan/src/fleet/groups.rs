@@ -6,7 +6,8 @@ use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
 
 use super::links::link_between;
 use super::specification::Part;
-use super::view::View;
+use super::status_input::StatusInput;
+use super::steps::BrokenLink;
 
 /// Lag from which a group counts as lagging.
 pub(crate) const LAGGING_MS: u64 = 10_000;
@@ -24,16 +25,16 @@ enum SyncState {
 }
 
 /// Describes all groups.
-pub(super) fn groups(view: &View<'_>) -> Vec<GroupStatus> {
-    (0..view.groups.len())
-        .filter_map(|index| group(view, index))
+pub(super) fn groups(input: &StatusInput<'_>) -> Vec<GroupStatus> {
+    (0..input.groups.len())
+        .filter_map(|index| group_status(input, index))
         .collect()
 }
 
 /// Returns the number of active members out of all members, for example `2/3`.
-pub(super) fn active_members(view: &View<'_>, groups: &[GroupStatus]) -> String {
+pub(super) fn active_members(input: &StatusInput<'_>, groups: &[GroupStatus]) -> String {
     let members = || {
-        let all = view.groups.iter().zip(groups);
+        let all = input.groups.iter().zip(groups);
         all.filter(|(state, _)| state.spec.takes_clients())
     };
     let active =
@@ -41,26 +42,27 @@ pub(super) fn active_members(view: &View<'_>, groups: &[GroupStatus]) -> String 
     format!("{}/{}", active.count(), members().count())
 }
 
-fn group(view: &View<'_>, index: usize) -> Option<GroupStatus> {
-    let own = view.groups.get(index)?;
-    let state = &own.decision.state;
+fn group_status(input: &StatusInput<'_>, index: usize) -> Option<GroupStatus> {
+    let group = input.groups.get(index)?;
+    let state = &group.decision.state;
     let primary = state.serving();
-    let status = primary.and_then(|primary| view.observed.heard(primary, &view.fleet.timing));
-    let links = links(view, index);
-    let (sync, reason) = sync_state(view, index, &links);
+    let status =
+        primary.and_then(|primary| input.observed.fresh_status(primary, &input.fleet.timing));
+    let links = links(input, index);
+    let (sync, reason) = sync_state(input, index, &links);
     let received = status.into_iter().flat_map(|status| &status.links);
     let received = received.filter(|link| link.kind == LinkKind::Peer);
     Some(GroupStatus {
-        name: own.spec.name.to_string(),
-        server_id: own.spec.server_id,
+        name: group.spec.name.to_string(),
+        server_id: group.spec.server_id,
         primary: primary.map(InstanceName::to_string),
-        epoch: own.claim.map_or(0, |claim| claim.epoch),
+        epoch: group.claim.map_or(0, |claim| claim.epoch),
         state: format!("{sync:?}"),
         reason,
         lag_records: links
             .iter()
             .map(|link| link.lag_records)
-            .chain(status.map(|status| view.backlog(status)))
+            .chain(status.map(|status| input.backlog(status)))
             .max()
             .unwrap_or(0),
         lag_seconds: links.iter().map(|link| link.lag_ms).max().unwrap_or(0) / 1000,
@@ -69,48 +71,49 @@ fn group(view: &View<'_>, index: usize) -> Option<GroupStatus> {
 }
 
 /// Returns the links to and from a group.
-fn links<'v>(view: &View<'v>, index: usize) -> Vec<&'v LinkStatus> {
-    let edges = view.fleet.edges.iter();
-    let own = edges.filter(|edge| edge.receiver == index || edge.source == index);
-    own.filter_map(|edge| {
-        let (receiver, source) = (
-            view.groups.get(edge.receiver)?,
-            view.groups.get(edge.source)?,
-        );
-        link_between(view.fleet, receiver, source, view.observed)
-    })
-    .collect()
+fn links<'v>(input: &StatusInput<'v>, index: usize) -> Vec<&'v LinkStatus> {
+    let edges = input.fleet.edges.iter();
+    let adjacent = edges.filter(|edge| edge.receiver == index || edge.source == index);
+    adjacent
+        .filter_map(|edge| {
+            let (receiver, source) = (
+                input.groups.get(edge.receiver)?,
+                input.groups.get(edge.source)?,
+            );
+            link_between(input.fleet, receiver, source, input.observed)
+        })
+        .collect()
 }
 
-fn sync_state(view: &View<'_>, index: usize, links: &[&LinkStatus]) -> (SyncState, String) {
-    let Some(own) = view.groups.get(index) else {
+fn sync_state(input: &StatusInput<'_>, index: usize, links: &[&LinkStatus]) -> (SyncState, String) {
+    let Some(group) = input.groups.get(index) else {
         return (SyncState::Isolated, String::new());
     };
-    let is_leaving = matches!(own.spec.part, Part::Leaving | Part::Removed);
-    let waits = || own.decision.state.sentence();
+    let is_leaving = matches!(group.spec.part, Part::Leaving | Part::Removed);
+    let waits = || group.decision.state.sentence();
     if is_leaving {
         return (
             SyncState::Leaving,
             "It hands its writes over to the hub".into(),
         );
     }
-    if own.decision.state.serving().is_none() {
+    if group.decision.state.serving().is_none() {
         return (SyncState::Isolated, waits());
     }
-    let missing = missing(view, index);
+    let missing = broken_links(input, index);
     let why = || missing.join(" ");
     let is_any = |state: LinkState| links.iter().any(|link| link.state == state);
     // A hub keeps relaying while some of its members are absent.
-    let is_cut = if own.spec.part == Part::Hub {
+    let is_cut = if group.spec.part == Part::Hub {
         !is_any(LinkState::Streaming)
     } else {
         !missing.is_empty()
     };
-    if own.spec.part == Part::Member && !own.takes_clients {
+    if group.spec.part == Part::Member && !group.takes_clients {
         (SyncState::Joining, why())
-    } else if own.spec.part != Part::Hub && is_any(LinkState::LostPlace) {
+    } else if group.spec.part != Part::Hub && is_any(LinkState::LostPlace) {
         (SyncState::LostPlace, why())
-    } else if own.spec.part != Part::Hub && is_any(LinkState::FullResync) {
+    } else if group.spec.part != Part::Hub && is_any(LinkState::FullResync) {
         (SyncState::Syncing, why())
     } else if is_cut {
         (SyncState::Isolated, why())
@@ -122,17 +125,18 @@ fn sync_state(view: &View<'_>, index: usize, links: &[&LinkStatus]) -> (SyncStat
 }
 
 /// Returns a sentence for each broken link to or from a group.
-fn missing(view: &View<'_>, index: usize) -> Vec<String> {
+fn broken_links(input: &StatusInput<'_>, index: usize) -> Vec<String> {
     let mut found = Vec::new();
-    for (receiver, steps) in view.steps.iter().enumerate() {
+    for (receiver, steps) in input.steps.iter().enumerate() {
         let name = |at: usize| {
-            view.groups
+            input
+                .groups
                 .get(at)
                 .map_or("", |group| group.spec.name.as_str())
         };
-        let own = steps.unpaired.iter();
-        let own = own.filter(|(source, _)| receiver == index || *source == index);
-        found.extend(own.map(|(source, why)| {
+        let broken = steps.unpaired.iter();
+        let broken = broken.filter(|link| receiver == index || link.source == index);
+        found.extend(broken.map(|BrokenLink { source, why }| {
             format!(
                 "{} does not receive the writes of {}: {why}.",
                 name(receiver),

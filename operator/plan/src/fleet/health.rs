@@ -4,34 +4,34 @@
 use tandem_api::InstanceName;
 
 use super::links::streams_from;
+use super::phrases;
 use super::specification::{Fleet, Part};
 use super::state::GroupState;
-use super::words;
-use crate::diagnosis::silence;
+use crate::diagnosis::why_silent;
 use crate::observed::Observed;
 
 /// Returns the problems of all instances other than `except`.
-pub(super) fn troubles(
+pub(super) fn health_problems(
     fleet: &Fleet,
     groups: &[GroupState<'_>],
     observed: &Observed,
     except: Option<&InstanceName>,
 ) -> Vec<String> {
     let mut found = Vec::new();
-    for (index, own) in groups.iter().enumerate() {
-        if own.spec.part == Part::Removed {
+    for (index, group) in groups.iter().enumerate() {
+        if group.spec.part == Part::Removed {
             continue;
         }
-        let state = &own.decision.state;
+        let state = &group.decision.state;
         let Some(primary) = state.serving() else {
-            found.push(format!("slot {}: {}", own.spec.name, state.sentence()));
+            found.push(format!("slot {}: {}", group.spec.name, state.sentence()));
             continue;
         };
-        if own.decision.claim.is_some() || own.decision.disruptive.is_some() {
-            found.push(format!("slot {} is changing its master", own.spec.name));
+        if group.decision.claim.is_some() || group.decision.disruptive.is_some() {
+            found.push(format!("slot {} is changing its master", group.spec.name));
         }
-        for name in own.instances.iter().filter(|name| Some(*name) != except) {
-            if let Some(why) = trouble(fleet, own, name, primary, observed) {
+        for name in group.instances.iter().filter(|name| Some(*name) != except) {
+            if let Some(why) = instance_problem(fleet, group, name, primary, observed) {
                 found.push(format!("{name}: {why}"));
             }
         }
@@ -40,27 +40,27 @@ pub(super) fn troubles(
             let peer = source.decision.state.serving();
             except != Some(primary)
                 && peer.is_some_and(|peer| Some(peer) != except)
-                && !streams_from(fleet, own, source, observed)
+                && !streams_from(fleet, group, source, observed)
         });
         found.extend(silent.map(|source| {
             format!(
                 "slot {} does not receive the writes of {}",
-                own.spec.name,
-                words::other(fleet, source.spec)
+                group.spec.name,
+                phrases::other(fleet, source.spec)
             )
         }));
     }
     found
 }
 
-fn trouble(
+fn instance_problem(
     fleet: &Fleet,
-    own: &GroupState<'_>,
+    group: &GroupState<'_>,
     name: &InstanceName,
     primary: &InstanceName,
     observed: &Observed,
 ) -> Option<String> {
-    if let Some(why) = silence(observed, name, &fleet.timing) {
+    if let Some(why) = why_silent(observed, name, &fleet.timing) {
         return Some(why);
     }
     let seen = observed.instances.get(name)?;
@@ -73,7 +73,7 @@ fn trouble(
     if seen.placement.terminating {
         return Some("is being deleted".into());
     }
-    if let Some(going) = seen.placement.going() {
+    if let Some(going) = seen.placement.leaving_reason() {
         return Some(format!("must leave its node: {going}"));
     }
     if let Some(busy) = &seen.busy {
@@ -82,6 +82,6 @@ fn trouble(
     if seen.placement.ready == Some(false) {
         return Some("is not ready".into());
     }
-    (name != primary && !own.decision.followers.contains(name))
+    (name != primary && !group.decision.followers.contains(name))
         .then(|| format!("has not caught up with {primary}"))
 }

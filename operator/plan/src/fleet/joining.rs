@@ -5,7 +5,7 @@ use tandem_proto::status::LinkState;
 use super::links::link_between;
 use super::specification::Fleet;
 use super::state::GroupState;
-use crate::election::held;
+use crate::election::total_records;
 use crate::observed::Observed;
 
 /// Number of records that a new member may lack when it accepts its first clients, besides one percent of all.
@@ -16,23 +16,28 @@ pub(super) fn hold_back_clients(fleet: &Fleet, groups: &mut [GroupState<'_>], ob
     let Some(hub) = fleet.hub() else {
         return;
     };
-    let is_open: Vec<bool> = groups
+    let has_joined: Vec<bool> = groups
         .iter()
-        .map(|own| {
-            own.takes_clients
+        .map(|member| {
+            member.takes_clients
                 && groups
                     .get(hub)
-                    .is_none_or(|hub| is_open(fleet, own, hub, observed))
+                    .is_none_or(|hub| has_joined(fleet, member, hub, observed))
         })
         .collect();
-    for (group, is_open) in groups.iter_mut().zip(is_open) {
-        group.takes_clients = is_open;
+    for (group, has_joined) in groups.iter_mut().zip(has_joined) {
+        group.takes_clients = has_joined;
     }
 }
 
-fn is_open(fleet: &Fleet, own: &GroupState<'_>, hub: &GroupState<'_>, observed: &Observed) -> bool {
+fn has_joined(
+    fleet: &Fleet,
+    member: &GroupState<'_>,
+    hub: &GroupState<'_>,
+    observed: &Observed,
+) -> bool {
     // A member whose Service has a target has already joined.
-    let service = fleet.name.service(own.spec.name.as_str());
+    let service = fleet.name.service(member.spec.name.as_str());
     if observed
         .services
         .get(&service)
@@ -40,14 +45,14 @@ fn is_open(fleet: &Fleet, own: &GroupState<'_>, hub: &GroupState<'_>, observed: 
     {
         return true;
     }
-    let has_data = holds_writes_of_others(fleet, own, observed);
+    let has_data = holds_writes_of_others(fleet, member, observed);
     // So has a member that has had a failover.
-    if has_data && own.claim.is_some_and(|claim| claim.epoch > 1) {
+    if has_data && member.claim.is_some_and(|claim| claim.epoch > 1) {
         return true;
     }
-    match link_between(fleet, own, hub, observed) {
+    match link_between(fleet, member, hub, observed) {
         Some(link) if link.state == LinkState::Streaming => {
-            has_caught_up(fleet, own, hub, observed)
+            has_caught_up(fleet, member, hub, observed)
         }
         Some(link) if link.state == LinkState::FullResync => false,
         // A member with data of others has joined and is only disconnected, for example after a full restart.
@@ -58,26 +63,26 @@ fn is_open(fleet: &Fleet, own: &GroupState<'_>, hub: &GroupState<'_>, observed: 
 /// Whether the primary of a member has the records of the hub, except for the latest few.
 fn has_caught_up(
     fleet: &Fleet,
-    own: &GroupState<'_>,
+    member: &GroupState<'_>,
     hub: &GroupState<'_>,
     observed: &Observed,
 ) -> bool {
     let records = |group: &GroupState<'_>| {
         let primary = group.decision.state.serving()?;
-        let status = observed.heard(primary, &fleet.timing)?;
-        Some(held(status, 0).1)
+        let status = observed.fresh_status(primary, &fleet.timing)?;
+        Some(total_records(status))
     };
-    let (Some(own), Some(all)) = (records(own), records(hub)) else {
+    let (Some(held), Some(all)) = (records(member), records(hub)) else {
         return false;
     };
-    all.saturating_sub(own) <= MISSING_MAX + all / 100
+    all.saturating_sub(held) <= MISSING_MAX + all / 100
 }
 
 /// Whether the primary of a member has ever received writes of others.
-fn holds_writes_of_others(fleet: &Fleet, own: &GroupState<'_>, observed: &Observed) -> bool {
-    let primary = own.decision.state.serving();
-    let status = primary.and_then(|primary| observed.heard(primary, &fleet.timing));
+fn holds_writes_of_others(fleet: &Fleet, member: &GroupState<'_>, observed: &Observed) -> bool {
+    let primary = member.decision.state.serving();
+    let status = primary.and_then(|primary| observed.fresh_status(primary, &fleet.timing));
     let databases = status.into_iter().flat_map(|status| &status.databases);
     let mut rows = databases.flat_map(|database| &database.version_vector);
-    rows.any(|row| row.server_id != own.spec.server_id)
+    rows.any(|row| row.server_id != member.spec.server_id)
 }

@@ -3,16 +3,16 @@
 use tandem_api::InstanceName;
 use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
 
+use super::phrases::other;
 use super::specification::{Fleet, ON_LOST_PLACE_KEY};
 use super::state::GroupState;
-use super::words::other;
 use crate::observed::{Observed, link_to};
 use crate::outcome::Waiting;
 use crate::step::{Peer, Resync, Step};
 
 /// State of one link, and the step that it needs.
 #[derive(Debug, Default)]
-pub(super) struct Peering {
+pub(super) struct LinkPlan {
     /// Why the link is not streaming; `None` if it is.
     pub(super) missing: Option<String>,
     /// Full resync, needed if the source has purged the log that the receiver needs.
@@ -21,7 +21,7 @@ pub(super) struct Peering {
     pub(super) waits_for: Option<Waiting>,
 }
 
-impl Peering {
+impl LinkPlan {
     fn missing(why: impl Into<String>) -> Self {
         Self {
             missing: Some(why.into()),
@@ -33,11 +33,11 @@ impl Peering {
 /// Returns the link over which the primary of `receiver` gets the writes of `source`.
 pub(super) fn link_between<'o>(
     fleet: &Fleet,
-    own: &GroupState<'_>,
+    receiver: &GroupState<'_>,
     source: &GroupState<'_>,
     observed: &'o Observed,
 ) -> Option<&'o LinkStatus> {
-    let status = observed.heard(own.decision.state.serving()?, &fleet.timing)?;
+    let status = observed.fresh_status(receiver.decision.state.serving()?, &fleet.timing)?;
     let peer = observed.instances.get(source.decision.state.serving()?)?;
     link_to(status, LinkKind::Peer, &peer.address)
 }
@@ -45,22 +45,22 @@ pub(super) fn link_between<'o>(
 /// Plans the link over which the primary of `receiver` gets the writes of `source`.
 pub(super) fn plan_link(
     fleet: &Fleet,
-    own: &GroupState<'_>,
+    receiver: &GroupState<'_>,
     source: &GroupState<'_>,
     observed: &Observed,
-) -> Peering {
+) -> LinkPlan {
     let timing = &fleet.timing;
-    let Some(writer) = own.decision.state.serving() else {
-        return Peering::missing("it has no master");
+    let Some(writer) = receiver.decision.state.serving() else {
+        return LinkPlan::missing("it has no master");
     };
     let Some(peer) = source.decision.state.serving() else {
-        return Peering::missing(format!("{} has no master", other(fleet, source.spec)));
+        return LinkPlan::missing(format!("{} has no master", other(fleet, source.spec)));
     };
-    if observed.heard(writer, timing).is_none() || !observed.instances.contains_key(peer) {
-        return Peering::missing(format!("{writer} does not answer"));
+    if observed.fresh_status(writer, timing).is_none() || !observed.instances.contains_key(peer) {
+        return LinkPlan::missing(format!("{writer} does not answer"));
     }
-    let Some(link) = link_between(fleet, own, source, observed) else {
-        return Peering::missing(format!("{writer} is not connected to {peer} yet"));
+    let Some(link) = link_between(fleet, receiver, source, observed) else {
+        return LinkPlan::missing(format!("{writer} is not connected to {peer} yet"));
     };
     let answer_age_ms = observed
         .instances
@@ -72,13 +72,13 @@ pub(super) fn plan_link(
     let ends = ends.filter_map(|name| observed.instances.get(name));
     let timeout_ms = ends.fold(timing.link_silent_ms(), |ms, seen| seen.with_grace(ms));
     let why = match link.state {
-        LinkState::Streaming if silent_ms < timeout_ms => return Peering::default(),
+        LinkState::Streaming if silent_ms < timeout_ms => return LinkPlan::default(),
         LinkState::Streaming => "the connection is open, but no data arrives",
         LinkState::Connecting if link.reason.is_empty() => "connecting",
         LinkState::Connecting => &link.reason,
         LinkState::FullResync => "a full resync is running",
         LinkState::Refused => &format!("{peer} refuses the connection: {}", link.reason),
-        LinkState::LostPlace if is_left_to_people(fleet) => &format!(
+        LinkState::LostPlace if needs_manual_resync(fleet) => &format!(
             "the log no longer contains all the writes that it missed; `kubectl tandem resync` of {writer} \
              merges all data"
         ),
@@ -86,24 +86,24 @@ pub(super) fn plan_link(
             let step = Step::FullResync {
                 instance: writer.clone(),
                 source: peer.clone(),
-                epoch: own.decision.state.epoch().unwrap_or_default(),
+                epoch: receiver.decision.state.epoch().unwrap_or_default(),
                 mode: Resync::Mend,
             };
-            return Peering {
+            return LinkPlan {
                 resync: Some(step),
-                ..Peering::missing("the log no longer contains all the writes that it missed")
+                ..LinkPlan::missing("the log no longer contains all the writes that it missed")
             };
         }
     };
     let what = format!("{writer} to receive the writes of {peer}");
-    Peering {
+    LinkPlan {
         waits_for: Some(Waiting::new(what, why)),
-        ..Peering::missing(why)
+        ..LinkPlan::missing(why)
     }
 }
 
 /// Whether a link that needs purged log waits for `kubectl tandem resync`.
-fn is_left_to_people(fleet: &Fleet) -> bool {
+fn needs_manual_resync(fleet: &Fleet) -> bool {
     let stated = fleet.derived_config.get(ON_LOST_PLACE_KEY);
     stated.is_some_and(|stated| stated == "report")
 }
@@ -116,9 +116,9 @@ pub(super) fn plan_peers(
     index: usize,
     observed: &Observed,
 ) -> Option<Step> {
-    let own = groups.get(index)?;
-    let writer = own.decision.state.serving()?;
-    let status = observed.heard(writer, &fleet.timing)?;
+    let receiver = groups.get(index)?;
+    let writer = receiver.decision.state.serving()?;
+    let status = observed.fresh_status(writer, &fleet.timing)?;
     let links = status.links.iter();
     let links = links.filter(|link| link.kind == LinkKind::Peer);
     let present: Vec<&InstanceName> = links
@@ -127,10 +127,10 @@ pub(super) fn plan_peers(
     let mut peers = Vec::new();
     for source in fleet.sources(index).filter_map(|at| groups.get(at)) {
         let serving = source.decision.state.serving();
-        let serving = serving.filter(|_| own.may_exchange && source.may_exchange);
+        let serving = serving.filter(|_| receiver.may_exchange && source.may_exchange);
         // Until the group has another primary, the link to the old one stays.
         let mut linked = present.iter().copied();
-        let peer = serving.or_else(|| linked.find(|name| source.members.contains(name)));
+        let peer = serving.or_else(|| linked.find(|name| source.participants.contains(name)));
         peers.extend(peer.map(|peer| Peer {
             instance: peer.clone(),
             server_id: source.spec.server_id,
@@ -149,9 +149,11 @@ pub(super) fn plan_peers(
 /// Whether the primary of `receiver` streams from that of `source`.
 pub(super) fn streams_from(
     fleet: &Fleet,
-    own: &GroupState<'_>,
+    receiver: &GroupState<'_>,
     source: &GroupState<'_>,
     observed: &Observed,
 ) -> bool {
-    plan_link(fleet, own, source, observed).missing.is_none()
+    plan_link(fleet, receiver, source, observed)
+        .missing
+        .is_none()
 }

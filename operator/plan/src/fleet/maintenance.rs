@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use tandem_api::InstanceName;
 
 use super::rw;
-use super::services::{departure, stand_in};
+use super::services::{client_drain, fallback_master};
 use super::specification::Fleet;
 use super::state::GroupState;
 use crate::group::has_merged;
@@ -41,7 +41,7 @@ pub(super) fn mark_fenced<'o>(fleet: &Fleet, observed: &'o Observed) -> Cow<'o, 
 
 /// Reports fenced names that match no instance. They are not invalid, because a scale-down can cause them.
 pub(super) fn unknown_fences(fleet: &Fleet, groups: &[GroupState<'_>]) -> Vec<Waiting> {
-    let members = || groups.iter().flat_map(|group| &group.members);
+    let members = || groups.iter().flat_map(|group| &group.participants);
     let fenced = fleet.maintenance.fenced.iter();
     fenced
         .filter(|name| !members().any(|member| member.as_str() == *name))
@@ -67,10 +67,10 @@ pub(super) fn plan_stops(
             seen.placement.fenced && !seen.placement.terminating && seen.process != Process::Absent
         })
     };
-    let own = groups.get(index).into_iter();
+    let group = groups.get(index).into_iter();
     let mut steps = Vec::new();
-    for name in own
-        .flat_map(|own| own.instances.iter().chain(&own.unwanted))
+    for name in group
+        .flat_map(|group| group.instances.iter().chain(&group.unwanted))
         .filter(is_due)
     {
         match why_needed(fleet, groups, index, name, observed) {
@@ -91,7 +91,7 @@ fn why_needed(
     name: &InstanceName,
     observed: &Observed,
 ) -> Option<&'static str> {
-    let (own, seen) = (groups.get(index)?, observed.instances.get(name)?);
+    let (group, seen) = (groups.get(index)?, observed.instances.get(name)?);
     // A new operator waits for a first answer before it considers an instance unreachable.
     if seen.ran_before && seen.answer.is_none() && seen.silent_ms < fleet.timing.startup_grace_ms {
         return Some("it has not answered yet");
@@ -100,24 +100,24 @@ fn why_needed(
     if fleet.maintenance.hibernate && observed.instances.values().any(is_deleted) {
         return Some("a volume was deleted; resume until its instance is rebuilt");
     }
-    if is_deleted(seen) && !own.decision.merged.contains_key(name) {
+    if is_deleted(seen) && !group.decision.merged.contains_key(name) {
         return Some(ONLY_COPY);
     }
-    let (status, holder) = (seen.heard(&fleet.timing)?, &own.claim?.instance);
-    let of_holder = observed.heard(holder, &fleet.timing);
+    let (status, holder) = (seen.fresh_status(&fleet.timing)?, &group.claim?.instance);
+    let of_holder = observed.fresh_status(holder, &fleet.timing);
     if fleet.maintenance.hibernate {
         return (holder != name && of_holder.is_some()).then_some("its master stops first");
     }
-    match &own.decision.state {
+    match &group.decision.state {
         State::Serving { primary, .. } if primary == name => {
-            if own
+            if group
                 .instances
                 .iter()
                 .all(|other| fleet.maintenance.stops(other))
             {
                 let has_clients = rw::routed(fleet, observed) == Some(name)
-                    && stand_in(fleet, groups, index, None, observed).is_some();
-                let awaited = departure(fleet, groups, index, observed).awaited();
+                    && fallback_master(fleet, groups, index, None, observed).is_some();
+                let awaited = client_drain(fleet, groups, index, observed).wait_reason();
                 awaited.or(has_clients.then_some("the other master lacks its last writes"))
             } else {
                 Some("it hands over its role first")
@@ -125,7 +125,7 @@ fn why_needed(
         }
         State::Serving { epoch, .. } => {
             let is_merged = of_holder
-                .is_some_and(|primary| has_merged(primary, status, own.spec.server_id, *epoch));
+                .is_some_and(|primary| has_merged(primary, status, group.spec.server_id, *epoch));
             (is_writer(status.role) || !is_merged)
                 .then_some("its master has not merged its last writes yet")
         }

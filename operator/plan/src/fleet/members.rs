@@ -10,18 +10,22 @@ use super::state::GroupState;
 use crate::observed::Observed;
 use crate::step::Step;
 
-pub(super) fn plan_members(fleet: &Fleet, own: &GroupState<'_>, observed: &Observed) -> Vec<Step> {
+pub(super) fn plan_members(
+    fleet: &Fleet,
+    group: &GroupState<'_>,
+    observed: &Observed,
+) -> Vec<Step> {
     let wanted = fleet.server_ids();
-    let group = whole_group(fleet, own, observed);
+    let ids_of_group = all_instance_ids(fleet, group, observed);
     let mut steps = Vec::new();
-    for name in &own.instances {
-        let Some(status) = observed.heard(name, &fleet.timing) else {
+    for name in &group.instances {
+        let Some(status) = observed.fresh_status(name, &fleet.timing) else {
             continue;
         };
-        let mut told = status.members.clone();
-        told.sort_unstable();
+        let mut listed = status.members.clone();
+        listed.sort_unstable();
         // A member that has left a hub is not just dropped from the list, but refused from then on.
-        let left = told
+        let left = listed
             .iter()
             .filter(|id| fleet.hub().is_some() && !wanted.contains(id));
         let left: Vec<Step> = left
@@ -37,13 +41,16 @@ pub(super) fn plan_members(fleet: &Fleet, own: &GroupState<'_>, observed: &Obser
             }
             continue;
         }
-        let is_gone = |id: &String| group.as_ref().is_some_and(|ids| !ids.contains(id));
+        let is_gone = |id: &String| ids_of_group.as_ref().is_some_and(|ids| !ids.contains(id));
         let knows_gone = status.siblings.iter().any(is_gone);
-        if told != wanted || knows_gone {
+        if listed != wanted || knows_gone {
             steps.push(Step::Members {
                 instance: name.clone(),
                 server_ids: wanted.clone(),
-                instances: group.clone().filter(|_| knows_gone).unwrap_or_default(),
+                instances: ids_of_group
+                    .clone()
+                    .filter(|_| knows_gone)
+                    .unwrap_or_default(),
             });
         }
     }
@@ -54,22 +61,28 @@ pub(super) fn plan_members(fleet: &Fleet, own: &GroupState<'_>, observed: &Obser
 pub(crate) fn hub_members<'o>(fleet: &Fleet, observed: &'o Observed) -> Option<&'o [u32]> {
     let hub = fleet.groups.get(fleet.hub()?)?;
     let claim = observed.claims.get(&hub.name)?;
-    let members = &observed.heard(&claim.instance, &fleet.timing)?.members;
+    let members = &observed
+        .fresh_status(&claim.instance, &fleet.timing)?
+        .members;
     (!members.is_empty()).then_some(members)
 }
 
 /// Returns the ids of all instances of a group, if every instance that has a volume answers. Any other id belongs to a
 /// volume that was lost and replaced.
-fn whole_group(fleet: &Fleet, own: &GroupState<'_>, observed: &Observed) -> Option<Vec<String>> {
+fn all_instance_ids(
+    fleet: &Fleet,
+    group: &GroupState<'_>,
+    observed: &Observed,
+) -> Option<Vec<String>> {
     let volumes = observed.retained.keys().filter(|name| {
-        let group = fleet.group_of(name);
-        group.is_some_and(|group| group.name == own.spec.name)
+        let owner = fleet.group_of(name);
+        owner.is_some_and(|owner| owner.name == group.spec.name)
     });
-    let names: BTreeSet<&InstanceName> = own.members.iter().chain(volumes).collect();
+    let names: BTreeSet<&InstanceName> = group.participants.iter().chain(volumes).collect();
     names
         .into_iter()
         .map(|name| {
-            let status = observed.heard(name, &fleet.timing)?;
+            let status = observed.fresh_status(name, &fleet.timing)?;
             Some(status.instance_id.clone())
         })
         .collect()

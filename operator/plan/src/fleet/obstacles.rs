@@ -2,7 +2,7 @@
 
 use tandem_api::condition::{Condition, ConditionStatus, rfc3339};
 
-use super::view::View;
+use super::status_input::StatusInput;
 use crate::obstacle::{Obstacle, ObstacleKind};
 
 /// Maximum length of a condition's message in bytes. The CRD rejects a status with a longer one.
@@ -11,11 +11,11 @@ const MESSAGE_MAX: usize = 4096;
 /// Adds a condition for each kind of obstacle. A resource with obstacles is not ready, and not writable if clients
 /// cannot reach a master.
 pub(super) fn add_obstacles(
-    view: &View<'_>,
+    input: &StatusInput<'_>,
     mut conditions: Vec<Condition>,
     previous: &[Condition],
 ) -> Vec<Condition> {
-    let mut obstacles: Vec<&Obstacle> = view.observed.obstacles.iter().collect();
+    let mut obstacles: Vec<&Obstacle> = input.observed.obstacles.iter().collect();
     obstacles.sort_by_key(|obstacle| (obstacle.kind, &obstacle.message));
     let condition = |kind: &str, status, reason: &str, message: String| {
         Condition {
@@ -23,13 +23,16 @@ pub(super) fn add_obstacles(
             status,
             reason: reason.into(),
             message,
-            observed_generation: view.fleet.generation,
-            last_transition_time: rfc3339(view.now_ms),
+            observed_generation: input.fleet.generation,
+            last_transition_time: rfc3339(input.now_ms),
         }
         .keep_transition(previous)
     };
-    let find = |is_it: &dyn Fn(&Obstacle) -> bool| {
-        let found = obstacles.iter().copied().find(|obstacle| is_it(obstacle))?;
+    let find = |matches: &dyn Fn(&Obstacle) -> bool| {
+        let found = obstacles
+            .iter()
+            .copied()
+            .find(|obstacle| matches(obstacle))?;
         Some((found.kind.reason()?, messages(&obstacles, found.kind)))
     };
     for stated in &mut conditions {
@@ -38,7 +41,7 @@ pub(super) fn add_obstacles(
             "Ready" if stated.reason == "Paused" => None,
             "Ready" if stated.status == ConditionStatus::True => find(&|_| true),
             // The obstacle may be the cause, so report both.
-            "Ready" => find(&|obstacle| obstacle.kind.is_cause())
+            "Ready" => find(&|obstacle| obstacle.kind.prevents_start())
                 .map(|(reason, message)| (reason, format!("{message} {}", stated.message))),
             _ => None,
         };

@@ -8,15 +8,15 @@ use tandem_api::{FleetStatus, InstanceName, ServiceName};
 
 use super::joining::hold_back_clients;
 use super::maintenance::{mark_fenced, unknown_fences};
-use super::moves::{Answers, answer_requests, move_primaries};
-use super::roll::plan_roll;
+use super::rollout::plan_rollout;
 use super::rw;
-use super::services::{Departure, departure, plan_services, service_events};
+use super::services::{ClientDrain, client_drain, plan_services, service_events};
 use super::specification::Fleet;
-use super::state::{GroupState, Leave, Next, decide_groups};
+use super::state::{GroupState, StepDown, StepDownAction, decide_groups};
 use super::status::build;
-use super::steps::{Extra, GroupSteps, plan_group, resyncs_from_peer};
-use super::view::View;
+use super::status_input::StatusInput;
+use super::steps::{FleetActions, GroupSteps, plan_group, resyncs_from_peer};
+use super::switchovers::{RequestOutcomes, answer_requests, plan_switchovers};
 use crate::detection::Cause;
 use crate::events::{Event, Reason};
 use crate::failover_start::Kind;
@@ -38,10 +38,10 @@ const IDLE_MS: u64 = 1000;
 pub fn plan(fleet: &Fleet, observed: &Observed, previous: &[Condition], now_ms: u64) -> FleetPlan {
     let fleet = fleet.in_force(&observed.retained);
     let observed = mark_fenced(&fleet, observed);
-    plan_in_force(&fleet, &observed, previous, now_ms)
+    plan_fleet(&fleet, &observed, previous, now_ms)
 }
 
-fn plan_in_force(
+fn plan_fleet(
     fleet: &Fleet,
     observed: &Observed,
     previous: &[Condition],
@@ -53,22 +53,22 @@ fn plan_in_force(
     };
     let mut groups = decide_groups(fleet, observed, clock);
     hold_back_clients(fleet, &mut groups, observed);
-    let mut roll = plan_roll(fleet, &groups, observed);
-    let mut answers = Answers::default();
+    let mut rollout = plan_rollout(fleet, &groups, observed);
+    let mut answers = RequestOutcomes::default();
     if !fleet.pause {
         answers = answer_requests(fleet, &mut groups, observed, clock);
-        move_primaries(fleet, &mut groups, &roll, observed, clock);
+        plan_switchovers(fleet, &mut groups, &rollout, observed, clock);
     }
     if groups.iter().any(|group| group.decision.claim.is_some()) {
-        roll.replace = None;
+        rollout.replace = None;
     }
-    if let Some(group) = roll.vacate.and_then(|index| groups.get_mut(index)) {
+    if let Some(group) = rollout.vacate.and_then(|index| groups.get_mut(index)) {
         let what = "its replacement".into();
-        let (cause, next) = (Cause::Outdated { what }, Next::Clients);
-        group.accept(Leave { cause, next });
+        let (cause, next) = (Cause::Outdated { what }, StepDownAction::MoveClients);
+        group.step_down(StepDown { cause, next });
     }
     let (services, rw) = plan_services(fleet, &groups, observed);
-    let replace = roll.replace.as_ref();
+    let replace = rollout.replace.as_ref();
     let steps = plan_steps(fleet, &groups, observed, replace, &answers, &rw);
     answers.resync_taken(steps.iter().flat_map(|group| &group.steps));
     let mut events = Vec::new();
@@ -88,7 +88,7 @@ fn plan_in_force(
         events.extend(service_events(&services, observed));
         events.extend(steps.iter().flat_map(|group| group.events.iter().cloned()));
         waits_for.extend(unknown_fences(fleet, &groups));
-        waits_for.extend(roll.waits_for.iter().cloned());
+        waits_for.extend(rollout.waits_for.iter().cloned());
         waits_for.extend(steps.iter().flat_map(|group| group.waits_for.clone()));
     }
     let services = if fleet.pause {
@@ -96,16 +96,16 @@ fn plan_in_force(
     } else {
         services
     };
-    let view = View {
+    let input = StatusInput {
         fleet,
         groups: &groups,
         steps: &steps,
         services: &services,
-        roll: &roll,
+        rollout: &rollout,
         observed,
         now_ms,
     };
-    let status = build(&view, &waits_for, previous);
+    let status = build(&input, &waits_for, previous);
     let requeue_after_ms = if waits_for.is_empty() {
         IDLE_MS
     } else {
@@ -147,19 +147,19 @@ fn released(
     let is_paired = steps.iter().all(|group| group.unpaired.is_empty());
     let goes = |name: &InstanceName| {
         let seen = observed.instances.get(name);
-        seen.is_some_and(|seen| seen.placement.going().is_some())
+        seen.is_some_and(|seen| seen.placement.leaving_reason().is_some())
     };
     let serves = |other: &GroupState<'_>| {
         let peer = other.decision.state.serving();
         peer.is_some_and(|peer| rw.is_some_and(|rw| rw.contains(peer)) && !goes(peer))
     };
-    let of = |(index, own): (usize, &GroupState<'_>)| {
+    let of = |(index, group): (usize, &GroupState<'_>)| {
         let mut others = groups.iter().enumerate().filter(|(at, _)| *at != index);
         let is_served = others.any(|(_, other)| serves(other));
-        let primary = own.decision.state.serving().filter(|name| goes(name));
+        let primary = group.decision.state.serving().filter(|name| goes(name));
         primary
-            .filter(|_| own.spec.replicas == 0 && is_served && is_paired)
-            .filter(|_| departure(fleet, groups, index, observed) == Departure::Done)
+            .filter(|_| group.spec.replicas == 0 && is_served && is_paired)
+            .filter(|_| client_drain(fleet, groups, index, observed) == ClientDrain::Done)
             .cloned()
             .into_iter()
             .collect()
@@ -173,26 +173,26 @@ fn plan_steps(
     groups: &[GroupState<'_>],
     observed: &Observed,
     replace: Option<&Step>,
-    answers: &Answers,
+    answers: &RequestOutcomes,
     rw: &[Step],
 ) -> Vec<GroupSteps> {
-    let mut resync_elsewhere = observed
-        .instances
-        .values()
-        .any(|seen| seen.heard(&fleet.timing).is_some_and(resyncs_from_peer));
+    let mut resync_elsewhere = observed.instances.values().any(|seen| {
+        seen.fresh_status(&fleet.timing)
+            .is_some_and(resyncs_from_peer)
+    });
     let mut all = Vec::new();
     for (index, group) in groups.iter().enumerate() {
-        let is_own = |step: &&Step| group.members.contains(step.instance());
+        let is_own = |step: &&Step| group.participants.contains(step.instance());
         let asked = answers.resync.as_ref().map(|(_, step)| step);
-        let extra = Extra {
+        let actions = FleetActions {
             resync_elsewhere,
             replace: replace.filter(is_own),
             resync: asked.filter(is_own),
-            disconnect: group.leave_cause.is_some()
-                && departure(fleet, groups, index, observed) == Departure::Connected,
+            disconnect: group.step_down_cause.is_some()
+                && client_drain(fleet, groups, index, observed) == ClientDrain::Connected,
             rw,
         };
-        let steps = plan_group(fleet, groups, index, observed, extra);
+        let steps = plan_group(fleet, groups, index, observed, actions);
         let begins = |step: &Step| matches!(step, Step::FullResync { .. });
         resync_elsewhere |= steps.steps.iter().any(begins);
         all.push(if fleet.pause {

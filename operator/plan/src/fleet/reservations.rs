@@ -7,16 +7,16 @@ use crate::outcome::Waiting;
 use crate::timing::Timing;
 
 /// Reports the absent receivers for which the primary no longer keeps log.
-pub(super) fn given_up(
-    own: &GroupState<'_>,
+pub(super) fn lost_reservations(
+    group: &GroupState<'_>,
     groups: &[GroupState<'_>],
     observed: &Observed,
     timing: &Timing,
 ) -> Vec<Waiting> {
-    let Some(primary) = own.decision.state.serving() else {
+    let Some(primary) = group.decision.state.serving() else {
         return Vec::new();
     };
-    let status = observed.heard(primary, timing);
+    let status = observed.fresh_status(primary, timing);
     let reservations = status.iter().flat_map(|status| &status.reservations);
     let lost = reservations.filter(|one| one.needs_full_resync && one.away_ms.is_some());
     lost.map(|one| {

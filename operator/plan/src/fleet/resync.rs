@@ -10,6 +10,12 @@ use crate::group::Clock;
 use crate::observed::{Observed, is_writer, link_to};
 use crate::step::{Resync, Step};
 
+/// Why a request for a full resync needs no step, with the message for the user.
+pub(super) enum NoResync {
+    AlreadyRunning(String),
+    Refused(String),
+}
+
 /// Returns the step that resyncs an instance, or why none is planned.
 pub(super) fn resync(
     fleet: &Fleet,
@@ -17,22 +23,24 @@ pub(super) fn resync(
     name: &InstanceName,
     observed: &Observed,
     clock: Clock<'_>,
-) -> Result<Step, Result<String, String>> {
+) -> Result<Step, NoResync> {
     let mut all = groups.iter().enumerate();
-    let found = all.find(|(_, own)| own.members.contains(name));
-    let (index, own) = found.ok_or_else(|| Err(format!("there is no instance {name}")))?;
-    let refuse = |why: String| Err(Err(why));
-    let state = &own.decision.state;
-    let (Some(primary), Some(epoch)) = (state.serving(), state.epoch()) else {
-        return refuse(format!("slot {}: {state}", own.spec.name));
+    let found = all.find(|(_, group)| group.participants.contains(name));
+    let refuse = |why: String| Err(NoResync::Refused(why));
+    let Some((index, group)) = found else {
+        return refuse(format!("there is no instance {name}"));
     };
-    let Some(status) = observed.heard(name, clock.timing) else {
+    let state = &group.decision.state;
+    let (Some(primary), Some(epoch)) = (state.serving(), state.epoch()) else {
+        return refuse(format!("slot {}: {state}", group.spec.name));
+    };
+    let Some(status) = observed.fresh_status(name, clock.timing) else {
         return refuse(format!("{name} does not answer"));
     };
     let (source, kind, mode) = if primary == name {
         let others = || fleet.sources(index).filter_map(|at| groups.get(at));
         let lost_place = |other: &&GroupState<'_>| {
-            let link = link_between(fleet, own, other, observed);
+            let link = link_between(fleet, group, other, observed);
             link.is_some_and(|link| link.state == LinkState::LostPlace)
         };
         let mut first = others().filter(lost_place).chain(others());
@@ -42,7 +50,7 @@ pub(super) fn resync(
             return refuse(format!(
                 "{name} is the primary of slot {}, and there is no other writer whose state it \
                  could take: {}",
-                own.spec.name,
+                group.spec.name,
                 each.collect::<Vec<_>>().join("; ")
             ));
         };
@@ -60,21 +68,21 @@ pub(super) fn resync(
         ));
     };
     if link.state == LinkState::FullResync {
-        return Err(Ok(format!(
+        return Err(NoResync::AlreadyRunning(format!(
             "a full resync of {name} from {source} is already running"
         )));
     }
     if mode == Resync::Replace {
-        let source_status = observed.heard(source, clock.timing);
+        let source_status = observed.fresh_status(source, clock.timing);
         if is_writer(status.role) || status.epoch > epoch {
             return refuse(format!(
                 "{name} is not a replica of {source} yet; try again"
             ));
         }
-        let alone = source_status.map_or(0, |source| alone(status, source));
-        if alone > 0 && !own.decision.followers.contains(name) {
+        let alone = source_status.map_or(0, |source| records_missing_from(status, source));
+        if alone > 0 && !group.decision.followers.contains(name) {
             return refuse(format!(
-                "{name} holds {alone} records that {source} was not seen to hold, and does not \
+                "{name} holds {alone} records that {source} is not known to hold, and does not \
                  stream from it ({}); they would be lost",
                 if link.reason.is_empty() {
                     "connecting"
@@ -93,7 +101,7 @@ pub(super) fn resync(
 }
 
 /// Returns the number of records that `status` reports and `other` does not.
-fn alone(status: &InstanceStatus, other: &InstanceStatus) -> u64 {
+fn records_missing_from(status: &InstanceStatus, other: &InstanceStatus) -> u64 {
     status
         .rows_to_compare(other)
         .map(|(row, held)| row.high.saturating_sub(held.map_or(0, |held| held.high)))

@@ -31,7 +31,7 @@ fn route_of(status: &InstanceStatus) -> Option<&Route> {
 }
 
 /// Returns the latest route that any instance has reported.
-fn latest(observed: &Observed) -> Option<&Route> {
+fn latest_route(observed: &Observed) -> Option<&Route> {
     let all = observed.instances.values();
     let routes = all.filter_map(|seen| route_of(seen.last_status()?));
     routes.max_by_key(|route| route.rank())
@@ -39,7 +39,7 @@ fn latest(observed: &Observed) -> Option<&Route> {
 
 /// Returns the instance that has opened the port under the latest route.
 fn holder(observed: &Observed) -> Option<&InstanceName> {
-    let latest = latest(observed)?.rank();
+    let latest = latest_route(observed)?.rank();
     let holds = |status: &InstanceStatus| {
         let is_open = status.rw.as_ref().is_some_and(|rw| rw.is_open);
         is_open && route_of(status).map(Route::rank) == Some(latest)
@@ -53,7 +53,7 @@ fn holder(observed: &Observed) -> Option<&InstanceName> {
 /// decides.
 pub(super) fn current<'o>(fleet: &Fleet, observed: &'o Observed) -> Option<&'o InstanceName> {
     let routed = routed(fleet, observed);
-    let status = routed.and_then(|name| observed.heard(name, &fleet.timing));
+    let status = routed.and_then(|name| observed.fresh_status(name, &fleet.timing));
     let lacks_port = status.is_some_and(|status| status.rw.is_none());
     holder(observed).filter(|_| !lacks_port).or(routed)
 }
@@ -86,7 +86,7 @@ fn answering<'o>(
     observed: &'o Observed,
 ) -> impl Iterator<Item = (&'o InstanceName, &'o InstanceStatus)> {
     let all = observed.instances.iter();
-    all.filter_map(|(name, seen)| Some((name, seen.heard(&fleet.timing)?)))
+    all.filter_map(|(name, seen)| Some((name, seen.fresh_status(&fleet.timing)?)))
 }
 
 /// Returns the target of the Service, and the steps that move the clients to `wanted`.
@@ -96,10 +96,10 @@ pub(super) fn plan_move(
     observed: &Observed,
 ) -> (Option<InstanceName>, Vec<Step>) {
     let seen = observed.instances.get(wanted);
-    let Some((seen, status)) = seen.zip(observed.heard(wanted, &fleet.timing)) else {
+    let Some((seen, status)) = seen.zip(observed.fresh_status(wanted, &fleet.timing)) else {
         return (Some(wanted.clone()), Vec::new());
     };
-    let latest = latest(observed);
+    let latest = latest_route(observed);
     let is_settled = match status.rw {
         Some(_) => holder(observed) == Some(wanted),
         None => latest.is_some_and(|route| route.holder == status.instance_id),
@@ -113,7 +113,7 @@ pub(super) fn plan_move(
         }),
     };
     if status.rw.is_some() && !is_settled {
-        let step = take(fleet, wanted, route, observed);
+        let step = take_step(fleet, wanted, route, observed);
         return (routed(fleet, observed).cloned(), Vec::from_iter(step));
     }
     let behind = answering(fleet, observed).filter(|(name, status)| {
@@ -127,11 +127,16 @@ pub(super) fn plan_move(
 }
 
 /// Returns the step that makes `wanted` the holder, unless it has to wait for another move or for first answers.
-fn take(fleet: &Fleet, wanted: &InstanceName, route: Route, observed: &Observed) -> Option<Step> {
+fn take_step(
+    fleet: &Fleet,
+    wanted: &InstanceName,
+    route: Route,
+    observed: &Observed,
+) -> Option<Step> {
     let routed = routed(fleet, observed);
     let is_moving = observed.instances.values().any(|seen| {
         let step = seen.busy.as_ref().map(crate::step::StepKey::step);
-        matches!(step, Some(Step::TakeRw { .. })) && seen.heard(&fleet.timing).is_some()
+        matches!(step, Some(Step::TakeRw { .. })) && seen.fresh_status(&fleet.timing).is_some()
     });
     // The previous operator may have made another instance the holder just before it ended.
     let may_be_held = routed == Some(wanted) && observed.is_incomplete(&fleet.timing);

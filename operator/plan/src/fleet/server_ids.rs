@@ -10,7 +10,7 @@ use super::specification::{Fleet, GroupSpec};
 use crate::observed::Retained;
 
 /// Smallest generated id. Smaller ones are reserved for users.
-const DRAWN_MIN: u32 = 1 << 16;
+const GENERATED_MIN: u32 = 1 << 16;
 /// Maximum number of attempts to generate an id that is not taken.
 const ATTEMPTS_MAX: u32 = 64;
 
@@ -47,23 +47,23 @@ pub(crate) fn assign(uid: &str, groups: &mut [GroupSpec], on_volumes: &BTreeMap<
         let own = own.filter(|id| !taken.contains(id));
         group.server_id = own.unwrap_or_else(|| {
             let others = taken.iter().chain(on_volumes.values());
-            draw(uid, &group.name, &others.copied().collect::<Vec<_>>())
+            generate(uid, &group.name, &others.copied().collect::<Vec<_>>())
         });
         taken.push(group.server_id);
     }
 }
 
 /// Generates the id of one group, deterministically and avoiding `taken`.
-fn draw(uid: &str, group: &GroupName, taken: &[u32]) -> u32 {
-    let range = u64::from(SERVER_ID_MAX - DRAWN_MIN) + 1;
+fn generate(uid: &str, group: &GroupName, taken: &[u32]) -> u32 {
+    let range = u64::from(SERVER_ID_MAX - GENERATED_MIN) + 1;
     let nth = |attempt: u32| {
         let drawn = hash(&format!("{uid}/{group}/{attempt}")) % range;
-        DRAWN_MIN + drawn as u32
+        GENERATED_MIN + drawn as u32
     };
     (0..ATTEMPTS_MAX)
         .map(nth)
         .find(|id| !taken.contains(id))
-        .unwrap_or(DRAWN_MIN)
+        .unwrap_or(GENERATED_MIN)
 }
 
 /// FNV-1a with a finalizer, so that every input bit affects every output bit.
@@ -87,9 +87,9 @@ mod tests {
         for number in 0..2000 {
             let uid = format!("uid-{number}");
             for group in [GroupName::a(), GroupName::b()] {
-                let id = draw(&uid, &group, &[]);
-                assert_eq!(id, draw(&uid, &group, &[]));
-                assert!((DRAWN_MIN..=SERVER_ID_MAX).contains(&id), "{id}");
+                let id = generate(&uid, &group, &[]);
+                assert_eq!(id, generate(&uid, &group, &[]));
+                assert!((GENERATED_MIN..=SERVER_ID_MAX).contains(&id), "{id}");
                 seen.insert(id);
             }
         }
@@ -98,9 +98,9 @@ mod tests {
 
     #[test]
     fn an_id_that_another_group_has_is_drawn_again() {
-        let first = draw("uid", &GroupName::a(), &[]);
-        let again = draw("uid", &GroupName::a(), &[first]);
+        let first = generate("uid", &GroupName::a(), &[]);
+        let again = generate("uid", &GroupName::a(), &[first]);
         assert_ne!(first, again);
-        assert_eq!(again, draw("uid", &GroupName::a(), &[first]));
+        assert_eq!(again, generate("uid", &GroupName::a(), &[first]));
     }
 }

@@ -31,19 +31,19 @@ pub(super) fn plan_services(
     }
     let current = rw::current(fleet, observed);
     let awaited = |name: &&InstanceName| {
-        is_awaited(name, fleet, observed) && !is_left_alone(name, fleet, groups, observed)
+        awaits_first_answer(name, fleet, observed) && !is_bypassed(name, fleet, groups, observed)
     };
     let writer = match current.filter(awaited) {
         Some(awaited) => Some(awaited.clone()),
-        None => writer(fleet, groups, current, observed),
+        None => choose_rw_target(fleet, groups, current, observed),
     };
     let moved = writer.map(|writer| rw::plan_move(fleet, &writer, observed));
     let (writer, steps) = moved.unwrap_or_default();
     let mut services = BTreeMap::new();
-    services.insert(fleet.name.service(SUFFIX_RW), one(writer));
+    services.insert(fleet.name.service(SUFFIX_RW), single_target(writer));
     services.insert(
         fleet.name.service(SUFFIX_RO),
-        readers(fleet, groups, observed),
+        choose_ro_targets(fleet, groups, observed),
     );
     for (index, state) in groups.iter().enumerate() {
         if !state.spec.takes_clients() {
@@ -56,18 +56,18 @@ pub(super) fn plan_services(
         }
         let current = observed.services.get(&name).and_then(|t| t.first());
         let stays = |name: &&InstanceName| {
-            still_writes(state, name, observed) || is_awaited(name, fleet, observed)
+            still_writes(state, name, observed) || awaits_first_answer(name, fleet, observed)
         };
         // During a switchover, another master serves the group's clients, so that no write is refused.
-        let peer = stand_in(fleet, groups, index, current, observed);
+        let peer = fallback_master(fleet, groups, index, current, observed);
         let is_away = state.decision.state.serving().is_none() && current == peer;
         let primary = state.decision.state.primary();
         let target = peer
-            .filter(|_| state.leave_cause.is_some() || is_away)
+            .filter(|_| state.step_down_cause.is_some() || is_away)
             .or(primary)
             .or_else(|| current.filter(stays))
             .or_else(|| next_member(fleet, groups, index, current, observed));
-        services.insert(name, one(target.cloned()));
+        services.insert(name, single_target(target.cloned()));
     }
     (services, steps)
 }
@@ -82,13 +82,13 @@ fn next_member<'g>(
     observed: &Observed,
 ) -> Option<&'g InstanceName> {
     fleet.hub()?;
-    let own = groups.get(index)?.members.first()?;
+    let own = groups.get(index)?.participants.first()?;
     let successor = awaited_successor(own, fleet, groups, observed);
     let is_complete = |name: &&InstanceName| {
-        let both = observed.heard(name, &fleet.timing).zip(successor);
+        let both = observed.fresh_status(name, &fleet.timing).zip(successor);
         both.is_none_or(|(status, successor)| status.has_writes_of(successor))
     };
-    let others = || stand_ins(fleet, groups, index, observed);
+    let others = || fallback_masters(fleet, groups, index, observed);
     others()
         .find(is_complete)
         .or_else(|| others().next().and(current))
@@ -99,14 +99,14 @@ fn next_member<'g>(
 fn has_no_answers(groups: &[GroupState<'_>], observed: &Observed) -> bool {
     let mut seen = groups
         .iter()
-        .flat_map(|group| &group.members)
+        .flat_map(|group| &group.participants)
         .filter_map(|name| observed.instances.get(name));
     seen.clone().any(|one| one.ran_before) && seen.all(|one| one.answer.is_none())
 }
 
 /// Whether an instance that predates this operator may still answer its first probe. It keeps its clients for two hang
 /// timeouts, even if other instances have already answered.
-fn is_awaited(name: &InstanceName, fleet: &Fleet, observed: &Observed) -> bool {
+fn awaits_first_answer(name: &InstanceName, fleet: &Fleet, observed: &Observed) -> bool {
     observed.instances.get(name).is_some_and(|seen| {
         seen.ran_before
             && seen.answer.is_none()
@@ -115,11 +115,11 @@ fn is_awaited(name: &InstanceName, fleet: &Fleet, observed: &Observed) -> bool {
     })
 }
 
-fn one(target: Option<InstanceName>) -> Vec<InstanceName> {
+fn single_target(target: Option<InstanceName>) -> Vec<InstanceName> {
     target.into_iter().collect()
 }
 
-fn writer(
+fn choose_rw_target(
     fleet: &Fleet,
     groups: &[GroupState<'_>],
     current: Option<&InstanceName>,
@@ -131,17 +131,17 @@ fn writer(
         .filter(|state| state.takes_clients)
         .filter_map(|state| state.decision.state.serving())
         .collect();
-    let is_left = |name: &InstanceName| {
+    let is_stepping_down = |name: &InstanceName| {
         groups.iter().any(|state| {
-            state.leave_cause.is_some() && state.claim.is_some_and(|claim| claim.instance == *name)
+            state.step_down_cause.is_some()
+                && state.claim.is_some_and(|claim| claim.instance == *name)
         })
     };
-    let other = usable
-        .iter()
-        .copied()
-        .find(|name| may_write(name) && !is_left(name) && !has_failed_to_take(name, observed));
+    let other = usable.iter().copied().find(|name| {
+        may_write(name) && !is_stepping_down(name) && !has_failed_to_take(name, observed)
+    });
     // Clients leave a primary that steps down, if another master can take them.
-    if current.is_some_and(is_left) && other.is_some() {
+    if current.is_some_and(is_stepping_down) && other.is_some() {
         return other.cloned();
     }
     let stays = |name: &InstanceName| {
@@ -151,7 +151,7 @@ fn writer(
             }
             // A suspected primary keeps the service while any witness reaches it, or if there is no alternative.
             state.decision.state.primary() == Some(name)
-                && !is_left_alone(name, fleet, groups, observed)
+                && !is_bypassed(name, fleet, groups, observed)
                 && (state.decision.state.serving().is_none() || may_write(name))
         })
     };
@@ -159,7 +159,7 @@ fn writer(
     let is_foreign = |name: &&InstanceName| current.is_none_or(|it| it.group() != name.group());
     let successor = current.and_then(|name| awaited_successor(name, fleet, groups, observed));
     let is_complete = |name: &InstanceName| {
-        let both = observed.heard(name, &fleet.timing).zip(successor);
+        let both = observed.fresh_status(name, &fleet.timing).zip(successor);
         both.is_none_or(|(status, successor)| status.has_writes_of(successor))
     };
     let writing = || usable.iter().copied().filter(|name| may_write(name));
@@ -182,18 +182,22 @@ fn awaited_successor<'o>(
     groups: &[GroupState<'_>],
     observed: &'o Observed,
 ) -> Option<&'o InstanceStatus> {
-    let group = groups.iter().find(|group| group.members.contains(name))?;
+    let group = groups
+        .iter()
+        .find(|group| group.participants.contains(name))?;
     let has_failed = group.decision.blocked.is_some()
         || group.claim.is_some_and(|claim| !claim.passed.is_empty());
     match &group.decision.state {
-        State::Opening { primary, .. } if !has_failed => observed.heard(primary, &fleet.timing),
+        State::Opening { primary, .. } if !has_failed => {
+            observed.fresh_status(primary, &fleet.timing)
+        }
         _ => None,
     }
 }
 
 /// Whether the witnesses have lost a primary, and another master can serve its clients. The primary keeps its role.
 /// Moving the clients is safe, because the other master already accepts writes.
-fn is_left_alone(
+fn is_bypassed(
     name: &InstanceName,
     fleet: &Fleet,
     groups: &[GroupState<'_>],
@@ -202,46 +206,46 @@ fn is_left_alone(
     groups.iter().enumerate().any(|(index, group)| {
         group.claim.is_some_and(|claim| claim.instance == *name)
             && is_unreachable(&group.decision, fleet)
-            && stand_in(fleet, groups, index, None, observed).is_some()
+            && fallback_master(fleet, groups, index, None, observed).is_some()
     })
 }
 
 /// Whether a primary is unreachable: the operator has lost it and no witness reaches it. If the operator has only
 /// just started, an instance must have lost it for longer than a link may be idle.
 fn is_unreachable(decision: &Decision, fleet: &Fleet) -> bool {
-    let words = decision.witnesses.iter().map(|witness| &witness.testimony);
-    let words: Vec<&Testimony> = words.collect();
-    let Some((operator, instances)) = words.split_first() else {
+    let votes = decision.witnesses.iter().map(|witness| &witness.testimony);
+    let votes: Vec<&Testimony> = votes.collect();
+    let Some((operator, instances)) = votes.split_first() else {
         return false;
     };
     let lost_ms = fleet.timing.idle_link_lost_ms();
     let have_lost =
-        |word: &&Testimony| matches!(word, Testimony::Dead { silent_ms } if *silent_ms >= lost_ms);
+        |vote: &&Testimony| matches!(vote, Testimony::Dead { silent_ms } if *silent_ms >= lost_ms);
     let is_lost = match operator {
         Testimony::Dead { .. } => true,
         Testimony::Unknown { .. } => instances.iter().any(have_lost),
         Testimony::Alive { .. } | Testimony::NoLink => false,
     };
-    let hears = |word: &&Testimony| matches!(word, Testimony::Alive { .. });
+    let hears = |vote: &&Testimony| matches!(vote, Testimony::Alive { .. });
     is_lost && !instances.iter().any(hears)
 }
 
 /// Returns a primary of another group that can take the clients of the group at `index`: it accepts writes and is not
 /// stepping down. Prefers `current`, then the next group.
-pub(super) fn stand_in<'g>(
+pub(super) fn fallback_master<'g>(
     fleet: &Fleet,
     groups: &'g [GroupState<'_>],
     index: usize,
     current: Option<&InstanceName>,
     observed: &Observed,
 ) -> Option<&'g InstanceName> {
-    let others = || stand_ins(fleet, groups, index, observed);
+    let others = || fallback_masters(fleet, groups, index, observed);
     let present = others().find(|peer| Some(*peer) == current);
     present.or_else(|| others().next())
 }
 
 /// Returns all such primaries, beginning with the next group.
-fn stand_ins<'g>(
+fn fallback_masters<'g>(
     fleet: &Fleet,
     groups: &'g [GroupState<'_>],
     index: usize,
@@ -252,7 +256,7 @@ fn stand_ins<'g>(
         .skip(index + 1)
         .chain(groups.iter().take(index));
     others
-        .filter(|other| other.takes_clients && other.leave_cause.is_none())
+        .filter(|other| other.takes_clients && other.step_down_cause.is_none())
         .filter_map(|other| other.decision.state.serving())
         .filter(move |peer| may_write(peer, fleet, observed))
 }
@@ -260,20 +264,20 @@ fn stand_ins<'g>(
 /// Whether an instance has recently reported that it accepts writes.
 fn may_write(name: &InstanceName, fleet: &Fleet, observed: &Observed) -> bool {
     observed
-        .heard(name, &fleet.timing)
+        .fresh_status(name, &fleet.timing)
         .is_some_and(accepts_writes)
 }
 
 /// Time in which nodes usually apply a change of a Service. They update their rules at most once a second.
-const ROUTES_MS: u64 = 1200;
+const ROUTE_PROPAGATION_MS: u64 = 1200;
 /// Time in which a disconnected client returns if its node still routes it to the same instance.
 const RECONNECT_MS: u64 = 500;
 /// Time after which a terminating pod stops waiting for slow nodes, because it is about to be killed.
-const ENDING_MS: u64 = ROUTES_MS + 300;
+const TERMINATING_MS: u64 = ROUTE_PROPAGATION_MS + 300;
 
 /// Progress of moving the clients away from a primary that steps down. It accepts their writes until they are gone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Departure {
+pub(super) enum ClientDrain {
     /// A Service routes to it, or did until just now.
     Routed,
     /// Clients are connected or have reconnected, so a node still routes to it.
@@ -282,9 +286,9 @@ pub(super) enum Departure {
     Done,
 }
 
-impl Departure {
+impl ClientDrain {
     /// Returns why the change of roles has to wait, if it does.
-    pub(super) fn awaited(self) -> Option<&'static str> {
+    pub(super) fn wait_reason(self) -> Option<&'static str> {
         match self {
             Self::Routed => Some("its clients are moved to the other master first"),
             Self::Connected => {
@@ -296,46 +300,46 @@ impl Departure {
 }
 
 /// Returns how far the primary of the group at `index` is drained of clients.
-pub(super) fn departure(
+pub(super) fn client_drain(
     fleet: &Fleet,
     groups: &[GroupState<'_>],
     index: usize,
     observed: &Observed,
-) -> Departure {
+) -> ClientDrain {
     let group = groups.get(index);
     let primary = group.and_then(|group| group.decision.state.serving());
     let seen = primary.and_then(|primary| observed.instances.get(primary));
     let has_port = seen.is_some_and(|seen| seen.last_status().is_some_and(|it| it.rw.is_some()));
     if has_port && primary == rw::routed(fleet, observed) {
         // If no other master can take them, they stay until a replica is promoted.
-        let mut able = stand_ins(fleet, groups, index, observed);
+        let mut able = fallback_masters(fleet, groups, index, observed);
         return match able.find(|peer| !has_failed_to_take(peer, observed)) {
-            Some(_) => Departure::Routed,
-            None => Departure::Done,
+            Some(_) => ClientDrain::Routed,
+            None => ClientDrain::Done,
         };
     }
     let left_ms = primary.and_then(|primary| observed.sent_to.get(primary));
     let (Some(seen), Some(left_ms)) = (seen, left_ms) else {
-        return Departure::Done;
+        return ClientDrain::Done;
     };
-    if stand_in(fleet, groups, index, None, observed).is_none() {
-        return Departure::Done;
+    if fallback_master(fleet, groups, index, None, observed).is_none() {
+        return ClientDrain::Done;
     }
-    if *left_ms < ROUTES_MS {
-        return Departure::Routed;
+    if *left_ms < ROUTE_PROPAGATION_MS {
+        return ClientDrain::Routed;
     }
-    let status = seen.heard(&fleet.timing);
-    let is_ending = seen.placement.terminating && *left_ms >= ENDING_MS;
+    let status = seen.fresh_status(&fleet.timing);
+    let is_ending = seen.placement.terminating && *left_ms >= TERMINATING_MS;
     match status.and_then(|status| status.clients_gone_ms) {
-        Some(gone_ms) if gone_ms < RECONNECT_MS && !is_ending => Departure::Connected,
-        _ => Departure::Done,
+        Some(gone_ms) if gone_ms < RECONNECT_MS && !is_ending => ClientDrain::Connected,
+        _ => ClientDrain::Done,
     }
 }
 
 /// Whether an old primary still accepts writes during a promotion. Its clients stay until the promotion is complete.
 fn still_writes(state: &GroupState<'_>, name: &InstanceName, observed: &Observed) -> bool {
     matches!(state.decision.state, State::Opening { .. })
-        && state.members.contains(name)
+        && state.participants.contains(name)
         && observed.instances.get(name).is_some_and(|seen| {
             let status = seen
                 .answer
@@ -345,18 +349,22 @@ fn still_writes(state: &GroupState<'_>, name: &InstanceName, observed: &Observed
         })
 }
 
-fn readers(fleet: &Fleet, groups: &[GroupState<'_>], observed: &Observed) -> Vec<InstanceName> {
+fn choose_ro_targets(
+    fleet: &Fleet,
+    groups: &[GroupState<'_>],
+    observed: &Observed,
+) -> Vec<InstanceName> {
     let serving = || groups.iter().filter(|state| state.takes_clients);
     let followers: Vec<InstanceName> = serving()
         .flat_map(|state| state.decision.followers.iter().cloned())
-        .filter(|name| observed.heard(name, &fleet.timing).is_some())
+        .filter(|name| observed.fresh_status(name, &fleet.timing).is_some())
         .filter(|name| !fleet.maintenance.stops(name))
         .collect();
     let current = observed.services.get(&fleet.name.service(SUFFIX_RO));
     let awaited = current
         .into_iter()
         .flatten()
-        .filter(|name| is_awaited(name, fleet, observed) && !followers.contains(name));
+        .filter(|name| awaits_first_answer(name, fleet, observed) && !followers.contains(name));
     let readers: Vec<InstanceName> = followers.iter().chain(awaited).cloned().collect();
     if !readers.is_empty() {
         return readers;

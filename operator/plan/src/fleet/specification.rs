@@ -244,28 +244,28 @@ impl Fleet {
     /// Returns the live settings that differ from those that an instance has. A setting that was removed from the
     /// specification returns to the server's default.
     pub fn settings_to_apply(&self, have: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-        let first_spelling =
+        let canonical_name =
             |key: &str| live_key(key).map_or(key.to_string(), |key| key.name.into());
         let have: BTreeMap<String, &String> = have
             .iter()
-            .map(|(key, value)| (first_spelling(key), value))
+            .map(|(key, value)| (canonical_name(key), value))
             .collect();
         let derived = self.derived_config.iter();
         let derived = derived.map(|(key, value)| ((*key).to_string(), value));
-        let stated: BTreeMap<String, &String> = self
+        let specified: BTreeMap<String, &String> = self
             .config
             .iter()
-            .map(|(key, value)| (first_spelling(key), value))
+            .map(|(key, value)| (canonical_name(key), value))
             .chain(derived)
             .collect();
         let defaults = LIVE_KEYS.iter().map(|key| (key.name, key.default));
         defaults
             .chain(FIELD_KEYS)
             .filter_map(|(key, default)| {
-                let wanted = stated.get(key).map_or(default, |value| value.as_str());
+                let wanted = specified.get(key).map_or(default, |value| value.as_str());
                 let is_due = match have.get(key) {
                     Some(value) => value.as_str() != wanted,
-                    None => stated.contains_key(key),
+                    None => specified.contains_key(key),
                 };
                 is_due.then(|| (key.to_string(), wanted.to_string()))
             })

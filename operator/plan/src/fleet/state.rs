@@ -6,7 +6,7 @@ use tandem_proto::status::InstanceStatus;
 use super::specification::{Fleet, GroupSpec, Part};
 use crate::claim::Claim;
 use crate::detection::Cause;
-use crate::group::{Blocked, Clock, Decision, Group, decide, stopped};
+use crate::group::{Blocked, Clock, Decision, Group, decide, decide_demoted};
 use crate::observed::{Observed, is_writer};
 use crate::outcome::Waiting;
 use crate::state::State;
@@ -14,7 +14,7 @@ use crate::step::{Step, StepKey};
 
 /// Maximum number of other groups' primaries that vote on a silent primary, so that a majority does not depend on
 /// distant groups.
-const OUTSIDE_MAX: usize = 2;
+const PEER_WITNESSES_MAX: usize = 2;
 
 /// A group with its decision.
 #[derive(Debug)]
@@ -33,35 +33,35 @@ pub(super) struct GroupState<'a> {
     /// The stored claim.
     pub(super) claim: Option<&'a Claim>,
     /// Instances that are desired or still running. They vote, and may have data.
-    pub(super) members: Vec<InstanceName>,
+    pub(super) participants: Vec<InstanceName>,
     /// Holders of the claims of linked groups, which vote in failure detection.
-    pub(super) outside: Vec<InstanceName>,
+    pub(super) peer_witnesses: Vec<InstanceName>,
     /// Why its primary steps down. `-rw` moves away first.
-    pub(super) leave_cause: Option<Cause>,
+    pub(super) step_down_cause: Option<Cause>,
     /// Decision about its roles.
     pub(super) decision: Decision,
 }
 
 /// Decision that a healthy primary must give up its role or its clients.
 #[derive(Debug)]
-pub(super) struct Leave {
+pub(super) struct StepDown {
     /// Why it steps down.
     pub(super) cause: Cause,
     /// Next action.
-    pub(super) next: Next,
+    pub(super) next: StepDownAction,
 }
 
 /// Next action for a primary that must be replaced.
 #[derive(Debug)]
-pub(super) enum Next {
+pub(super) enum StepDownAction {
     /// Move its clients to another master.
-    Clients,
+    MoveClients,
     /// Wait.
     Wait(Waiting),
     /// Switch over.
     SwitchOver(Box<Decision>),
     /// Report that there is no candidate.
-    Stay(Waiting, Blocked),
+    Blocked(Waiting, Blocked),
 }
 
 impl GroupState<'_> {
@@ -70,20 +70,20 @@ impl GroupState<'_> {
         Group {
             name: &self.spec.name,
             server_id: self.spec.server_id,
-            instances: &self.members,
-            outside: &self.outside,
+            instances: &self.participants,
+            peer_witnesses: &self.peer_witnesses,
             is_failover_paused: self.is_failover_paused,
         }
     }
 
     /// Applies the decision of a later planning stage that the primary steps down.
-    pub(super) fn accept(&mut self, leave: Leave) {
-        self.leave_cause = Some(leave.cause);
-        match leave.next {
-            Next::Clients => {}
-            Next::Wait(waiting) => self.decision.waits_for.push(waiting),
-            Next::SwitchOver(decision) => self.decision = *decision,
-            Next::Stay(waiting, blocked) => {
+    pub(super) fn step_down(&mut self, step_down: StepDown) {
+        self.step_down_cause = Some(step_down.cause);
+        match step_down.next {
+            StepDownAction::MoveClients => {}
+            StepDownAction::Wait(waiting) => self.decision.waits_for.push(waiting),
+            StepDownAction::SwitchOver(decision) => self.decision = *decision,
+            StepDownAction::Blocked(waiting, blocked) => {
                 self.decision.waits_for.push(waiting);
                 self.decision.blocked = Some(blocked);
             }
@@ -111,10 +111,10 @@ fn decide_group<'a>(
     clock: Clock<'_>,
 ) -> GroupState<'a> {
     let claim = observed.claims.get(&spec.name);
-    let outside: Vec<InstanceName> = fleet
+    let peer_witnesses: Vec<InstanceName> = fleet
         .neighbours(index)
         .filter_map(|other| observed.claims.get(&fleet.groups.get(other)?.name))
-        .take(OUTSIDE_MAX)
+        .take(PEER_WITNESSES_MAX)
         .map(|claim| claim.instance.clone())
         .collect();
     let instances = fleet.instances(spec, claim);
@@ -134,7 +134,7 @@ fn decide_group<'a>(
             .get(*name)
             .is_some_and(|seen| !seen.is_gone())
     };
-    let members: Vec<InstanceName> = instances
+    let participants: Vec<InstanceName> = instances
         .iter()
         .chain(unwanted.iter().filter(still_runs))
         .cloned()
@@ -142,18 +142,18 @@ fn decide_group<'a>(
     let group = Group {
         name: &spec.name,
         server_id: spec.server_id,
-        instances: &members,
-        outside: &outside,
+        instances: &participants,
+        peer_witnesses: &peer_witnesses,
         is_failover_paused: fleet.maintenance.pause_failover,
     };
     // The hub demotes the primary of a leaving member to fetch its last writes. No other instance may be promoted.
-    let ended = claim.filter(|claim| {
-        let status = observed.heard(&claim.instance, clock.timing);
+    let demoted = claim.filter(|claim| {
+        let status = observed.fresh_status(&claim.instance, clock.timing);
         let is_stopped =
             |status: &InstanceStatus| !is_writer(status.role) && status.epoch >= claim.epoch;
         status.is_some_and(is_stopped) && is_being_removed(spec, observed)
     });
-    let decision = match (spec.part, ended) {
+    let decision = match (spec.part, demoted) {
         (Part::Removed, _) => {
             let why = "it was removed from the specification".into();
             Decision::in_state(State::Lost { why })
@@ -162,7 +162,7 @@ fn decide_group<'a>(
             let why = "The resource is hibernating".into();
             Decision::in_state(State::Lost { why })
         }
-        (Part::Leaving, Some(claim)) => stopped(group, claim, observed, clock),
+        (Part::Leaving, Some(claim)) => decide_demoted(group, claim, observed, clock),
         _ => decide(group, observed, clock),
     };
     GroupState {
@@ -173,9 +173,9 @@ fn decide_group<'a>(
         instances,
         unwanted,
         claim,
-        members,
-        outside,
-        leave_cause: None,
+        participants,
+        peer_witnesses,
+        step_down_cause: None,
         decision,
     }
 }
@@ -199,7 +199,7 @@ fn may_exchange(fleet: &Fleet, spec: &GroupSpec, observed: &Observed) -> bool {
     };
     let status = |group: &GroupSpec| {
         let claim = observed.claims.get(&group.name);
-        claim.and_then(|claim| observed.heard(&claim.instance, &fleet.timing))
+        claim.and_then(|claim| observed.fresh_status(&claim.instance, &fleet.timing))
     };
     let groups = || {
         fleet

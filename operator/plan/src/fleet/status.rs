@@ -10,25 +10,29 @@ use super::conditions::conditions;
 use super::groups::{active_members, groups};
 use super::obstacles::add_obstacles;
 use super::state::GroupState;
-use super::view::View;
-use crate::diagnosis::{silence, trouble};
+use super::status_input::StatusInput;
+use crate::diagnosis::{trouble, why_silent};
 use crate::observed::{InstanceObservation, Observed, Process, is_writer};
 use crate::outcome::Waiting;
 use crate::timing::Timing;
 
 /// Returns the status to publish.
-pub(super) fn build(view: &View<'_>, waits_for: &[Waiting], previous: &[Condition]) -> FleetStatus {
-    let members: Vec<MemberStatus> = view
+pub(super) fn build(
+    input: &StatusInput<'_>,
+    waits_for: &[Waiting],
+    previous: &[Condition],
+) -> FleetStatus {
+    let members: Vec<MemberStatus> = input
         .groups
         .iter()
         .flat_map(|state| {
             state
-                .members
+                .participants
                 .iter()
-                .map(move |name| member(view, state, name))
+                .map(move |name| member(input, state, name))
         })
         .collect();
-    let services = view
+    let services = input
         .services
         .iter()
         .map(|(name, targets)| ServiceStatus {
@@ -37,14 +41,14 @@ pub(super) fn build(view: &View<'_>, waits_for: &[Waiting], previous: &[Conditio
             targets: targets.iter().map(InstanceName::to_string).collect(),
         })
         .collect();
-    let writers: Vec<&str> = view
+    let writers: Vec<&str> = input
         .groups
         .iter()
         .filter(|state| state.takes_clients)
         .filter_map(|state| state.decision.state.serving())
         .map(InstanceName::as_str)
         .collect();
-    let epochs: Vec<String> = view
+    let epochs: Vec<String> = input
         .groups
         .iter()
         .map(|state| {
@@ -55,19 +59,19 @@ pub(super) fn build(view: &View<'_>, waits_for: &[Waiting], previous: &[Conditio
                 .map_or("-".into(), |epoch| epoch.to_string())
         })
         .collect();
-    let server_ids: Vec<String> = view
+    let server_ids: Vec<String> = input
         .groups
         .iter()
         .map(|state| state.spec.server_id.to_string())
         .collect();
-    let groups = groups(view);
+    let groups = groups(input);
     FleetStatus {
-        observed_generation: view.fleet.generation,
-        observed_at: rfc3339(view.now_ms),
+        observed_generation: input.fleet.generation,
+        observed_at: rfc3339(input.now_ms),
         operator_lease: None,
         duplication: None,
         backup: None,
-        conditions: add_obstacles(view, conditions(view, previous), previous),
+        conditions: add_obstacles(input, conditions(input, previous), previous),
         writers: writers.join(","),
         epochs: epochs.join("/"),
         server_ids: server_ids.join("/"),
@@ -76,7 +80,7 @@ pub(super) fn build(view: &View<'_>, waits_for: &[Waiting], previous: &[Conditio
             .map(|member| member.lag_records)
             .max()
             .unwrap_or(0),
-        active_members: active_members(view, &groups),
+        active_members: active_members(input, &groups),
         groups,
         members,
         services,
@@ -87,18 +91,18 @@ pub(super) fn build(view: &View<'_>, waits_for: &[Waiting], previous: &[Conditio
     }
 }
 
-fn member(view: &View<'_>, state: &GroupState<'_>, name: &InstanceName) -> MemberStatus {
-    let timing = &view.fleet.timing;
+fn member(input: &StatusInput<'_>, state: &GroupState<'_>, name: &InstanceName) -> MemberStatus {
+    let timing = &input.fleet.timing;
     let mut member = MemberStatus {
         name: name.to_string(),
         slot: state.spec.name.to_string(),
         server_id: state.spec.server_id,
         role: "absent".into(),
-        reason: silence(view.observed, name, timing).unwrap_or_default(),
+        reason: why_silent(input.observed, name, timing).unwrap_or_default(),
         ..MemberStatus::default()
     };
-    let Some(seen) = view.observed.instances.get(name) else {
-        let trouble = trouble(view.observed, name, timing);
+    let Some(seen) = input.observed.instances.get(name) else {
+        let trouble = trouble(input.observed, name, timing);
         member.trouble = trouble.map(|trouble| format!("{trouble}. {}", trouble.remedy()));
         return member;
     };
@@ -109,15 +113,15 @@ fn member(view: &View<'_>, state: &GroupState<'_>, name: &InstanceName) -> Membe
     member.node.clone_from(&placement.node);
     member.pod_ip = placement.node.as_ref().map(|_| seen.address.host.clone());
     member.outdated.clone_from(&placement.outdated);
-    member.leaving = placement.going().map(ToString::to_string);
+    member.leaving = placement.leaving_reason().map(ToString::to_string);
     let trouble = placement.trouble.as_ref();
     member.trouble = trouble.map(|trouble| format!("{trouble}. {}", trouble.remedy()));
     if let Some(status) = seen.last_status() {
-        describe(&mut member, status, view.observed);
+        describe(&mut member, status, input.observed);
     }
-    if let Some(status) = seen.heard(timing) {
-        member.reason = hindrances(seen);
-        member.lag_records = member.lag_records.max(view.backlog(status));
+    if let Some(status) = seen.fresh_status(timing) {
+        member.reason = restrictions(seen);
+        member.lag_records = member.lag_records.max(input.backlog(status));
     } else {
         member.role = role_of_silent(seen, timing).into();
         member.writable = false;
@@ -163,7 +167,7 @@ fn describe(member: &mut MemberStatus, status: &InstanceStatus, observed: &Obser
 }
 
 /// Returns why a reachable instance refuses writes or cannot be promoted.
-fn hindrances(seen: &InstanceObservation) -> String {
+fn restrictions(seen: &InstanceObservation) -> String {
     let Some(status) = seen.last_status() else {
         return String::new();
     };

@@ -7,7 +7,7 @@ use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
 use super::links::{plan_link, plan_peers};
 use super::maintenance::plan_stops;
 use super::members::plan_members;
-use super::reservations::given_up;
+use super::reservations::lost_reservations;
 use super::specification::{DUPLICATION_KEY, Fleet, Part};
 use super::state::GroupState;
 use crate::events::{Event, Reason};
@@ -27,12 +27,21 @@ pub(super) struct GroupSteps {
     /// Reasons for steps that were held back.
     pub(super) waits_for: Vec<Waiting>,
     /// Links from peers that should be streaming and are not.
-    pub(super) unpaired: Vec<(usize, String)>,
+    pub(super) unpaired: Vec<BrokenLink>,
+}
+
+/// A link over which a primary should receive writes and does not.
+#[derive(Debug)]
+pub(super) struct BrokenLink {
+    /// Index of the group that should send them.
+    pub(super) source: usize,
+    /// The cause, as a phrase.
+    pub(super) why: String,
 }
 
 /// Actions for one group that were decided for the resource as a whole.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Extra<'a> {
+pub(super) struct FleetActions<'a> {
     /// Whether another full resync is running, which holds back those of this group.
     pub(super) resync_elsewhere: bool,
     /// The next step of the rollout.
@@ -51,33 +60,33 @@ pub(super) fn plan_group(
     groups: &[GroupState<'_>],
     index: usize,
     observed: &Observed,
-    extra: Extra<'_>,
+    actions: FleetActions<'_>,
 ) -> GroupSteps {
     let timing = &fleet.timing;
     let mut steps = GroupSteps::default();
-    let Some(own) = groups.get(index) else {
+    let Some(group) = groups.get(index) else {
         return steps;
     };
-    if own.spec.part == Part::Removed {
-        steps.steps.extend(next_stop(own, observed));
+    if group.spec.part == Part::Removed {
+        steps.steps.extend(next_stop(group, observed));
         steps
             .events
             .extend(steps.steps.iter().filter_map(|step| event(step, observed)));
         return steps;
     }
-    let mut disruptive: Vec<Step> = own.decision.disruptive.iter().cloned().collect();
-    let mut gentle = own.decision.repairs.clone();
+    let mut disruptive: Vec<Step> = group.decision.disruptive.iter().cloned().collect();
+    let mut non_disruptive = group.decision.repairs.clone();
     steps
         .waits_for
-        .extend(own.decision.waits_for.iter().cloned());
+        .extend(group.decision.waits_for.iter().cloned());
 
-    let (wanted, stuck) = without_foreign_volumes(own, observed);
+    let (wanted, stuck) = without_foreign_volumes(group, observed);
     steps.waits_for.extend(stuck);
-    let done = surplus(own, observed, timing, &mut steps.waits_for);
-    let life = lifecycle::plan(&wanted, &done, observed, timing);
-    steps.waits_for.extend(life.waits_for);
-    gentle.extend(life.starts);
-    disruptive.extend(life.disruptive);
+    let done = stoppable_surplus(group, observed, timing, &mut steps.waits_for);
+    let processes = lifecycle::plan(&wanted, &done, observed, timing);
+    steps.waits_for.extend(processes.waits_for);
+    non_disruptive.extend(processes.starts);
+    disruptive.extend(processes.disruptive);
     disruptive.extend(plan_stops(
         fleet,
         groups,
@@ -85,8 +94,8 @@ pub(super) fn plan_group(
         observed,
         &mut steps.waits_for,
     ));
-    match extra.resync {
-        Some(step) if extra.resync_elsewhere => steps.waits_for.push(another_resync(step)),
+    match actions.resync {
+        Some(step) if actions.resync_elsewhere => steps.waits_for.push(another_resync(step)),
         resync => disruptive.extend(resync.cloned()),
     }
 
@@ -94,41 +103,48 @@ pub(super) fn plan_group(
         let Some(source) = groups.get(at) else {
             continue;
         };
-        let link = plan_link(fleet, own, source, observed);
-        steps.unpaired.extend(link.missing.map(|why| (at, why)));
+        let link = plan_link(fleet, group, source, observed);
+        steps
+            .unpaired
+            .extend(link.missing.map(|why| BrokenLink { source: at, why }));
         steps.waits_for.extend(link.waits_for);
         match link.resync {
-            Some(step) if extra.resync_elsewhere => steps.waits_for.push(another_resync(&step)),
+            Some(step) if actions.resync_elsewhere => steps.waits_for.push(another_resync(&step)),
             resync => disruptive.extend(resync),
         }
     }
-    gentle.extend(plan_peers(fleet, groups, index, observed));
-    disruptive.extend(extra.replace.cloned());
-    let left = own.decision.state.serving().filter(|_| extra.disconnect);
-    gentle.extend(left.map(|primary| Step::Disconnect {
+    non_disruptive.extend(plan_peers(fleet, groups, index, observed));
+    disruptive.extend(actions.replace.cloned());
+    let left = group
+        .decision
+        .state
+        .serving()
+        .filter(|_| actions.disconnect);
+    non_disruptive.extend(left.map(|primary| Step::Disconnect {
         instance: primary.clone(),
     }));
-    gentle.extend(plan_removals(groups, own, &mut steps.waits_for));
-    gentle.extend(plan_members(fleet, own, observed));
-    gentle.extend(plan_settings(fleet, own, observed));
-    let is_own = |step: &&Step| own.members.contains(step.instance());
-    gentle.extend(extra.rw.iter().filter(is_own).cloned());
-    let given_up = given_up(own, groups, observed, timing);
-    steps.waits_for.extend(given_up);
+    non_disruptive.extend(plan_removals(groups, group, &mut steps.waits_for));
+    non_disruptive.extend(plan_members(fleet, group, observed));
+    non_disruptive.extend(plan_settings(fleet, group, observed));
+    let is_own = |step: &&Step| group.participants.contains(step.instance());
+    non_disruptive.extend(actions.rw.iter().filter(is_own).cloned());
+    let lost_reservations = lost_reservations(group, groups, observed, timing);
+    steps.waits_for.extend(lost_reservations);
 
-    choose(own, (disruptive, gentle), observed, &mut steps);
+    select_steps(group, disruptive, non_disruptive, observed, &mut steps);
     steps
 }
 
 /// Selects the first disruptive step and all other steps that need not wait, and adds their events.
-fn choose(
-    own: &GroupState<'_>,
-    (disruptive, gentle): (Vec<Step>, Vec<Step>),
+fn select_steps(
+    group: &GroupState<'_>,
+    disruptive: Vec<Step>,
+    non_disruptive: Vec<Step>,
     observed: &Observed,
     steps: &mut GroupSteps,
 ) {
-    let claimed_now = own.decision.claim.is_some();
-    let may_go = |step: &Step, waits_for: &mut Vec<Waiting>| {
+    let claimed_now = group.decision.claim.is_some();
+    let is_ready = |step: &Step, waits_for: &mut Vec<Waiting>| {
         let held = held_back(step, observed)
             .filter(|_| !(claimed_now && matches!(step, Step::Promote { .. })));
         match held {
@@ -142,14 +158,14 @@ fn choose(
     };
     if let Some(step) = disruptive
         .into_iter()
-        .find(|step| may_go(step, &mut steps.waits_for))
+        .find(|step| is_ready(step, &mut steps.waits_for))
     {
         steps.steps.push(step);
     }
     let taken: Option<InstanceName> = steps.steps.first().map(|step| step.instance().clone());
-    for step in gentle {
+    for step in non_disruptive {
         let is_taken = taken.as_ref() == Some(step.instance());
-        if !is_taken && may_go(&step, &mut steps.waits_for) {
+        if !is_taken && is_ready(&step, &mut steps.waits_for) {
             steps.steps.push(step);
         }
     }
@@ -166,14 +182,14 @@ fn another_resync(step: &Step) -> Waiting {
 }
 
 /// Stops the next instance of a group that was removed.
-fn next_stop(own: &GroupState<'_>, observed: &Observed) -> Option<Step> {
+fn next_stop(group: &GroupState<'_>, observed: &Observed) -> Option<Step> {
     let runs = |name: &&InstanceName| {
         let seen = observed.instances.get(*name);
         seen.is_some_and(|seen| {
             !seen.is_gone() && !seen.placement.terminating && seen.busy.is_none()
         })
     };
-    let instance = own.unwanted.iter().find(runs)?.clone();
+    let instance = group.unwanted.iter().find(runs)?.clone();
     Some(Step::Stop { instance })
 }
 
@@ -181,11 +197,11 @@ fn next_stop(own: &GroupState<'_>, observed: &Observed) -> Option<Step> {
 /// group's primary must have merged the writes of all its instances.
 fn plan_removals(
     groups: &[GroupState<'_>],
-    own: &GroupState<'_>,
+    group: &GroupState<'_>,
     waits_for: &mut Vec<Waiting>,
 ) -> Vec<Step> {
-    let hub = own.decision.state.serving();
-    let Some(hub) = hub.filter(|_| own.spec.part == Part::Hub) else {
+    let hub = group.decision.state.serving();
+    let Some(hub) = hub.filter(|_| group.spec.part == Part::Hub) else {
         return Vec::new();
     };
     let mut steps = Vec::new();
@@ -249,19 +265,20 @@ fn held_back(step: &Step, observed: &Observed) -> Option<String> {
 
 /// Returns the instances that a scale-down can stop: those that stream from the primary or do not answer. Returns none
 /// while the slot has no primary, because they may have its only data.
-fn surplus(
-    own: &GroupState<'_>,
+fn stoppable_surplus(
+    group: &GroupState<'_>,
     observed: &Observed,
     timing: &Timing,
     waits_for: &mut Vec<Waiting>,
 ) -> Vec<InstanceName> {
     let mut done = Vec::new();
-    for name in &own.unwanted {
+    for name in &group.unwanted {
         let Some(seen) = observed.instances.get(name).filter(|seen| !seen.is_gone()) else {
             continue;
         };
-        let is_taken = own.decision.followers.contains(name) || seen.heard(timing).is_none();
-        if own.decision.state.serving().is_some() && is_taken && !seen.placement.terminating {
+        let is_taken =
+            group.decision.followers.contains(name) || seen.fresh_status(timing).is_none();
+        if group.decision.state.serving().is_some() && is_taken && !seen.placement.terminating {
             done.push(name.clone());
         } else {
             let why = "its slot has not received all of its writes yet";
@@ -273,13 +290,13 @@ fn surplus(
 
 /// Returns the desired instances, except those whose volume holds another group's data, which must not start.
 fn without_foreign_volumes(
-    own: &GroupState<'_>,
+    group: &GroupState<'_>,
     observed: &Observed,
 ) -> (Vec<InstanceName>, Vec<Waiting>) {
     let mut waits_for = Vec::new();
-    let mut wanted = own.instances.clone();
+    let mut wanted = group.instances.clone();
     wanted.retain(|name| {
-        let foreign = foreign_volume(own, name, observed);
+        let foreign = foreign_volume(group, name, observed);
         if let Some(found) = foreign {
             let why = format!("its volume holds data of server id {found}");
             waits_for.push(Waiting::new(format!("another volume for {name}"), why));
@@ -291,19 +308,20 @@ fn without_foreign_volumes(
 
 /// Returns the server id on an instance's volume, if it differs from that of its group.
 pub(super) fn foreign_volume(
-    own: &GroupState<'_>,
+    group: &GroupState<'_>,
     name: &InstanceName,
     observed: &Observed,
 ) -> Option<u32> {
     let found = observed.retained.get(name)?.server_id;
-    (found != own.spec.server_id).then_some(found)
+    (found != group.spec.server_id).then_some(found)
 }
 
-fn plan_settings(fleet: &Fleet, own: &GroupState<'_>, observed: &Observed) -> Vec<Step> {
-    own.instances
+fn plan_settings(fleet: &Fleet, group: &GroupState<'_>, observed: &Observed) -> Vec<Step> {
+    group
+        .instances
         .iter()
         .filter_map(|name| {
-            let status = observed.heard(name, &fleet.timing)?;
+            let status = observed.fresh_status(name, &fleet.timing)?;
             let have = observed.instances.get(name)?.settings.as_ref()?;
             let mut settings = fleet.settings_to_apply(have);
             // The emergency switch changes with a restart of the operator, which then does not know its previous value.

@@ -4,9 +4,11 @@ use tandem_api::InstanceName;
 use tandem_proto::status::InstanceStatus;
 
 use super::decision::{Blocked, Clock, Decision, Group, Vacancy};
-use super::fill::{fill, fill_when_assembled, has_opened, next_step, promotion};
-use super::pass_on::{Passing, pass_on};
-use super::serve::serving;
+use super::failover::{
+    elect_primary, elect_primary_after_startup, next_promotion_step, promote_step, was_promoted,
+};
+use super::promotion_timeout::{PromotionTimeout, enforce_promotion_timeout};
+use super::replicas::reconcile_replicas;
 use crate::claim::Claim;
 use crate::detection::{Judgement, Testimony, Verdict, Witness, judge};
 use crate::observed::{InstanceObservation, Observed, is_writer};
@@ -17,7 +19,7 @@ use crate::step::{Step, StepKey};
 /// Decides the roles of a group: the entry point of its state machine.
 pub fn decide(group: Group<'_>, observed: &Observed, clock: Clock<'_>) -> Decision {
     let claim = observed.claims.get(group.name);
-    if let Some(decision) = adopt_newer_writer(group, claim, observed, clock) {
+    if let Some(decision) = adopt_newer_primary(group, claim, observed, clock) {
         return decision;
     }
     let Some(claim) = claim else {
@@ -26,19 +28,19 @@ pub fn decide(group: Group<'_>, observed: &Observed, clock: Clock<'_>) -> Decisi
             witnesses: Vec::new(),
             old: None,
         };
-        return fill_when_assembled(group, None, reason, observed, clock);
+        return elect_primary_after_startup(group, None, reason, observed, clock);
     };
     let holder = &claim.instance;
     let observers: Vec<&InstanceName> = group
         .instances
         .iter()
-        .chain(group.outside)
+        .chain(group.peer_witnesses)
         .filter(|name| *name != holder)
         .collect();
     let Judgement { verdict, witnesses } = judge(holder, &observers, observed, clock.timing);
     match verdict {
-        Verdict::Alive => match observed.heard(holder, clock.timing) {
-            Some(status) => with_living_holder(group, claim, status, observed, clock),
+        Verdict::Alive => match observed.fresh_status(holder, clock.timing) {
+            Some(status) => decide_with_reachable_holder(group, claim, status, observed, clock),
             None => suspect(claim, "its answer is not fresh", &[]),
         },
         Verdict::Booting => Decision {
@@ -52,15 +54,17 @@ pub fn decide(group: Group<'_>, observed: &Observed, clock: Clock<'_>) -> Decisi
             )
         },
         // An instance that never had the role has no witnesses, so no majority can vote on it.
-        Verdict::Suspect { missing } => match pass_on(group, claim, &witnesses, observed, clock) {
-            Passing::To(decision) => *decision,
-            Passing::NoCandidate(blocked) => {
-                let mut decision = suspect(claim, &missing, &witnesses);
-                decision.blocked = Some(blocked);
-                decision
+        Verdict::Suspect { missing } => {
+            match enforce_promotion_timeout(group, claim, &witnesses, observed, clock) {
+                PromotionTimeout::Reassigned(decision) => *decision,
+                PromotionTimeout::NoCandidate(blocked) => {
+                    let mut decision = suspect(claim, &missing, &witnesses);
+                    decision.blocked = Some(blocked);
+                    decision
+                }
+                PromotionTimeout::NotExpired => suspect(claim, &missing, &witnesses),
             }
-            Passing::NotDue => suspect(claim, &missing, &witnesses),
-        },
+        }
         Verdict::Dead(cause) => {
             let cooldown_until_ms = claim
                 .at_ms
@@ -84,17 +88,17 @@ pub fn decide(group: Group<'_>, observed: &Observed, clock: Clock<'_>) -> Decisi
                 witnesses,
                 old: Some(holder.clone()),
             };
-            fill(group, Some(claim), vacancy, observed, clock)
+            elect_primary(group, Some(claim), vacancy, observed, clock)
         }
     }
 }
 
 fn suspect(claim: &Claim, missing: &str, witnesses: &[Witness]) -> Decision {
-    let words: Vec<String> = witnesses.iter().map(Witness::to_string).collect();
-    let why = if words.is_empty() {
+    let votes: Vec<String> = witnesses.iter().map(Witness::to_string).collect();
+    let why = if votes.is_empty() {
         missing.to_owned()
     } else {
-        words.join("; ")
+        votes.join("; ")
     };
     let is_lost_to_operator = matches!(
         witnesses.first(),
@@ -127,7 +131,7 @@ fn suspect(claim: &Claim, missing: &str, witnesses: &[Witness]) -> Decision {
 }
 
 /// Adopts a primary whose epoch exceeds the claim: it was promoted by hand, or the claim was lost.
-fn adopt_newer_writer(
+fn adopt_newer_primary(
     group: Group<'_>,
     claim: Option<&Claim>,
     observed: &Observed,
@@ -137,7 +141,7 @@ fn adopt_newer_writer(
     let (name, epoch) = group
         .instances
         .iter()
-        .filter_map(|name| Some((name, observed.heard(name, clock.timing)?)))
+        .filter_map(|name| Some((name, observed.fresh_status(name, clock.timing)?)))
         .filter(|(_, status)| is_writer(status.role) && status.epoch > known)
         .map(|(name, status)| (name, status.epoch))
         .max_by_key(|(_, epoch)| *epoch)?;
@@ -160,7 +164,7 @@ fn adopt_newer_writer(
     Some(decision)
 }
 
-fn with_living_holder(
+fn decide_with_reachable_holder(
     group: Group<'_>,
     claim: &Claim,
     status: &InstanceStatus,
@@ -168,14 +172,14 @@ fn with_living_holder(
     clock: Clock<'_>,
 ) -> Decision {
     if is_writer(status.role) && status.epoch == claim.epoch {
-        return serving(group, claim, observed, clock);
+        return reconcile_replicas(group, claim, observed, clock);
     }
-    let overdue = match pass_on(group, claim, &[], observed, clock) {
-        Passing::To(decision) => return *decision,
-        Passing::NoCandidate(blocked) => Some(blocked),
-        Passing::NotDue => None,
+    let overdue = match enforce_promotion_timeout(group, claim, &[], observed, clock) {
+        PromotionTimeout::Reassigned(decision) => return *decision,
+        PromotionTimeout::NoCandidate(blocked) => Some(blocked),
+        PromotionTimeout::NotExpired => None,
     };
-    let mut decision = opening(group, claim, status, observed, clock);
+    let mut decision = continue_promotion(group, claim, status, observed, clock);
     if decision.blocked.is_none() {
         decision.blocked = overdue;
     }
@@ -184,7 +188,7 @@ fn with_living_holder(
 
 /// Whether a running promotion waits for an instance that has exited. The promotion is then sent again without
 /// that instance, and the first one that completes takes effect.
-fn waits_in_vain(sources: &[InstanceName], observed: &Observed) -> bool {
+fn has_exited_source(sources: &[InstanceName], observed: &Observed) -> bool {
     sources.iter().any(|name| {
         let seen = observed.instances.get(name);
         seen.is_none_or(InstanceObservation::is_gone)
@@ -192,7 +196,7 @@ fn waits_in_vain(sources: &[InstanceName], observed: &Observed) -> bool {
 }
 
 /// Continues the promotion of a holder that answers, or holds a new election if its epoch cannot be used.
-fn opening(
+fn continue_promotion(
     group: Group<'_>,
     claim: &Claim,
     status: &InstanceStatus,
@@ -214,17 +218,17 @@ fn opening(
     {
         let why = "it fetches missing writes from other instances";
         let mut decision = Decision::waiting(opening, format!("the promotion of {holder}"), why);
-        if *epoch == claim.epoch && waits_in_vain(collect_from, observed) {
-            decision.disruptive = Some(promotion(group, claim, observed, clock));
+        if *epoch == claim.epoch && has_exited_source(collect_from, observed) {
+            decision.disruptive = Some(promote_step(group, claim, observed, clock));
         }
         return decision;
     }
     // If the epoch was used but the holder does not report it, the holder has lost its data. It must not write under
     // the same epoch again.
-    let was_used = has_opened(group, claim, observed);
+    let was_used = was_promoted(group, claim, observed);
     if status.epoch < claim.epoch && status.eligible && !was_used {
         let mut decision = Decision::in_state(opening);
-        decision.disruptive = Some(next_step(group, claim, observed, clock));
+        decision.disruptive = Some(next_promotion_step(group, claim, observed, clock));
         return decision;
     }
     let vacancy = Vacancy {
@@ -232,5 +236,5 @@ fn opening(
         witnesses: Vec::new(),
         old: Some(holder.clone()),
     };
-    fill_when_assembled(group, Some(claim), vacancy, observed, clock)
+    elect_primary_after_startup(group, Some(claim), vacancy, observed, clock)
 }

@@ -21,7 +21,7 @@ pub struct Group<'a> {
     /// All instances that take part in votes and elections.
     pub instances: &'a [InstanceName],
     /// Primaries of linked groups, which vote in failure detection.
-    pub outside: &'a [InstanceName],
+    pub peer_witnesses: &'a [InstanceName],
     /// Whether only the holder of the claim may be promoted.
     pub is_failover_paused: bool,
 }

@@ -3,7 +3,7 @@
 use tandem_api::InstanceName;
 
 use super::decision::{Clock, Decision, Group};
-use crate::election::{Electorate, elect};
+use crate::election::{ElectionInput, elect};
 use crate::explanation::Explanation;
 use crate::observed::Observed;
 
@@ -22,9 +22,9 @@ pub(crate) fn explain(
         .cloned()
         .collect();
     let passed = claim.map_or_else(Vec::new, |claim| {
-        claim.passed_lately(clock.now_ms, clock.timing)
+        claim.recent_failed_promotions(clock.now_ms, clock.timing)
     });
-    let electorate = Electorate {
+    let input = ElectionInput {
         candidates: &others,
         group: group.instances,
         server_id: group.server_id,
@@ -37,7 +37,7 @@ pub(crate) fn explain(
         holder: claim.map(|claim| claim.instance.clone()),
         epoch: claim.map_or(0, |claim| claim.epoch),
         witnesses: decision.witnesses.clone(),
-        candidates: elect(electorate, observed, clock.timing).candidates,
+        candidates: elect(input, observed, clock.timing).candidates,
         blocked: decision
             .blocked
             .as_ref()

@@ -12,7 +12,7 @@ use crate::state::State;
 
 /// Decides for a leaving group whose primary the hub has demoted for good. No instance is promoted, but the others
 /// still have to hand over the writes that only they have.
-pub(crate) fn stopped(
+pub(crate) fn decide_demoted(
     group: Group<'_>,
     claim: &Claim,
     observed: &Observed,
@@ -27,13 +27,13 @@ pub(crate) fn stopped(
         .iter()
         .filter(|name| **name != claim.instance);
     decision.followers = others.cloned().collect();
-    decision.merged = merged(group, &decision, observed, clock);
+    decision.merged = merged_followers(group, &decision, observed, clock);
     decision
 }
 
 /// Returns the followers whose writes from earlier epochs have all reached the primary, with the ids of their data
 /// directories.
-pub(super) fn merged(
+pub(super) fn merged_followers(
     group: Group<'_>,
     decision: &Decision,
     observed: &Observed,
@@ -42,11 +42,12 @@ pub(super) fn merged(
     let state = &decision.state;
     let primary = state
         .serving()
-        .and_then(|name| observed.heard(name, clock.timing));
+        .and_then(|name| observed.fresh_status(name, clock.timing));
     let (Some(primary), Some(epoch)) = (primary, state.epoch()) else {
         return BTreeMap::new();
     };
-    let heard = |name: &InstanceName| Some((name.clone(), observed.heard(name, clock.timing)?));
+    let heard =
+        |name: &InstanceName| Some((name.clone(), observed.fresh_status(name, clock.timing)?));
     decision
         .followers
         .iter()

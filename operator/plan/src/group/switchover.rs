@@ -4,10 +4,10 @@
 use tandem_api::InstanceName;
 
 use super::decision::{Clock, Decision, Group, Vacancy};
-use super::fill::{before, next_step, start_report};
+use super::failover::{claim_history, failover_start, next_promotion_step};
 use crate::claim::Claim;
 use crate::detection::Cause;
-use crate::election::{Candidate, Electorate, elect};
+use crate::election::{Candidate, ElectionInput, elect};
 use crate::failover_start::Kind;
 use crate::observed::Observed;
 use crate::outcome::ClaimStep;
@@ -34,15 +34,15 @@ pub fn switch_over(
     observed: &Observed,
     clock: Clock<'_>,
 ) -> Result<Decision, String> {
-    let passed = claim.passed_lately(clock.now_ms, clock.timing);
-    let electorate = Electorate {
+    let passed = claim.recent_failed_promotions(clock.now_ms, clock.timing);
+    let input = ElectionInput {
         candidates: &wanted.candidates,
         group: group.instances,
         server_id: group.server_id,
         holder: None,
         passed: &passed,
     };
-    let mut election = elect(electorate, observed, clock.timing);
+    let mut election = elect(input, observed, clock.timing);
     election.candidates.extend(wanted.refused);
     let Some(chosen) = election.chosen else {
         let others: Vec<String> = election
@@ -60,7 +60,8 @@ pub fn switch_over(
             )
         });
     };
-    let new = before(group, Some(claim), observed).next(chosen, clock.now_ms, clock.timing);
+    let new =
+        claim_history(group, Some(claim), observed).next_claim(chosen, clock.now_ms, clock.timing);
     let kind = if wanted.is_forced {
         Kind::Failover
     } else {
@@ -75,8 +76,8 @@ pub fn switch_over(
         primary: new.instance.clone(),
         epoch: new.epoch,
     });
-    decision.disruptive = Some(next_step(group, &new, observed, clock));
-    let mut start = start_report(
+    decision.disruptive = Some(next_promotion_step(group, &new, observed, clock));
+    let mut start = failover_start(
         group,
         Some(claim),
         &new,

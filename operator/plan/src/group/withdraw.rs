@@ -15,16 +15,16 @@ pub(super) fn withdrawal(
     observed: &Observed,
     clock: Clock<'_>,
 ) -> Option<Step> {
-    let may_still_open = |passed: &&Passed| {
+    let may_complete_late = |passed: &&Passed| {
         let is_other = passed.instance != claim.instance;
-        let status = observed.heard(&passed.instance, clock.timing);
+        let status = observed.fresh_status(&passed.instance, clock.timing);
         is_other && status.is_some_and(|status| status.epoch <= passed.epoch)
     };
     claim
         .passed
         .iter()
         .filter(|passed| group.instances.contains(&passed.instance))
-        .filter(may_still_open)
+        .filter(may_complete_late)
         .map(|passed| Step::Withdraw {
             instance: passed.instance.clone(),
             epoch: claim.epoch - 1,

@@ -37,13 +37,13 @@ fn leaving(
     observed: &Observed,
 ) -> Option<GroupSpec> {
     let on_volume = |name: &&InstanceName| Some(observed.retained.get(*name)?.server_id);
-    let told = |name: &&InstanceName| {
+    let reported = |name: &&InstanceName| {
         let status = observed.instances.get(*name)?.last_status()?;
         Some(status.server_id)
     };
     let server_id = instances.iter().find_map(on_volume);
     // Instances that never answered have nothing to hand over. No instance lists server id 0.
-    let server_id = server_id.or_else(|| instances.iter().find_map(told));
+    let server_id = server_id.or_else(|| instances.iter().find_map(reported));
     let server_id = server_id.unwrap_or(0);
     let is_gone = |name: &&InstanceName| {
         let seen = observed.instances.get(*name);
@@ -51,7 +51,7 @@ fn leaving(
     };
     let name = GroupName::parse(name).ok()?;
     let claim = observed.claims.get(&name);
-    let master = claim.and_then(|claim| observed.heard(&claim.instance, &fleet.timing));
+    let master = claim.and_then(|claim| observed.fresh_status(&claim.instance, &fleet.timing));
     let members = hub_members(fleet, observed);
     // The hub demotes the primary of a group before it removes the group from its list. A group that still writes is
     // only missing there because the hub was down when it joined.

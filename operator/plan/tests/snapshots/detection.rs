@@ -121,7 +121,7 @@ fn a_hang_is_established_by_the_replica_and_reported_with_all_witnesses() {
         event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the master of slot a, epoch 2. Cause: no answer for 650 ms. Writes of the last 650 ms may be missing until the volume of dm-a-0 is back.
         event Warning SlotLost: dm-a has no target: no instance is available
         event Normal WriterSwitched: dm-rw now routes to dm-b-0 instead of dm-a-0
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]].assert_eq(&text_of(&format!(
         "{WHOLE}
 instances:
@@ -144,7 +144,7 @@ fn an_operator_that_was_stopped_itself_starts_no_failover() {
         service dm-rw -> dm-a-0
         waits for others to confirm that dm-a-0 is lost (operator: contact 9000 ms ago; dm-a-1: does not answer; dm-b-0: does not answer)
         waits for others to confirm that dm-b-0 is lost (operator: contact 9000 ms ago; dm-b-1: does not answer; dm-a-0: does not answer)
-        look again in 250 ms
+        requeue after 250 ms
     "#]].assert_eq(&text_of(&format!(
         "{WHOLE}
 instances:

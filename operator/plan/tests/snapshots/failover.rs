@@ -15,7 +15,7 @@ fn a_whole_pair_needs_nothing() {
         service dm-b -> dm-b-0
         service dm-ro -> dm-a-1 dm-b-1
         service dm-rw -> dm-a-0
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]]
     .assert_eq(&text_of(&format!(
         "{WHOLE}
@@ -47,7 +47,7 @@ fn an_exit_moves_rw_to_the_peer_and_promotes_the_replica_in_one_plan() {
         event Warning SlotLost: dm-a has no target: no instance is available
         event Normal WriterSwitched: dm-rw now routes to dm-b-0 instead of dm-a-0
         event Normal InstanceStarted: dm-a-0 is started again after it ended: killed (signal 9)
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]].assert_eq(&text_of(&format!(
         "{WHOLE}
 instances:
@@ -73,7 +73,7 @@ fn without_a_replica_the_peer_serves_and_the_process_is_started_again() {
         event Normal WriterSwitched: dm-rw now routes to dm-b-0 instead of dm-a-0
         event Normal InstanceStarted: dm-a-0 is started again after it ended: killed (signal 9)
         waits for an instance that can be promoted (dm-a-0 is lost (process ended: killed (signal 9)), and there is no replica to promote)
-        look again in 250 ms
+        requeue after 250 ms
     "#]].assert_eq(&text_of(
         "
 spec: {replicasPerMaster: 0}
@@ -108,7 +108,7 @@ fn the_replica_with_most_own_records_wins_and_the_others_say_why_not() {
         event Warning FailoverStarted: dm-a-2 replaces dm-a-0 as the master of slot a, epoch 5. Cause: process ended: killed (signal 9). 1 record and writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
         event Warning SlotLost: dm-a has no target: no instance is available
         event Normal InstanceStarted: dm-a-0 is started again after it ended: killed (signal 9)
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]].assert_eq(&text_of(
         "
 spec: {replicasPerMaster: 3}
@@ -142,7 +142,7 @@ fn an_empty_or_never_replica_is_not_promoted() {
         event Warning SlotLost: dm-a has no target: no instance is available
         event Normal InstanceStarted: dm-a-0 is started again after it ended: killed (signal 9)
         waits for an instance that can be promoted (dm-a-0 is lost (process ended: killed (signal 9)), and no replica can be promoted: dm-a-2 has replica-priority 0, which is never promoted; dm-a-1 is empty, while 100 records of its slot are known)
-        look again in 250 ms
+        requeue after 250 ms
     "#]].assert_eq(&text_of(
         "
 spec: {replicasPerMaster: 2}
@@ -178,7 +178,7 @@ fn a_failed_fsync_is_a_confession() {
         event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the master of slot a, epoch 2. Cause: disk failed, an fsync returned an error. Writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
         event Warning SlotLost: dm-a has no target: no instance is available
         event Normal WriterSwitched: dm-rw now routes to dm-b-0 instead of dm-a-0
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]].assert_eq(&text_of(&format!(
         "{WHOLE}
 instances:
@@ -287,7 +287,7 @@ fn a_full_disk_moves_rw_without_a_promotion() {
         service dm-ro -> dm-a-1 dm-b-1
         service dm-rw -> dm-b-0
         event Normal WriterSwitched: dm-rw now routes to dm-b-0 instead of dm-a-0, whose volume is full
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]]
     .assert_eq(&text_of(&format!(
         "{WHOLE}
@@ -314,7 +314,7 @@ fn a_primary_whose_disk_is_new_does_not_get_its_epoch_again() {
         service dm-ro -> dm-b-1
         service dm-rw -> dm-b-0
         event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the master of slot a, epoch 2. Cause: restarted. Writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]].assert_eq(&text_of(
         "
 claims:
@@ -343,7 +343,7 @@ fn a_group_of_new_disks_opens_and_its_peer_has_the_data() {
         service dm-ro -> dm-b-0
         service dm-rw -> dm-b-0
         event Normal PrimaryResumes: dm-a-0 is the master of slot a again, epoch 2. Cause: restarted.
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]]
     .assert_eq(&text_of(
         "

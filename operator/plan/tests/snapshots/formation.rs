@@ -23,7 +23,7 @@ fn nothing_runs_everything_is_started() {
         event Normal InstanceStarted: dm-b-1 is started
         waits for the first answer of dm-a-0, dm-a-1 (it may hold the newest data)
         waits for the first answer of dm-b-0, dm-b-1 (it may hold the newest data)
-        look again in 250 ms
+        requeue after 250 ms
     "#]]
     .assert_eq(&text_of("{}"));
 }
@@ -35,7 +35,7 @@ fn a_slot_waits_for_instances_that_may_hold_more() {
         group b: opening dm-b-0 epoch 1
           claim epoch 0 => 1 dm-b-0
           candidate dm-b-0 own 0 total 0 chosen
-          candidate dm-b-1 own 0 total 0 not chosen: is as good; dm-b-0 comes first by role, priority or name
+          candidate dm-b-1 own 0 total 0 not chosen: is equally up to date; dm-b-0 comes first by role, priority or name
           step! promote dm-b-0 epoch 1
         service dm-a -> none
         service dm-b -> none
@@ -43,7 +43,7 @@ fn a_slot_waits_for_instances_that_may_hold_more() {
         service dm-rw -> none
         event Normal FirstPrimary: dm-b-0 is the first master of slot b, epoch 1.
         waits for the first answer of dm-a-1 (it may hold the newest data)
-        look again in 250 ms
+        requeue after 250 ms
     "#]].assert_eq(&text_of(
         "
 instances:
@@ -61,12 +61,12 @@ fn an_instance_that_never_answers_is_not_waited_for_for_ever() {
         group a: opening dm-a-1 epoch 2
           claim epoch 0 => 2 dm-a-1
           candidate dm-a-1 own 5 total 5 chosen
-          candidate dm-a-0 own 0 total 0 not chosen: starts and has not answered yet
+          candidate dm-a-0 own 0 total 0 not chosen: is starting and has not answered yet
           step! promote dm-a-1 epoch 2
         group b: opening dm-b-0 epoch 1
           claim epoch 0 => 1 dm-b-0
           candidate dm-b-0 own 0 total 0 chosen
-          candidate dm-b-1 own 0 total 0 not chosen: is as good; dm-b-0 comes first by role, priority or name
+          candidate dm-b-1 own 0 total 0 not chosen: is equally up to date; dm-b-0 comes first by role, priority or name
           step! promote dm-b-0 epoch 1
         service dm-a -> none
         service dm-b -> none
@@ -74,7 +74,7 @@ fn an_instance_that_never_answers_is_not_waited_for_for_ever() {
         service dm-rw -> none
         event Normal FirstPrimary: dm-a-1 is the first master of slot a, epoch 2.
         event Normal FirstPrimary: dm-b-0 is the first master of slot b, epoch 1.
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]].assert_eq(&text_of(
         "
 spec: {replicasPerMaster: 1}
@@ -98,7 +98,7 @@ fn after_a_restart_of_all_the_one_with_most_data_resumes_under_a_new_epoch() {
         group b: opening dm-b-1 epoch 8
           claim epoch 7 => 8 dm-b-1
           candidate dm-b-1 own 10 total 100 chosen
-          candidate dm-b-0 own 10 total 100 not chosen: is as good; dm-b-1 comes first by role, priority or name
+          candidate dm-b-0 own 10 total 100 not chosen: is equally up to date; dm-b-1 comes first by role, priority or name
           step! promote dm-b-1 epoch 8 collecting from dm-b-0
         service dm-a -> none
         service dm-b -> none
@@ -106,7 +106,7 @@ fn after_a_restart_of_all_the_one_with_most_data_resumes_under_a_new_epoch() {
         service dm-rw -> none
         event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the master of slot a, epoch 4. Cause: restarted. Writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
         event Normal PrimaryResumes: dm-b-1 is the master of slot b again, epoch 8. Cause: restarted.
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]].assert_eq(&text_of(
         "
 claims:
@@ -145,7 +145,7 @@ fn promoted_masters_are_paired_and_replicas_follow() {
         event Normal PeerFormed: dm-a-0 replicates from dm-b-0
         event Normal ReplicaRepointed: dm-b-1 becomes a replica of dm-b-0
         event Normal PeerFormed: dm-b-0 replicates from dm-a-0
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]]
     .assert_eq(&text_of(
         "
@@ -171,7 +171,7 @@ fn a_claim_without_its_promotion_is_carried_through() {
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-0
         service dm-rw -> dm-b-0
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]]
     .assert_eq(&text_of(
         "
@@ -195,7 +195,7 @@ fn a_pause_changes_nothing() {
         group a: assembling, waits for dm-a-1
         group b: assembling, waits for dm-b-0 dm-b-1
         waits for spec.pause to be removed (the resource is paused)
-        look again in 250 ms
+        requeue after 250 ms
     "#]]
     .assert_eq(&plan.to_string());
 }

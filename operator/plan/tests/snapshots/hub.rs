@@ -44,7 +44,7 @@ instances:
         service shop-rw -> none
         event Normal PeerFormed: shop-a-0 replicates from shop-hub-0
         event Normal PeerFormed: shop-hub-0 replicates from shop-a-0
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]]
     .assert_eq(&cluster(AB, &instances("z")));
     expect![[r#"
@@ -61,7 +61,7 @@ instances:
         event Normal PeerFormed: shop-a-0 replicates from shop-hub-0
         event Normal PeerFormed: shop-b-0 replicates from shop-hub-0
         event Normal PeerFormed: shop-hub-0 replicates from shop-a-0, shop-b-0
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]]
     .assert_eq(&cluster(AB, &instances("x")));
 }
@@ -97,7 +97,7 @@ fn a_new_member_is_known_to_all_before_it_is_linked() {
         service shop-c -> none
         service shop-ro -> shop-a-0 shop-b-0
         service shop-rw -> shop-a-0
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]]
     .assert_eq(&cluster(ABC, &more));
 }
@@ -125,7 +125,7 @@ fn a_new_member_has_no_clients_until_it_has_the_data() {
         service shop-c -> none
         service shop-ro -> shop-a-0 shop-b-0
         service shop-rw -> shop-a-0
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]]
     .assert_eq(&cluster(ABC, &with("{1: 9000, 2: 500}")));
     expect![[r#"
@@ -139,7 +139,7 @@ fn a_new_member_has_no_clients_until_it_has_the_data() {
         service shop-ro -> shop-a-0 shop-b-0 shop-c-0
         service shop-rw -> shop-a-0
         event Normal SlotSwitched: shop-c now routes to shop-c-0
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]]
     .assert_eq(&cluster(ABC, &with("{1: 9000, 2: 8990}")));
 }
@@ -169,7 +169,7 @@ fn the_hub_takes_over_the_writes_of_a_removed_member_before_it_stops() {
         service shop-ro -> shop-a-0 shop-b-0
         service shop-rw -> shop-a-0
         event Normal MemberRemoved: shop-hub-0 takes over the writes of server id 4, whose member was removed
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]].assert_eq(&cluster(AB, &leaving));
     // The hub has demoted the member's primary.
     let removed = with("[1, 2, 3]", "[shop-a-0, shop-b-0]");
@@ -187,7 +187,7 @@ fn the_hub_takes_over_the_writes_of_a_removed_member_before_it_stops() {
         service shop-ro -> shop-a-0 shop-b-0
         service shop-rw -> shop-a-0
         event Normal InstanceStopped: shop-c-0 is removed; its volume is kept
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]]
     .assert_eq(&cluster(AB, &removed));
 }

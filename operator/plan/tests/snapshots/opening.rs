@@ -65,7 +65,7 @@ fn a_claim_that_is_not_taken_up_goes_to_the_next_best_candidate() {
         event Warning ClaimPassedOn: dm-a-2 replaces dm-a-0 as the master of slot a, epoch 4. Cause: dm-a-1 was not promoted within 5200 ms. 3 records and writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
         event Warning SlotLost: dm-a has no target: no instance is available
         event Normal InstanceStarted: dm-a-0 is started again after it ended: killed (signal 9)
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]].assert_eq(&text_of(&claimed(5200, "", GONE, "")));
 }
 

@@ -16,7 +16,7 @@ fn an_old_writer_that_returns_is_fenced_behind_the_new_one() {
         service dm-ro -> dm-b-1
         service dm-rw -> dm-b-0
         event Normal OldWriterFenced: dm-a-0 becomes a replica of dm-a-1, which merges its last writes
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]].assert_eq(&text_of(
         "
 claims:
@@ -47,7 +47,7 @@ fn a_restarted_old_primary_follows_and_the_peer_is_pointed_at_the_new_one() {
         event Normal ReplicaRepointed: dm-a-0 becomes a replica of dm-a-1
         event Normal PeerFormed: dm-a-1 replicates from dm-b-0
         event Normal PeerFormed: dm-b-0 replicates from dm-a-1
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]]
     .assert_eq(&text_of(
         "
@@ -76,7 +76,7 @@ fn two_links_that_lost_their_place_are_resynced_one_after_the_other() {
         service dm-rw -> dm-a-0
         event Warning ResyncRequested: dm-a-0 missed writes that the log of dm-b-0 no longer contains: it merges all data (`slaveof` in Pika)
         waits for a chance to merge all data of dm-a-0 into dm-b-0 (another full resync is running)
-        look again in 250 ms
+        requeue after 250 ms
     "#]].assert_eq(&text_of(&format!(
         "{WHOLE}
 instances:
@@ -105,7 +105,7 @@ fn a_writer_promoted_by_hand_is_believed() {
         event Normal WriterSwitched: dm-rw now routes to dm-a-1 instead of dm-a-0
         event Normal PeerFormed: dm-a-1 replicates from dm-b-0
         event Normal PeerFormed: dm-b-0 replicates from dm-a-1
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]].assert_eq(&text_of(&format!(
         "{WHOLE}
 instances:
@@ -129,7 +129,7 @@ fn what_hangs_for_long_is_restarted_and_what_exits_fast_is_waited_for() {
         service dm-rw -> dm-b-0
         event Warning InstanceRestarted: dm-a-0 is restarted: no answer for 16000 ms
         waits for the restart of dm-b-1 (killed (signal 9))
-        look again in 250 ms
+        requeue after 250 ms
     "#]]
     .assert_eq(&text_of(
         "
@@ -186,7 +186,7 @@ fn a_smaller_specification_stops_replicas_and_moves_the_primary_into_it() {
         event Normal SwitchoverStarted: Switchover of slot a from dm-a-1 to dm-a-0, epoch 3. Cause: spec.replicasPerMaster was lowered.
         event Normal SlotSwitched: dm-a now routes to dm-b-0 instead of dm-a-1
         event Normal InstanceStopped: dm-b-1 is removed; its volume is kept
-        look again in 1000 ms
+        requeue after 1000 ms
     "#]]
     .assert_eq(&text_of(
         "

@@ -87,7 +87,7 @@ fn a_resync_that_would_do_harm_or_nothing_is_refused_with_the_reason() {
                 "dm-a-1",
                 [WELL, ", holds: {1: 12}, link: refused", WELL, WELL],
             ),
-            "refused: dm-a-1 holds 3 records that dm-a-0 was not seen to hold",
+            "refused: dm-a-1 holds 3 records that dm-a-0 is not known to hold",
         ),
         (
             asked("dm-a-1", [WELL, ", exited: 9", WELL, WELL]),

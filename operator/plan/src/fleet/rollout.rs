@@ -12,8 +12,8 @@
 
 use tandem_api::InstanceName;
 
-use super::health::troubles;
-use super::services::departure;
+use super::health::health_problems;
+use super::services::client_drain;
 use super::specification::Fleet;
 use super::state::GroupState;
 use crate::detection::Cause;
@@ -30,7 +30,7 @@ const QUIET_MS: u64 = 1200;
 ///
 /// Invariant: at most one of `replace` and `switch_over` is set.
 #[derive(Debug, Default)]
-pub(super) struct Roll {
+pub(super) struct Rollout {
     /// Step that replaces an instance.
     pub(super) replace: Option<Step>,
     /// Index of the group that must switch over before its primary is replaced.
@@ -43,96 +43,99 @@ pub(super) struct Roll {
     pub(super) outdated: Vec<InstanceName>,
 }
 
-pub(super) fn plan_roll(fleet: &Fleet, groups: &[GroupState<'_>], observed: &Observed) -> Roll {
-    let mut roll = Roll::default();
-    let outdated = to_replace(groups, observed, &mut roll.waits_for);
+/// An outdated instance that can be replaced.
+struct Outdated<'a> {
+    /// Index of its group.
+    index: usize,
+    name: &'a InstanceName,
+    /// The parts of the specification that have changed.
+    what: &'a str,
+}
+
+pub(super) fn plan_rollout(
+    fleet: &Fleet,
+    groups: &[GroupState<'_>],
+    observed: &Observed,
+) -> Rollout {
+    let mut rollout = Rollout::default();
+    let outdated = to_replace(groups, observed, &mut rollout.waits_for);
     // A terminating pod still runs the old specification.
     let is_outdated = |name: &&InstanceName| {
         let seen = observed.instances.get(*name);
         seen.is_some_and(|seen| seen.placement.outdated.is_some())
     };
     let instances = groups.iter().flat_map(|group| &group.instances);
-    roll.outdated = instances.filter(is_outdated).cloned().collect();
+    rollout.outdated = instances.filter(is_outdated).cloned().collect();
     let replace = |name: &InstanceName, what: &str| Step::Replace {
         instance: name.clone(),
         reason: what.into(),
     };
-    let is_stuck = |name: &&InstanceName| {
-        observed.instances.get(*name).is_some_and(|seen| {
-            seen.placement.trouble.is_some() && seen.heard(&fleet.timing).is_none()
+    let is_stuck = |instance: &&Outdated<'_>| {
+        observed.instances.get(instance.name).is_some_and(|seen| {
+            seen.placement.trouble.is_some() && seen.fresh_status(&fleet.timing).is_none()
         })
     };
-    if let Some((_, name, what)) = outdated.iter().find(|(_, name, _)| is_stuck(name)) {
-        roll.replace = Some(replace(name, what));
-        return roll;
+    if let Some(stuck) = outdated.iter().find(is_stuck) {
+        rollout.replace = Some(replace(stuck.name, stuck.what));
+        return rollout;
     }
     let primary = |index: usize| {
         groups
             .get(index)
             .and_then(|group| group.decision.state.primary())
     };
-    let replicas = outdated
-        .iter()
-        .filter(|(index, name, _)| primary(*index) != Some(*name));
-    let primaries = outdated
-        .iter()
-        .filter(|(index, name, _)| primary(*index) == Some(*name));
-    let Some((index, name, what)) = replicas.chain(primaries).next() else {
-        return roll;
+    let is_primary = |instance: &Outdated<'_>| primary(instance.index) == Some(instance.name);
+    let Some(Outdated { index, name, what }) = outdated.into_iter().min_by_key(is_primary) else {
+        return rollout;
     };
-    let mut found = troubles(fleet, groups, observed, Some(name));
-    found.extend(too_young(fleet, observed));
+    let mut found = health_problems(fleet, groups, observed, Some(name));
+    found.extend(rollout_pause(fleet, observed));
     if !found.is_empty() {
         let what = format!("the replacement of {name} (changed: {what})");
-        roll.waits_for.push(Waiting::new(what, found.join("; ")));
-        return roll;
+        rollout.waits_for.push(Waiting::new(what, found.join("; ")));
+        return rollout;
     }
     let has_replicas = groups
-        .get(*index)
+        .get(index)
         .is_some_and(|group| group.spec.replicas > 0);
     if observed
         .instances
-        .get(*name)
+        .get(name)
         .is_some_and(|seen| seen.placement.resizable)
     {
-        roll.replace = Some(Step::Resize {
-            instance: (*name).clone(),
+        rollout.replace = Some(Step::Resize {
+            instance: name.clone(),
         });
-    } else if primary(*index) != Some(*name) {
+    } else if primary(index) != Some(name) {
         if is_still_routed(fleet, name, observed) {
             let what = format!("the replacement of {name} (changed: {what})");
             let why = "a node may still route clients to it";
-            roll.waits_for.push(Waiting::new(what, why));
+            rollout.waits_for.push(Waiting::new(what, why));
         } else {
-            roll.replace = Some(replace(name, what));
+            rollout.replace = Some(replace(name, what));
         }
     } else if has_replicas {
-        roll.switch_over = Some((
-            *index,
-            Cause::Outdated {
-                what: (*what).into(),
-            },
-        ));
+        rollout.switch_over = Some((index, Cause::Outdated { what: what.into() }));
     } else {
-        roll.vacate = Some(*index);
+        rollout.vacate = Some(index);
         let rw = observed.services.get(&fleet.name.service(SUFFIX_RW));
         let is_target = rw.is_some_and(|targets| targets.contains(name));
-        let departure = departure(fleet, groups, *index, observed).awaited();
-        let awaited = departure.or(is_target.then_some("-rw routes to it"));
+        let client_drain = client_drain(fleet, groups, index, observed).wait_reason();
+        let awaited = client_drain.or(is_target.then_some("-rw routes to it"));
         match awaited {
-            Some(why) => roll.waits_for.push(Waiting::new(
+            Some(why) => rollout.waits_for.push(Waiting::new(
                 format!("the replacement of {name} (changed: {what})"),
                 why,
             )),
-            None => roll.replace = Some(replace(name, what)),
+            None => rollout.replace = Some(replace(name, what)),
         }
     }
-    roll
+    rollout
 }
 
 /// Whether a former primary still forwards clients, or left its Services so recently that more may arrive.
 fn is_still_routed(fleet: &Fleet, name: &InstanceName, observed: &Observed) -> bool {
-    let status = observed.heard(name, &fleet.timing);
+    let status = observed.fresh_status(name, &fleet.timing);
     let both = observed.sent_to.get(name).zip(status);
     both.is_some_and(|(left_ms, status)| {
         *left_ms < QUIET_MS || status.clients_gone_ms.is_some_and(|ms| ms < QUIET_MS)
@@ -144,7 +147,7 @@ fn to_replace<'a>(
     groups: &'a [GroupState<'_>],
     observed: &'a Observed,
     waits_for: &mut Vec<Waiting>,
-) -> Vec<(usize, &'a InstanceName, &'a str)> {
+) -> Vec<Outdated<'a>> {
     let mut found = Vec::new();
     for (index, group) in groups.iter().enumerate() {
         for name in &group.instances {
@@ -154,7 +157,7 @@ fn to_replace<'a>(
                 Some(_) if is_only_copy(group, name, observed) => {
                     waits_for.push(Waiting::new(format!("the rebuild of {name}"), ONLY_COPY));
                 }
-                what => found.extend(what.map(|what| (index, name, what))),
+                what => found.extend(what.map(|what| Outdated { index, name, what })),
             }
         }
     }
@@ -172,10 +175,10 @@ fn is_only_copy(group: &GroupState<'_>, name: &InstanceName, observed: &Observed
 }
 
 /// Returns why the rollout pauses: an updated instance has not run long enough. A crash restarts the pause.
-fn too_young(fleet: &Fleet, observed: &Observed) -> Option<String> {
+fn rollout_pause(fleet: &Fleet, observed: &Observed) -> Option<String> {
     let seconds = u64::from(fleet.maintenance.rollout_pause_seconds?);
     let (name, _) = observed.instances.iter().find(|(_, seen)| {
-        let status = seen.heard(&fleet.timing);
+        let status = seen.fresh_status(&fleet.timing);
         seen.placement.outdated.is_none()
             && status.is_some_and(|status| status.uptime_ms < seconds * 1000)
     })?;

@@ -3,7 +3,7 @@
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
 
 use super::decision::{Clock, Decision, Group};
-use super::merged::merged;
+use super::merged::merged_followers;
 use crate::claim::Claim;
 use crate::observed::{Observed, is_writer, link_to};
 use crate::outcome::Waiting;
@@ -11,7 +11,7 @@ use crate::state::State;
 use crate::step::Step;
 
 /// Points all reachable replicas at the primary, and fences any former primary.
-pub(super) fn serving(
+pub(super) fn reconcile_replicas(
     group: Group<'_>,
     claim: &Claim,
     observed: &Observed,
@@ -23,7 +23,7 @@ pub(super) fn serving(
         epoch: claim.epoch,
     });
     for name in group.instances.iter().filter(|name| *name != primary) {
-        let Some(status) = observed.heard(name, clock.timing) else {
+        let Some(status) = observed.fresh_status(name, clock.timing) else {
             continue;
         };
         if is_writer(status.role) {
@@ -36,15 +36,15 @@ pub(super) fn serving(
             decision.disruptive.get_or_insert(fence);
             continue;
         }
-        match follow(status, claim, observed) {
-            Following::Streams => decision.followers.push(name.clone()),
-            Following::Comes(why) => {
+        match replica_state(status, claim, observed) {
+            ReplicaState::Streaming => decision.followers.push(name.clone()),
+            ReplicaState::CatchingUp(why) => {
                 decision.not_following.push(name.clone());
                 decision
                     .waits_for
                     .push(Waiting::new(format!("{name} to follow {primary}"), why));
             }
-            Following::Not => {
+            ReplicaState::NeedsRepointing => {
                 decision.not_following.push(name.clone());
                 decision.repairs.push(Step::Follow {
                     instance: name.clone(),
@@ -54,34 +54,34 @@ pub(super) fn serving(
             }
         }
     }
-    decision.merged = merged(group, &decision, observed, clock);
+    decision.merged = merged_followers(group, &decision, observed, clock);
     decision
 }
 
-enum Following {
-    Streams,
-    Comes(String),
-    Not,
+enum ReplicaState {
+    Streaming,
+    CatchingUp(String),
+    NeedsRepointing,
 }
 
-fn follow(status: &InstanceStatus, claim: &Claim, observed: &Observed) -> Following {
+fn replica_state(status: &InstanceStatus, claim: &Claim, observed: &Observed) -> ReplicaState {
     let Some(primary) = observed.instances.get(&claim.instance) else {
-        return Following::Not;
+        return ReplicaState::NeedsRepointing;
     };
     let Some(link) = link_to(status, LinkKind::Replica, &primary.address) else {
-        return Following::Not;
+        return ReplicaState::NeedsRepointing;
     };
     if status.epoch < claim.epoch {
-        return Following::Not;
+        return ReplicaState::NeedsRepointing;
     }
     match link.state {
-        LinkState::Streaming => Following::Streams,
-        LinkState::Connecting => Following::Comes(if link.reason.is_empty() {
-            "it connects".into()
+        LinkState::Streaming => ReplicaState::Streaming,
+        LinkState::Connecting => ReplicaState::CatchingUp(if link.reason.is_empty() {
+            "it is connecting".into()
         } else {
             link.reason.clone()
         }),
-        LinkState::FullResync => Following::Comes("a full resync is running".into()),
-        LinkState::LostPlace | LinkState::Refused => Following::Not,
+        LinkState::FullResync => ReplicaState::CatchingUp("a full resync is running".into()),
+        LinkState::LostPlace | LinkState::Refused => ReplicaState::NeedsRepointing,
     }
 }

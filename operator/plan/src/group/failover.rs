@@ -4,9 +4,9 @@ use tandem_api::InstanceName;
 
 use super::decision::{Blocked, Clock, Decision, Group, Vacancy};
 use super::withdraw::withdrawal;
-use crate::claim::{Before, Claim};
+use crate::claim::{Claim, ClaimHistory};
 use crate::detection::{Cause, is_booting};
-use crate::election::{Candidate, Electorate, elect, held};
+use crate::election::{Candidate, ElectionInput, elect, records_from, total_records};
 use crate::failover_start::{FailoverStart, Kind, Loss};
 use crate::observed::{Observed, Process};
 use crate::outcome::ClaimStep;
@@ -15,7 +15,7 @@ use crate::step::Step;
 
 /// Elects a primary once no instance is starting, because such an instance may have the newest data. The startup grace
 /// period bounds the wait.
-pub(super) fn fill_when_assembled(
+pub(super) fn elect_primary_after_startup(
     group: Group<'_>,
     claim: Option<&Claim>,
     vacancy: Vacancy,
@@ -29,7 +29,7 @@ pub(super) fn fill_when_assembled(
         .cloned()
         .collect();
     if waiting_for.is_empty() {
-        return fill(group, claim, vacancy, observed, clock);
+        return elect_primary(group, claim, vacancy, observed, clock);
     }
     let names: Vec<&str> = waiting_for.iter().map(InstanceName::as_str).collect();
     let what = names.join(", ");
@@ -41,7 +41,7 @@ pub(super) fn fill_when_assembled(
 }
 
 /// Claims the next epoch for the best candidate and plans its promotion, or reports that no instance is eligible.
-pub(super) fn fill(
+pub(super) fn elect_primary(
     group: Group<'_>,
     claim: Option<&Claim>,
     mut vacancy: Vacancy,
@@ -50,7 +50,7 @@ pub(super) fn fill(
 ) -> Decision {
     let holder = claim.map(|claim| &claim.instance);
     let passed = claim.map_or_else(Vec::new, |claim| {
-        claim.passed_lately(clock.now_ms, clock.timing)
+        claim.recent_failed_promotions(clock.now_ms, clock.timing)
     });
     let awaited = holder.filter(|_| group.is_failover_paused);
     let eligible: Vec<InstanceName> = group
@@ -60,14 +60,14 @@ pub(super) fn fill(
         .filter(|name| awaited.is_none_or(|awaited| awaited == *name))
         .cloned()
         .collect();
-    let electorate = Electorate {
+    let input = ElectionInput {
         candidates: &eligible,
         group: group.instances,
         server_id: group.server_id,
         holder,
         passed: &passed,
     };
-    let mut election = elect(electorate, observed, clock.timing);
+    let mut election = elect(input, observed, clock.timing);
     let Some(chosen) = election.chosen else {
         return match awaited {
             Some(holder) => paused(holder),
@@ -75,18 +75,13 @@ pub(super) fn fill(
         };
     };
     if let (Some(cause), Some(holder)) = (&vacancy.cause, holder) {
-        let (own_records, total_records) = held_by(holder, group.server_id, observed);
-        election.candidates.push(Candidate {
-            instance: holder.clone(),
-            own_records,
-            total_records,
-            refused: cause.to_string(),
-        });
+        let failed = Candidate::new(holder, group.server_id, cause.to_string(), observed);
+        election.candidates.push(failed);
     }
-    let before = before(group, claim, observed);
-    let mut new = before.next(chosen, clock.now_ms, clock.timing);
+    let history = claim_history(group, claim, observed);
+    let mut new = history.next_claim(chosen, clock.now_ms, clock.timing);
     new.by_silence = vacancy.cause.as_ref().is_some_and(Cause::is_silence);
-    if !before.is_open && new.from.is_some() {
+    if !history.was_promoted && new.from.is_some() {
         // Any missing writes are from the last primary that accepted writes.
         vacancy.old.clone_from(&new.from);
     }
@@ -94,8 +89,8 @@ pub(super) fn fill(
         primary: new.instance.clone(),
         epoch: new.epoch,
     });
-    decision.disruptive = Some(next_step(group, &new, observed, clock));
-    decision.failover = Some(start_report(
+    decision.disruptive = Some(next_promotion_step(group, &new, observed, clock));
+    decision.failover = Some(failover_start(
         group,
         claim,
         &new,
@@ -156,7 +151,7 @@ fn no_candidate(vacancy: &Vacancy, candidates: &[Candidate], observed: &Observed
     decision
 }
 
-pub(super) fn start_report(
+pub(super) fn failover_start(
     group: Group<'_>,
     claim: Option<&Claim>,
     new: &Claim,
@@ -173,10 +168,14 @@ pub(super) fn start_report(
         .old
         .as_ref()
         .and_then(|old| observed.instances.get(old));
-    let missing = |old: &InstanceName| {
-        let had = held_by(old, group.server_id, observed).0;
-        had.saturating_sub(held_by(&new.instance, group.server_id, observed).0)
+    let records = |name: &InstanceName| {
+        let status = observed
+            .instances
+            .get(name)
+            .and_then(|seen| seen.last_status());
+        status.map_or(0, |status| records_from(status, group.server_id))
     };
+    let missing = |old: &InstanceName| records(old).saturating_sub(records(&new.instance));
     let ended_ms_ago = old_seen.and_then(|seen| match &seen.process {
         Process::Exited { age_ms, .. } => Some(*age_ms),
         Process::Absent | Process::Running { .. } | Process::Unknown => None,
@@ -210,35 +209,26 @@ pub(super) fn start_report(
     }
 }
 
-/// Returns the record counts in the last known status of an instance.
-fn held_by(name: &InstanceName, server_id: u32, observed: &Observed) -> (u64, u64) {
-    let status = observed
-        .instances
-        .get(name)
-        .and_then(|seen| seen.last_status());
-    status.map_or((0, 0), |status| held(status, server_id))
-}
-
 /// Returns the state from which the next claim of a group is derived.
-pub(super) fn before<'a>(
+pub(super) fn claim_history<'a>(
     group: Group<'_>,
     claim: Option<&'a Claim>,
     observed: &Observed,
-) -> Before<'a> {
-    Before {
+) -> ClaimHistory<'a> {
+    ClaimHistory {
         claim,
-        is_open: claim.is_some_and(|claim| has_opened(group, claim, observed)),
-        epoch: highest_seen(group, claim, observed),
+        was_promoted: claim.is_some_and(|claim| was_promoted(group, claim, observed)),
+        highest_epoch: highest_epoch(group, claim, observed),
     }
 }
 
 /// Whether the holder has been promoted under a claim, which shows in any report of its epoch.
-pub(super) fn has_opened(group: Group<'_>, claim: &Claim, observed: &Observed) -> bool {
-    highest_seen(group, None, observed) >= claim.epoch
+pub(super) fn was_promoted(group: Group<'_>, claim: &Claim, observed: &Observed) -> bool {
+    highest_epoch(group, None, observed) >= claim.epoch
 }
 
 /// Returns the highest epoch of the group that any instance has reported.
-fn highest_seen(group: Group<'_>, claim: Option<&Claim>, observed: &Observed) -> u64 {
+fn highest_epoch(group: Group<'_>, claim: Option<&Claim>, observed: &Observed) -> u64 {
     let of_instances = group
         .instances
         .iter()
@@ -267,17 +257,17 @@ fn highest_seen(group: Group<'_>, claim: Option<&Claim>, observed: &Observed) ->
 }
 
 /// Returns the next step of a promotion. Former holders of the claim are demoted first.
-pub(super) fn next_step(
+pub(super) fn next_promotion_step(
     group: Group<'_>,
     claim: &Claim,
     observed: &Observed,
     clock: Clock<'_>,
 ) -> Step {
     withdrawal(group, claim, observed, clock)
-        .unwrap_or_else(|| promotion(group, claim, observed, clock))
+        .unwrap_or_else(|| promote_step(group, claim, observed, clock))
 }
 
-pub(super) fn promotion(
+pub(super) fn promote_step(
     group: Group<'_>,
     claim: &Claim,
     observed: &Observed,
@@ -285,8 +275,8 @@ pub(super) fn promotion(
 ) -> Step {
     let has_data = |name: &&InstanceName| {
         observed
-            .heard(name, clock.timing)
-            .is_some_and(|status| held(status, 0).1 > 0)
+            .fresh_status(name, clock.timing)
+            .is_some_and(|status| total_records(status) > 0)
     };
     let collect_from = group
         .instances

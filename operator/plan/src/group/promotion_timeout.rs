@@ -2,7 +2,7 @@
 //! running, because no instance has more data then.
 
 use super::decision::{Blocked, Clock, Decision, Group, Vacancy};
-use super::fill::{fill, has_opened};
+use super::failover::{elect_primary, was_promoted};
 use crate::claim::Claim;
 use crate::detection::{Cause, Witness};
 use crate::observed::Observed;
@@ -10,31 +10,31 @@ use crate::step::Step;
 use crate::timing::MISSED_PROBES_MIN;
 
 /// Outcome for a claim whose instance has not become writable.
-pub(super) enum Passing {
+pub(super) enum PromotionTimeout {
     /// The timeout has not expired, or the holder was promoted.
-    NotDue,
+    NotExpired,
     /// The claim moves to another instance.
-    To(Box<Decision>),
+    Reassigned(Box<Decision>),
     /// The claim should move, but no instance is eligible.
     NoCandidate(Blocked),
 }
 
 /// Elects another instance if the promotion of the holder has timed out.
-pub(super) fn pass_on(
+pub(super) fn enforce_promotion_timeout(
     group: Group<'_>,
     claim: &Claim,
     witnesses: &[Witness],
     observed: &Observed,
     clock: Clock<'_>,
-) -> Passing {
+) -> PromotionTimeout {
     let waited_ms = clock.now_ms.saturating_sub(claim.at_ms);
     let holder = observed.instances.get(&claim.instance);
     let grace_ms = holder.map_or(0, |seen| seen.allowance.grace_ms);
     let is_due = waited_ms >= claim.promotion_timeout_ms(clock.timing) + grace_ms
-        && !has_opened(group, claim, observed)
-        && was_tried(claim, observed, clock);
+        && !was_promoted(group, claim, observed)
+        && was_attempted(claim, observed, clock);
     if !is_due {
-        return Passing::NotDue;
+        return PromotionTimeout::NotExpired;
     }
     let cause = Cause::NotOpened {
         instance: claim.instance.clone(),
@@ -46,30 +46,30 @@ pub(super) fn pass_on(
         witnesses: witnesses.to_vec(),
         old: Some(claim.instance.clone()),
     };
-    let decision = fill(group, Some(claim), vacancy, observed, clock);
+    let decision = elect_primary(group, Some(claim), vacancy, observed, clock);
     if decision.claim.is_some() {
-        return Passing::To(Box::new(decision));
+        return PromotionTimeout::Reassigned(Box::new(decision));
     }
     let others = decision
         .blocked
         .map_or_else(|| why.clone(), |blocked| blocked.message);
-    Passing::NoCandidate(Blocked::new("ClaimNotOpened", others))
+    PromotionTimeout::NoCandidate(Blocked::new("ClaimNotOpened", others))
 }
 
 /// Whether this operator has attempted the promotion, or found the holder unreachable. An operator that has just
 /// started or was suspended must not enforce the timeout before that.
-fn was_tried(claim: &Claim, observed: &Observed, clock: Clock<'_>) -> bool {
+fn was_attempted(claim: &Claim, observed: &Observed, clock: Clock<'_>) -> bool {
     let Some(seen) = observed.instances.get(&claim.instance) else {
         return false;
     };
-    if seen.heard(clock.timing).is_none() {
+    if seen.fresh_status(clock.timing).is_none() {
         return seen.is_gone() || seen.missed_probes >= MISSED_PROBES_MIN;
     }
-    let is_it = |step: &Step| match step {
+    let is_promotion = |step: &Step| match step {
         Step::Promote {
             instance, epoch, ..
         } => (instance, *epoch) == (&claim.instance, claim.epoch),
         _ => false,
     };
-    observed.attempts.keys().any(|key| is_it(key.step()))
+    observed.attempts.keys().any(|key| is_promotion(key.step()))
 }

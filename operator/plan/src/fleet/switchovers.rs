@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 
 use tandem_api::{GroupName, InstanceName};
 
-use super::health::troubles;
-use super::resync::resync;
-use super::roll::Roll;
-use super::services::departure;
+use super::health::health_problems;
+use super::phrases;
+use super::resync::{NoResync, resync};
+use super::rollout::Rollout;
+use super::services::client_drain;
 use super::specification::Fleet;
-use super::state::{GroupState, Leave, Next};
-use super::words;
+use super::state::{GroupState, StepDown, StepDownAction};
 use crate::detection::Cause;
 use crate::election::Candidate;
 use crate::events::{Event, Reason};
@@ -29,14 +29,14 @@ const ANSWERED_MS: u64 = 10_000;
 
 /// Outcomes of the user requests of one plan.
 #[derive(Debug, Default)]
-pub(super) struct Answers {
+pub(super) struct RequestOutcomes {
     pub(super) replies: Vec<Reply>,
     pub(super) events: Vec<Event>,
     /// A requested full resync. It is answered once its step is in the plan.
     pub(super) resync: Option<(Request, Step)>,
 }
 
-impl Answers {
+impl RequestOutcomes {
     /// Answers the request for a full resync if its step is among `steps`.
     pub(super) fn resync_taken<'a>(&mut self, mut steps: impl Iterator<Item = &'a Step>) {
         let taken = self
@@ -73,8 +73,8 @@ pub(super) fn answer_requests(
     groups: &mut [GroupState<'_>],
     observed: &Observed,
     clock: Clock<'_>,
-) -> Answers {
-    let mut answers = Answers::default();
+) -> RequestOutcomes {
+    let mut answers = RequestOutcomes::default();
     for request in &observed.requests {
         let outcome = match request.target() {
             Err(error) => Some(Err(error)),
@@ -84,20 +84,21 @@ pub(super) fn answer_requests(
                     answers.resync = Some((request.clone(), step));
                     None
                 }
-                Err(refused) => Some(refused),
+                Err(NoResync::AlreadyRunning(message)) => Some(Ok(message)),
+                Err(NoResync::Refused(message)) => Some(Err(message)),
             },
             Ok(Target::Slot { group, to }) => {
-                let wanted = Wanted {
+                let wanted = SwitchoverRequest {
                     group: &group,
                     to: to.as_ref(),
                     is_forced: request.kind == RequestKind::Failover,
                 };
-                match ask(fleet, groups, wanted, observed, clock) {
-                    Ok(Asked { leave, answer }) => {
-                        if let Some((state, leave)) =
-                            leave.and_then(|(at, leave)| Some((groups.get_mut(at)?, leave)))
+                match plan_requested_switchover(fleet, groups, wanted, observed, clock) {
+                    Ok(SwitchoverOutcome { step_down, answer }) => {
+                        if let Some((state, step_down)) = step_down
+                            .and_then(|(at, step_down)| Some((groups.get_mut(at)?, step_down)))
                         {
-                            state.accept(leave);
+                            state.step_down(step_down);
                         }
                         answer.map(Ok)
                     }
@@ -115,7 +116,7 @@ pub(super) fn answer_requests(
 
 /// A requested switchover or failover.
 #[derive(Debug, Clone, Copy)]
-struct Wanted<'a> {
+struct SwitchoverRequest<'a> {
     group: &'a GroupName,
     to: Option<&'a InstanceName>,
     is_forced: bool,
@@ -123,28 +124,28 @@ struct Wanted<'a> {
 
 /// Outcome of an accepted [`SwitchoverRequest`].
 #[derive(Debug)]
-struct Asked {
+struct SwitchoverOutcome {
     /// The group that switches over, by index, and its next action.
-    leave: Option<(usize, Leave)>,
+    step_down: Option<(usize, StepDown)>,
     /// `None` while the clients are being drained from the primary.
     answer: Option<String>,
 }
 
-impl Asked {
+impl SwitchoverOutcome {
     fn done(answer: String) -> Self {
-        let (leave, answer) = (None, Some(answer));
-        Self { leave, answer }
+        let (step_down, answer) = (None, Some(answer));
+        Self { step_down, answer }
     }
 }
 
-fn ask(
+fn plan_requested_switchover(
     fleet: &Fleet,
     groups: &[GroupState<'_>],
-    wanted: Wanted<'_>,
+    wanted: SwitchoverRequest<'_>,
     observed: &Observed,
     clock: Clock<'_>,
-) -> Result<Asked, String> {
-    let Wanted {
+) -> Result<SwitchoverOutcome, String> {
+    let SwitchoverRequest {
         group,
         to,
         is_forced,
@@ -153,20 +154,20 @@ fn ask(
         .iter()
         .any(|other| other.spec.name != *group && other.decision.claim.is_some())
     {
-        let other = words::another(fleet);
+        let other = phrases::another(fleet);
         return Err(format!(
             "{other} is changing its master; try again in a moment"
         ));
     }
     let mut all = groups.iter().enumerate();
     let found = all.find(|(_, state)| state.spec.name == *group);
-    let (index, state) = found.ok_or_else(|| no_group(groups, group))?;
-    if let Some(to) = to.filter(|to| !state.members.contains(*to)) {
+    let (index, state) = found.ok_or_else(|| no_such_slot(groups, group))?;
+    if let Some(to) = to.filter(|to| !state.participants.contains(*to)) {
         return Err(format!("slot {group} has no instance {to}"));
     }
     let claim = state.claim.ok_or("the slot has no master yet")?;
     if to == Some(&claim.instance) {
-        return Ok(Asked::done(format!(
+        return Ok(SwitchoverOutcome::done(format!(
             "{} is already the master (epoch {})",
             claim.instance, claim.epoch
         )));
@@ -174,44 +175,46 @@ fn ask(
     let age_ms = clock.now_ms.saturating_sub(claim.at_ms);
     let is_lost = matches!(state.decision.state, State::Lost { .. });
     if to.is_none() && age_ms < ANSWERED_MS && claim.epoch > 1 && !is_lost {
-        return Ok(Asked::done(format!(
+        return Ok(SwitchoverOutcome::done(format!(
             "{} became the master {age_ms} ms ago (epoch {})",
             claim.instance, claim.epoch
         )));
     }
-    let may_go = match state.decision.state {
+    let is_allowed = match state.decision.state {
         State::Serving { .. } => state.decision.claim.is_none(),
         State::Suspect { .. } => is_forced,
         State::Lost { .. } => is_forced && fleet.maintenance.pause_failover,
         State::Assembling { .. } | State::Opening { .. } => false,
     };
-    if !may_go {
+    if !is_allowed {
         return Err(format!("slot {group}: {}", state.decision.state.sentence()));
     }
-    let mut able = candidates(groups, index, Cause::Requested, is_forced, observed, clock);
-    able.candidates
+    let mut switchover = candidates(groups, index, Cause::Requested, is_forced, observed, clock);
+    switchover
+        .candidates
         .retain(|name| to.is_none_or(|to| to == name));
-    able.refused
+    switchover
+        .refused
         .retain(|refused| to.is_none_or(|to| *to == refused.instance));
-    let decision = switch_over(state.group(), claim, able, observed, clock)?;
-    let awaited = departure(fleet, groups, index, observed).awaited();
+    let decision = switch_over(state.group(), claim, switchover, observed, clock)?;
+    let awaited = client_drain(fleet, groups, index, observed).wait_reason();
     let (next, answer) = if let Some(why) = awaited.filter(|_| !is_forced) {
         let what = format!("the requested switchover of {}", claim.instance);
-        (Next::Wait(Waiting::new(what, why)), None)
+        (StepDownAction::Wait(Waiting::new(what, why)), None)
     } else {
         let new = decision.failover.as_ref();
         let new = new.map_or_else(String::new, |start| start.new.to_string());
         let answer = format!("switching over from {} to {new}", claim.instance);
-        (Next::SwitchOver(Box::new(decision)), Some(answer))
+        (StepDownAction::SwitchOver(Box::new(decision)), Some(answer))
     };
     let cause = Cause::Requested;
-    Ok(Asked {
-        leave: Some((index, Leave { cause, next })),
+    Ok(SwitchoverOutcome {
+        step_down: Some((index, StepDown { cause, next })),
         answer,
     })
 }
 
-fn no_group(groups: &[GroupState<'_>], wanted: &GroupName) -> String {
+fn no_such_slot(groups: &[GroupState<'_>], wanted: &GroupName) -> String {
     let names: Vec<&str> = groups
         .iter()
         .map(|state| state.spec.name.as_str())
@@ -239,43 +242,48 @@ fn candidates(
         refused: Vec::new(),
         cause,
     };
-    let Some(own) = groups.get(index) else {
+    let Some(group) = groups.get(index) else {
         return wanted;
     };
-    let holder = own.claim.map(|claim| &claim.instance);
-    let rests = |name: &InstanceName| {
-        let passed = own
+    let holder = group.claim.map(|claim| &claim.instance);
+    let in_backoff = |name: &InstanceName| {
+        let passed = group
             .claim?
             .passed
             .iter()
             .find(|passed| passed.instance == *name)?;
-        let left_ms = passed.rests_ms(clock.now_ms, clock.timing);
+        let left_ms = passed.backoff_left_ms(clock.now_ms, clock.timing);
         (left_ms > 0).then(|| {
             format!("was chosen before and was not promoted in time; next attempt in {left_ms} ms")
         })
     };
     let taken = nodes_of_primaries(groups, observed);
-    for name in own.members.iter().filter(|name| Some(*name) != holder) {
+    for name in group
+        .participants
+        .iter()
+        .filter(|name| Some(*name) != holder)
+    {
         let placement = observed.instances.get(name).map(|seen| &seen.placement);
-        let going = placement.and_then(|placement| placement.going());
+        let going = placement.and_then(|placement| placement.leaving_reason());
         let outdated = placement.and_then(|placement| placement.outdated.as_deref());
         let refused = if placement.is_some_and(|placement| placement.fenced) {
             Some("is fenced".to_string())
-        } else if !is_forced && !own.decision.followers.contains(name) {
+        } else if !is_forced && !group.decision.followers.contains(name) {
             Some("has not caught up with the master".to_string())
         } else if let Some(going) = going {
             Some(format!("must leave its node too: {going}"))
         } else if !matches!(wanted.cause, Cause::Requested)
-            && let Some(why) = rests(name)
+            && let Some(why) = in_backoff(name)
         {
             Some(why)
         } else if matches!(wanted.cause, Cause::Outdated { .. }) {
             outdated.map(|what| format!("must be replaced too (changed: {what})"))
-        } else if matches!(wanted.cause, Cause::Surplus) && name.ordinal() > own.spec.replicas {
+        } else if matches!(wanted.cause, Cause::Surplus) && name.ordinal() > group.spec.replicas {
             Some("will be removed too".into())
         } else if let Cause::Together { node } = &wanted.cause {
-            let is_apart = placement.is_some_and(|placement| is_apart(placement, &taken));
-            (!is_apart).then(|| format!("does not run on another node than {node}"))
+            let is_on_free_node =
+                placement.is_some_and(|placement| is_on_free_node(placement, &taken));
+            (!is_on_free_node).then(|| format!("does not run on another node than {node}"))
         } else {
             None
         };
@@ -293,31 +301,31 @@ fn candidates(
 }
 
 /// Plans the switchovers that are due, one group at a time.
-pub(super) fn move_primaries(
+pub(super) fn plan_switchovers(
     fleet: &Fleet,
     groups: &mut [GroupState<'_>],
-    roll: &Roll,
+    rollout: &Rollout,
     observed: &Observed,
     clock: Clock<'_>,
 ) {
     for index in 0..groups.len() {
-        let leave = leave(fleet, groups, index, roll, observed, clock);
-        if let (Some(leave), Some(state)) = (leave, groups.get_mut(index)) {
-            state.accept(leave);
+        let step_down = plan_step_down(fleet, groups, index, rollout, observed, clock);
+        if let (Some(step_down), Some(state)) = (step_down, groups.get_mut(index)) {
+            state.step_down(step_down);
         }
     }
 }
 
 /// Returns the next action if the primary of the group at `index` must be replaced.
-fn leave(
+fn plan_step_down(
     fleet: &Fleet,
     groups: &[GroupState<'_>],
     index: usize,
-    roll: &Roll,
+    rollout: &Rollout,
     observed: &Observed,
     clock: Clock<'_>,
-) -> Option<Leave> {
-    let cause = cause(fleet, groups, index, roll, observed, clock)?;
+) -> Option<StepDown> {
+    let cause = step_down_cause(fleet, groups, index, rollout, observed, clock)?;
     let state = groups.get(index)?;
     let claim = state.claim?;
     let what = format!("the switchover of {}: {cause}", claim.instance);
@@ -325,32 +333,32 @@ fn leave(
         other != index && matches!(state.decision.state, State::Opening { .. })
     });
     let next = if is_elsewhere || state.decision.disruptive.is_some() {
-        let why = format!("{} is changing its master", words::another(fleet));
-        Next::Wait(Waiting::new(what, why))
+        let why = format!("{} is changing its master", phrases::another(fleet));
+        StepDownAction::Wait(Waiting::new(what, why))
     } else {
         let wanted = candidates(groups, index, cause.clone(), false, observed, clock);
         match switch_over(state.group(), claim, wanted, observed, clock) {
-            Ok(decision) => match departure(fleet, groups, index, observed).awaited() {
-                Some(why) => Next::Wait(Waiting::new(what, why)),
-                None => Next::SwitchOver(Box::new(decision)),
+            Ok(decision) => match client_drain(fleet, groups, index, observed).wait_reason() {
+                Some(why) => StepDownAction::Wait(Waiting::new(what, why)),
+                None => StepDownAction::SwitchOver(Box::new(decision)),
             },
             // Spreading is optional, so the lack of a candidate is not reported.
             Err(_) if matches!(cause, Cause::Together { .. }) => return None,
             Err(why) => {
                 let blocked = Blocked::new("NoSwitchoverCandidate", why.clone());
-                Next::Stay(Waiting::new(what, why), blocked)
+                StepDownAction::Blocked(Waiting::new(what, why), blocked)
             }
         }
     };
-    Some(Leave { cause, next })
+    Some(StepDown { cause, next })
 }
 
 /// Returns why a healthy primary must be replaced.
-fn cause(
+fn step_down_cause(
     fleet: &Fleet,
     groups: &[GroupState<'_>],
     index: usize,
-    roll: &Roll,
+    rollout: &Rollout,
     observed: &Observed,
     clock: Clock<'_>,
 ) -> Option<Cause> {
@@ -360,25 +368,25 @@ fn cause(
         return None;
     }
     let placement = &observed.instances.get(primary)?.placement;
-    if let Some(why) = placement.going() {
+    if let Some(why) = placement.leaving_reason() {
         return Some(Cause::Leaving { why: why.into() });
     }
-    if let Some((at, cause)) = &roll.switch_over
+    if let Some((at, cause)) = &rollout.switch_over
         && *at == index
     {
         return Some(cause.clone());
     }
     let is_surplus = primary.ordinal() > state.spec.replicas;
-    let is_well = || troubles(fleet, groups, observed, None).is_empty();
+    let is_healthy = || health_problems(fleet, groups, observed, None).is_empty();
     if is_surplus {
-        return is_well().then_some(Cause::Surplus);
+        return is_healthy().then_some(Cause::Surplus);
     }
     // A rollout moves primaries itself, so spreading waits until it ends.
-    if !roll.outdated.is_empty() {
+    if !rollout.outdated.is_empty() {
         return None;
     }
-    let node = together(fleet, groups, index, observed, clock)?;
-    is_well().then(|| Cause::Together { node: node.into() })
+    let node = shared_node(fleet, groups, index, observed, clock)?;
+    is_healthy().then(|| Cause::Together { node: node.into() })
 }
 
 fn node_of<'o>(state: &GroupState<'_>, observed: &'o Observed) -> Option<&'o str> {
@@ -393,7 +401,7 @@ fn nodes_of_primaries<'o>(groups: &[GroupState<'_>], observed: &'o Observed) -> 
 }
 
 /// Whether an instance runs on a node without a primary.
-fn is_apart(placement: &Placement, taken: &BTreeSet<&str>) -> bool {
+fn is_on_free_node(placement: &Placement, taken: &BTreeSet<&str>) -> bool {
     let node = placement.node.as_deref();
     node.is_some_and(|node| !taken.contains(node))
 }
@@ -401,7 +409,7 @@ fn is_apart(placement: &Placement, taken: &BTreeSet<&str>) -> bool {
 /// Returns the node that the primary of the group at `index` shares with another one, if this primary is the one to
 /// move. The primary that `-rw` routes to moves only if no other can. All roles must have been stable for the spread
 /// delay.
-fn together<'o>(
+fn shared_node<'o>(
     fleet: &Fleet,
     groups: &[GroupState<'_>],
     index: usize,
@@ -409,7 +417,7 @@ fn together<'o>(
     clock: Clock<'_>,
 ) -> Option<&'o str> {
     let spread_delay_ms = clock.timing.spread_delay_ms;
-    let rests = |state: &GroupState<'_>| {
+    let is_stable = |state: &GroupState<'_>| {
         let claimed_ms = state.claim.map(|claim| claim.at_ms);
         claimed_ms.is_some_and(|at_ms| clock.now_ms.saturating_sub(at_ms) >= spread_delay_ms)
     };
@@ -418,7 +426,7 @@ fn together<'o>(
     let on_node: Vec<_> = on_node
         .filter(|(_, state)| node_of(state, observed) == Some(node))
         .collect();
-    if on_node.len() < 2 || spread_delay_ms == 0 || !groups.iter().all(rests) {
+    if on_node.len() < 2 || spread_delay_ms == 0 || !groups.iter().all(is_stable) {
         return None;
     }
     let rw = observed.services.get(&fleet.name.service(SUFFIX_RW));
@@ -427,13 +435,13 @@ fn together<'o>(
         primary.is_some_and(|primary| rw.is_some_and(|rw| rw.contains(primary)))
     };
     let taken = nodes_of_primaries(groups, observed);
-    let can_go = |state: &GroupState<'_>| {
+    let can_move = |state: &GroupState<'_>| {
         state.decision.followers.iter().any(|name| {
             let seen = observed.instances.get(name);
-            seen.is_some_and(|seen| is_apart(&seen.placement, &taken))
+            seen.is_some_and(|seen| is_on_free_node(&seen.placement, &taken))
         })
     };
-    let able = on_node.into_iter().filter(|(_, state)| can_go(state));
+    let able = on_node.into_iter().filter(|(_, state)| can_move(state));
     let first = able.min_by_key(|(at, state)| (is_writer(state), std::cmp::Reverse(*at)));
     first
         .is_some_and(|(first, _)| first == index)

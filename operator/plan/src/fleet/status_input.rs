@@ -5,25 +5,25 @@ use std::collections::BTreeMap;
 use tandem_api::{InstanceName, ServiceName};
 use tandem_proto::status::{InstanceStatus, LinkState};
 
-use super::roll::Roll;
+use super::rollout::Rollout;
 use super::specification::Fleet;
 use super::state::GroupState;
 use super::steps::GroupSteps;
-use crate::election::held;
+use crate::election::records_from;
 use crate::observed::Observed;
 
 /// The observations of one reconcile, and the decisions made from them.
-pub(super) struct View<'a> {
+pub(super) struct StatusInput<'a> {
     pub(super) fleet: &'a Fleet,
     pub(super) groups: &'a [GroupState<'a>],
     pub(super) steps: &'a [GroupSteps],
     pub(super) services: &'a BTreeMap<ServiceName, Vec<InstanceName>>,
-    pub(super) roll: &'a Roll,
+    pub(super) rollout: &'a Rollout,
     pub(super) observed: &'a Observed,
     pub(super) now_ms: u64,
 }
 
-impl View<'_> {
+impl StatusInput<'_> {
     /// Returns the number of records that an instance lacks while one of its links is down. It cannot know that itself.
     pub(super) fn backlog(&self, status: &InstanceStatus) -> u64 {
         if status
@@ -37,10 +37,10 @@ impl View<'_> {
             .observed
             .instances
             .values()
-            .filter_map(|seen| seen.heard(&self.fleet.timing));
+            .filter_map(|seen| seen.fresh_status(&self.fleet.timing));
         let lacks = |id| {
-            let most = all.clone().map(|other| held(other, id).0).max();
-            most.unwrap_or(0).saturating_sub(held(status, id).0)
+            let most = all.clone().map(|other| records_from(other, id)).max();
+            most.unwrap_or(0).saturating_sub(records_from(status, id))
         };
         self.groups
             .iter()
