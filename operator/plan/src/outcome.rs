@@ -84,6 +84,48 @@ pub struct GroupPlan {
     pub released: Vec<InstanceName>,
 }
 
+impl GroupPlan {
+    /// Checks the invariants of the plan. They hold for any observation, so a failure is a bug in the planner.
+    ///
+    /// # Panics
+    /// If the plan could create two primaries of one epoch. Debug builds also check the other invariants.
+    pub(crate) fn assert_invariants(&self, stored: Option<&Claim>) {
+        let group = &self.group;
+        let new = self.claim.as_ref().map(|step| &step.claim);
+        let is_claimed = |instance: &InstanceName, epoch: u64| {
+            let claim = new.or(stored);
+            claim.is_some_and(|claim| claim.instance == *instance && claim.epoch == epoch)
+        };
+        for step in &self.steps {
+            if let Step::Promote {
+                instance, epoch, ..
+            } = step
+            {
+                assert!(
+                    is_claimed(instance, *epoch),
+                    "{instance} is promoted without a claim for epoch {epoch}"
+                );
+            }
+        }
+        debug_assert!(
+            self.steps.iter().skip(1).all(|step| !step.is_disruptive()),
+            "group {group} has a disruptive step that is not its first"
+        );
+        debug_assert!(
+            self.claim
+                .as_ref()
+                .is_none_or(|step| step.expected.as_ref() == stored),
+            "the new claim of group {group} does not expect the stored one"
+        );
+        debug_assert!(
+            self.failover
+                .as_ref()
+                .is_none_or(|start| is_claimed(&start.new, start.epoch)),
+            "the failover of group {group} does not describe its claim"
+        );
+    }
+}
+
 /// A compare-and-swap of a group's claim.
 ///
 /// Invariant: `expected.epoch` < `claim.epoch`.
@@ -95,6 +137,21 @@ pub struct ClaimStep {
     pub expected: Option<Claim>,
     /// The new claim.
     pub claim: Claim,
+}
+
+impl ClaimStep {
+    /// Plans to replace the claim `expected`.
+    pub(crate) fn new(group: &GroupName, expected: Option<&Claim>, claim: Claim) -> Self {
+        debug_assert!(
+            claim.epoch > expected.map_or(0, |claim| claim.epoch),
+            "the epoch of group {group} does not grow with its claim"
+        );
+        Self {
+            group: group.clone(),
+            expected: expected.cloned(),
+            claim,
+        }
+    }
 }
 
 /// Something that a plan waits for: an event, or an action of the user.
@@ -195,5 +252,58 @@ impl<S> fmt::Display for Plan<S> {
             writeln!(f, "waits for {waiting}")?;
         }
         writeln!(f, "requeue after {} ms", self.requeue_after_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn claim(instance: &str, epoch: u64) -> Claim {
+        Claim {
+            epoch,
+            instance: InstanceName::parse(instance).unwrap(),
+            at_ms: 0,
+            by_silence: false,
+            from: None,
+            passed: Vec::new(),
+        }
+    }
+
+    /// Returns a plan that promotes the holder of `claim` and makes no claim itself.
+    fn promotion(claim: Claim) -> GroupPlan {
+        let (instance, epoch) = (claim.instance, claim.epoch);
+        GroupPlan {
+            group: GroupName::a(),
+            server_id: 1,
+            state: State::Opening {
+                primary: instance.clone(),
+                epoch,
+            },
+            claim: None,
+            failover: None,
+            steps: vec![Step::Promote {
+                instance,
+                epoch,
+                collect_from: Vec::new(),
+            }],
+            followers: Vec::new(),
+            merged: BTreeMap::new(),
+            not_following: Vec::new(),
+            paired: false,
+            released: Vec::new(),
+        }
+    }
+
+    #[test]
+    #[should_panic(expected = "dm-a-1 is promoted without a claim for epoch 2")]
+    fn promoting_another_instance_than_the_holder_panics() {
+        promotion(claim("dm-a-1", 2)).assert_invariants(Some(&claim("dm-a-0", 2)));
+    }
+
+    #[test]
+    #[should_panic(expected = "dm-a-0 is promoted without a claim for epoch 3")]
+    fn promoting_the_holder_under_another_epoch_panics() {
+        promotion(claim("dm-a-0", 3)).assert_invariants(Some(&claim("dm-a-0", 2)));
     }
 }

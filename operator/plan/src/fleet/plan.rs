@@ -54,6 +54,10 @@ fn plan_fleet(
     let mut groups = decide_groups(fleet, observed, clock);
     hold_back_clients(fleet, &mut groups, observed);
     let mut rollout = plan_rollout(fleet, &groups, observed);
+    debug_assert!(
+        rollout.replace.is_none() || rollout.switch_over.is_none(),
+        "a rollout replaces an instance and switches over at once"
+    );
     let mut answers = RequestOutcomes::default();
     if !fleet.pause {
         answers = answer_requests(fleet, &mut groups, observed, clock);
@@ -227,7 +231,7 @@ fn finish(
     pause: bool,
 ) -> GroupPlan {
     let decision = state.decision;
-    GroupPlan {
+    let plan = GroupPlan {
         group: state.spec.name.clone(),
         server_id: state.spec.server_id,
         state: decision.state,
@@ -239,7 +243,9 @@ fn finish(
         not_following: decision.not_following,
         paired: steps.unpaired.is_empty(),
         released,
-    }
+    };
+    plan.assert_invariants(state.claim);
+    plan
 }
 
 fn claim_event(

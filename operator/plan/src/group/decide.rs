@@ -149,18 +149,15 @@ fn adopt_newer_primary(
         primary: name.clone(),
         epoch,
     });
-    decision.claim = Some(ClaimStep {
-        group: group.name.clone(),
-        expected: claim.cloned(),
-        claim: Claim {
-            epoch,
-            instance: name.clone(),
-            at_ms: clock.now_ms,
-            by_silence: false,
-            from: Some(name.clone()),
-            passed: claim.map_or_else(Vec::new, |claim| claim.passed.clone()),
-        },
-    });
+    let adopted = Claim {
+        epoch,
+        instance: name.clone(),
+        at_ms: clock.now_ms,
+        by_silence: false,
+        from: Some(name.clone()),
+        passed: claim.map_or_else(Vec::new, |claim| claim.passed.clone()),
+    };
+    decision.claim = Some(ClaimStep::new(group.name, claim, adopted));
     Some(decision)
 }
 

@@ -78,6 +78,10 @@ pub(super) fn elect_primary(
         let failed = Candidate::new(holder, group.server_id, cause.to_string(), observed);
         election.candidates.push(failed);
     }
+    debug_assert!(
+        group.instances.contains(&chosen),
+        "{chosen} was elected in another group"
+    );
     let history = claim_history(group, claim, observed);
     let mut new = history.next_claim(chosen, clock.now_ms, clock.timing);
     new.by_silence = vacancy.cause.as_ref().is_some_and(Cause::is_silence);
@@ -98,11 +102,7 @@ pub(super) fn elect_primary(
         election.candidates,
         observed,
     ));
-    decision.claim = Some(ClaimStep {
-        group: group.name.clone(),
-        expected: claim.cloned(),
-        claim: new,
-    });
+    decision.claim = Some(ClaimStep::new(group.name, claim, new));
     decision
 }
 

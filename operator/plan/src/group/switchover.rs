@@ -8,12 +8,14 @@ use super::failover::{claim_history, failover_start, next_promotion_step};
 use crate::claim::Claim;
 use crate::detection::Cause;
 use crate::election::{Candidate, ElectionInput, elect};
-use crate::failover_start::Kind;
+use crate::failover_start::{Kind, Loss};
 use crate::observed::Observed;
 use crate::outcome::ClaimStep;
 use crate::state::State;
 
 /// Parameters of a switchover.
+///
+/// Invariant: the holder of the claim is not among the candidates.
 #[derive(Debug, Clone)]
 pub struct Switchover {
     /// Why the primary is replaced.
@@ -60,6 +62,7 @@ pub fn switch_over(
             )
         });
     };
+    debug_assert_ne!(chosen, claim.instance, "a primary switches over to itself");
     let new =
         claim_history(group, Some(claim), observed).next_claim(chosen, clock.now_ms, clock.timing);
     let kind = if wanted.is_forced {
@@ -88,14 +91,10 @@ pub fn switch_over(
     start.kind = kind;
     if kind == Kind::Switchover {
         // No write is lost: the old primary hands over everything that it accepts until it is fenced.
-        start.loss = crate::failover_start::Loss::default();
+        start.loss = Loss::default();
         start.lost_ms_ago = 0;
     }
     decision.failover = Some(start);
-    decision.claim = Some(ClaimStep {
-        group: group.name.clone(),
-        expected: Some(claim.clone()),
-        claim: new,
-    });
+    decision.claim = Some(ClaimStep::new(group.name, Some(claim), new));
     Ok(decision)
 }
