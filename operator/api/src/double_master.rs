@@ -236,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_empty_spec_takes_the_stated_defaults() {
+    fn an_empty_spec_gets_the_defaults() {
         let spec: DoubleMasterSpec = serde_json::from_str("{}").unwrap();
         assert_eq!(spec.replicas_per_master, 1);
         assert_eq!(spec.server_ids, None);
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_stated_is_not_written() {
+    fn unset_fields_are_not_serialized() {
         let spec: DoubleMasterSpec = serde_json::from_str("{}").unwrap();
         let text = serde_json::to_string(&spec).unwrap();
         assert!(!text.contains("null"), "{text}");

@@ -360,7 +360,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_members_are_enough() {
+    fn a_spec_needs_only_the_names_of_its_members() {
         let spec = r#"{"members": [{"name": "bj"}, {"name": "tj"}]}"#;
         let spec: HubClusterSpec = serde_json::from_str(spec).unwrap();
         assert_eq!((spec.members[0].replicas, spec.hub.instances), (1, 3));

@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_are_no_labels_are_refused_with_the_rule() {
+    fn names_that_are_not_dns_labels_are_refused() {
         for bad in [
             "",
             "Upper",
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ordinal_is_read_back() {
+    fn an_instance_name_splits_into_resource_group_and_ordinal() {
         let name = ResourceName::parse("demo")
             .unwrap()
             .instance(&GroupName::b(), 3);

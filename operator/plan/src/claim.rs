@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn each_attempt_is_counted_until_one_opens_or_it_is_forgotten() {
+    fn failed_promotions_count_until_one_succeeds_or_they_expire() {
         let timing = Timing::from(&Failover::default());
         let after = |claim: &Claim, was_promoted, to, at_ms| {
             let history = ClaimHistory {

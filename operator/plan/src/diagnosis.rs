@@ -82,7 +82,7 @@ mod tests {
     use crate::placement::Placement;
 
     #[test]
-    fn what_the_machine_says_comes_before_the_silence_that_it_explains() {
+    fn the_problem_of_a_pod_takes_precedence_over_its_silence() {
         let timing = Timing::from(&Failover::default());
         let words = |host: &str, placement: Placement| {
             let seen = InstanceObservation {

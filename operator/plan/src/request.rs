@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_names_a_slot_an_instance_or_what_is_wrong() {
+    fn a_request_is_parsed_into_a_slot_or_an_instance() {
         let target = |kind, text: &str| {
             Request {
                 kind,

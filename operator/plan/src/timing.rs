@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn waits_double_and_are_bounded() {
+    fn the_backoff_doubles_up_to_a_limit() {
         let waits: Vec<u64> = [0, 1, 2, 3, 6, 7, 1000].map(backoff_ms).into();
         assert_eq!(waits, [0, 100, 200, 400, 3200, 5000, 5000]);
     }

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_is_needed_unless_it_is_switched_off_or_the_resource_is_older_than_that() {
+    fn a_password_is_needed_unless_it_is_disabled_or_the_resource_predates_secrets() {
         let cases = [
             ("{}", None, None, None),
             ("{}", Some("false"), None, None),

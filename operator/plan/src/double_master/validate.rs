@@ -38,7 +38,7 @@ pub(super) fn validate(object: &DoubleMaster) -> Result<Fleet, InvalidSpec> {
 
 /// Returns the two groups with their configured or generated server ids.
 fn groups(spec: &DoubleMasterSpec, uid: &str) -> Result<Vec<GroupSpec>, InvalidSpec> {
-    let stated = spec.server_ids;
+    let configured = spec.server_ids;
     let template = Arc::new(Template {
         image: spec.image.clone(),
         image_pull_policy: spec.image_pull_policy,
@@ -56,10 +56,10 @@ fn groups(spec: &DoubleMasterSpec, uid: &str) -> Result<Vec<GroupSpec>, InvalidS
         template: Arc::clone(&template),
     };
     let mut groups = vec![
-        group(GroupName::a(), stated.map(|ids| ids.a)),
-        group(GroupName::b(), stated.map(|ids| ids.b)),
+        group(GroupName::a(), configured.map(|ids| ids.a)),
+        group(GroupName::b(), configured.map(|ids| ids.b)),
     ];
-    let Some(ids) = stated else {
+    let Some(ids) = configured else {
         assign(uid, &mut groups, &BTreeMap::new());
         return Ok(groups);
     };
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_planned_for_is_refused_with_the_field() {
+    fn an_invalid_specification_is_refused_with_the_field() {
         let cases = [
             (r#"{"replicasPerMaster": 6}"#, "spec.replicasPerMaster is 6"),
             (
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn the_promotion_timeout_follows_from_the_other_intervals_unless_it_is_stated() {
+    fn the_default_promotion_timeout_is_derived_from_the_other_intervals() {
         let promotion_timeout_ms =
             |spec: &str| validate(&object(spec)).unwrap().timing.promotion_timeout_ms;
         assert_eq!(promotion_timeout_ms("{}"), 5200);
@@ -232,25 +232,25 @@ mod tests {
     }
 
     #[test]
-    fn what_volumes_name_wins_over_what_was_drawn_and_not_over_what_is_stated() {
-        let drawn = validate(&object("{}")).unwrap();
-        let [a, b] = ids(&drawn, &[]);
-        assert_eq!(ids(&drawn, &[("dm-a-0", 1), ("dm-b-0", 2)]), [1, 2]);
-        assert_eq!(ids(&drawn, &[("dm-a-1", 1)]), [1, b]);
-        assert_eq!(ids(&drawn, &[("dm-b-1", 2), ("other-a-0", 9)]), [a, 2]);
-        let stated = validate(&object(r#"{"serverIds": {"a": 5, "b": 6}}"#)).unwrap();
-        assert_eq!(ids(&stated, &[("dm-a-0", 1)]), [5, 6]);
+    fn ids_on_volumes_override_generated_ids_but_not_configured_ones() {
+        let generated = validate(&object("{}")).unwrap();
+        let [a, b] = ids(&generated, &[]);
+        assert_eq!(ids(&generated, &[("dm-a-0", 1), ("dm-b-0", 2)]), [1, 2]);
+        assert_eq!(ids(&generated, &[("dm-a-1", 1)]), [1, b]);
+        assert_eq!(ids(&generated, &[("dm-b-1", 2), ("other-a-0", 9)]), [a, 2]);
+        let configured = validate(&object(r#"{"serverIds": {"a": 5, "b": 6}}"#)).unwrap();
+        assert_eq!(ids(&configured, &[("dm-a-0", 1)]), [5, 6]);
     }
 
     #[test]
-    fn two_slots_never_have_one_id() {
-        let drawn = validate(&object("{}")).unwrap();
-        let [a, b] = ids(&drawn, &[]);
-        let [other, same] = ids(&drawn, &[("dm-b-0", a)]);
-        assert!(other != a && same == a, "drawn again: {other}, {same}");
-        let [same, other] = ids(&drawn, &[("dm-a-0", b)]);
-        assert!(other != b && same == b, "drawn again: {other}, {same}");
-        let [one, two] = ids(&drawn, &[("dm-a-0", 7), ("dm-b-0", 7)]);
+    fn two_slots_never_share_a_server_id() {
+        let generated = validate(&object("{}")).unwrap();
+        let [a, b] = ids(&generated, &[]);
+        let [other, same] = ids(&generated, &[("dm-b-0", a)]);
+        assert!(other != a && same == a, "generated again: {other}, {same}");
+        let [same, other] = ids(&generated, &[("dm-a-0", b)]);
+        assert!(other != b && same == b, "generated again: {other}, {same}");
+        let [one, two] = ids(&generated, &[("dm-a-0", 7), ("dm-b-0", 7)]);
         assert!(one == 7 && two != 7, "the volume of b is not taken: {two}");
     }
 }

@@ -40,8 +40,8 @@ impl Fleet {
 
 /// Assigns an id to each group without a configured one: the id on its volumes, or a generated one.
 pub(crate) fn assign(uid: &str, groups: &mut [GroupSpec], on_volumes: &BTreeMap<&GroupName, u32>) {
-    let stated = groups.iter().filter(|group| !group.is_drawn);
-    let mut taken: Vec<u32> = stated.map(|group| group.server_id).collect();
+    let configured = groups.iter().filter(|group| !group.is_drawn);
+    let mut taken: Vec<u32> = configured.map(|group| group.server_id).collect();
     for group in groups.iter_mut().filter(|group| group.is_drawn) {
         let own = on_volumes.get(&group.name).copied();
         let own = own.filter(|id| !taken.contains(id));
@@ -57,8 +57,8 @@ pub(crate) fn assign(uid: &str, groups: &mut [GroupSpec], on_volumes: &BTreeMap<
 fn generate(uid: &str, group: &GroupName, taken: &[u32]) -> u32 {
     let range = u64::from(SERVER_ID_MAX - GENERATED_MIN) + 1;
     let nth = |attempt: u32| {
-        let drawn = hash(&format!("{uid}/{group}/{attempt}")) % range;
-        GENERATED_MIN + drawn as u32
+        let generated = hash(&format!("{uid}/{group}/{attempt}")) % range;
+        GENERATED_MIN + generated as u32
     };
     (0..ATTEMPTS_MAX)
         .map(nth)
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_that_another_group_has_is_drawn_again() {
+    fn a_generated_id_avoids_those_of_other_groups() {
         let first = generate("uid", &GroupName::a(), &[]);
         let again = generate("uid", &GroupName::a(), &[first]);
         assert_ne!(first, again);

@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_planned_for_is_refused_with_the_field_and_the_remedy() {
+    fn an_invalid_specification_is_refused_with_the_field_and_the_remedy() {
         let cases = [
             (
                 r#""members": [{"name": "a"}]"#,

@@ -2,10 +2,10 @@
 
 use expect_test::expect;
 
-use crate::fixture::{plan_of, text_of};
+use super::fixture::{plan_of, text_of};
 
 #[test]
-fn nothing_runs_everything_is_started() {
+fn a_new_resource_starts_all_instances() {
     expect![[r#"
         group a: assembling, waits for dm-a-0 dm-a-1
           step  start dm-a-0
@@ -29,7 +29,7 @@ fn nothing_runs_everything_is_started() {
 }
 
 #[test]
-fn a_slot_waits_for_instances_that_may_hold_more() {
+fn a_slot_waits_for_instances_that_may_have_newer_data() {
     expect![[r#"
         group a: assembling, waits for dm-a-1
         group b: opening dm-b-0 epoch 1
@@ -48,7 +48,7 @@ fn a_slot_waits_for_instances_that_may_hold_more() {
         "
 instances:
   dm-a-0: {running: 100, holds: {1: 5}}
-  dm-a-1: {running: 100, mute: true}
+  dm-a-1: {running: 100, never_answered: true}
   dm-b-0: {running: 100}
   dm-b-1: {running: 100}
 ",
@@ -56,7 +56,7 @@ instances:
 }
 
 #[test]
-fn an_instance_that_never_answers_is_not_waited_for_for_ever() {
+fn the_wait_for_an_instance_that_never_answers_is_bounded() {
     expect![[r#"
         group a: opening dm-a-1 epoch 2
           claim epoch 0 => 2 dm-a-1
@@ -79,7 +79,7 @@ fn an_instance_that_never_answers_is_not_waited_for_for_ever() {
         "
 spec: {replicasPerMaster: 1}
 instances:
-  dm-a-0: {running: 4000, mute: true, missed: 9}
+  dm-a-0: {running: 4000, never_answered: true, missed: 9}
   dm-a-1: {running: 4000, holds: {1: 5}}
   dm-b-0: {running: 4000, busy: promote dm-b-0 epoch 0}
   dm-b-1: {running: 4000}
@@ -88,7 +88,7 @@ instances:
 }
 
 #[test]
-fn after_a_restart_of_all_the_one_with_most_data_resumes_under_a_new_epoch() {
+fn after_a_full_restart_the_instance_with_most_data_is_promoted_under_a_new_epoch() {
     expect![[r#"
         group a: opening dm-a-1 epoch 4
           claim epoch 3 => 4 dm-a-1
@@ -162,7 +162,7 @@ instances:
 }
 
 #[test]
-fn a_claim_without_its_promotion_is_carried_through() {
+fn a_stored_claim_is_completed_by_its_promotion() {
     expect![[r#"
         group a: opening dm-a-0 epoch 5
           step! promote dm-a-0 epoch 5

@@ -10,16 +10,16 @@ use tandem_plan::stalls::Stalls;
 use tandem_plan::state::State;
 use tandem_plan::{Kind as _, Observed};
 
-use crate::disturb::{Dice, Troubles, disturb};
-use crate::world::{Origin, Scope, World};
+use super::disturb::{Dice, Disturbances, disturb};
+use super::world::{Origin, Scope, World};
 
 const TICK_MS: u64 = 100;
 const CHAOS_TICKS: u64 = 150;
-const PEACE_TICKS: u64 = 800;
+const CALM_TICKS: u64 = 800;
 
 /// Longest time that `-rw` may lack a target although a primary is available and all witnesses answer: detection plus
 /// the failover cooldown.
-const RW_AWAY_MS: u64 = 4000;
+const RW_OUTAGE_MS_MAX: u64 = 4000;
 
 /// Runs one seed on the fleet that `make` builds from a specification.
 pub(crate) fn run(seed: u64, make: fn(serde_json::Value) -> Fleet) -> Result<(), String> {
@@ -32,27 +32,27 @@ pub(crate) fn run(seed: u64, make: fn(serde_json::Value) -> Fleet) -> Result<(),
     })));
     world.lingers = dice.one_in(2);
     if world.lingers {
-        world.late_ms = 1000 * dice.below(6);
+        world.route_delay_ms = 1000 * dice.below(6);
     }
     world.shift = dice.below(3);
-    let troubles = Troubles {
-        people: !dice.one_in(4),
+    let disturbances = Disturbances {
+        user_actions: !dice.one_in(4),
         faults: !dice.one_in(4),
     };
     world.stalls = (seed % 2 == 1).then(Stalls::default);
-    let mut rw_away_ms = 0;
+    let mut rw_outage_ms = 0;
     let mut late: Option<FleetPlan> = None;
     let mut written: BTreeMap<Origin, u64> = BTreeMap::new();
-    for tick in 0..CHAOS_TICKS + PEACE_TICKS {
+    for tick in 0..CHAOS_TICKS + CALM_TICKS {
         let is_chaos = tick < CHAOS_TICKS;
         if is_chaos {
-            disturb(&mut world, &mut dice, troubles);
+            disturb(&mut world, &mut dice, disturbances);
         }
         if tick == CHAOS_TICKS {
-            make_peace(&mut world);
+            end_faults(&mut world);
         }
         let at = |error: String| format!("at {}: {error}", world_time(tick));
-        world.pass(TICK_MS).map_err(at)?;
+        world.advance(TICK_MS).map_err(at)?;
         note_writes(&world, &mut written);
         let observed = world.observe();
         let planned = make_plan(&world, &observed)?;
@@ -71,23 +71,23 @@ pub(crate) fn run(seed: u64, make: fn(serde_json::Value) -> Fleet) -> Result<(),
         if is_chaos && late.is_none() && dice.one_in(10) {
             late = Some(planned);
         }
-        rw_away_ms = if is_rw_away(&world) {
-            rw_away_ms + TICK_MS
+        rw_outage_ms = if is_rw_down(&world) {
+            rw_outage_ms + TICK_MS
         } else {
             0
         };
-        if rw_away_ms > RW_AWAY_MS + longest_grace_ms(&observed) {
+        if rw_outage_ms > RW_OUTAGE_MS_MAX + longest_grace_ms(&observed) {
             let plan = make_plan(&world, &world.observe())?;
             return Err(format!(
                 "at {}: -rw has no target\n{plan}",
                 world_time(tick)
             ));
         }
-        if let Some(error) = world.two_owners() {
+        if let Some(error) = world.epoch_conflict() {
             return Err(format!("at {}: {error}", world_time(tick)));
         }
     }
-    check_peace(&world, &written)
+    check_recovered(&world, &written)
 }
 
 fn longest_grace_ms(observed: &Observed) -> u64 {
@@ -100,21 +100,21 @@ fn world_time(tick: u64) -> String {
 }
 
 /// Ends all faults, and makes every instance that ever existed desired again.
-fn make_peace(world: &mut World) {
-    world.valid.maintenance = Maintenance::default();
+fn end_faults(world: &mut World) {
+    world.fleet.maintenance = Maintenance::default();
     world.revision += world.revision % 2;
     let most = world.instances.keys().map(InstanceName::ordinal).max();
-    for group in &mut world.valid.groups {
+    for group in &mut world.fleet.groups {
         group.replicas = most.unwrap_or(0).max(group.replicas);
     }
     for instance in world.instances.values_mut() {
         instance.cordoned_until = 0;
-        instance.opens_from = 0;
+        instance.promotable_from = 0;
     }
 }
 
 /// Whether `-rw` has no writable target although one exists and all other instances answer.
-fn is_rw_away(world: &World) -> bool {
+fn is_rw_down(world: &World) -> bool {
     let target = world
         .services
         .iter()
@@ -129,7 +129,7 @@ fn is_rw_away(world: &World) -> bool {
     };
     let known = || {
         let all = world.instances.keys();
-        all.filter(|name| world.valid.group_of(name).is_some())
+        all.filter(|name| world.fleet.group_of(name).is_some())
     };
     let others = || known().filter(|name| Some(*name) != target);
     let all_answer = others().all(|name| world.is_up(name));
@@ -137,12 +137,12 @@ fn is_rw_away(world: &World) -> bool {
 }
 
 pub(crate) fn make_plan(world: &World, observed: &Observed) -> Result<FleetPlan, String> {
-    let plan = match world.valid.hub() {
+    let plan = match world.fleet.hub() {
         Some(_) => HubCluster::plan,
         None => DoubleMaster::plan,
     };
-    let first = plan(&world.valid, observed, &[], world.now);
-    let second = plan(&world.valid, observed, &[], world.now);
+    let first = plan(&world.fleet, observed, &[], world.now);
+    let second = plan(&world.fleet, observed, &[], world.now);
     if first == second {
         Ok(first)
     } else {
@@ -166,12 +166,12 @@ fn note_writes(world: &World, written: &mut BTreeMap<Origin, u64>) {
     }
 }
 
-fn check_peace(world: &World, written: &BTreeMap<Origin, u64>) -> Result<(), String> {
+fn check_recovered(world: &World, written: &BTreeMap<Origin, u64>) -> Result<(), String> {
     let observed = world.observe();
     let plan = make_plan(world, &observed)?;
-    let wanted = world.valid.groups.iter().map(|group| group.replicas);
-    let is_complete = plan.groups.len() == world.valid.groups.len();
-    let is_whole = is_complete
+    let wanted = world.fleet.groups.iter().map(|group| group.replicas);
+    let is_complete = plan.groups.len() == world.fleet.groups.len();
+    let is_healthy = is_complete
         && plan.groups.iter().zip(wanted).all(|(group, wanted)| {
             matches!(group.state, State::Serving { .. })
                 && group.followers.len() == usize::from(wanted)
@@ -179,8 +179,8 @@ fn check_peace(world: &World, written: &BTreeMap<Origin, u64>) -> Result<(), Str
                 && group.paired
         });
     let is_served = plan.services.values().all(|targets| !targets.is_empty());
-    if !plan.is_idle() || !is_whole || !is_served || plan.services != observed.services {
-        return Err(format!("no peace:\n{plan}"));
+    if !plan.is_idle() || !is_healthy || !is_served || plan.services != observed.services {
+        return Err(format!("not recovered:\n{plan}"));
     }
     if plan.status.conditions.iter().any(|condition| {
         let is_bad_when_true = matches!(condition.kind.as_str(), "Progressing" | "FailoverBlocked");
@@ -196,7 +196,7 @@ fn check_peace(world: &World, written: &BTreeMap<Origin, u64>) -> Result<(), Str
         let mut followers = group.followers.iter();
         sharing.count() > 1 && followers.any(|name| !nodes.contains(&world.node(name)))
     });
-    if world.valid.timing.spread_delay_ms > 0 && has_free_node {
+    if world.fleet.timing.spread_delay_ms > 0 && has_free_node {
         return Err(format!("masters share one of the nodes {nodes:?}:\n{plan}"));
     }
     // Writes continue, so replicas and peers may lag a few records behind an active origin.

@@ -4,8 +4,8 @@ use tandem_api::InstanceName;
 use tandem_plan::{Request, RequestKind};
 use tandem_proto::status::{LinkKind, LinkState};
 
-use crate::star::change_members;
-use crate::world::World;
+use super::topology::change_members;
+use super::world::World;
 
 /// A seeded source of random choices.
 pub(crate) struct Dice(pub(crate) fastrand::Rng);
@@ -26,23 +26,23 @@ impl Dice {
 
 /// The kinds of disturbance that a run includes.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Troubles {
-    pub(crate) people: bool,
+pub(crate) struct Disturbances {
+    pub(crate) user_actions: bool,
     pub(crate) faults: bool,
 }
 
 /// Applies a random fault and a random user action, each of which may be none.
-pub(crate) fn disturb(world: &mut World, dice: &mut Dice, troubles: Troubles) {
+pub(crate) fn disturb(world: &mut World, dice: &mut Dice, disturbances: Disturbances) {
     let names: Vec<InstanceName> = world.instances.keys().cloned().collect();
     if names.is_empty() {
         return;
     }
     let name = dice.pick(&names).clone();
-    if troubles.faults {
+    if disturbances.faults {
         fault(world, dice, &names, &name);
     }
-    if troubles.people {
-        people(world, dice, &names, &name);
+    if disturbances.user_actions {
+        user_actions(world, dice, &names, &name);
     }
 }
 
@@ -57,7 +57,7 @@ fn fault(world: &mut World, dice: &mut Dice, names: &[InstanceName], name: &Inst
         }
         6 => {
             // A whole group at once.
-            let group = dice.pick(&world.valid.groups).name.clone();
+            let group = dice.pick(&world.fleet.groups).name.clone();
             for name in names.iter().filter(|name| name.group() == group.as_str()) {
                 world.kill(name);
             }
@@ -77,7 +77,7 @@ fn fault(world: &mut World, dice: &mut Dice, names: &[InstanceName], name: &Inst
         9 => {
             let from = world.now + 100 + dice.below(9000);
             if let Some(instance) = world.instances.get_mut(name) {
-                instance.opens_from = from;
+                instance.promotable_from = from;
             }
         }
         10 if dice.one_in(2) => world.replace_planner(),
@@ -85,7 +85,7 @@ fn fault(world: &mut World, dice: &mut Dice, names: &[InstanceName], name: &Inst
     }
 }
 
-fn people(world: &mut World, dice: &mut Dice, names: &[InstanceName], name: &InstanceName) {
+fn user_actions(world: &mut World, dice: &mut Dice, names: &[InstanceName], name: &InstanceName) {
     match dice.below(90) {
         0..=2 => {
             let until = world.now + 500 + dice.below(8000);
@@ -110,22 +110,22 @@ fn people(world: &mut World, dice: &mut Dice, names: &[InstanceName], name: &Ins
         7 => world.revision += 2 - world.revision % 2,
         8 => {
             let replicas = dice.below(3) as u8;
-            for group in &mut world.valid.groups {
+            for group in &mut world.fleet.groups {
                 group.replicas = replicas;
             }
         }
         9..=12 => ask(world, dice, name),
         13 => change_members(world),
-        14 | 15 => world.valid.maintenance.fenced.push(name.to_string()),
-        16 => world.valid.maintenance.fenced.clear(),
-        17 => world.valid.maintenance.hibernate = dice.one_in(4),
-        18 => world.valid.maintenance.pause_failover ^= true,
+        14 | 15 => world.fleet.maintenance.fenced.push(name.to_string()),
+        16 => world.fleet.maintenance.fenced.clear(),
+        17 => world.fleet.maintenance.hibernate = dice.one_in(4),
+        18 => world.fleet.maintenance.pause_failover ^= true,
         _ => {}
     }
 }
 
 fn ask(world: &mut World, dice: &mut Dice, name: &InstanceName) {
-    let slot = dice.pick(&world.valid.groups).name.clone();
+    let slot = dice.pick(&world.fleet.groups).name.clone();
     let (kind, text) = match dice.below(4) {
         0 => (RequestKind::Switchover, slot.to_string()),
         1 => (RequestKind::Switchover, format!("{slot}={name}")),

@@ -1,32 +1,14 @@
-//! Runs plans against a simulated world in which instances are killed, hung, cordoned, deleted, updated and scaled, and
-//! plans are delayed or repeated. Two instances must never write under one epoch. In the end, no write may be missing,
-//! `-rw` must have a target, and the plan must be idle.
+//! Runs many seeds of random faults, and replays a single one.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    reason = "functions that several tests share"
-)]
+use std::panic::catch_unwind;
 
-mod carry;
-mod chaos;
-mod disturb;
-mod star;
-mod starved;
-mod world;
-
-use chaos::run;
-use tandem_api::DoubleMaster;
-use tandem_plan::Kind as _;
 use tandem_plan::fleet::Fleet;
+
+use super::chaos::run;
+use super::topology::{pair, star};
 
 /// Default number of seeds. `TANDEM_PLAN_SEEDS` overrides it.
 const SEEDS: u64 = 300;
-
-fn pair(spec: serde_json::Value) -> Fleet {
-    let spec = serde_json::from_value(spec).unwrap();
-    DoubleMaster::new("dm", spec).validate().unwrap()
-}
 
 fn run_all(make: fn(serde_json::Value) -> Fleet) {
     let seeds = std::env::var("TANDEM_PLAN_SEEDS")
@@ -40,8 +22,10 @@ fn run_all(make: fn(serde_json::Value) -> Fleet) {
                     (worker..seeds)
                         .step_by(4)
                         .filter_map(|seed| {
-                            let ended = run(seed, make);
-                            ended.err().map(|error| format!("seed {seed}: {error}"))
+                            // A failed assertion of the planner must name its seed, too.
+                            let outcome = catch_unwind(|| run(seed, make));
+                            let outcome = outcome.unwrap_or_else(|_| Err("panicked".into()));
+                            outcome.err().map(|error| format!("seed {seed}: {error}"))
                         })
                         .collect::<Vec<_>>()
                 })
@@ -62,14 +46,14 @@ fn run_all(make: fn(serde_json::Value) -> Fleet) {
 }
 
 #[test]
-fn any_chaos_converges_and_never_has_two_owners_of_an_epoch() {
+fn a_pair_recovers_from_random_faults_with_one_primary_per_epoch() {
     run_all(pair);
 }
 
 /// Three groups, one of which only relays, show that the planner does not assume a pair.
 #[test]
-fn any_chaos_of_a_star_converges_too() {
-    run_all(star::star);
+fn a_hub_recovers_from_random_faults_with_one_primary_per_epoch() {
+    run_all(star);
 }
 
 /// Replays one seed: `TANDEM_PLAN_SEED=7 cargo test -p tandem-plan --test planner replay`.
@@ -79,7 +63,7 @@ fn replay() {
         .ok()
         .and_then(|seed| seed.parse().ok())
         .unwrap_or(0);
-    for make in [pair, star::star] {
+    for make in [pair, star] {
         if let Err(error) = run(seed, make) {
             panic!("{error}");
         }

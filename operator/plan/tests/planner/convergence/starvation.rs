@@ -5,10 +5,10 @@ use tandem_plan::detection::Testimony;
 use tandem_plan::fleet::{Fleet, FleetPlan};
 use tandem_plan::stalls::Stalls;
 
-use crate::chaos::make_plan;
-use crate::disturb::Dice;
-use crate::world::{Scope, World};
-use crate::{pair, star};
+use super::chaos::make_plan;
+use super::disturb::Dice;
+use super::topology::{pair, star};
+use super::world::{Scope, World};
 
 const TICK_MS: u64 = 100;
 
@@ -18,11 +18,11 @@ impl World {
         let Some(mut stalls) = self.stalls.take() else {
             return;
         };
-        stalls.operator_ran(self.now, &self.valid.timing);
+        stalls.operator_ran(self.now, &self.fleet.timing);
         for (name, instance) in &self.instances {
             match instance.running_since {
-                Some(life) if self.is_up(name) => {
-                    stalls.answered(name, life, self.now, &self.valid.timing);
+                Some(started_at) if self.is_up(name) => {
+                    stalls.answered(name, started_at, self.now, &self.fleet.timing);
                 }
                 Some(_) => {}
                 None => stalls.refused(name),
@@ -43,8 +43,8 @@ impl World {
 
     /// Lets one tick pass. Returns the plan, unless the planner is stalled.
     fn tick(&mut self) -> Option<FleetPlan> {
-        self.pass(TICK_MS).unwrap();
-        let is_catching_up = |stalls: &Stalls| stalls.is_catching_up(self.now, &self.valid.timing);
+        self.advance(TICK_MS).unwrap();
+        let is_catching_up = |stalls: &Stalls| stalls.is_catching_up(self.now, &self.fleet.timing);
         if self.now < self.planner_stalled_until || self.stalls.as_ref().is_some_and(is_catching_up)
         {
             return None;
@@ -66,8 +66,8 @@ impl World {
 
     /// Returns the master and the replica of the group with this index.
     fn group(&self, index: usize) -> [InstanceName; 2] {
-        let group = &self.valid.groups[index];
-        let mut names = self.valid.instances(group, None);
+        let group = &self.fleet.groups[index];
+        let mut names = self.fleet.instances(group, None);
         names.sort_by_key(|name| *name != self.claims[&group.name].instance);
         names.try_into().unwrap()
     }
@@ -115,22 +115,22 @@ impl World {
 }
 
 #[test]
-fn a_sudden_shortage_of_cpu_disturbs_only_at_its_beginning() {
+fn sudden_cpu_starvation_causes_failovers_only_at_its_start() {
     // The first run outlasts the memory of stalls.
     for (seed, ms) in [(0, 250_000), (1, 10_000), (2, 10_000), (3, 10_000)] {
-        let mut world = World::formed(if seed % 2 == 0 { pair } else { star::star });
+        let mut world = World::formed(if seed % 2 == 0 { pair } else { star });
         let (failovers, unready) = world.starve(seed, 0, 20_000);
         println!("seed {seed}: {failovers} failovers and {unready} unready plans at the beginning");
-        let groups = world.valid.groups.len() as u64;
+        let groups = world.fleet.groups.len() as u64;
         assert!(failovers <= groups, "seed {seed}: {failovers} failovers");
         assert_eq!(world.starve(seed + 100, 0, ms), (0, 0), "seed {seed}");
     }
 }
 
 #[test]
-fn a_growing_shortage_of_cpu_causes_at_most_one_failover() {
+fn growing_cpu_starvation_causes_at_most_one_failover() {
     for seed in 0..4 {
-        let mut world = World::formed(if seed % 2 == 0 { pair } else { star::star });
+        let mut world = World::formed(if seed % 2 == 0 { pair } else { star });
         let (failovers, unready) = world.starve(seed, 20_000, 30_000);
         println!("seed {seed}: {failovers} failovers and {unready} unready plans");
         assert!(failovers <= 1, "seed {seed}: {failovers} failovers");
@@ -138,7 +138,7 @@ fn a_growing_shortage_of_cpu_causes_at_most_one_failover() {
 }
 
 #[test]
-fn the_same_shortage_causes_a_storm_with_fixed_timeouts() {
+fn cpu_starvation_causes_a_failover_storm_with_fixed_timeouts() {
     let mut world = World::formed(pair);
     world.stalls = None;
     let (failovers, _) = world.starve(0, 0, 60_000);
@@ -147,7 +147,7 @@ fn the_same_shortage_causes_a_storm_with_fixed_timeouts() {
 }
 
 #[test]
-fn a_master_that_refuses_connections_is_replaced_as_fast_as_ever() {
+fn a_master_that_refuses_connections_gets_no_grace_period() {
     let calm_ms = World::formed(pair).time_to_replace_hung(0);
     let mut world = World::formed(pair);
     world.starve(0, 0, 30_000);
@@ -193,7 +193,7 @@ fn instances_that_were_stalled_themselves_do_not_vote() {
     let votes = failover.unwrap().witnesses.into_iter();
     let votes = votes.filter(|witness| matches!(witness.testimony, Testimony::Dead { .. }));
     assert_eq!(votes.count(), 3);
-    assert_eq!(world.now - resumed, world.valid.timing.link_ms);
+    assert_eq!(world.now - resumed, world.fleet.timing.link_ms);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use tandem_plan::Step;
 use tandem_plan::failover_start::Kind;
 use tandem_plan::fleet::FleetPlan;
 
-use crate::fixture::{plan_of, text_of};
+use super::fixture::{plan_of, text_of};
 
 /// Returns a fixture in which `dm-a-1` holds the claim and answers, but its promotion fails. `a0` and `a2` add fields
 /// to the other instances.
@@ -46,7 +46,7 @@ fn blocked(plan: &FleetPlan) -> &str {
 }
 
 #[test]
-fn a_claim_that_is_not_taken_up_goes_to_the_next_best_candidate() {
+fn after_a_promotion_timeout_the_claim_goes_to_the_next_best_candidate() {
     let early = plan_of(&claimed(5100, "", GONE, ""));
     assert!(early.groups[0].claim.is_none(), "{early}");
     expect![[r#"
@@ -70,21 +70,21 @@ fn a_claim_that_is_not_taken_up_goes_to_the_next_best_candidate() {
 }
 
 #[test]
-fn it_goes_back_to_the_old_primary_when_that_one_lives() {
+fn after_a_promotion_timeout_the_claim_returns_to_a_running_old_primary() {
     let plan = plan_of(&claimed(5200, "", LIVES, ""));
     let claim = &plan.groups[0].claim.as_ref().expect("a claim").claim;
     assert_eq!((claim.instance.as_str(), claim.epoch), ("dm-a-0", 4));
     let start = plan.groups[0].failover.as_ref().expect("a report");
     assert_eq!(start.kind, Kind::Resume);
     assert_eq!(start.loss.known_missing_records, 0);
-    let said: Vec<String> = plan.events.iter().map(ToString::to_string).collect();
+    let events: Vec<String> = plan.events.iter().map(ToString::to_string).collect();
     let wanted = "Warning ClaimPassedOn: dm-a-0 is the master of slot a again, epoch 4. Cause: dm-a-1 was \
                   not promoted within 5200 ms.";
-    assert_eq!(said, [wanted]);
+    assert_eq!(events, [wanted]);
 }
 
 #[test]
-fn the_former_holder_is_demoted_before_another_one_opens() {
+fn the_former_holder_is_demoted_before_another_one_is_promoted() {
     let next = |a1: &str, attempts: &str| {
         plan_of(&format!(
             "
@@ -124,7 +124,7 @@ instances:
 }
 
 #[test]
-fn an_unreachable_claimed_instance_does_not_hold_its_slot_for_ever() {
+fn an_unreachable_holder_loses_the_claim_after_the_timeout() {
     let plan = |age: u64, missed: u32| {
         plan_of(&format!(
             "
@@ -143,12 +143,12 @@ instances:
     assert_eq!(state(plan(5200, 30)), "opening dm-a-0 epoch 4");
     assert!(
         state(plan(5200, 0)).starts_with("suspect dm-a-1"),
-        "an operator that was stopped itself has not given it its time"
+        "an operator that was suspended must not enforce the timeout"
     );
 }
 
 #[test]
-fn without_another_candidate_it_stays_claimed_and_that_is_said() {
+fn without_another_candidate_the_claim_stays_and_failover_is_reported_as_blocked() {
     let plan = plan_of(&claimed(60_000, "", GONE, ", not_eligible: holes"));
     assert!(plan.groups[0].claim.is_none(), "{plan}");
     assert_eq!(plan.groups[0].state.to_string(), "opening dm-a-1 epoch 2");
@@ -164,7 +164,7 @@ fn without_another_candidate_it_stays_claimed_and_that_is_said() {
 }
 
 #[test]
-fn an_operator_that_just_came_tries_the_claimed_one_first() {
+fn a_new_operator_attempts_the_promotion_before_it_enforces_the_timeout() {
     let untried = claimed(600_000, "", GONE, "")
         .replace("promote dm-a-1 epoch 2: ", "promote dm-a-1 epoch 20: ");
     let plan = plan_of(&untried);
@@ -176,7 +176,7 @@ fn an_operator_that_just_came_tries_the_claimed_one_first() {
 }
 
 #[test]
-fn who_did_not_open_comes_last_and_rests_before_it_is_chosen_without_need() {
+fn a_failed_candidate_ranks_last_and_automatic_switchovers_back_off_from_it() {
     let world = |cause: &str, requests: &str, at_ms: u64, a2: &str| {
         plan_of(&format!(
             "

@@ -14,7 +14,7 @@ use tandem_proto::status::duplication::{
     ClusterStatus, DuplicationStatus, Phase, RemoteStatus, Terms,
 };
 
-use crate::fixture::answering;
+use super::fixture::answering;
 
 const NOTHING: [&str; 0] = [];
 const REMOVAL: [&str; 2] = ["REMOVE 0 7", "FORGET tj"];
@@ -233,7 +233,7 @@ fn a_change_of_the_writer_is_requested_until_it_is_accepted_and_never_again() {
 }
 
 #[test]
-fn force_reaches_a_cluster_that_still_takes_itself_for_the_writer() {
+fn force_reaches_a_cluster_that_still_considers_itself_the_writer() {
     let mut world = World::streaming();
     world.database().writer.cluster = Some("bj".into());
     world.object().spec.writer = "bj".into();
@@ -251,7 +251,7 @@ fn a_standby_says_where_the_writer_is_and_whether_it_is_connected() {
         world.database().writer.cluster = Some("tj".into());
         world.cluster().remotes[0].is_connected = is_connected;
         world.after(1);
-        let mut status = crate::moves::world("", [""; 4]).status;
+        let mut status = super::disruptions::world("", [""; 4]).status;
         tandem_plan::duplication::add_summary(&mut status, world.last.summary, &[]);
         assert_eq!(status.condition("Writable").unwrap().reason, reason);
         assert_eq!(status.holds("Writable"), is_connected);
@@ -306,7 +306,7 @@ fn the_gateway_moves_only_if_its_group_stays_without_master_and_confirmed_never_
 }
 
 #[test]
-fn a_member_hands_over_what_it_had_even_if_it_goes_on_writing() {
+fn a_leaving_member_hands_over_its_backlog_even_if_it_keeps_writing() {
     let mut world = World::leaving();
     assert_eq!(world.after(2), NOTHING);
     world.database().traffic.received_records = 99;

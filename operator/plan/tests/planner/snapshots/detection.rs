@@ -5,8 +5,7 @@ use std::fmt::Write as _;
 use expect_test::expect;
 use tandem_plan::state::State;
 
-use crate::WHOLE;
-use crate::fixture::{plan_of, text_of};
+use super::fixture::{HEALTHY_PAIR, plan_of, text_of};
 
 /// Returns the state of slot `a` when its primary is silent. Each letter is a witness, the peer first: `d` has lost
 /// contact, `a` has contact, `n` has no link, `s` is silent itself, and `x` has exited.
@@ -103,7 +102,7 @@ fn the_table_of_votes_is_as_documented() {
 }
 
 #[test]
-fn a_hang_is_established_by_the_replica_and_reported_with_all_witnesses() {
+fn a_hang_is_confirmed_by_the_replica_and_reported_with_all_witnesses() {
     expect![[r#"
         group a: opening dm-a-1 epoch 2
           claim epoch 1 => 2 dm-a-1
@@ -123,7 +122,7 @@ fn a_hang_is_established_by_the_replica_and_reported_with_all_witnesses() {
         event Normal WriterSwitched: dm-rw now routes to dm-b-0 instead of dm-a-0
         requeue after 1000 ms
     "#]].assert_eq(&text_of(&format!(
-        "{WHOLE}
+        "{HEALTHY_PAIR}
 instances:
   dm-a-0: {{role: double_master, epoch: 1, age: 650, missed: 5, holds: {{1: 100}}}}
   dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, contact: 640, holds: {{1: 100}}}}
@@ -134,7 +133,7 @@ instances:
 }
 
 #[test]
-fn an_operator_that_was_stopped_itself_starts_no_failover() {
+fn an_operator_that_was_suspended_starts_no_failover() {
     expect![[r#"
         group a: suspect dm-a-0 epoch 1: 0 probes missed, 2 needed
         group b: suspect dm-b-0 epoch 1: 0 probes missed, 2 needed
@@ -146,7 +145,7 @@ fn an_operator_that_was_stopped_itself_starts_no_failover() {
         waits for others to confirm that dm-b-0 is lost (operator: contact 9000 ms ago; dm-b-1: does not answer; dm-a-0: does not answer)
         requeue after 250 ms
     "#]].assert_eq(&text_of(&format!(
-        "{WHOLE}
+        "{HEALTHY_PAIR}
 instances:
   dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0, age: 9000}}
   dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, age: 9000}}
@@ -157,7 +156,7 @@ instances:
 }
 
 #[test]
-fn silence_soon_after_a_failover_by_silence_moves_rw_and_waits_with_the_promotion() {
+fn a_timeout_during_the_cooldown_moves_rw_and_delays_the_promotion() {
     let yaml = |by_silence: bool| {
         format!(
             "
@@ -190,7 +189,7 @@ instances:
 }
 
 #[test]
-fn a_broken_link_alone_is_no_failover() {
+fn a_broken_link_alone_causes_no_failover() {
     let yaml = "
 claims:
   a: {epoch: 1, instance: dm-a-0}
@@ -208,7 +207,7 @@ instances:
 }
 
 #[test]
-fn a_hung_disk_shows_by_writes_that_are_not_durable() {
+fn a_hung_disk_is_detected_by_writes_that_are_not_durable() {
     let yaml = "
 claims:
   a: {epoch: 1, instance: dm-a-0}
@@ -235,7 +234,7 @@ instances:
 }
 
 #[test]
-fn an_operator_that_just_came_believes_those_who_watched() {
+fn a_new_operator_trusts_the_other_witnesses() {
     let state = |running: u64, ran_before: bool, contact: u64| {
         let plan = plan_of(&format!(
             "
@@ -243,7 +242,7 @@ claims:
   a: {{epoch: 1, instance: dm-a-0}}
   b: {{epoch: 1, instance: dm-b-0}}
 instances:
-  dm-a-0: {{mute: true, running: {running}, missed: 5, ran_before: {ran_before}}}
+  dm-a-0: {{never_answered: true, running: {running}, missed: 5, ran_before: {ran_before}}}
   dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, contact: {contact}, holds: {{1: 4}}}}
   dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0, contact: {contact}}}
   dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0}}
@@ -293,11 +292,11 @@ instances:
     assert_eq!(
         rw("", "follows: dm-a-0, contact: 30"),
         "dm-a-0",
-        "it is heard"
+        "a replica reaches it"
     );
     assert_eq!(
         rw(", read_only: true", silent),
         "dm-a-0",
-        "no other instance can"
+        "no other master accepts writes"
     );
 }

@@ -3,11 +3,10 @@
 use expect_test::expect;
 use tandem_api::InstanceName;
 
-use crate::WHOLE;
-use crate::fixture::text_of;
+use super::fixture::{HEALTHY_PAIR, plan_of, text_of};
 
 #[test]
-fn a_whole_pair_needs_nothing() {
+fn a_healthy_pair_needs_no_action() {
     expect![[r#"
         group a: serving dm-a-0 epoch 1
         group b: serving dm-b-0 epoch 1
@@ -18,7 +17,7 @@ fn a_whole_pair_needs_nothing() {
         requeue after 1000 ms
     "#]]
     .assert_eq(&text_of(&format!(
-        "{WHOLE}
+        "{HEALTHY_PAIR}
 instances:
   dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0}}
   dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0}}
@@ -49,7 +48,7 @@ fn an_exit_moves_rw_to_the_peer_and_promotes_the_replica_in_one_plan() {
         event Normal InstanceStarted: dm-a-0 is started again after it ended: killed (signal 9)
         requeue after 1000 ms
     "#]].assert_eq(&text_of(&format!(
-        "{WHOLE}
+        "{HEALTHY_PAIR}
 instances:
   dm-a-0: {{exited: 3, role: double_master, epoch: 1, holds: {{1: 100, 2: 50}}}}
   dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, holds: {{1: 98, 2: 50}}}}
@@ -89,7 +88,7 @@ instances:
 }
 
 #[test]
-fn the_replica_with_most_own_records_wins_and_the_others_say_why_not() {
+fn the_replica_with_most_records_of_its_group_wins_and_rejections_are_explained() {
     expect![[r#"
         group a: opening dm-a-2 epoch 5
           claim epoch 4 => 5 dm-a-2
@@ -130,7 +129,7 @@ instances:
 }
 
 #[test]
-fn an_empty_or_never_replica_is_not_promoted() {
+fn a_replica_that_is_empty_or_has_priority_zero_is_not_promoted() {
     expect![[r#"
         group a: lost: dm-a-0 is lost (process ended: killed (signal 9)), and no replica can be promoted: dm-a-2 has replica-priority 0, which is never promoted; dm-a-1 is empty, while 100 records of its slot are known
           step  start dm-a-0
@@ -162,7 +161,7 @@ instances:
 }
 
 #[test]
-fn a_failed_fsync_is_a_confession() {
+fn a_failed_fsync_causes_a_failover_without_a_vote() {
     expect![[r#"
         group a: opening dm-a-1 epoch 2
           claim epoch 1 => 2 dm-a-1
@@ -180,7 +179,7 @@ fn a_failed_fsync_is_a_confession() {
         event Normal WriterSwitched: dm-rw now routes to dm-b-0 instead of dm-a-0
         requeue after 1000 ms
     "#]].assert_eq(&text_of(&format!(
-        "{WHOLE}
+        "{HEALTHY_PAIR}
 instances:
   dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0, poisoned: true, holds: {{1: 9}}}}
   dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, holds: {{1: 9}}}}
@@ -194,12 +193,12 @@ instances:
 #[test]
 fn an_operator_without_answers_moves_no_service() {
     let services = |more: &str| {
-        let plan = crate::fixture::plan_of(&format!(
-            "{WHOLE}
+        let plan = plan_of(&format!(
+            "{HEALTHY_PAIR}
 instances:
-  dm-a-0: {{mute: true, running: 60000, ran_before: true, missed: 200}}
-  dm-a-1: {{mute: true, running: 60000, ran_before: true, missed: 200}}
-  dm-b-0: {{mute: true, running: 60000, ran_before: true, missed: 200}}
+  dm-a-0: {{never_answered: true, running: 60000, ran_before: true, missed: 200}}
+  dm-a-1: {{never_answered: true, running: 60000, ran_before: true, missed: 200}}
+  dm-b-0: {{never_answered: true, running: 60000, ran_before: true, missed: 200}}
   dm-b-1: {{{more}}}
 "
         ));
@@ -208,25 +207,25 @@ instances:
         targets.collect::<Vec<_>>().join("; ")
     };
     assert_eq!(
-        services("mute: true, running: 60000, ran_before: true, missed: 200"),
+        services("never_answered: true, running: 60000, ran_before: true, missed: 200"),
         "dm-a -> dm-a-0; dm-b -> dm-b-0; dm-ro -> dm-a-1; dm-rw -> dm-a-0"
     );
     let heard = services("role: replica, epoch: 1, follows: dm-b-0, contact: 60000");
     assert_ne!(
         heard,
-        services("mute: true, ran_before: true"),
-        "who is heard is believed"
+        services("never_answered: true, ran_before: true"),
+        "the first answer counts"
     );
 }
 
 #[test]
-fn an_operator_that_has_heard_the_quicker_ones_moves_no_service_of_the_others() {
+fn a_new_operator_keeps_the_services_of_instances_that_have_not_answered_yet() {
     let services = |running: u64| {
-        let plan = crate::fixture::plan_of(&format!(
-            "{WHOLE}
+        let plan = plan_of(&format!(
+            "{HEALTHY_PAIR}
 instances:
-  dm-a-0: {{mute: true, running: {running}, ran_before: true}}
-  dm-a-1: {{mute: true, running: {running}, ran_before: true}}
+  dm-a-0: {{never_answered: true, running: {running}, ran_before: true}}
+  dm-a-1: {{never_answered: true, running: {running}, ran_before: true}}
   dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0}}
   dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0}}
 "
@@ -242,16 +241,20 @@ instances:
     };
     let before = "dm-a -> dm-a-0; dm-b -> dm-b-0; dm-ro -> dm-b-1 dm-a-1; dm-rw -> dm-a-0";
     assert_eq!(services(300), before);
-    assert_ne!(services(60_000), before, "for ever is too long");
+    assert_ne!(
+        services(60_000),
+        before,
+        "the wait for first answers is bounded"
+    );
 }
 
 #[test]
-fn an_operator_that_just_came_takes_rw_from_a_master_that_those_who_watched_it_have_lost() {
+fn a_new_operator_moves_rw_from_a_master_that_the_witnesses_have_lost() {
     let rw = |contact: u64, peer: &str| {
-        let plan = crate::fixture::plan_of(&format!(
-            "{WHOLE}
+        let plan = plan_of(&format!(
+            "{HEALTHY_PAIR}
 instances:
-  dm-a-0: {{mute: true, running: 50, ran_before: true}}
+  dm-a-0: {{never_answered: true, running: 50, ran_before: true}}
   dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, contact: {contact}}}
   dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0, contact: {contact}{peer}}}
   dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0}}
@@ -269,7 +272,7 @@ instances:
         targets[0].to_string()
     };
     assert_eq!(rw(4000, ""), "dm-b-0");
-    assert_eq!(rw(1500, ""), "dm-a-0", "a link may be idle for so long");
+    assert_eq!(rw(1500, ""), "dm-a-0", "a link may be idle for that long");
     assert_eq!(
         rw(4000, ", read_only: true"),
         "dm-a-0",
@@ -290,7 +293,7 @@ fn a_full_disk_moves_rw_without_a_promotion() {
         requeue after 1000 ms
     "#]]
     .assert_eq(&text_of(&format!(
-        "{WHOLE}
+        "{HEALTHY_PAIR}
 instances:
   dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0, volume_full: true}}
   dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0}}
@@ -331,7 +334,7 @@ instances:
 }
 
 #[test]
-fn a_group_of_new_disks_opens_and_its_peer_has_the_data() {
+fn a_group_with_only_new_disks_gets_a_primary_although_only_its_peer_has_data() {
     expect![[r#"
         group a: opening dm-a-0 epoch 2
           claim epoch 1 => 2 dm-a-0
@@ -360,9 +363,9 @@ instances:
 }
 
 #[test]
-fn a_promotion_does_not_wait_for_a_source_whose_process_has_ended_meanwhile() {
+fn a_promotion_does_not_wait_for_a_source_that_has_exited() {
     let steps = |busy: &str, a0: &str, a2: &str| {
-        let plan = crate::fixture::plan_of(&format!(
+        let plan = plan_of(&format!(
             "
 spec: {{replicasPerMaster: 2}}
 claims:
@@ -385,9 +388,13 @@ instances:
     assert_eq!(
         steps(both, ", exited: 5", ""),
         without,
-        "what others hold is collected"
+        "it still collects from the others"
     );
-    assert_eq!(steps(without, ", exited: 5", ""), "", "asked once");
+    assert_eq!(
+        steps(without, ", exited: 5", ""),
+        "",
+        "it is not sent again"
+    );
     let old = "promote dm-a-1 epoch 2 collecting from dm-a-0";
     assert_eq!(
         steps(old, ", exited: 5", ", exited: 5"),
@@ -396,12 +403,12 @@ instances:
     assert_eq!(
         steps(old, ", age: 5000, missed: 9", ""),
         "",
-        "silence is no end"
+        "a silent source has not exited"
     );
 }
 
 #[test]
-fn a_replica_without_the_log_that_absent_receivers_need_comes_after_one_that_is_as_far() {
+fn a_replica_that_has_purged_reserved_log_ranks_after_one_that_is_caught_up() {
     let chosen = |ahead: u64| {
         let text = text_of(&format!(
             "

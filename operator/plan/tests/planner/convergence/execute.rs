@@ -8,13 +8,13 @@ use tandem_plan::observed::is_writer;
 use tandem_plan::{Claim, Peer, Resync, Step};
 use tandem_proto::status::{LinkKind, LinkState, Role};
 
-use crate::world::{Instance, Late, Link, Scope, World, merge, writers_services};
+use super::world::{Instance, LatePromotion, Link, Scope, World, merge, write_targets};
 
 impl World {
     /// Executes a plan that may be stale. Claims are updated by compare-and-swap, and a step with an epoch fails if the
     /// claim has changed.
     pub(crate) fn apply(&mut self, plan: &FleetPlan, scope: Scope) -> Result<(), String> {
-        for name in writers_services(&self.services) {
+        for name in write_targets(&self.services) {
             self.left.insert(name.clone(), self.now);
         }
         self.services.clone_from(&plan.services);
@@ -31,15 +31,14 @@ impl World {
                 continue;
             }
             for step in &group.steps {
-                let outcome = self.carry_out(step, plan)?;
-                let tried = self
-                    .attempts
-                    .entry(step.key())
-                    .or_insert((0, 0, String::new()));
-                if self.now - tried.0 > 10_000 {
-                    tried.1 = 0;
+                let outcome = self.execute(step, plan)?;
+                let last = self.attempts.entry(step.key()).or_default();
+                if self.now - last.at > 10_000 {
+                    last.count = 0;
                 }
-                *tried = (self.now, tried.1 + 1, outcome.err().unwrap_or_default());
+                last.at = self.now;
+                last.count += 1;
+                last.error = outcome.err().unwrap_or_default();
             }
         }
         Ok(())
@@ -52,7 +51,7 @@ impl World {
     }
 
     /// Applies a step to the processes; returns `None` for a command to an instance.
-    fn of_process(
+    fn execute_on_process(
         &mut self,
         step: &Step,
         plan: &FleetPlan,
@@ -64,7 +63,7 @@ impl World {
                 let server_id = wanted.ok_or("start of an unwanted instance")?.server_id;
                 let found = self.instances.get(instance);
                 if found.is_some_and(|found| found.ends_at.is_some()) {
-                    return Ok(Some(Err("its old pod is there".into())));
+                    return Ok(Some(Err("its old pod still exists".into())));
                 }
                 self.start(instance, server_id);
             }
@@ -80,8 +79,8 @@ impl World {
     }
 
     /// Executes one step. The outer error is a violated invariant, the inner one a failed step.
-    fn carry_out(&mut self, step: &Step, plan: &FleetPlan) -> Result<Result<(), String>, String> {
-        if let Some(done) = self.of_process(step, plan)? {
+    fn execute(&mut self, step: &Step, plan: &FleetPlan) -> Result<Result<(), String>, String> {
+        if let Some(done) = self.execute_on_process(step, plan)? {
             return Ok(done);
         }
         if !self.is_up(step.instance()) {
@@ -118,10 +117,10 @@ impl World {
                 if !self.claims.values().any(lost) {
                     return Ok(Err("claim moved on".into()));
                 }
-                let told = self.instances.get_mut(instance).ok_or("unknown")?;
-                told.epoch = told.epoch.max(*epoch);
-                told.role = Role::Waiting;
-                told.links.clear();
+                let target = self.instances.get_mut(instance).ok_or("unknown")?;
+                target.epoch = target.epoch.max(*epoch);
+                target.role = Role::Waiting;
+                target.links.clear();
                 Ok(Ok(()))
             }
             Step::Peer { instance, peers } => {
@@ -137,8 +136,8 @@ impl World {
                 server_ids,
                 instances: _,
             } => {
-                let told = self.instances.get_mut(instance).ok_or("unknown")?;
-                told.members.clone_from(server_ids);
+                let target = self.instances.get_mut(instance).ok_or("unknown")?;
+                target.members.clone_from(server_ids);
                 Ok(Ok(()))
             }
             Step::FullResync {
@@ -194,7 +193,7 @@ impl World {
                 revision: 0,
                 cordoned_until: 0,
                 ends_at: None,
-                opens_from: 0,
+                promotable_from: 0,
             });
         if instance.exited_at.is_none() {
             // A new pod has the current specification.
@@ -216,10 +215,10 @@ impl World {
     ) -> Result<Result<(), String>, String> {
         let instance = &self.instances[name];
         let already = is_writer(instance.role) && instance.epoch == epoch;
-        if instance.opens_from > self.now && !already {
+        if instance.promotable_from > self.now && !already {
             // The promotion hangs, and completes long after the operator has given up.
-            self.late.push(Late {
-                at: instance.opens_from,
+            self.late.push(LatePromotion {
+                at: instance.promotable_from,
                 instance: name.clone(),
                 epoch,
             });
@@ -298,10 +297,10 @@ impl World {
             master.role = Role::Waiting;
             taken.clone_from(&master.data);
         }
-        let told = self.instances.get_mut(name).ok_or("unknown")?;
-        merge(&mut told.data, &taken);
-        told.members.retain(|id| *id != server_id);
-        told.links.retain(|to, _| Some(to) != master.as_ref());
+        let target = self.instances.get_mut(name).ok_or("unknown")?;
+        merge(&mut target.data, &taken);
+        target.members.retain(|id| *id != server_id);
+        target.links.retain(|to, _| Some(to) != master.as_ref());
         Ok(())
     }
 
@@ -321,10 +320,10 @@ impl World {
     fn link(&mut self, name: &InstanceName, source: &InstanceName, kind: LinkKind) {
         if let Some(instance) = self.instances.get_mut(name) {
             // One replica link, and one peer link for each other group.
-            let is_beside =
+            let is_other_group =
                 |to: &InstanceName| kind == LinkKind::Peer && to.group() != source.group();
             let links = &mut instance.links;
-            links.retain(|to, link| link.kind != kind || is_beside(to));
+            links.retain(|to, link| link.kind != kind || is_other_group(to));
             let state = LinkState::Connecting;
             instance.links.insert(
                 source.clone(),

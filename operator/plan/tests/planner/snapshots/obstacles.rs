@@ -2,8 +2,7 @@
 
 use expect_test::expect;
 
-use crate::WHOLE;
-use crate::fixture::plan_of;
+use super::fixture::{HEALTHY_PAIR, plan_of};
 
 const ALL_RUN: &str = "
 instances:
@@ -15,7 +14,7 @@ instances:
 
 /// Returns the conditions of a resource with healthy instances, one per line.
 fn conditions(obstacles: &str) -> String {
-    let plan = plan_of(&format!("{WHOLE}{ALL_RUN}obstacles: {obstacles}\n"));
+    let plan = plan_of(&format!("{HEALTHY_PAIR}{ALL_RUN}obstacles: {obstacles}\n"));
     let lines = plan.status.conditions.iter().map(|condition| {
         let (kind, status) = (&condition.kind, condition.status.as_str());
         format!(
@@ -27,11 +26,11 @@ fn conditions(obstacles: &str) -> String {
 }
 
 #[test]
-fn a_name_that_is_taken_is_said_and_the_resource_is_not_ready() {
-    let told = conditions(
+fn a_taken_name_is_reported_and_the_resource_is_not_ready() {
+    let reported = conditions(
         "[{kind: NameTaken, message: 'Service web is not ours.'}, {kind: NameTaken, message: 'ConfigMap web is not ours.'}]",
     );
-    let told: String = told
+    let reported: String = reported
         .split_inclusive('\n')
         .filter(|line| line.contains("ours"))
         .collect();
@@ -39,34 +38,34 @@ fn a_name_that_is_taken_is_said_and_the_resource_is_not_ready() {
         Ready=False NameTaken ConfigMap web is not ours. Service web is not ours.
         NameTaken=True NotOwned ConfigMap web is not ours. Service web is not ours.
     "#]]
-    .assert_eq(&told);
+    .assert_eq(&reported);
 }
 
 #[test]
-fn a_service_that_leads_nowhere_is_not_writable_whatever_the_masters_say() {
-    let told = conditions("[{kind: NotRouted, message: 'dm-rw is stale.', cutsOff: true}]");
+fn a_resource_is_not_writable_while_its_service_does_not_route() {
+    let reported = conditions("[{kind: NotRouted, message: 'dm-rw is stale.', cutsOff: true}]");
     for line in [
         "Ready=False NotRouted dm-rw is stale.",
         "Writable=False NotRouted dm-rw is stale.",
         "Routed=False EndpointsBehind dm-rw is stale.",
     ] {
-        assert!(told.contains(line), "{line} is not in {told}");
+        assert!(reported.contains(line), "{line} is not in {reported}");
     }
 }
 
 #[test]
 fn a_volume_that_cannot_grow_leaves_the_resource_ready() {
-    let told = conditions("[{kind: VolumeNotResized, message: 'Too large.'}]");
-    assert!(told.contains("Ready=True"), "{told}");
+    let reported = conditions("[{kind: VolumeNotResized, message: 'Too large.'}]");
+    assert!(reported.contains("Ready=True"), "{reported}");
     assert!(
-        told.contains("StorageResized=False Refused Too large."),
-        "{told}"
+        reported.contains("StorageResized=False Refused Too large."),
+        "{reported}"
     );
     assert!(!conditions("[]").contains("StorageResized"));
 }
 
 #[test]
-fn what_may_be_the_cause_is_said_before_what_is_missing() {
+fn a_possible_cause_is_reported_before_the_missing_instances() {
     let plan = plan_of("obstacles: [{kind: ConfigRefused, message: 'No key `x`.'}]\n");
     let conditions = &plan.status.conditions;
     let ready = conditions

@@ -1,7 +1,7 @@
 //! Moves of `-rw` between instances that have a port for its clients.
 
-use crate::fixture::plan_of;
-use crate::moves::{steps, target, world};
+use super::disruptions::{steps, target, world};
+use super::fixture::plan_of;
 
 const HOLDS: &str = ", rw: {port: 5379, is_open: true, route: {term: 4, holder: dm-a-0}}";
 const FORWARDS: &str = ", rw: {port: 5379, is_open: false, route: {term: 4, holder: dm-a-0, address: {host: h, port: 5379}}}";
@@ -16,7 +16,7 @@ fn nothing_happens_while_all_know_the_holder() {
 }
 
 #[test]
-fn a_master_that_leaves_keeps_its_role_and_the_service_until_the_other_has_opened() {
+fn a_leaving_master_keeps_its_role_and_the_service_until_the_other_serves_rw() {
     let plan = world(
         "",
         [&[HOLDS, LEAVING].concat(), FORWARDS, FORWARDS, FORWARDS],
@@ -48,10 +48,10 @@ fn a_master_that_is_silent_is_not_waited_for() {
 }
 
 #[test]
-fn a_former_holder_that_answers_again_is_told_and_does_not_get_the_service_back() {
+fn a_former_holder_that_returns_forwards_and_does_not_get_the_service_back() {
     let plan = world("", [HOLDS, FORWARDS, HAS_TAKEN, FORWARDS]);
-    let told = ["dm-a-0", "dm-a-1", "dm-b-1"].map(|name| format!("forward -rw: {name} term 5"));
-    assert_eq!(steps(&plan), told);
+    let reported = ["dm-a-0", "dm-a-1", "dm-b-1"].map(|name| format!("forward -rw: {name} term 5"));
+    assert_eq!(steps(&plan), reported);
     assert_eq!(target(&plan, "dm-rw"), "dm-b-0");
 }
 

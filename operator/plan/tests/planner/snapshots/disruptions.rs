@@ -4,7 +4,7 @@ use tandem_plan::Step;
 use tandem_plan::failover_start::Kind;
 use tandem_plan::fleet::FleetPlan;
 
-use crate::fixture::plan_of;
+use super::fixture::plan_of;
 
 /// Plans for two healthy slots with one replica each. `a0` to `b1` add fields to the instances, `rest` to the fixture.
 pub(crate) fn world(rest: &str, [a0, a1, b0, b1]: [&str; 4]) -> FleetPlan {
@@ -60,13 +60,13 @@ fn condition<'a>(plan: &'a FleetPlan, kind: &str) -> (&'a str, &'a str) {
     })
 }
 
-const WELL: &str = "";
+const HEALTHY: &str = "";
 const OUTDATED: &str = ", placement: {outdated: image}";
 const LEAVING: &str = ", placement: {leaving: node n1 is cordoned}";
 
 #[test]
-fn a_world_with_nothing_to_do_is_left_alone() {
-    let plan = world("", [WELL; 4]);
+fn a_healthy_resource_is_idle_and_up_to_date() {
+    let plan = world("", [HEALTHY; 4]);
     assert!(plan.is_idle(), "{plan}");
     assert_eq!(condition(&plan, "Progressing"), ("False", "UpToDate"));
     assert_eq!(condition(&plan, "FailoverBlocked"), ("False", "NotNeeded"));
@@ -74,13 +74,17 @@ fn a_world_with_nothing_to_do_is_left_alone() {
 
 #[test]
 fn a_switchover_moves_rw_first_and_collects_from_the_old_primary() {
-    let plan = world("requests: [{kind: switchover, text: a}]", [WELL; 4]);
+    let plan = world("requests: [{kind: switchover, text: a}]", [HEALTHY; 4]);
     assert_eq!(
         steps(&plan),
         ["promote dm-a-1 epoch 2 collecting from dm-a-0"]
     );
     assert_eq!(target(&plan, "dm-rw"), "dm-b-0");
-    assert_eq!(target(&plan, "dm-a"), "dm-b-0", "until the new one is open");
+    assert_eq!(
+        target(&plan, "dm-a"),
+        "dm-b-0",
+        "until the new primary is promoted"
+    );
     assert_eq!(
         plan.groups[0].failover.as_ref().map(|start| start.kind),
         Some(Kind::Switchover)
@@ -137,7 +141,7 @@ fn a_primary_that_hands_over_takes_writes_until_no_node_sends_it_clients() {
 }
 
 #[test]
-fn a_slot_is_served_by_the_other_master_until_its_new_one_is_open() {
+fn the_other_master_serves_a_slot_until_its_promotion_completes() {
     let slot = |a0: &str, a1: &str, b0: &str| {
         let plan = plan_of(&format!(
             "
@@ -156,29 +160,29 @@ instances:
     assert_eq!(
         slot(", exited: 9", replica, ""),
         "dm-b-0",
-        "the old one ended meanwhile"
+        "the old primary has exited"
     );
     assert_eq!(slot("", "role: double_master, epoch: 2", ""), "dm-a-1");
     assert_eq!(
         slot("", replica, ", read_only: true"),
         "",
-        "that one cannot"
+        "the other master refuses writes"
     );
 }
 
 #[test]
-fn clients_of_a_primary_without_a_place_for_them_do_not_hold_it_up() {
+fn a_switchover_does_not_wait_for_clients_that_no_other_master_can_take() {
     let reached = "sent_to: {dm-a-0: 0}";
     // The other slot cannot take the clients, so waiting gains nothing.
-    let both = world(reached, [LEAVING, WELL, ", read_only: true", WELL]);
+    let both = world(reached, [LEAVING, HEALTHY, ", read_only: true", HEALTHY]);
     assert_eq!(
         steps(&both),
         ["promote dm-a-1 epoch 2 collecting from dm-a-0"]
     );
     let forced = "requests: [{kind: failover, text: a}]";
-    let plan = world(&format!("{forced}\n{reached}"), [WELL; 4]);
+    let plan = world(&format!("{forced}\n{reached}"), [HEALTHY; 4]);
     assert_eq!(plan.replies.len(), 1, "{plan}");
-    let replaced = bare(reached, "dm-b-0", [OUTDATED, WELL]);
+    let replaced = bare(reached, "dm-b-0", [OUTDATED, HEALTHY]);
     assert!(steps(&replaced).is_empty(), "{replaced}");
 }
 
@@ -197,43 +201,46 @@ fn a_request_that_cannot_be_done_is_refused_with_the_reason() {
         ),
     ];
     for (request, wanted) in cases {
-        let plan = world(&format!("requests: [{request}]"), [WELL; 4]);
+        let plan = world(&format!("requests: [{request}]"), [HEALTHY; 4]);
         assert!(steps(&plan).is_empty(), "{plan}");
         let reply = &plan.replies[0];
         assert!(!reply.done && reply.message.contains(wanted), "{plan}");
     }
     let lagging = ", link: connecting";
     let request = "requests: [{kind: switchover, text: a}]";
-    let plan = world(request, [WELL, lagging, WELL, WELL]);
+    let plan = world(request, [HEALTHY, lagging, HEALTHY, HEALTHY]);
     assert!(
         plan.replies[0].message.contains("has not caught up"),
         "{plan}"
     );
-    let plan = world("requests: [{kind: switchover, text: a=dm-a-0}]", [WELL; 4]);
+    let plan = world(
+        "requests: [{kind: switchover, text: a=dm-a-0}]",
+        [HEALTHY; 4],
+    );
     assert!(plan.replies[0].done && steps(&plan).is_empty(), "{plan}");
 }
 
 #[test]
 fn a_cordoned_node_makes_its_primary_hand_over() {
-    let plan = world("", [LEAVING, WELL, WELL, WELL]);
+    let plan = world("", [LEAVING, HEALTHY, HEALTHY, HEALTHY]);
     assert_eq!(
         steps(&plan),
         ["promote dm-a-1 epoch 2 collecting from dm-a-0"]
     );
     assert_eq!(target(&plan, "dm-rw"), "dm-b-0");
-    let replica = world("", [WELL, LEAVING, WELL, WELL]);
+    let replica = world("", [HEALTHY, LEAVING, HEALTHY, HEALTHY]);
     assert!(steps(&replica).is_empty(), "{replica}");
-    let nobody = world("", [LEAVING, LEAVING, WELL, WELL]);
-    assert!(steps(&nobody).is_empty(), "{nobody}");
+    let no_candidate = world("", [LEAVING, LEAVING, HEALTHY, HEALTHY]);
+    assert!(steps(&no_candidate).is_empty(), "{no_candidate}");
     assert_eq!(
-        condition(&nobody, "FailoverBlocked"),
+        condition(&no_candidate, "FailoverBlocked"),
         ("True", "NoSwitchoverCandidate")
     );
 }
 
 #[test]
 fn both_primaries_on_one_cordoned_node_hand_over_one_after_the_other() {
-    let plan = world("", [LEAVING, WELL, LEAVING, WELL]);
+    let plan = world("", [LEAVING, HEALTHY, LEAVING, HEALTHY]);
     let claims = plan
         .groups
         .iter()
@@ -243,7 +250,7 @@ fn both_primaries_on_one_cordoned_node_hand_over_one_after_the_other() {
 }
 
 #[test]
-fn two_primaries_that_are_well_on_one_node_part_after_a_rest() {
+fn two_healthy_primaries_on_one_node_are_separated_after_the_spread_delay() {
     const ON_1: &str = ", placement: {node: n1}";
     const ON_2: &str = ", placement: {node: n2}";
     const NOWHERE: &str = "";
@@ -264,28 +271,32 @@ fn two_primaries_that_are_well_on_one_node_part_after_a_rest() {
         steps(&other),
         ["promote dm-a-1 epoch 2 collecting from dm-a-0"]
     );
-    for (why, spec, places) in [
+    for (why, spec, nodes) in [
         (
-            "they changed lately",
+            "the roles changed recently",
             after(60_001),
             [ON_1, ON_2, ON_1, ON_2],
         ),
-        ("it is not wanted", after(0), [ON_1, ON_2, ON_1, ON_2]),
-        ("they are apart", after(60_000), [ON_1, ON_2, ON_2, ON_1]),
+        ("spreading is disabled", after(0), [ON_1, ON_2, ON_1, ON_2]),
+        (
+            "the primaries are on different nodes",
+            after(60_000),
+            [ON_1, ON_2, ON_2, ON_1],
+        ),
         ("one node", after(60_000), [ON_1; 4]),
         ("no node is known", after(60_000), [NOWHERE; 4]),
         (
-            "no instance is elsewhere for sure",
+            "no replica is known to be on another node",
             after(60_000),
             [ON_1, NOWHERE, ON_1, NOWHERE],
         ),
         (
-            "a replica is not well",
+            "a replica is not ready",
             after(60_000),
             [ON_1, ", placement: {node: n2, ready: false}", ON_1, ON_2],
         ),
     ] {
-        let plan = world(&spec, places);
+        let plan = world(&spec, nodes);
         assert!(plan.is_idle(), "{why}: {plan}");
     }
     let rolled = world(
@@ -299,7 +310,7 @@ fn two_primaries_that_are_well_on_one_node_part_after_a_rest() {
     );
     assert!(
         steps(&rolled).is_empty(),
-        "a roll moves roles itself: {rolled}"
+        "a rollout moves primaries itself: {rolled}"
     );
     let full = ", placement: {node: n2}, volume_full: true, read_only: true";
     let stays = world(&after(60_000), [ON_1, full, ON_1, full]);
@@ -309,7 +320,7 @@ fn two_primaries_that_are_well_on_one_node_part_after_a_rest() {
 
 #[test]
 fn without_replicas_a_drained_primary_is_released_once_rw_is_at_the_peer() {
-    let plan = bare("", "dm-a-0", [LEAVING, WELL]);
+    let plan = bare("", "dm-a-0", [LEAVING, HEALTHY]);
     assert_eq!(target(&plan, "dm-rw"), "dm-b-0");
     assert!(steps(&plan).is_empty(), "{plan}");
     assert_eq!(plan.groups[0].released.len(), 1, "{plan}");
@@ -325,9 +336,12 @@ fn replicas_are_replaced_first_and_one_at_a_time() {
     let plan = world("", [OUTDATED; 4]);
     assert_eq!(steps(&plan), ["replace dm-a-1 (image)"]);
     assert_eq!(condition(&plan, "Progressing"), ("True", "Replacing"));
-    let ill = world("", [OUTDATED, OUTDATED, WELL, ", link: connecting"]);
-    assert!(steps(&ill).is_empty(), "{ill}");
-    assert_eq!(condition(&ill, "Progressing"), ("True", "WaitingForHealth"));
+    let unhealthy = world("", [OUTDATED, OUTDATED, HEALTHY, ", link: connecting"]);
+    assert!(steps(&unhealthy).is_empty(), "{unhealthy}");
+    assert_eq!(
+        condition(&unhealthy, "Progressing"),
+        ("True", "WaitingForHealth")
+    );
 }
 
 #[test]
@@ -335,16 +349,16 @@ fn a_deleted_volume_is_given_up_only_when_another_instance_has_its_writes() {
     let deleted = ", placement: {outdated: volume, volume_deleted: true}";
     assert_eq!(steps(&world("", [deleted; 4])), ["replace dm-a-1 (volume)"]);
     assert_eq!(
-        steps(&world("", [deleted, WELL, WELL, WELL])),
+        steps(&world("", [deleted, HEALTHY, HEALTHY, HEALTHY])),
         ["promote dm-a-1 epoch 2 collecting from dm-a-0"]
     );
     let cut_off = format!("{deleted}, link: connecting");
-    let crashing = ", mute: true, running: 50, placement: {outdated: volume, volume_deleted: true, \
+    let crashing = ", never_answered: true, running: 50, placement: {outdated: volume, volume_deleted: true, \
                     trouble: !crash_loop {times: 3, how: exit 1}}";
     for plan in [
-        world("", [WELL, &cut_off, WELL, WELL]),
-        world("", [WELL, crashing, WELL, WELL]),
-        bare("", "dm-b-0", [deleted, WELL]),
+        world("", [HEALTHY, &cut_off, HEALTHY, HEALTHY]),
+        world("", [HEALTHY, crashing, HEALTHY, HEALTHY]),
+        bare("", "dm-b-0", [deleted, HEALTHY]),
     ] {
         let text = plan.to_string();
         assert!(!text.contains("replace dm-"), "{plan}");
@@ -368,39 +382,41 @@ instances:
 }
 
 #[test]
-fn progress_ends_when_the_last_instance_runs_what_was_asked_for() {
+fn progressing_ends_when_the_last_updated_instance_answers() {
     let progress = |b1: &str| {
-        let plan = world("", [WELL, WELL, WELL, b1]);
+        let plan = world("", [HEALTHY, HEALTHY, HEALTHY, b1]);
         let (status, reason) = condition(&plan, "Progressing");
         format!("{status} {reason}")
     };
     let ending = ", placement: {outdated: image, terminating: true}";
     assert_eq!(progress(ending), "True Replacing", "the old one still runs");
     assert_eq!(progress(", absent: true"), "True Starting");
-    assert_eq!(progress(", mute: true, running: 50"), "True Starting");
-    assert_eq!(progress(WELL), "False UpToDate");
+    assert_eq!(
+        progress(", never_answered: true, running: 50"),
+        "True Starting"
+    );
+    assert_eq!(progress(HEALTHY), "False UpToDate");
     // A hung instance does not count as progress.
     assert_eq!(progress(", age: 9000, missed: 9"), "False UpToDate");
 }
 
 #[test]
 fn an_outdated_primary_hands_over_to_a_replica_that_is_current() {
-    let plan = world("", [OUTDATED, WELL, WELL, WELL]);
+    let plan = world("", [OUTDATED, HEALTHY, HEALTHY, HEALTHY]);
     assert_eq!(
         steps(&plan),
         ["promote dm-a-1 epoch 2 collecting from dm-a-0"]
     );
-    let alone = bare("", "dm-a-0", [OUTDATED, WELL]);
+    let alone = bare("", "dm-a-0", [OUTDATED, HEALTHY]);
     assert!(steps(&alone).is_empty(), "{alone}");
     assert_eq!(target(&alone, "dm-rw"), "dm-b-0");
-    let left = bare("", "dm-b-0", [OUTDATED, WELL]);
+    let left = bare("", "dm-b-0", [OUTDATED, HEALTHY]);
     assert_eq!(steps(&left), ["replace dm-a-0 (image)"]);
 }
 
 #[test]
 fn a_bad_image_stops_at_one_instance_and_a_newer_specification_heals_it() {
-    let bad =
-        ", mute: true, running: 500, placement: {trouble: !image {image: x, is_denied: false}}";
+    let bad = ", never_answered: true, running: 500, placement: {trouble: !image {image: x, is_denied: false}}";
     let stopped = world("", [OUTDATED, bad, OUTDATED, OUTDATED]);
     assert!(
         !steps(&stopped)
@@ -408,7 +424,7 @@ fn a_bad_image_stops_at_one_instance_and_a_newer_specification_heals_it() {
             .any(|step| step.starts_with("replace")),
         "{stopped}"
     );
-    let newer = ", mute: true, running: 500, \
+    let newer = ", never_answered: true, running: 500, \
                  placement: {trouble: !image {image: x, is_denied: false}, outdated: image}";
     let healed = world("", [OUTDATED, newer, OUTDATED, OUTDATED]);
     assert_eq!(steps(&healed), ["replace dm-a-1 (image)"]);
@@ -418,26 +434,26 @@ fn a_bad_image_stops_at_one_instance_and_a_newer_specification_heals_it() {
 fn live_settings_are_applied_without_a_replacement() {
     let rest = "spec: {config: {maxmemory: 1gb}}";
     let settings = ", settings: {hz: '50'}";
-    let plan = world(rest, [settings, WELL, WELL, WELL]);
+    let plan = world(rest, [settings, HEALTHY, HEALTHY, HEALTHY]);
     assert_eq!(steps(&plan), ["configure dm-a-0: hz=10 maxmemory=1gb"]);
 }
 
 #[test]
-fn scaling_down_ends_a_replica_only_once_its_data_was_taken() {
+fn scaling_down_stops_a_replica_only_after_its_writes_are_merged() {
     let rest = "spec: {replicasPerMaster: 0}";
-    let plan = world(rest, [WELL; 4]);
+    let plan = world(rest, [HEALTHY; 4]);
     assert_eq!(steps(&plan), ["stop dm-a-1", "stop dm-b-1"]);
-    let behind = world(rest, [WELL, ", link: connecting", WELL, WELL]);
+    let behind = world(rest, [HEALTHY, ", link: connecting", HEALTHY, HEALTHY]);
     assert_eq!(steps(&behind), ["stop dm-b-1"]);
 }
 
 #[test]
-fn nothing_is_started_in_the_place_of_what_is_stuck_in_its_end() {
+fn a_pod_that_is_stuck_terminating_is_failed_over_but_not_recreated() {
     let stuck = ", unknown: true, age: 90000, missed: 99, placement: {terminating: true}";
-    let plan = world("", [stuck, ", contact: 90000", ", contact: 90000", WELL]);
+    let plan = world("", [stuck, ", contact: 90000", ", contact: 90000", HEALTHY]);
     assert_eq!(steps(&plan), ["promote dm-a-1 epoch 2"]);
     assert_eq!(target(&plan, "dm-rw"), "dm-b-0");
-    let alone = world("", [stuck, WELL, WELL, WELL]);
+    let alone = world("", [stuck, HEALTHY, HEALTHY, HEALTHY]);
     assert!(
         steps(&alone).is_empty(),
         "the operator alone does not decide: {alone}"
@@ -449,9 +465,9 @@ fn nothing_is_started_in_the_place_of_what_is_stuck_in_its_end() {
 }
 
 #[test]
-fn a_volume_of_another_group_is_a_condition_and_not_a_guess() {
+fn a_volume_of_another_group_is_reported_and_not_used() {
     let rest = "retained: {dm-a-1: {serverId: 7, epoch: 3}}";
-    let plan = world(rest, [WELL, ", absent: true", WELL, WELL]);
+    let plan = world(rest, [HEALTHY, ", absent: true", HEALTHY, HEALTHY]);
     assert!(steps(&plan).is_empty(), "{plan}");
     assert_eq!(condition(&plan, "Ready"), ("False", "ServerIdConflict"));
 }
@@ -459,19 +475,22 @@ fn a_volume_of_another_group_is_a_condition_and_not_a_guess() {
 #[test]
 fn an_instance_whose_volume_was_lost_is_forgotten_once_the_whole_slot_answers() {
     let knows = ", siblings: [dm-a-1, lost]";
-    let plan = world("", [knows, WELL, WELL, WELL]);
+    let plan = world("", [knows, HEALTHY, HEALTHY, HEALTHY]);
     assert_eq!(
         steps(&plan),
         ["members dm-a-0: 1 2, instances dm-a-0 dm-a-1"]
     );
     let with_another_volume = "retained: {dm-a-2: {serverId: 1, epoch: 1}}";
-    for (rest, replica) in [("", ", absent: true"), (with_another_volume, WELL)] {
-        let plan = world(rest, [knows, replica, WELL, WELL]);
-        let told = steps(&plan);
-        assert!(!told.iter().any(|step| step.contains("lost")), "{told:?}");
+    for (rest, replica) in [("", ", absent: true"), (with_another_volume, HEALTHY)] {
+        let plan = world(rest, [knows, replica, HEALTHY, HEALTHY]);
+        let reported = steps(&plan);
         assert!(
-            !told.iter().any(|step| step.contains("instances")),
-            "{told:?}"
+            !reported.iter().any(|step| step.contains("lost")),
+            "{reported:?}"
+        );
+        assert!(
+            !reported.iter().any(|step| step.contains("instances")),
+            "{reported:?}"
         );
     }
 }
@@ -480,7 +499,7 @@ fn an_instance_whose_volume_was_lost_is_forgotten_once_the_whole_slot_answers() 
 fn an_epoch_below_that_of_a_volume_is_never_claimed() {
     let rest = "retained: {dm-a-1: {serverId: 1, epoch: 40}}\n\
                 requests: [{kind: switchover, text: a}]";
-    let plan = world(rest, [WELL; 4]);
+    let plan = world(rest, [HEALTHY; 4]);
     assert_eq!(
         plan.groups[0].claim.as_ref().map(|step| step.claim.epoch),
         Some(41)
@@ -490,7 +509,7 @@ fn an_epoch_below_that_of_a_volume_is_never_claimed() {
 #[test]
 fn while_paused_nothing_changes_and_requests_wait() {
     let rest = "spec: {pause: true}\nrequests: [{kind: switchover, text: a}]";
-    let plan = world(rest, [LEAVING, WELL, WELL, OUTDATED]);
+    let plan = world(rest, [LEAVING, HEALTHY, HEALTHY, OUTDATED]);
     assert!(plan.is_idle() && plan.replies.is_empty(), "{plan}");
     assert_eq!(target(&plan, "dm-rw"), "dm-a-0");
 }

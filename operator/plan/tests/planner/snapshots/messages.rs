@@ -2,8 +2,7 @@
 
 use tandem_plan::fleet::FleetPlan;
 
-use crate::WHOLE;
-use crate::fixture::plan_of;
+use super::fixture::{HEALTHY_PAIR, plan_of};
 
 fn ready(plan: &FleetPlan) -> String {
     let conditions = &plan.status.conditions;
@@ -20,7 +19,7 @@ fn member<'p>(plan: &'p FleetPlan, name: &str) -> &'p str {
 /// Plans for a healthy pair in which `dm-a-1` has the fields `a1`.
 fn with_replica(a1: &str) -> FleetPlan {
     plan_of(&format!(
-        "{WHOLE}
+        "{HEALTHY_PAIR}
 instances:
   dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0}}
   dm-a-1: {{{a1}}}
@@ -32,7 +31,7 @@ instances:
 
 #[test]
 fn an_image_that_cannot_be_pulled_is_named_with_all_that_need_it() {
-    let bad = "{mute: true, running: 500, placement: {trouble: !image {image: 'tandem:9.9.9', is_denied: false}}}";
+    let bad = "{never_answered: true, running: 500, placement: {trouble: !image {image: 'tandem:9.9.9', is_denied: false}}}";
     let plan = plan_of(&format!(
         "spec: {{replicasPerMaster: 0}}\ninstances: {{dm-a-0: {bad}, dm-b-0: {bad}}}"
     ));
@@ -50,7 +49,7 @@ fn an_image_that_cannot_be_pulled_is_named_with_all_that_need_it() {
 #[test]
 fn a_replica_that_cannot_be_scheduled_says_why() {
     let plan = with_replica(
-        "mute: true, running: 90000, placement: {trouble: !unschedulable {why: its volume is bound to node1}}",
+        "never_answered: true, running: 90000, placement: {trouble: !unschedulable {why: its volume is bound to node1}}",
     );
     assert_eq!(
         ready(&plan),
@@ -60,7 +59,7 @@ fn a_replica_that_cannot_be_scheduled_says_why() {
 }
 
 #[test]
-fn an_instance_that_is_killed_at_its_memory_limit_is_not_called_started_in_vain() {
+fn an_instance_that_is_killed_at_its_memory_limit_is_reported_and_not_started() {
     let plan = with_replica(
         "exited: 60000, quick_exits: 5, role: replica, epoch: 1, placement: {restarts_itself: true, \
          trouble: !out_of_memory {times: 5, limit: 160Mi}}",
@@ -80,7 +79,7 @@ fn an_instance_that_is_killed_at_its_memory_limit_is_not_called_started_in_vain(
 }
 
 #[test]
-fn what_is_missing_without_a_word_of_the_machine_is_said_as_it_is_seen() {
+fn a_missing_replica_without_a_pod_problem_is_described_by_its_state() {
     let silent = with_replica("role: replica, epoch: 1, follows: dm-a-0, age: 9000, missed: 9");
     assert_eq!(
         ready(&silent),
@@ -103,7 +102,7 @@ fn what_is_missing_without_a_word_of_the_machine_is_said_as_it_is_seen() {
 fn missing(old: u64, a0: &str) -> String {
     use tandem_plan::report::{FailoverReport, phases_that_hold};
     let before = plan_of(&format!(
-        "{WHOLE}
+        "{HEALTHY_PAIR}
 instances:
   dm-a-0: {{exited: 14, role: double_master, epoch: 1, holds: {{1: {old}}}, age: 486}}
   dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, holds: {{1: 98}}}}
@@ -131,7 +130,7 @@ instances:
 }
 
 #[test]
-fn what_may_be_missing_is_said_until_it_is_known_that_nothing_is() {
+fn possibly_missing_writes_are_reported_until_they_are_merged_or_lost() {
     let waits = "Writes of the last 486 ms may be missing until the volume of dm-a-0 is back.";
     let back = "role: replica, epoch: 2, follows: dm-a-1";
     assert_eq!(missing(98, "exited: 9000"), waits);

@@ -1,9 +1,9 @@
 //! Requested full resyncs, and links that report streaming but carry no data.
 
-use tandem_plan::Step;
 use tandem_plan::fleet::FleetPlan;
 
-use crate::fixture::plan_of;
+use super::disruptions::steps;
+use super::fixture::plan_of;
 
 /// Plans a resync request for two healthy slots with one replica each. `a0` to `b1` add fields to the instances.
 fn asked(instance: &str, [a0, a1, b0, b1]: [&str; 4]) -> FleetPlan {
@@ -21,10 +21,6 @@ instances:
     ))
 }
 
-fn steps(plan: &FleetPlan) -> Vec<String> {
-    plan.steps().map(Step::to_string).collect()
-}
-
 /// Returns the reply, prefixed with `done` or `refused`; empty while the request is pending.
 fn answer(plan: &FleetPlan) -> String {
     plan.replies.first().map_or_else(String::new, |reply| {
@@ -33,33 +29,33 @@ fn answer(plan: &FleetPlan) -> String {
     })
 }
 
-const WELL: &str = "";
+const HEALTHY: &str = "";
 const HOLDS: &str = ", holds: {1: 9, 2: 9}";
 
 #[test]
-fn a_replica_that_is_asked_to_takes_the_state_of_its_primary() {
-    let plan = asked("dm-a-1", [WELL, HOLDS, WELL, WELL]);
+fn a_requested_resync_replaces_the_data_of_a_replica() {
+    let plan = asked("dm-a-1", [HEALTHY, HOLDS, HEALTHY, HEALTHY]);
     let step = "full resync dm-a-1 <- dm-a-0, replacing its own state";
     assert_eq!(steps(&plan), [step]);
     assert_eq!(
         answer(&plan),
         "done: started: replace the data of dm-a-1 with that of dm-a-0"
     );
-    let said: Vec<String> = plan.events.iter().map(ToString::to_string).collect();
+    let events: Vec<String> = plan.events.iter().map(ToString::to_string).collect();
     let event = "Warning ResyncRequested: dm-a-1 replaces its data with that of dm-a-0, as \
                  requested";
-    assert!(said.iter().any(|line| line == event), "{plan}");
+    assert!(events.iter().any(|line| line == event), "{plan}");
     // A refused link is the usual reason for a request. This replica has no write that would be lost.
     let refused = asked(
         "dm-a-1",
-        [WELL, ", holds: {1: 8}, link: refused", WELL, WELL],
+        [HEALTHY, ", holds: {1: 8}, link: refused", HEALTHY, HEALTHY],
     );
     assert!(steps(&refused).contains(&step.to_string()), "{refused}");
 }
 
 #[test]
-fn a_primary_that_is_asked_to_merges_the_state_of_its_peer() {
-    let plan = asked("dm-a-0", [WELL, HOLDS, WELL, WELL]);
+fn a_requested_resync_merges_the_data_of_its_peer_into_a_primary() {
+    let plan = asked("dm-a-0", [HEALTHY, HOLDS, HEALTHY, HEALTHY]);
     assert_eq!(steps(&plan), ["full resync dm-a-0 <- dm-b-0"]);
     assert_eq!(
         answer(&plan),
@@ -68,13 +64,13 @@ fn a_primary_that_is_asked_to_merges_the_state_of_its_peer() {
 }
 
 #[test]
-fn a_resync_that_would_do_harm_or_nothing_is_refused_with_the_reason() {
+fn a_harmful_or_redundant_resync_is_not_started_and_the_reply_says_why() {
     let cases = [
         (
             asked(
                 "dm-a-0",
                 [
-                    WELL,
+                    HEALTHY,
                     HOLDS,
                     ", exited: 9, quick_exits: 9",
                     ", not_eligible: holes",
@@ -85,20 +81,20 @@ fn a_resync_that_would_do_harm_or_nothing_is_refused_with_the_reason() {
         (
             asked(
                 "dm-a-1",
-                [WELL, ", holds: {1: 12}, link: refused", WELL, WELL],
+                [HEALTHY, ", holds: {1: 12}, link: refused", HEALTHY, HEALTHY],
             ),
             "refused: dm-a-1 holds 3 records that dm-a-0 is not known to hold",
         ),
         (
-            asked("dm-a-1", [WELL, ", exited: 9", WELL, WELL]),
+            asked("dm-a-1", [HEALTHY, ", exited: 9", HEALTHY, HEALTHY]),
             "refused: dm-a-1 does not answer",
         ),
         (
-            asked("dm-a-1", [WELL, ", link: full_resync", WELL, WELL]),
+            asked("dm-a-1", [HEALTHY, ", link: full_resync", HEALTHY, HEALTHY]),
             "done: a full resync of dm-a-1 from dm-a-0 is already running",
         ),
         (
-            asked("dm-a-7", [WELL; 4]),
+            asked("dm-a-7", [HEALTHY; 4]),
             "refused: there is no instance dm-a-7",
         ),
     ];
@@ -130,10 +126,10 @@ fn a_request_is_answered_once_its_step_is_taken() {
     let busy = asked(
         "dm-a-1",
         [
-            WELL,
+            HEALTHY,
             ", holds: {1: 9}, busy: follow dm-a-1 -> dm-a-0 epoch 1",
-            WELL,
-            WELL,
+            HEALTHY,
+            HEALTHY,
         ],
     );
     assert_eq!(
@@ -141,7 +137,7 @@ fn a_request_is_answered_once_its_step_is_taken() {
         (String::new(), 0),
         "{busy}"
     );
-    let elsewhere = asked("dm-a-1", [WELL, HOLDS, ", link: full_resync", WELL]);
+    let elsewhere = asked("dm-a-1", [HEALTHY, HOLDS, ", link: full_resync", HEALTHY]);
     assert_eq!(answer(&elsewhere), "", "{elsewhere}");
     assert!(
         elsewhere
@@ -152,11 +148,11 @@ fn a_request_is_answered_once_its_step_is_taken() {
 }
 
 #[test]
-fn a_link_that_has_heard_nothing_for_long_is_not_a_pair() {
+fn a_link_without_traffic_does_not_count_as_paired() {
     let paired = |contact: u64| {
         let plan = asked(
             "dm-a-7",
-            [&format!(", contact: {contact}"), HOLDS, WELL, WELL],
+            [&format!(", contact: {contact}"), HOLDS, HEALTHY, HEALTHY],
         );
         let found = plan.status.condition("Paired");
         let found = found.expect("a condition").clone();

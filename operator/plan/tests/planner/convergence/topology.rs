@@ -1,18 +1,25 @@
 //! The simulated topologies: a pair, and a hub whose third member is added and removed.
 
-use tandem_api::GroupName;
+use tandem_api::{DoubleMaster, GroupName};
+use tandem_plan::Kind as _;
 use tandem_plan::fleet::{Fleet, GroupSpec, Part};
 
-use crate::world::World;
+use super::world::World;
 
 /// Successive names of the third member.
 const NAMES: [&str; 4] = ["c", "d", "e", "f"];
 /// Server id of the hub; those of the third member follow.
 const HUB_ID: u32 = 7;
 
-/// Makes a hub and two members with the rest of the specification of a pair.
+/// Returns a `DoubleMaster` with this specification.
+pub(crate) fn pair(spec: serde_json::Value) -> Fleet {
+    let spec = serde_json::from_value(spec).unwrap();
+    DoubleMaster::new("dm", spec).validate().unwrap()
+}
+
+/// Returns a hub and two members with the rest of the specification of a pair.
 pub(crate) fn star(spec: serde_json::Value) -> Fleet {
-    let mut fleet = crate::pair(spec);
+    let mut fleet = pair(spec);
     let hub = group(&fleet, "hub", HUB_ID, Part::Hub);
     fleet.groups.push(hub);
     fleet
@@ -30,7 +37,7 @@ fn group(fleet: &Fleet, name: &str, server_id: u32, part: Part) -> GroupSpec {
 
 /// Adds a third member, or removes it. A name is never reused.
 pub(crate) fn change_members(world: &mut World) {
-    let fleet = &mut world.valid;
+    let fleet = &mut world.fleet;
     if fleet.hub().is_none() {
         return;
     }

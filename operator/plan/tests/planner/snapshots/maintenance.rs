@@ -1,14 +1,14 @@
 //! Fences, hibernation, paused failover, and the pace of a rollout.
 
-use crate::fixture::plan_of;
-use crate::moves::{steps, target, world};
+use super::disruptions::{steps, target, world};
+use super::fixture::plan_of;
 
-const WELL: [&str; 4] = [""; 4];
+const HEALTHY: [&str; 4] = [""; 4];
 
 #[test]
 fn a_fenced_replica_is_stopped_and_neither_started_nor_promoted() {
     let spec = "spec: {maintenance: {fenced: [dm-a-1]}}";
-    let plan = world(spec, WELL);
+    let plan = world(spec, HEALTHY);
     assert_eq!(steps(&plan), ["stop dm-a-1"]);
     assert_eq!(target(&plan, "dm-ro"), "dm-b-1");
 
@@ -27,7 +27,7 @@ fn a_fenced_replica_is_stopped_and_neither_started_nor_promoted() {
 fn a_fenced_master_is_stopped_only_after_its_last_writes_are_merged() {
     let spec = "spec: {maintenance: {fenced: [dm-a-0]}}";
     assert_eq!(
-        steps(&world(spec, WELL)),
+        steps(&world(spec, HEALTHY)),
         ["promote dm-a-1 epoch 2 collecting from dm-a-0"]
     );
     for (merged, is_stopped) in [(8, false), (9, true)] {
@@ -50,14 +50,14 @@ instances:
 
 #[test]
 fn a_misspelled_fence_is_reported() {
-    let plan = world("spec: {maintenance: {fenced: [dm-a1]}}", WELL);
+    let plan = world("spec: {maintenance: {fenced: [dm-a1]}}", HEALTHY);
     assert!(plan.is_idle() && plan.status.waits_for[0].contains("no instance dm-a1"));
 }
 
 #[test]
-fn hibernation_stops_the_masters_first_and_promotes_nobody() {
+fn hibernation_stops_the_masters_first_and_promotes_no_replica() {
     let (spec, gone) = ("spec: {maintenance: {hibernate: true}}", ", absent: true");
-    assert_eq!(steps(&world(spec, WELL)), ["stop dm-a-0", "stop dm-b-0"]);
+    assert_eq!(steps(&world(spec, HEALTHY)), ["stop dm-a-0", "stop dm-b-0"]);
     assert_eq!(
         steps(&world(spec, [gone, "", gone, ""])),
         ["stop dm-a-1", "stop dm-b-1"]
@@ -71,7 +71,7 @@ fn hibernation_stops_the_masters_first_and_promotes_nobody() {
 }
 
 #[test]
-fn no_pod_with_a_deleted_volume_is_ended_for_hibernation_a_fence_or_a_hang() {
+fn a_pod_with_a_deleted_volume_survives_hibernation_a_fence_and_a_hang() {
     let deleted = ", placement: {outdated: volume, volume_deleted: true}";
     let hung = format!("{deleted}, age: 900000, missed: 900, running: 990000");
     for (spec, instances) in [

@@ -39,12 +39,20 @@ pub(crate) struct Instance {
     /// Time at which its terminating pod disappears.
     pub(crate) ends_at: Option<u64>,
     /// Earliest time at which a promotion can complete.
-    pub(crate) opens_from: u64,
+    pub(crate) promotable_from: u64,
+}
+
+/// The latest attempt at a step.
+#[derive(Debug, Default)]
+pub(crate) struct LastAttempt {
+    pub(crate) at: u64,
+    pub(crate) count: u32,
+    pub(crate) error: String,
 }
 
 /// A promotion that completes after its command has timed out.
 #[derive(Debug, Clone)]
-pub(crate) struct Late {
+pub(crate) struct LatePromotion {
     pub(crate) at: u64,
     pub(crate) instance: InstanceName,
     pub(crate) epoch: u64,
@@ -59,25 +67,25 @@ pub(crate) struct Link {
 
 #[derive(Debug)]
 pub(crate) struct World {
-    pub(crate) valid: Fleet,
+    pub(crate) fleet: Fleet,
     pub(crate) now: u64,
     pub(crate) instances: BTreeMap<InstanceName, Instance>,
     pub(crate) claims: BTreeMap<GroupName, Claim>,
     pub(crate) services: BTreeMap<ServiceName, Vec<InstanceName>>,
-    pub(crate) attempts: BTreeMap<StepKey, (u64, u32, String)>,
+    pub(crate) attempts: BTreeMap<StepKey, LastAttempt>,
     /// The instance that was promoted under each epoch of a group.
     pub(crate) owners: BTreeMap<(u32, u64), InstanceName>,
     pub(crate) incarnations: u64,
     pub(crate) requests: Vec<Request>,
     /// Current revision of the specification. Odd revisions have a broken image.
     pub(crate) revision: u32,
-    pub(crate) late: Vec<Late>,
+    pub(crate) late: Vec<LatePromotion>,
     /// The last time that each instance was the target of a service for writes.
     pub(crate) left: BTreeMap<InstanceName, u64>,
     /// Whether nodes keep routing clients to the old target of a Service for a while.
     pub(crate) lingers: bool,
     /// Delay with which nodes apply a change of a Service.
-    pub(crate) late_ms: u64,
+    pub(crate) route_delay_ms: u64,
     /// Time at which the current planner started.
     pub(crate) planner_since: u64,
     /// Offset between the nodes of one group and those of the next.
@@ -100,7 +108,7 @@ const LINK_TIMEOUT_MS: u64 = 10_000;
 const LINGER_MS: u64 = 60_000;
 
 /// Returns the targets of the Services for writes.
-pub(crate) fn writers_services(
+pub(crate) fn write_targets(
     services: &BTreeMap<ServiceName, Vec<InstanceName>>,
 ) -> impl Iterator<Item = &InstanceName> {
     let pointed = services.iter().filter(|(name, _)| name.suffix() != "ro");
@@ -108,9 +116,9 @@ pub(crate) fn writers_services(
 }
 
 impl World {
-    pub(crate) fn new(valid: Fleet) -> Self {
+    pub(crate) fn new(fleet: Fleet) -> Self {
         Self {
-            valid,
+            fleet,
             now: 1_000_000,
             instances: BTreeMap::new(),
             claims: BTreeMap::new(),
@@ -123,7 +131,7 @@ impl World {
             late: Vec::new(),
             left: BTreeMap::new(),
             lingers: false,
-            late_ms: 0,
+            route_delay_ms: 0,
             planner_since: 0,
             shift: 0,
             members_added: 0,
@@ -151,7 +159,7 @@ impl World {
     }
 
     /// Advances the clock: removes terminated pods, completes late promotions, writes, replicates and probes.
-    pub(crate) fn pass(&mut self, ms: u64) -> Result<(), String> {
+    pub(crate) fn advance(&mut self, ms: u64) -> Result<(), String> {
         self.now += ms;
         let now = self.now;
         let is_over = |instance: &Instance| instance.ends_at.is_some_and(|at| at <= now);
@@ -164,7 +172,7 @@ impl World {
         for name in &ended {
             self.remove(name);
         }
-        self.open_late()?;
+        self.complete_late_promotions()?;
         let names: Vec<InstanceName> = self.instances.keys().cloned().collect();
         for name in &names {
             if self.is_up(name) {
@@ -195,10 +203,10 @@ impl World {
 
     /// Completes the late promotions that are due. An instance that has been reachable since it lost the claim must
     /// never become a primary after its successor has.
-    fn open_late(&mut self) -> Result<(), String> {
+    fn complete_late_promotions(&mut self) -> Result<(), String> {
         let now = self.now;
-        let due: Vec<Late> = self.late.extract_if(.., |late| late.at <= now).collect();
-        for Late {
+        let due: Vec<LatePromotion> = self.late.extract_if(.., |late| late.at <= now).collect();
+        for LatePromotion {
             instance, epoch, ..
         } in due
         {
@@ -206,9 +214,9 @@ impl World {
                 continue;
             }
             let before = self.instances[&instance].epoch;
-            let opened = self.promote(&instance, epoch, &[])?.is_ok() && before < epoch;
+            let was_promoted = self.promote(&instance, epoch, &[])?.is_ok() && before < epoch;
             let group = self.instances[&instance].server_id;
-            let groups = &self.valid.groups;
+            let groups = &self.fleet.groups;
             let group = groups.iter().find(|found| found.server_id == group);
             let claim = group.and_then(|group| self.claims.get(&group.name));
             let since = self.up_since(&instance).unwrap_or(now);
@@ -216,12 +224,12 @@ impl World {
                 let holder = self.instances.get(&claim.instance);
                 holder.is_some_and(|holder| holder.epoch == claim.epoch && is_writer(holder.role))
             };
-            if let Some(claim) = claim.filter(|claim| opened && claim.epoch > epoch)
+            if let Some(claim) = claim.filter(|claim| was_promoted && claim.epoch > epoch)
                 && since + 1000 < claim.at_ms
                 && is_open(claim)
             {
                 return Err(format!(
-                    "{instance} opens under epoch {epoch} after {} did under {}",
+                    "{instance} is promoted under epoch {epoch} after {} was under {}",
                     claim.instance, claim.epoch
                 ));
             }
@@ -285,17 +293,14 @@ impl World {
         let attempts = self
             .attempts
             .iter()
-            .filter(|(_, (at, _, _))| self.now - at < 10_000)
-            .map(|(key, (at, failures, error))| {
-                let (failures, error) = (*failures, error.clone());
-                (
-                    key.clone(),
-                    Attempt {
-                        age_ms: self.now - at,
-                        failures,
-                        error,
-                    },
-                )
+            .filter(|(_, last)| self.now - last.at < 10_000)
+            .map(|(key, last)| {
+                let attempt = Attempt {
+                    age_ms: self.now - last.at,
+                    failures: last.count,
+                    error: last.error.clone(),
+                };
+                (key.clone(), attempt)
             })
             .collect();
         let volume = |(name, instance): (&InstanceName, &Instance)| {
@@ -322,11 +327,13 @@ impl World {
 
     /// Returns the milliseconds since a client was last routed to an instance; 0 while clients are.
     fn clients_gone_ms(&self, name: &InstanceName) -> u64 {
-        if writers_services(&self.services).any(|target| target == name) {
+        if write_targets(&self.services).any(|target| target == name) {
             return 0;
         }
         let left = self.left.get(name);
-        left.map_or(self.now, |at| self.now.saturating_sub(at + self.late_ms))
+        left.map_or(self.now, |at| {
+            self.now.saturating_sub(at + self.route_delay_ms)
+        })
     }
 
     fn sent_to(&self) -> BTreeMap<InstanceName, u64> {
@@ -338,7 +345,7 @@ impl World {
             .map(|(name, at)| (name.clone(), self.now - at))
             .filter(|(_, left_ms)| *left_ms < LINGER_MS)
             .collect();
-        sent.extend(writers_services(&self.services).map(|name| (name.clone(), 0)));
+        sent.extend(write_targets(&self.services).map(|name| (name.clone(), 0)));
         sent
     }
 
@@ -370,7 +377,7 @@ impl World {
                 .stalls
                 .as_ref()
                 .map_or_else(Allowance::default, |stalls| {
-                    stalls.allowance(name, self.now, &self.valid.timing)
+                    stalls.allowance(name, self.now, &self.fleet.timing)
                 }),
             unsynced_ms: 0,
             ran_before: started_at < self.planner_since,
@@ -382,7 +389,7 @@ impl World {
 
     /// Instances of a group are on different nodes.
     pub(crate) fn node(&self, name: &InstanceName) -> String {
-        let mut groups = self.valid.groups.iter();
+        let mut groups = self.fleet.groups.iter();
         let at = groups.position(|group| group.name.as_str() == name.group());
         let shift = self.shift * at.unwrap_or(0) as u64;
         format!("n{}", (u64::from(name.ordinal()) + shift) % NODES)
@@ -390,7 +397,7 @@ impl World {
 
     /// Whether clients write to the group of an instance.
     pub(crate) fn takes_clients(&self, name: &InstanceName) -> bool {
-        let group = self.valid.group_of(name);
+        let group = self.fleet.group_of(name);
         group.is_some_and(GroupSpec::takes_clients)
     }
 
@@ -521,7 +528,7 @@ impl World {
     }
 
     /// Describes two instances of one group that write under the same epoch, if there are any.
-    pub(crate) fn two_owners(&self) -> Option<String> {
+    pub(crate) fn epoch_conflict(&self) -> Option<String> {
         let mut writers = BTreeMap::new();
         for (name, instance) in &self.instances {
             if instance.running_since.is_some() && is_writer(instance.role) {

@@ -2,7 +2,7 @@
 
 use expect_test::expect;
 
-use crate::fixture::hub_text_of;
+use super::fixture::hub_text_of;
 
 /// Returns the plan for `members` and a hub of one instance. `more` is appended to the fixture.
 fn cluster(members: &str, more: &str) -> String {
@@ -193,7 +193,7 @@ fn the_hub_takes_over_the_writes_of_a_removed_member_before_it_stops() {
 }
 
 #[test]
-fn a_lost_place_can_be_left_to_people() {
+fn the_report_policy_leaves_a_full_resync_to_the_user() {
     let more = RUNNING.replace("MEMBERS", "[1, 2, 3]").replace("shop-b-0: {role", "shop-b-0: {link: lost_place, role")
         + "  shop-hub-0: {role: double_master, epoch: 1, members: [1, 2, 3], peers: [shop-a-0, shop-b-0], holds: {1: 9000, 2: 9000}}
 ";

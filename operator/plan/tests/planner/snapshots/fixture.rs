@@ -32,6 +32,14 @@ use tandem_proto::status::{
 const NOW_MS: u64 = 1_000_000_000;
 const RUNNING_MS: u64 = 60_000;
 
+/// Claims and Services of a healthy pair with one replica per slot.
+pub(crate) const HEALTHY_PAIR: &str = "
+claims:
+  a: {epoch: 1, instance: dm-a-0}
+  b: {epoch: 1, instance: dm-b-0}
+services: {dm-rw: [dm-a-0], dm-ro: [dm-a-1, dm-b-1], dm-a: [dm-a-0], dm-b: [dm-b-0]}
+";
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Fixture<S> {
@@ -86,7 +94,7 @@ struct InstanceFixture {
     /// Milliseconds since its process started.
     running: u64,
     /// Whether it has never answered.
-    mute: bool,
+    never_answered: bool,
     /// Milliseconds since its last answer.
     age: u64,
     missed: u32,
@@ -133,7 +141,7 @@ impl Default for InstanceFixture {
             quick_exits: 0,
             absent: false,
             running: RUNNING_MS,
-            mute: false,
+            never_answered: false,
             age: 20,
             missed: 0,
             ran_before: false,
@@ -301,12 +309,12 @@ fn observation(name: &InstanceName, fixture: InstanceFixture) -> InstanceObserva
             age_ms: fixture.running,
         },
     };
-    let has_answer = !fixture.mute && !fixture.absent;
+    let has_answer = !fixture.never_answered && !fixture.absent;
     let age_ms = fixture.exited.unwrap_or(0) + fixture.age;
     InstanceObservation {
         process,
         address: address(name),
-        silent_ms: if fixture.mute {
+        silent_ms: if fixture.never_answered {
             fixture.running
         } else {
             age_ms

@@ -2,11 +2,10 @@
 
 use expect_test::expect;
 
-use crate::WHOLE;
-use crate::fixture::{plan_of, text_of};
+use super::fixture::{HEALTHY_PAIR, plan_of, text_of};
 
 #[test]
-fn an_old_writer_that_returns_is_fenced_behind_the_new_one() {
+fn an_old_primary_that_returns_is_fenced() {
     expect![[r#"
         group a: serving dm-a-1 epoch 2
           step! fence dm-a-0 behind dm-a-1 epoch 2
@@ -65,7 +64,7 @@ instances:
 }
 
 #[test]
-fn two_links_that_lost_their_place_are_resynced_one_after_the_other() {
+fn two_links_that_need_purged_log_are_resynced_one_after_the_other() {
     expect![[r#"
         group a: serving dm-a-0 epoch 1
           step! full resync dm-a-0 <- dm-b-0
@@ -78,7 +77,7 @@ fn two_links_that_lost_their_place_are_resynced_one_after_the_other() {
         waits for a chance to merge all data of dm-a-0 into dm-b-0 (another full resync is running)
         requeue after 250 ms
     "#]].assert_eq(&text_of(&format!(
-        "{WHOLE}
+        "{HEALTHY_PAIR}
 instances:
   dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0, link: lost_place}}
   dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0}}
@@ -89,7 +88,7 @@ instances:
 }
 
 #[test]
-fn a_writer_promoted_by_hand_is_believed() {
+fn a_primary_that_was_promoted_by_hand_is_adopted() {
     expect![[r#"
         group a: serving dm-a-1 epoch 2
           claim epoch 1 => 2 dm-a-1
@@ -107,7 +106,7 @@ fn a_writer_promoted_by_hand_is_believed() {
         event Normal PeerFormed: dm-b-0 replicates from dm-a-1
         requeue after 1000 ms
     "#]].assert_eq(&text_of(&format!(
-        "{WHOLE}
+        "{HEALTHY_PAIR}
 instances:
   dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0}}
   dm-a-1: {{role: primary, epoch: 2}}
@@ -118,7 +117,7 @@ instances:
 }
 
 #[test]
-fn what_hangs_for_long_is_restarted_and_what_exits_fast_is_waited_for() {
+fn a_hung_process_is_restarted_and_a_crash_loop_backs_off() {
     expect![[r#"
         group a: serving dm-a-1 epoch 2
           step! restart dm-a-0 (no answer for 16000 ms)
@@ -147,10 +146,10 @@ instances:
 }
 
 #[test]
-fn a_step_that_fails_is_tried_less_and_less_often() {
+fn a_failing_step_is_retried_with_backoff() {
     let yaml = |age: u64| {
         format!(
-            "{WHOLE}
+            "{HEALTHY_PAIR}
 attempts:
   follow dm-a-1 -> dm-a-0 epoch 1: {{age_ms: {age}, failures: 3, error: connection refused}}
 instances:
@@ -171,7 +170,7 @@ instances:
 }
 
 #[test]
-fn a_smaller_specification_stops_replicas_and_moves_the_primary_into_it() {
+fn a_scale_down_stops_replicas_and_switches_over_from_a_surplus_primary() {
     expect![[r#"
         group a: opening dm-a-0 epoch 3
           claim epoch 2 => 3 dm-a-0
@@ -205,7 +204,7 @@ instances:
 }
 
 #[test]
-fn a_slot_that_will_need_a_full_resync_is_named_while_it_is_away() {
+fn an_absent_slot_that_will_need_a_full_resync_is_reported() {
     let text = text_of(
         "
 claims:

@@ -1,0 +1,17 @@
+//! Runs plans against a simulated world in which instances are killed, hung, cordoned, deleted, updated and scaled, and
+//! plans are delayed or repeated. Two instances must never write under one epoch. In the end, no write may be missing,
+//! `-rw` must have a target, and the plan must be idle.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::print_stdout,
+    reason = "functions that several tests share"
+)]
+
+mod chaos;
+mod disturb;
+mod execute;
+mod seeds;
+mod starvation;
+mod topology;
+mod world;

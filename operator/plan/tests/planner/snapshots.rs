@@ -1,0 +1,21 @@
+//! Single plans for fixed observations, mostly compared as text.
+
+#![expect(
+    clippy::needless_raw_string_hashes,
+    reason = "expect-test writes them when it updates"
+)]
+
+mod bootstrap;
+mod detection;
+mod disruptions;
+mod duplication;
+mod failover;
+mod fixture;
+mod hub;
+mod maintenance;
+mod messages;
+mod obstacles;
+mod promotion_timeout;
+mod repair;
+mod resync;
+mod rw;
