@@ -78,6 +78,9 @@ impl From<EndedLife> for Origin {
 }
 
 /// The stored identity of an instance.
+///
+/// The id of the instance never changes. While the instance stays in its group, its epoch never decreases: a lower one
+/// would let a replaced primary write again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Meta {
     /// Version of the file format, currently 1.
@@ -147,6 +150,20 @@ fn one_or_several<'de, D: Deserializer<'de>>(file: D) -> Result<Vec<Peer>, D::Er
 }
 
 impl Meta {
+    /// Asserts the invariants of a change, before it is stored.
+    pub(super) fn assert_valid_after(&self, before: &Self) {
+        assert_eq!(
+            self.instance_id, before.instance_id,
+            "the instance id is fixed"
+        );
+        if self.server_id == before.server_id {
+            assert!(
+                self.epoch >= before.epoch,
+                "the epoch of a group never decreases"
+            );
+        }
+    }
+
     /// Returns the server ids of all groups of this cluster.
     pub fn groups(&self) -> std::collections::BTreeSet<u32> {
         let others = self.members.iter().copied().chain(self.peer_ids());

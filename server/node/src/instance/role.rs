@@ -74,8 +74,13 @@ impl Instance {
         next.role = StoredRole::Writer;
         next.follow = None;
         next.clock = Some(self.clock.stored());
-        self.file.store(&next).map_err(RoleError::Persist)?;
+        next.assert_valid_after(&meta);
         let origin = origin_of(&next);
+        assert!(
+            origin != origin_of(&meta),
+            "every promotion begins a new origin"
+        );
+        self.file.store(&next).map_err(RoleError::Persist)?;
         *meta = next;
         self.store.begin_life(origin);
         self.tenure.with(Tenure::promoted);

@@ -246,6 +246,7 @@ impl Instance {
         let mut next = meta.clone();
         change(&mut next);
         if next != *meta {
+            next.assert_valid_after(&meta);
             self.file.store(&next)?;
             *RwLockUpgradableReadGuard::upgrade(meta) = next;
             self.bump();
