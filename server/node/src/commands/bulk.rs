@@ -1,6 +1,7 @@
 //! Subcommands of `TANDEM` that read or write a whole database. They run outside of the workers.
 
 use super::flow::Flow;
+use crate::instance::Instance;
 use crate::notify::unblock::serve_received;
 use crate::replication::backup::{Transfer, database};
 use crate::state::server::Server;
