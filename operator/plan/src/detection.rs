@@ -446,8 +446,8 @@ fn data_plane_testimony(
     }
 }
 
-/// Whether the observer's own stall may explain why it has not heard the suspect. Observers that stall all the
-/// time must not block a failover for ever.
+/// Whether a stall of the witness may explain its lost contact with the suspect. Witnesses that stall all the time
+/// must not block a failover indefinitely.
 fn abstains(
     observer: &InstanceObservation,
     suspect: &InstanceObservation,

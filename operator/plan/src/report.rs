@@ -41,7 +41,7 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// The word used in events and JSON.
+    /// Returns the name that is used in events and JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Detected => "detected",

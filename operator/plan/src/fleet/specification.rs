@@ -62,7 +62,7 @@ pub struct Template {
     pub termination_grace_seconds: u32,
 }
 
-/// Function of a group in its resource.
+/// Purpose of a group in its resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
     /// Clients write to it, and it has a Service.
@@ -86,7 +86,7 @@ pub struct GroupSpec {
     pub is_drawn: bool,
     /// Number of replicas of its primary.
     pub replicas: u8,
-    /// Function of the group in its resource.
+    /// Purpose of the group in its resource.
     pub part: Part,
     /// Pod and volume settings.
     pub template: Arc<Template>,

@@ -5,10 +5,10 @@ use crate::claim::{Claim, Passed};
 use crate::observed::Observed;
 use crate::step::Step;
 
-/// Tries to tell an instance that it lost the claim, before the newer epoch has to do.
+/// Number of attempts to demote a former holder. After that, the promotion proceeds, and its higher epoch prevails.
 const WITHDRAWALS_MAX: u32 = 3;
 
-/// Takes the claim away from an instance that lost it and could still open under it.
+/// Returns the step that demotes a former holder whose promotion could still complete.
 pub(super) fn withdrawal(
     group: Group<'_>,
     claim: &Claim,
