@@ -2,11 +2,11 @@
 
 use mlua::{Function, IntoLua, Lua, LuaString, MultiValue, Value};
 
-/// Why a function fails. The script sees it as a string, behind the place of the call.
+/// Error of a native function. The script sees it as a string, prefixed with the location of the call.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Refusal(pub(crate) String);
+pub(crate) struct CallError(pub(crate) String);
 
-impl From<mlua::Error> for Refusal {
+impl From<mlua::Error> for CallError {
     fn from(error: mlua::Error) -> Self {
         Self(match error {
             mlua::Error::MemoryError(message) => message,
@@ -16,12 +16,12 @@ impl From<mlua::Error> for Refusal {
 }
 
 /// Return values of a function.
-pub(crate) type Results = Result<MultiValue, Refusal>;
+pub(crate) type Results = Result<MultiValue, CallError>;
 
 /// Fails if a function has as many results as Lua's stack holds (`LUAI_MAXCSTACK`).
-pub(crate) fn check_room(results: &MultiValue) -> Result<(), Refusal> {
+pub(crate) fn check_room(results: &MultiValue) -> Result<(), CallError> {
     if results.len() >= 8000 {
-        return Err(Refusal("too many results to unpack".to_owned()));
+        return Err(CallError("too many results to unpack".to_owned()));
     }
     Ok(())
 }
@@ -34,38 +34,37 @@ pub(crate) struct Arguments<'l> {
 }
 
 impl Arguments<'_> {
-    /// How many there are.
+    /// Returns the number of arguments.
     pub(crate) fn count(&self) -> usize {
         self.values.len()
     }
 
-    /// The argument at an index from 1 on; nil where there is none.
+    /// Returns the argument at a 1-based index, or nil if there is none.
     pub(crate) fn value(&self, index: usize) -> &Value {
         const NIL: Value = Value::Nil;
         self.values.get(index - 1).unwrap_or(&NIL)
     }
 
-    /// All arguments.
     pub(crate) fn values(&self) -> &[Value] {
         &self.values
     }
 
-    /// Refuses an argument.
-    pub(crate) fn refuse(&self, index: usize, reason: &str) -> Refusal {
+    /// Returns Lua's error for a bad argument.
+    pub(crate) fn bad_argument(&self, index: usize, reason: &str) -> CallError {
         let function = self.function;
-        Refusal(format!("bad argument #{index} to '{function}' ({reason})"))
+        CallError(format!("bad argument #{index} to '{function}' ({reason})"))
     }
 
-    fn expected(&self, index: usize, wanted: &str) -> Refusal {
+    fn expected(&self, index: usize, wanted: &str) -> CallError {
         let got = match self.values.get(index - 1) {
             Some(value) => type_name(value),
             None => "no value",
         };
-        self.refuse(index, &format!("{wanted} expected, got {got}"))
+        self.bad_argument(index, &format!("{wanted} expected, got {got}"))
     }
 
-    /// A number, or a string that reads as one.
-    pub(crate) fn number(&self, index: usize) -> Result<f64, Refusal> {
+    /// Returns an argument as a number, converting a numeric string.
+    pub(crate) fn number(&self, index: usize) -> Result<f64, CallError> {
         let found = match self.value(index) {
             Value::Integer(value) => Some(*value as f64),
             Value::Number(value) => Some(*value),
@@ -75,21 +74,21 @@ impl Arguments<'_> {
         found.ok_or_else(|| self.expected(index, "number"))
     }
 
-    /// A number without its decimals.
-    pub(crate) fn integer(&self, index: usize) -> Result<i64, Refusal> {
+    /// Returns an argument as a number, truncated to an integer.
+    pub(crate) fn integer(&self, index: usize) -> Result<i64, CallError> {
         Ok(self.number(index)? as i64)
     }
 
-    /// The same, or what is given where there is no argument.
-    pub(crate) fn integer_or(&self, index: usize, default: i64) -> Result<i64, Refusal> {
+    /// Like [`Self::integer`], but returns `default` for a missing argument.
+    pub(crate) fn integer_or(&self, index: usize, default: i64) -> Result<i64, CallError> {
         match self.value(index) {
             Value::Nil => Ok(default),
             _ => self.integer(index),
         }
     }
 
-    /// A string, or a number as text.
-    pub(crate) fn string(&self, index: usize) -> Result<LuaString, Refusal> {
+    /// Returns an argument as a string, converting a number.
+    pub(crate) fn string(&self, index: usize) -> Result<LuaString, CallError> {
         let value = self.value(index);
         if let Value::String(text) = value {
             return Ok(text.clone());
@@ -101,13 +100,13 @@ impl Arguments<'_> {
         found.ok_or_else(|| self.expected(index, "string"))
     }
 
-    /// One result.
-    pub(crate) fn give(&self, value: impl IntoLua) -> Results {
+    /// Returns a single value to the script.
+    pub(crate) fn returning(&self, value: impl IntoLua) -> Results {
         Ok(MultiValue::from_vec(vec![value.into_lua(self.lua)?]))
     }
 }
 
-/// The name of a value's type in Lua.
+/// Returns the name of a value's type in Lua.
 pub(crate) fn type_name(value: &Value) -> &'static str {
     match value {
         Value::Integer(_) => "number",
@@ -116,8 +115,8 @@ pub(crate) fn type_name(value: &Value) -> &'static str {
     }
 }
 
-/// Makes a function that returns true and its results, or false and why it fails. `sandbox.lua` turns that
-/// into an error: one raised from here would be no string.
+/// Creates a Lua function that returns true and its results, or false and an error message. `sandbox.lua` raises the
+/// error, because an error raised from Rust would not be a string.
 pub(crate) fn function(
     lua: &Lua,
     name: &'static str,
@@ -129,11 +128,11 @@ pub(crate) fn function(
             function: name,
             values: values.into_vec(),
         };
-        let (is_done, mut results) = match body(&arguments) {
+        let (is_ok, mut results) = match body(&arguments) {
             Ok(results) => (true, results),
-            Err(Refusal(reason)) => (false, MultiValue::from_vec(vec![reason.into_lua(lua)?])),
+            Err(CallError(reason)) => (false, MultiValue::from_vec(vec![reason.into_lua(lua)?])),
         };
-        results.push_front(Value::Boolean(is_done));
+        results.push_front(Value::Boolean(is_ok));
         Ok(results)
     })
 }

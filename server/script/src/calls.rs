@@ -1,9 +1,9 @@
-//! Keeps functions on the stack that end with a call such as `return redis.call(...)`. Lua replaces them by what they
-//! call, and an error there could not tell its place in the script. Functions that end with a call of a plain
-//! function are replaced as always: they can recurse without end.
+//! Disables tail calls of table members, such as `return redis.call(...)`. A tail call removes the caller from the
+//! stack, so an error could not report its line in the script. Tail calls of plain functions are kept, because scripts
+//! may rely on them for unbounded recursion.
 //!
-//! `return f(x)` compiles to a tail call, and a return of all its results. An ordinary call does the same, so
-//! that nothing but the instruction has to be changed: in the binary form of Lua 5.1 (`ldump.c`).
+//! `return f(x)` compiles to a tail call followed by a return of all results. An ordinary call works with the same
+//! return, so only the opcode has to change. This is done in the binary format of Lua 5.1 (`ldump.c`).
 //!
 //! ```text
 //! header 12 bytes | function
@@ -13,17 +13,17 @@
 const HEADER_BYTES: usize = 12;
 const INT_BYTES: usize = 4;
 const NUMBER_BYTES: usize = 8;
-/// The operation is in the lowest bits of an instruction, and the register that it writes behind it.
-const OPERATION: u32 = 0x3F;
+/// Mask of the opcode in an instruction. The destination register is in the next 8 bits.
+const OPCODE_MASK: u32 = 0x3F;
 const CALL: u32 = 28;
 const TAIL_CALL: u32 = 29;
 /// `GETTABLE` and `SELF`: a member of a table, such as `redis.call`.
 const MEMBERS: [u32; 2] = [6, 11];
-/// All operations that can write the function of a call: `MOVE`, `GETUPVAL`, `GETGLOBAL`, `CALL`, `CLOSURE`, `VARARG`.
+/// The other opcodes that can load the callee: `MOVE`, `GETUPVAL`, `GETGLOBAL`, `CALL`, `CLOSURE` and `VARARG`.
 const OTHERS: [u32; 6] = [0, 4, 5, 28, 36, 37];
 
-fn operation(instruction: u32) -> u32 {
-    instruction & OPERATION
+fn opcode(instruction: u32) -> u32 {
+    instruction & OPCODE_MASK
 }
 
 fn register(instruction: u32) -> u32 {
@@ -35,27 +35,27 @@ fn calls_member(before: &[[u8; INT_BYTES]], called: u32) -> bool {
     let before = before.iter().rev().map(|one| u32::from_ne_bytes(*one));
     let mut writes = before
         .filter(|one| register(*one) == called)
-        .map(operation)
+        .map(opcode)
         .filter(|one| MEMBERS.contains(one) || OTHERS.contains(one));
     writes.next().is_some_and(|one| MEMBERS.contains(&one))
 }
 
-/// Makes calls of members ordinary ones. `None` if the bytes are no compiled script.
+/// Turns tail calls of table members into ordinary calls. Returns `None` if the bytes are not a compiled chunk.
 pub(crate) fn keep_callers(mut compiled: Vec<u8>) -> Option<Vec<u8>> {
-    let mut walk = Walk {
+    let mut cursor = Cursor {
         bytes: &mut compiled,
         at: HEADER_BYTES,
     };
-    walk.function()?;
-    (walk.at == compiled.len()).then_some(compiled)
+    cursor.function()?;
+    (cursor.at == compiled.len()).then_some(compiled)
 }
 
-struct Walk<'b> {
+struct Cursor<'b> {
     bytes: &'b mut [u8],
     at: usize,
 }
 
-impl Walk<'_> {
+impl Cursor<'_> {
     fn take(&mut self, count: usize) -> Option<&mut [u8]> {
         let end = self.at.checked_add(count)?;
         let taken = self.bytes.get_mut(self.at..end)?;
@@ -81,10 +81,9 @@ impl Walk<'_> {
         let (code, _) = self.take(instructions * INT_BYTES)?.as_chunks_mut();
         for at in 0..code.len() {
             let instruction = u32::from_ne_bytes(code[at]);
-            if operation(instruction) == TAIL_CALL
-                && calls_member(&code[..at], register(instruction))
+            if opcode(instruction) == TAIL_CALL && calls_member(&code[..at], register(instruction))
             {
-                let call = instruction & !OPERATION | CALL;
+                let call = instruction & !OPCODE_MASK | CALL;
                 code[at] = call.to_ne_bytes();
             }
         }
@@ -117,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_bytes_are_no_script() {
+    fn bytes_that_are_not_a_chunk_are_rejected() {
         assert_eq!(keep_callers(vec![0; 40]), None);
         assert_eq!(keep_callers(Vec::new()), None);
     }

@@ -5,15 +5,15 @@
 pub struct ScriptFlags(u8);
 
 impl ScriptFlags {
-    /// It runs no command that writes.
+    /// The script runs no write commands.
     pub const NO_WRITES: Self = Self(1);
-    /// It runs while memory is short.
+    /// The script may run when the memory limit is exceeded.
     pub const ALLOW_OOM: Self = Self(1 << 1);
-    /// It runs on a replica whose data is stale.
+    /// The script may run on a replica with stale data.
     pub const ALLOW_STALE: Self = Self(1 << 2);
-    /// It does not run in cluster mode.
+    /// The script does not run in cluster mode.
     pub const NO_CLUSTER: Self = Self(1 << 3);
-    /// Its keys may lie in several slots.
+    /// The keys of the script may belong to several hash slots.
     pub const ALLOW_CROSS_SLOT_KEYS: Self = Self(1 << 4);
 
     const NAMES: [(Self, &'static str); 5] = [
@@ -38,7 +38,7 @@ impl ScriptFlags {
         Self(self.0 | other.0)
     }
 
-    /// Whether all of `other` are in it.
+    /// Whether all flags of `other` are set.
     pub fn contains(self, other: Self) -> bool {
         self.0 & other.0 == other.0
     }

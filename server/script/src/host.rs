@@ -16,7 +16,7 @@ pub enum LogLevel {
 }
 
 impl LogLevel {
-    /// The level with this number in Redis.
+    /// Converts a level number of Redis.
     pub(crate) fn of(number: i64) -> Option<Self> {
         Some(match number {
             0 => Self::Debug,
@@ -30,8 +30,8 @@ impl LogLevel {
 
 /// Runs the commands of a script.
 pub trait Host {
-    /// Runs a command and appends its reply, which may be an error. False: the script has to end, and no
-    /// reply was written.
+    /// Runs a command and appends its reply, which may be an error. Returns false, without a reply, if the script must
+    /// stop.
     fn call(&mut self, args: &[&[u8]], protocol: Protocol, reply: &mut Vec<u8>) -> bool;
 
     /// Whether the user may run a command; `None` if the command or its arity is invalid.

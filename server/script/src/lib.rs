@@ -6,8 +6,8 @@
 //! FCALL name ─ Library┘         │                    └─ cjson, cmsgpack, bit, struct   Lua values ◀┘
 //!                               └─▶ RESP reply
 //! ```
-//! A [`Machine`] belongs to one thread. Scripts cannot change its tables, so that none sees another.
-//! Time, randomness and commands come in through [`Host`] and the functions given to [`Machine::new`].
+//! A [`Machine`] belongs to one thread. Its global tables are read-only, so scripts cannot affect each other. Time,
+//! randomness and commands come in through [`Host`] and the arguments of [`Machine::new`].
 
 mod arguments;
 mod calls;

@@ -6,35 +6,35 @@
 //! ```
 
 use crate::flags::ScriptFlags;
-use crate::script::{Digest, digest, first_line};
+use crate::script::{Digest, digest, shebang};
 use tandem_proto::words::split;
 
 /// A function of a library.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Function {
-    /// Its name, unique among all libraries.
+    /// Name, unique among all libraries.
     pub name: String,
-    /// Its description.
+    /// Description for `FUNCTION LIST`.
     pub description: Option<String>,
-    /// Its flags.
+    /// Flags given at registration.
     pub flags: ScriptFlags,
 }
 
-/// A library.
+/// Lua code that registers functions for `FCALL`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Library {
-    /// Its name.
+    /// Name in the shebang.
     pub name: String,
-    /// Its text.
+    /// Source code, including the shebang.
     pub code: Vec<u8>,
-    /// The digest of the text.
+    /// Digest of `code`.
     pub digest: Digest,
-    /// Its functions in the order in which they were registered.
+    /// Functions in the order of registration.
     pub functions: Vec<Function>,
 }
 
 impl Library {
-    /// A library without functions yet.
+    /// Parses the shebang. The functions are known only after the code has run.
     pub(crate) fn parse(code: &[u8]) -> Result<Self, LibraryError> {
         Ok(Self {
             name: name_of(code)?,
@@ -45,25 +45,25 @@ impl Library {
     }
 }
 
-/// Why a library is refused, in Redis' words.
+/// Reason why a library is rejected. The messages are those of Redis.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LibraryError {
-    /// The first line names no engine.
+    /// The code has no shebang.
     #[error("Missing library metadata")]
     NoMetadata,
-    /// The first line does not end.
+    /// The shebang has no line break or has unbalanced quotes.
     #[error("Invalid library metadata")]
     UnfinishedMetadata,
-    /// The first line names the library twice.
+    /// The shebang has two names.
     #[error("Invalid metadata value, name argument was given multiple times")]
     TwoNames,
-    /// The first line says something unknown.
+    /// The shebang has an unknown argument.
     #[error("Invalid metadata value given: {0}")]
     UnknownMetadata(String),
-    /// The first line does not name the library.
+    /// The shebang has no name.
     #[error("Library name was not given")]
     NoName,
-    /// The name has other characters.
+    /// The name is empty or contains an invalid character.
     #[error(
         "Library names can only contain letters, numbers, or underscores(_) and must be at least one character long"
     )]
@@ -71,13 +71,13 @@ pub enum LibraryError {
     /// There is no such engine.
     #[error("Engine '{0}' not found")]
     UnknownEngine(String),
-    /// The text is no Lua.
+    /// The code does not compile.
     #[error("Error compiling function: {0}")]
     Compile(String),
-    /// The text failed when it ran.
+    /// The code raised an error.
     #[error("Error registering functions: {0}")]
     Register(String),
-    /// The text registered nothing.
+    /// The code registered no function.
     #[error("No functions registered")]
     NoFunctions,
 }
@@ -88,9 +88,9 @@ pub(crate) fn is_name(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(is_allowed)
 }
 
-/// Reads the first line (`functionExtractLibMetaData` in Redis' `functions.c`).
+/// Returns the name in the shebang (`functionExtractLibMetaData` in Redis' `functions.c`).
 fn name_of(code: &[u8]) -> Result<String, LibraryError> {
-    let line = first_line(code).ok_or(LibraryError::NoMetadata)?;
+    let line = shebang(code).ok_or(LibraryError::NoMetadata)?;
     if line.len() == code.len() {
         return Err(LibraryError::UnfinishedMetadata);
     }
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_line_names_the_library() {
+    fn the_shebang_names_the_library() {
         for (code, expected) in [
             ("#!lua name=a_1\n", Ok("a_1")),
             ("#!LUA NAME=x\n", Ok("x")),

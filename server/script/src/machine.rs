@@ -21,21 +21,21 @@ use std::fmt::Write as _;
 use std::rc::Rc;
 use tandem_proto::{Protocol, Reply};
 
-/// Instructions after which it is asked whether the script has to end.
+/// Number of instructions between two checks whether the script must stop.
 const CHECK_INSTRUCTIONS: u32 = 100_000;
-/// Compiled scripts that are kept.
+/// Most compiled scripts in the cache.
 const SCRIPTS_MAX: usize = 1000;
-/// Libraries whose functions are kept.
+/// Most loaded libraries in the cache.
 const LIBRARIES_MAX: usize = 1000;
-/// Memory above which it is cleaned up when a script has ended.
+/// Memory use above which garbage is collected after a script.
 const MEMORY_BYTES_KEPT: usize = 16 << 20;
 
 /// How a run ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ended {
-    /// It is over, and its reply is written: a result, or an error.
+    /// The script finished, and its result or error is written as the reply.
     Done,
-    /// It was told to end. There is no reply.
+    /// The script was interrupted. No reply is written.
     Stopped,
 }
 
@@ -62,10 +62,10 @@ impl std::fmt::Debug for Machine {
     }
 }
 
-/// An argument of a command: a string, or a number with all its digits. The error is the reply to the script.
-struct Word(Result<Vec<u8>, &'static str>);
+/// An argument of a command: a string, or a number with all its digits. The error becomes the reply to the script.
+struct CommandArgument(Result<Vec<u8>, &'static str>);
 
-impl FromLua for Word {
+impl FromLua for CommandArgument {
     fn from_lua(value: Value, lua: &Lua) -> mlua::Result<Self> {
         Ok(Self(match value {
             Value::String(text) => {
@@ -73,7 +73,7 @@ impl FromLua for Word {
                 let copy = memory::admit_argument(lua, text.len()).then(|| text.to_vec());
                 copy.ok_or("ERR not enough memory for the arguments of the command")
             }
-            // From here on `%.17g` writes an exponent.
+            // From 10^17 on, `%.17g` writes an exponent.
             Value::Integer(number) if number.unsigned_abs() < 100_000_000_000_000_000 => {
                 Ok(itoa::Buffer::new().format(number).as_bytes().to_vec())
             }
@@ -85,22 +85,22 @@ impl FromLua for Word {
 }
 
 impl Machine {
-    /// Makes an interpreter. `version` is that of Redis which scripts are told, `seed` that of their random
-    /// numbers, and `bytes_max` its memory limit; `is_over` is asked now and then whether the script that runs has
-    /// to end. The thread needs a stack of [`STACK_BYTES`](crate::STACK_BYTES).
+    /// Creates an interpreter. `version` is the Redis version that scripts see, `seed` initializes `math.random`, and
+    /// `bytes_max` is the memory limit. `must_stop` is polled while a script runs. The thread needs a stack of
+    /// [`STACK_BYTES`](crate::STACK_BYTES).
     ///
     /// # Errors
-    /// Memory is short.
+    /// Fails if the memory limit is exceeded.
     pub fn new(
         version: &str,
         seed: u64,
         bytes_max: usize,
-        is_over: impl Fn() -> bool + 'static,
+        must_stop: impl Fn() -> bool + 'static,
     ) -> Result<Self, mlua::Error> {
         Self::open(Rc::new(State {
             version: version.to_owned(),
             bytes_max,
-            is_over: Box::new(is_over),
+            must_stop: Box::new(must_stop),
             is_stopped: Cell::new(false),
             is_dry_run: Cell::new(false),
             protocol: Cell::new(Protocol::Resp2),
@@ -120,7 +120,7 @@ impl Machine {
         let (globals, run, load) =
             sandbox.call::<(Table, mlua::Function, mlua::Function)>(native)?;
         lua.set_globals(globals)?;
-        watch(&lua, &state)?;
+        install_hook(&lua, &state)?;
         Ok(Self {
             scripts: lua.create_table()?,
             lua,
@@ -151,14 +151,14 @@ impl Machine {
     /// Forgets all compiled scripts.
     ///
     /// # Errors
-    /// Memory is short.
+    /// Fails if the memory limit is exceeded.
     pub fn forget_scripts(&mut self) -> Result<(), mlua::Error> {
         self.scripts = self.lua.create_table()?;
         self.script_count = 0;
         Ok(())
     }
 
-    /// Memory that the interpreter takes.
+    /// Returns the memory use of the interpreter.
     pub fn used_bytes(&self) -> usize {
         self.lua.used_memory()
     }
@@ -209,7 +209,7 @@ impl Machine {
         self.execute(&body, (&name, false), (keys, arguments), host, reply)
     }
 
-    /// Runs a function, whose library is loaded if it is not yet.
+    /// Runs a function, after loading its library if necessary.
     pub fn call(
         &mut self,
         library: &Library,
@@ -251,13 +251,13 @@ impl Machine {
         let ran = (|| {
             let (keys, arguments) = (list(&self.lua, keys)?, list(&self.lua, arguments)?);
             let mut encoded = Vec::new();
-            let (is_done, result): (bool, Value) = self.lua.scope(|scope| {
-                let call = scope.create_function_mut(|lua, words: Variadic<Word>| {
+            let (is_ok, result): (bool, Value) = self.lua.scope(|scope| {
+                let call = scope.create_function_mut(|lua, words: Variadic<CommandArgument>| {
                     run_command(lua, &state, &words, host, &mut encoded)
                 })?;
                 self.run.call((call, body, keys, arguments, is_function))
             })?;
-            if is_done {
+            if is_ok {
                 reply::write_result(&result, state.protocol.get(), state.bytes_max, reply)
             } else {
                 reply.error(&failure(&result, name)?);
@@ -271,8 +271,8 @@ impl Machine {
         self.release_memory();
         if state.is_stopped.replace(false) {
             reply.rewind(start);
-            // Setting the hook allocates a few bytes; without it nothing could end a script.
-            if watch(&self.lua, &state).is_err() {
+            // Installing the hook allocates a few bytes. Without the hook, no script could be stopped.
+            if install_hook(&self.lua, &state).is_err() {
                 reply.error("ERR not enough memory");
                 return Ended::Done;
             }
@@ -286,10 +286,10 @@ impl Machine {
         Ended::Done
     }
 
-    /// Runs the text of a library, and keeps the functions that it registers.
+    /// Runs the code of a library, and keeps the functions that it registers.
     ///
     /// # Errors
-    /// The text is refused, or has failed.
+    /// Fails if the code is invalid, raises an error or registers no function.
     pub fn load(&mut self, text: &[u8]) -> Result<Library, LibraryError> {
         let mut library = Library::parse(text)?;
         self.release_memory();
@@ -297,7 +297,7 @@ impl Machine {
             .map_err(|error| LibraryError::Compile(message(&error)))?;
         let ran = self.load.call::<(bool, Value)>(body);
         if self.state.is_stopped.replace(false) {
-            drop(watch(&self.lua, &self.state));
+            drop(install_hook(&self.lua, &self.state));
             return Err(LibraryError::Register(
                 "ERR FUNCTION LOAD timeout".to_owned(),
             ));
@@ -325,7 +325,7 @@ impl Machine {
             return Err(LibraryError::NoFunctions);
         }
         if self.libraries.len() >= LIBRARIES_MAX {
-            // Those that are still called are loaded again.
+            // Libraries are loaded again on their next call.
             self.libraries.clear();
         }
         let loaded = (library.digest, functions);
@@ -338,7 +338,7 @@ impl Machine {
 fn run_command(
     lua: &Lua,
     state: &Rc<State>,
-    words: &[Word],
+    words: &[CommandArgument],
     host: &mut dyn Host,
     encoded: &mut Vec<u8>,
 ) -> mlua::Result<(Value, bool)> {
@@ -377,12 +377,12 @@ fn compile(lua: &Lua, code: &[u8], name: &str) -> mlua::Result<mlua::Function> {
     }
 }
 
-/// Asks now and then whether the script has to end.
-fn watch(lua: &Lua, state: &Rc<State>) -> mlua::Result<()> {
+/// Installs the hook that polls whether the script must stop.
+fn install_hook(lua: &Lua, state: &Rc<State>) -> mlua::Result<()> {
     let state = Rc::clone(state);
     let triggers = HookTriggers::new().every_nth_instruction(CHECK_INSTRUCTIONS);
     lua.set_global_hook(triggers, move |lua, _| {
-        if (state.is_over)() {
+        if (state.must_stop)() {
             Err(stop(lua, &state)?)
         } else {
             Ok(VmState::Continue)
@@ -390,15 +390,15 @@ fn watch(lua: &Lua, state: &Rc<State>) -> mlua::Result<()> {
     })
 }
 
-/// Ends the script that runs.
+/// Stops the running script. Returns the error to raise.
 fn stop(lua: &Lua, state: &Rc<State>) -> mlua::Result<mlua::Error> {
     state.is_stopped.set(true);
     fail_always(lua)?;
     Ok(mlua::Error::runtime("stopped"))
 }
 
-/// Lets every instruction fail from now on, so that a script cannot catch the error and go on. This holds for the
-/// present coroutine; each other one gets there when its own hook is called the next time.
+/// Makes every further instruction fail, so that a script cannot catch the error and continue. This applies to the
+/// current coroutine. Other coroutines follow when their own hook runs next.
 fn fail_always(lua: &Lua) -> mlua::Result<()> {
     let triggers = HookTriggers::new().every_nth_instruction(1);
     lua.set_global_hook(triggers, |lua, _| {
@@ -415,7 +415,7 @@ fn list(lua: &Lua, words: &[&[u8]]) -> mlua::Result<Table> {
     Ok(table)
 }
 
-/// An error without the trace that belongs to the interpreter.
+/// Returns the message of an error without the stack trace.
 fn message(error: &mlua::Error) -> String {
     match error {
         mlua::Error::SyntaxError { message, .. } | mlua::Error::MemoryError(message) => {
@@ -428,11 +428,11 @@ fn message(error: &mlua::Error) -> String {
     }
 }
 
-/// The text of an error that `sandbox.lua` has caught.
+/// Returns the message of an error that `sandbox.lua` has caught.
 fn reason_of(error: &Value) -> mlua::Result<String> {
     let reason: Option<LuaString> = match error {
         Value::Table(table) => table.raw_get("err")?,
-        // Lua calls no error handler when memory is short.
+        // Lua calls no error handler when an allocation fails.
         Value::String(text) => return Ok(format!("ERR {}", text.to_string_lossy())),
         _ => None,
     };
@@ -442,7 +442,7 @@ fn reason_of(error: &Value) -> mlua::Result<String> {
     ))
 }
 
-/// The same with the script and the place.
+/// Returns the message of a caught error with the name of the script and the line.
 fn failure(error: &Value, name: &str) -> mlua::Result<String> {
     let mut text = reason_of(error)?;
     if let Value::Table(table) = error
@@ -456,20 +456,20 @@ fn failure(error: &Value, name: &str) -> mlua::Result<String> {
     Ok(text)
 }
 
-/// Reads what `redis.register_function` has noted.
-fn read_function(noted: &Table) -> mlua::Result<(Function, mlua::Function)> {
+/// Reads an entry that `redis.register_function` has recorded.
+fn read_function(entry: &Table) -> mlua::Result<(Function, mlua::Function)> {
     let mut flags = ScriptFlags::default();
-    for name in noted
+    for name in entry
         .raw_get::<Table>("flags")?
         .sequence_values::<LuaString>()
     {
         flags = flags.union(ScriptFlags::find(&name?.as_bytes()).unwrap_or_default());
     }
-    let description: Option<LuaString> = noted.raw_get("description")?;
+    let description: Option<LuaString> = entry.raw_get("description")?;
     let function = Function {
-        name: noted.raw_get("name")?,
+        name: entry.raw_get("name")?,
         description: description.map(|text| text.to_string_lossy()),
         flags,
     };
-    Ok((function, noted.raw_get("callback")?))
+    Ok((function, entry.raw_get("callback")?))
 }

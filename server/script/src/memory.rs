@@ -59,7 +59,7 @@ pub(crate) fn admit_argument(lua: &Lua, bytes: usize) -> bool {
     })
 }
 
-/// Starts the count of [`admit_argument`] again.
+/// Resets the count of [`admit_argument`].
 pub(crate) fn forget_arguments(lua: &Lua) {
     if let Some(limit) = lua.app_data_ref::<Limit>() {
         limit.argument_bytes.set(0);

@@ -1,4 +1,4 @@
-//! The libraries that scripts find beside Lua's own.
+//! The libraries that scripts can use in addition to Lua's standard library.
 
 pub(crate) mod bit;
 pub(crate) mod cjson;
@@ -11,7 +11,7 @@ use mlua::{Lua, Table};
 /// A function of a library, with its name.
 type Row = (&'static str, fn(&Arguments<'_>) -> Results);
 
-/// Makes a table of functions.
+/// Creates a table of functions.
 fn table(lua: &Lua, rows: &'static [Row]) -> mlua::Result<Table> {
     let module = lua.create_table()?;
     for (name, body) in rows {

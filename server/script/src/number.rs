@@ -1,6 +1,6 @@
-//! Floats as C's `printf` writes them, which is how Lua libraries write them.
+//! Formats floats like C's `printf`, which Lua libraries use.
 
-/// Writes a float with this many significant digits, as `%.*g` does.
+/// Formats a float with this many significant digits, like `%.*g`.
 pub(crate) fn general(value: f64, digits: usize) -> String {
     if !value.is_finite() {
         let sign = if value.is_sign_negative() { "-" } else { "" };
@@ -18,7 +18,7 @@ pub(crate) fn general(value: f64, digits: usize) -> String {
     trimmed(&format!("{value:.decimals$}")).to_owned()
 }
 
-/// Without zeros at the end of the decimals.
+/// Removes trailing zeros from the fraction.
 fn trimmed(text: &str) -> &str {
     if text.contains('.') {
         text.trim_end_matches('0').trim_end_matches('.')

@@ -1,10 +1,10 @@
-//! Replies of commands as Lua values, and what a script returns as a reply.
+//! Converts replies of commands to Lua values, and results of scripts to replies.
 //!
 //! ```text
 //! RESP2, RESP3       Lua                          RESP2, RESP3       Lua
 //! integer            number                       double             {double=1.5}
 //! byte string        string                       map, set           {map={..}}, {set={a=true}}
-//! array              table from 1 on              big number         {big_number="123"}
+//! array              1-based table                big number         {big_number="123"}
 //! status, error      {ok="OK"}, {err="ERR .."}    verbatim           {verbatim_string={string=, format=}}
 //! null               false, nil in RESP3          boolean            true, false
 //! ```
@@ -12,20 +12,20 @@
 use crate::memory;
 use mlua::{IntoLua, Lua, LuaString, Table, Value};
 use tandem_proto::value::decode;
-use tandem_proto::{Protocol, Reply, Value as Answer};
+use tandem_proto::{Protocol, Reply, Value as RespValue};
 
 /// Deepest nesting of tables that is returned.
 const DEPTH_MAX: usize = 100;
 
-/// Reads the reply of a command. True: it is an error.
+/// Converts the reply of a command. Also returns whether it is an error.
 pub(crate) fn read(lua: &Lua, encoded: &[u8], protocol: Protocol) -> mlua::Result<(Value, bool)> {
-    // Most replies are a number or a string: those need no copy in between.
+    // Most replies are a single string, which needs no intermediate copy.
     if let Some(text) = plain_string(encoded) {
         return Ok((lua.create_string(text)?.into_lua(lua)?, false));
     }
     match decode(encoded) {
         Ok(Some((answer, _))) => {
-            let is_error = matches!(answer, Answer::Error(_));
+            let is_error = matches!(answer, RespValue::Error(_));
             Ok((convert(lua, answer, protocol)?, is_error))
         }
         Ok(None) => Err(mlua::Error::runtime("incomplete reply")),
@@ -33,7 +33,7 @@ pub(crate) fn read(lua: &Lua, encoded: &[u8], protocol: Protocol) -> mlua::Resul
     }
 }
 
-/// The content of a reply that is one byte string.
+/// Returns the content of a reply that is a single bulk string.
 fn plain_string(encoded: &[u8]) -> Option<&[u8]> {
     let rest = encoded.strip_prefix(b"$")?;
     let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
@@ -46,22 +46,22 @@ fn single(lua: &Lua, field: &str, value: impl IntoLua) -> mlua::Result<Value> {
     Ok(Value::Table(table))
 }
 
-fn convert(lua: &Lua, answer: Answer, protocol: Protocol) -> mlua::Result<Value> {
+fn convert(lua: &Lua, answer: RespValue, protocol: Protocol) -> mlua::Result<Value> {
     Ok(match answer {
-        Answer::Simple(text) => single(lua, "ok", text)?,
-        Answer::Error(text) => single(lua, "err", text)?,
-        Answer::Integer(number) => Value::Integer(number),
-        Answer::Bulk(text) => lua.create_string(text)?.into_lua(lua)?,
-        Answer::Null if protocol == Protocol::Resp2 => Value::Boolean(false),
-        Answer::Null => Value::Nil,
-        Answer::Array(elements) | Answer::Push(elements) => {
+        RespValue::Simple(text) => single(lua, "ok", text)?,
+        RespValue::Error(text) => single(lua, "err", text)?,
+        RespValue::Integer(number) => Value::Integer(number),
+        RespValue::Bulk(text) => lua.create_string(text)?.into_lua(lua)?,
+        RespValue::Null if protocol == Protocol::Resp2 => Value::Boolean(false),
+        RespValue::Null => Value::Nil,
+        RespValue::Array(elements) | RespValue::Push(elements) => {
             let table = lua.create_table_with_capacity(elements.len(), 0)?;
             for (at, element) in elements.into_iter().enumerate() {
                 table.raw_set(at + 1, convert(lua, element, protocol)?)?;
             }
             Value::Table(table)
         }
-        Answer::Map(pairs) => {
+        RespValue::Map(pairs) => {
             let map = lua.create_table_with_capacity(0, pairs.len())?;
             for (key, value) in pairs {
                 let key = convert(lua, key, protocol)?;
@@ -69,17 +69,17 @@ fn convert(lua: &Lua, answer: Answer, protocol: Protocol) -> mlua::Result<Value>
             }
             single(lua, "map", map)?
         }
-        Answer::Set(elements) => {
+        RespValue::Set(elements) => {
             let set = lua.create_table_with_capacity(0, elements.len())?;
             for element in elements {
                 set.raw_set(convert(lua, element, protocol)?, true)?;
             }
             single(lua, "set", set)?
         }
-        Answer::Double(number) => single(lua, "double", number)?,
-        Answer::Boolean(value) => Value::Boolean(value),
-        Answer::BigNumber(digits) => single(lua, "big_number", digits)?,
-        Answer::Verbatim { format, text } => {
+        RespValue::Double(number) => single(lua, "double", number)?,
+        RespValue::Boolean(value) => Value::Boolean(value),
+        RespValue::BigNumber(digits) => single(lua, "big_number", digits)?,
+        RespValue::Verbatim { format, text } => {
             let table = lua.create_table_with_capacity(0, 2)?;
             table.raw_set("string", lua.create_string(text)?)?;
             table.raw_set("format", lua.create_string(format)?)?;
@@ -88,17 +88,17 @@ fn convert(lua: &Lua, answer: Answer, protocol: Protocol) -> mlua::Result<Value>
     })
 }
 
-/// A number as C converts it: what does not fit becomes the lowest integer.
-fn whole(number: f64) -> i64 {
-    let least = i64::MIN as f64;
-    if (least..-least).contains(&number) {
+/// Converts a number like a C cast on x86-64: values out of range become `i64::MIN`.
+fn truncate(number: f64) -> i64 {
+    let min = i64::MIN as f64;
+    if (min..-min).contains(&number) {
         number as i64
     } else {
         i64::MIN
     }
 }
 
-/// Writes what a script has returned, in at most about `bytes_max`. `protocol` is the one that it has chosen by
+/// Writes the result of a script, in at most about `bytes_max`. `protocol` is the one that the script chose with
 /// `redis.setresp`.
 pub(crate) fn write_result(
     value: &Value,
@@ -106,25 +106,25 @@ pub(crate) fn write_result(
     bytes_max: usize,
     reply: &mut Reply<'_>,
 ) -> mlua::Result<()> {
-    let form = Form {
+    let output = Output {
         protocol,
         end: reply.written().len().saturating_add(bytes_max),
     };
-    let written = write(value, form, 0, reply);
+    let written = write(value, output, 0, reply);
     // The client is disconnected because of its output limit, as after any other command.
     if reply.is_cut() { Ok(()) } else { written }
 }
 
 /// The protocol of the script, and the length that the output buffer may reach.
 #[derive(Clone, Copy)]
-struct Form {
+struct Output {
     protocol: Protocol,
     end: usize,
 }
 
-fn write(value: &Value, form: Form, depth: usize, reply: &mut Reply<'_>) -> mlua::Result<()> {
+fn write(value: &Value, output: Output, depth: usize, reply: &mut Reply<'_>) -> mlua::Result<()> {
     // A table that contains itself twice has 2^100 elements above the deepest level.
-    let end = if reply.is_cut() { 0 } else { form.end };
+    let end = if reply.is_cut() { 0 } else { output.end };
     memory::check(reply.written().len(), end)?;
     if depth > DEPTH_MAX {
         reply.error("ERR reached lua stack limit");
@@ -133,10 +133,10 @@ fn write(value: &Value, form: Form, depth: usize, reply: &mut Reply<'_>) -> mlua
     match value {
         Value::String(text) => reply.bulk(&text.as_bytes()),
         Value::Integer(number) => reply.integer(*number),
-        Value::Number(number) => reply.integer(whole(*number)),
-        Value::Boolean(value) if form.protocol == Protocol::Resp3 => reply.boolean(*value),
+        Value::Number(number) => reply.integer(truncate(*number)),
+        Value::Boolean(value) if output.protocol == Protocol::Resp3 => reply.boolean(*value),
         Value::Boolean(true) => reply.integer(1),
-        Value::Table(table) => write_table(table, form, depth, reply)?,
+        Value::Table(table) => write_table(table, output, depth, reply)?,
         _ => reply.null(),
     }
     Ok(())
@@ -149,7 +149,12 @@ fn text_of(table: &Table, field: &str) -> mlua::Result<Option<LuaString>> {
     })
 }
 
-fn write_table(table: &Table, form: Form, depth: usize, reply: &mut Reply<'_>) -> mlua::Result<()> {
+fn write_table(
+    table: &Table,
+    output: Output,
+    depth: usize,
+    reply: &mut Reply<'_>,
+) -> mlua::Result<()> {
     if let Some(text) = text_of(table, "err")? {
         reply.error(&text.to_string_lossy());
         return Ok(());
@@ -187,23 +192,28 @@ fn write_table(table: &Table, form: Form, depth: usize, reply: &mut Reply<'_>) -
         reply.map(map.pairs::<Value, Value>().count());
         for pair in map.pairs::<Value, Value>() {
             let (key, value) = pair?;
-            write(&key, form, depth + 1, reply)?;
-            write(&value, form, depth + 1, reply)?;
+            write(&key, output, depth + 1, reply)?;
+            write(&value, output, depth + 1, reply)?;
         }
         return Ok(());
     }
     if let Value::Table(set) = table.raw_get("set")? {
         reply.set(set.pairs::<Value, Value>().count());
         for pair in set.pairs::<Value, Value>() {
-            write(&pair?.0, form, depth + 1, reply)?;
+            write(&pair?.0, output, depth + 1, reply)?;
         }
         return Ok(());
     }
-    write_array(table, form, depth, reply)
+    write_array(table, output, depth, reply)
 }
 
-/// Writes the elements up to the first that is nil. How many those are is known last, and stands first.
-fn write_array(table: &Table, form: Form, depth: usize, reply: &mut Reply<'_>) -> mlua::Result<()> {
+/// Writes the elements before the first nil. If there is such a gap, the header is rewritten with the lower count.
+fn write_array(
+    table: &Table,
+    output: Output,
+    depth: usize,
+    reply: &mut Reply<'_>,
+) -> mlua::Result<()> {
     let start = reply.written().len();
     let length = table.raw_len();
     reply.array(length);
@@ -217,7 +227,7 @@ fn write_array(table: &Table, form: Form, depth: usize, reply: &mut Reply<'_>) -
             reply.raw(&written);
             break;
         }
-        write(&element, form, depth + 1, reply)?;
+        write(&element, output, depth + 1, reply)?;
     }
     Ok(())
 }

@@ -1,8 +1,8 @@
--- What scripts see, and cannot change (Redis' script_lua.c). Gets the functions that are made in Rust, and
--- returns those that run scripts.
+-- Builds the read-only environment of scripts (Redis' script_lua.c). Takes the native functions, and returns the
+-- globals and the functions that run scripts and load libraries.
 --
--- Lua 5.1 has no tables that are read-only. A script gets an empty table instead, which looks up everything
--- in the one behind it and refuses every write.
+-- Lua 5.1 has no read-only tables. A script gets an empty proxy instead, which forwards reads to the real table and
+-- rejects writes.
 
 local native = ...
 
@@ -13,7 +13,7 @@ local setfenv, loadstring, collectgarbage, unpack = setfenv, loadstring, collect
 local find, sub, gsub, lower = string.find, string.sub, string.gsub, string.lower
 local concat, insert, floor = table.concat, table.insert, math.floor
 
--- Nothing leads from here to files and processes, even if a script should get hold of this table.
+-- Files and processes stay unreachable, even if a script obtains this table.
 lua.os = { clock = lua.os.clock }
 for _, name in next, { 'dofile', 'loadfile', 'print', 'io', 'debug', 'package', 'require', 'module', 'newproxy' } do
   lua[name] = nil
@@ -22,17 +22,17 @@ end
 local protected = setmetatable({}, { __mode = 'k' })
 
 local readonly = 'Attempt to modify a readonly table'
--- For functions, which tell no place, and for assignments.
+-- Functions such as rawset report no location. Assignments do.
 local function refuse_change() error(readonly, 0) end
 local function refuse_assignment() error(readonly, 2) end
 
-local function protect(behind)
+local function protect(target)
   local locked = setmetatable({}, {
     __newindex = refuse_assignment,
     __metatable = false,
   })
   local meta = {
-    __index = behind,
+    __index = target,
     __newindex = refuse_assignment,
     __metatable = locked,
   }
@@ -50,7 +50,7 @@ local function missing(_, name)
   error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
 end
 
--- An error as commands answer it: a code, and a message behind it.
+-- Builds an error reply: a code followed by a message.
 local function failure(text)
   if sub(text, 1, 1) ~= '-' then
     return { err = 'ERR ' .. text }
@@ -65,7 +65,7 @@ end
 
 local function fail(text) error(failure(text), 0) end
 
--- Functions made in Rust return whether they could, and then their results or why not.
+-- Native functions return a status, followed by their results or an error message.
 local function give(is_done, ...)
   if is_done then return ... end
   error((...), 3)
@@ -223,7 +223,7 @@ function globals.rawset(...)
   return rawset(...)
 end
 
--- Binary code can do what text cannot.
+-- Binary chunks are rejected, because crafted bytecode can escape the sandbox.
 function globals.loadstring(text, ...)
   if type(text) == 'string' and sub(text, 1, 1) == '\27' then
     return nil, 'attempt to load a binary chunk'
@@ -249,7 +249,7 @@ function globals.collectgarbage(option, ...)
   return 0
 end
 
--- Matching nests as deep as a pattern is long, and the stack ends.
+-- The matcher recurses as deep as the pattern is long, which could overflow the stack.
 local function check_pattern(pattern, is_plain)
   if type(pattern) == 'string' and #pattern > 5000 and not is_plain
     and find(pattern, '[%^%$%*%+%?%.%(%[%%%-]') then
@@ -268,7 +268,7 @@ function lua.string.gmatch(...) check_pattern((select(2, ...))) return gmatch(..
 function lua.string.gsub(...) check_pattern((select(2, ...))) return gsub(...) end
 lua.string.gfind = lua.string.gmatch
 
--- Repeating nothing takes no memory, but seconds in which the script cannot be stopped.
+-- Repeating an empty string takes no memory, but could run for seconds without being stopped.
 local rep = lua.string.rep
 function lua.string.rep(...)
   local text, count = ...
@@ -331,7 +331,7 @@ rawset(globals, '_G', shown)
 
 -- Libraries of functions ----------------------------------------------------------------------------------
 
--- The functions that the library which is being loaded has registered so far.
+-- Functions that the loading library has registered so far.
 local registered
 
 local function read_arguments(...)
@@ -400,7 +400,7 @@ local load_globals = setmetatable({ redis = protect(loading) }, { __index = miss
 
 -- Running -------------------------------------------------------------------------------------------------
 
--- Notes where an error was raised.
+-- Records where an error was raised.
 local function locate(reason)
   if type(reason) ~= 'table' then reason = { err = 'ERR ' .. tostring(reason) } end
   local source, line = native.position()
@@ -410,7 +410,7 @@ end
 
 -- Runs a script, or a function with its keys and arguments.
 local function run_script(host, body, keys, arguments, is_function)
-  -- The load of a library may have been ended in the middle.
+  -- An earlier library may have been stopped while it was loading.
   registered, shown_meta.__index = nil, globals
   run = host
   local is_done, result

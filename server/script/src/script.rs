@@ -1,4 +1,4 @@
-//! A script of EVAL: its text, its digest, and what its first line says.
+//! A script of `EVAL`: its text, its digest, and the flags in its shebang.
 //!
 //! ```text
 //! #!lua flags=no-writes,allow-stale
@@ -8,7 +8,7 @@
 use crate::flags::ScriptFlags;
 use sha1::{Digest as _, Sha1};
 
-/// The SHA-1 digest of a script, in lower-case hexadecimal digits: its name for EVALSHA.
+/// The SHA-1 digest of a script in lower-case hexadecimal, by which `EVALSHA` names it.
 pub type Digest = [u8; 40];
 
 /// Computes the digest of a text.
@@ -21,24 +21,24 @@ pub fn digest(text: &[u8]) -> Digest {
     digits
 }
 
-/// A script.
+/// The source of a script, before compilation.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Script {
-    /// Its digest.
+    /// Digest of `body`.
     pub digest: Digest,
-    /// Its text.
+    /// Source code, including the shebang.
     pub body: Vec<u8>,
-    /// Its flags; `None` for a script without a first line that names the engine, to which other rules apply.
+    /// Flags in the shebang. `None` without a shebang, in which case other rules apply.
     pub flags: Option<ScriptFlags>,
 }
 
 impl Script {
-    /// Reads the first line of a script.
+    /// Parses the shebang of a script, and computes the digest.
     ///
     /// # Errors
-    /// Returns Redis' error message if that line is invalid.
+    /// Returns Redis' error message if the shebang is invalid.
     pub fn parse(body: &[u8]) -> Result<Self, String> {
-        let flags = match first_line(body) {
+        let flags = match shebang(body) {
             None => None,
             Some(line) if line.len() == body.len() => {
                 return Err("Invalid script shebang".to_owned());
@@ -52,21 +52,21 @@ impl Script {
         })
     }
 
-    /// The text without what is no Lua in its first line; that line stays, and errors name the right one.
+    /// Returns the Lua code. An empty line replaces the shebang, so that line numbers in errors stay correct.
     pub(crate) fn code(&self) -> &[u8] {
         code(&self.body)
     }
 }
 
-/// The first line if it names an engine.
-pub(crate) fn first_line(body: &[u8]) -> Option<&[u8]> {
+/// Returns the first line if it is a shebang.
+pub(crate) fn shebang(body: &[u8]) -> Option<&[u8]> {
     let mut lines = body.split(|byte| *byte == b'\n');
     lines.next().filter(|line| line.starts_with(b"#!"))
 }
 
 /// Returns the code after the shebang.
 pub(crate) fn code(body: &[u8]) -> &[u8] {
-    let skipped = first_line(body).map_or(0, <[u8]>::len);
+    let skipped = shebang(body).map_or(0, <[u8]>::len);
     &body[skipped..]
 }
 
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_line_tells_of_the_script() {
+    fn the_shebang_declares_the_flags() {
         let flags = |body: &str| Script::parse(body.as_bytes()).map(|script| script.flags);
         assert_eq!(flags("return 1"), Ok(None));
         assert_eq!(flags("#!lua\nreturn 1"), Ok(Some(ScriptFlags::default())));
@@ -116,7 +116,7 @@ mod tests {
             found.names().collect::<Vec<_>>(),
             ["no-writes", "allow-stale"]
         );
-        for (body, refusal) in [
+        for (body, message) in [
             ("#!lua", "Invalid script shebang"),
             ("#!perl\n", "Unexpected engine in script shebang: #!perl"),
             ("#!lua a=b\n", "Unknown lua shebang option: a=b"),
@@ -125,7 +125,7 @@ mod tests {
                 "Unexpected flag in script shebang: what?",
             ),
         ] {
-            assert_eq!(flags(body), Err(refusal.to_owned()));
+            assert_eq!(flags(body), Err(message.to_owned()));
         }
     }
 

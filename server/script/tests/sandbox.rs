@@ -6,9 +6,9 @@ use tandem_proto::{Protocol, Reply};
 use tandem_script::{Ended, Host, LogLevel, Machine, STACK_BYTES, Script};
 
 /// Answers every command with OK.
-struct Agreeing;
+struct AlwaysOk;
 
-impl Host for Agreeing {
+impl Host for AlwaysOk {
     fn call(&mut self, _: &[&[u8]], protocol: Protocol, encoded: &mut Vec<u8>) -> bool {
         Reply::new(encoded, protocol).ok();
         true
@@ -21,21 +21,21 @@ impl Host for Agreeing {
     fn log(&mut self, _: LogLevel, _: &[u8]) {}
 }
 
-/// A machine whose scripts have to end when they have been asked this many times.
-fn machine(asked_max: u32) -> Machine {
-    let asked = Rc::new(Cell::new(0));
-    let is_over = move || {
-        asked.set(asked.get() + 1);
-        asked.get() > asked_max
+/// Creates a machine that stops its script after this many polls.
+fn machine(polls_max: u32) -> Machine {
+    let polls = Rc::new(Cell::new(0));
+    let must_stop = move || {
+        polls.set(polls.get() + 1);
+        polls.get() > polls_max
     };
-    Machine::new("7.2.0", 1, 8 << 20, is_over).expect("memory")
+    Machine::new("7.2.0", 1, 8 << 20, must_stop).expect("memory")
 }
 
 fn run(machine: &mut Machine, body: &str) -> (Ended, String) {
     let script = Script::parse(body.as_bytes()).expect("a script");
     let mut encoded = Vec::new();
     let mut reply = Reply::new(&mut encoded, Protocol::Resp2);
-    let ended = machine.run(&script, (&[], &[]), &mut Agreeing, &mut reply);
+    let ended = machine.run(&script, (&[], &[]), &mut AlwaysOk, &mut reply);
     (ended, String::from_utf8_lossy(&encoded).into_owned())
 }
 
@@ -70,7 +70,7 @@ fn scripts_reach_no_environment_but_their_own() {
 }
 
 #[test]
-fn no_script_goes_on_when_it_has_to_end() {
+fn a_script_cannot_evade_being_stopped() {
     for body in [
         "while true do end",
         "xpcall(function() while true do end end, function() while true do end end)",
@@ -84,7 +84,7 @@ fn no_script_goes_on_when_it_has_to_end() {
 }
 
 #[test]
-fn nesting_ends_before_the_stack_does() {
+fn deep_nesting_fails_without_overflowing_the_stack() {
     let mut machine = machine(u32::MAX);
     for body in [
         "cjson.decode_max_depth(1000000) return cjson.decode(string.rep('[', 1000000))",
@@ -101,7 +101,7 @@ fn nesting_ends_before_the_stack_does() {
 }
 
 #[test]
-fn a_library_that_does_not_end_leaves_no_trace() {
+fn a_library_that_times_out_leaves_no_trace() {
     let mut machine = machine(1);
     let endless = b"#!lua name=endless\nwhile true do end";
     assert!(machine.load(endless).is_err());
@@ -112,7 +112,7 @@ fn a_library_that_does_not_end_leaves_no_trace() {
 }
 
 #[test]
-fn errors_tell_their_line_and_recursion_has_no_end() {
+fn errors_report_their_line_and_tail_recursion_is_unbounded() {
     let mut machine = machine(u32::MAX);
     let (_, reply) = run(&mut machine, "local x = 1\nreturn redis.call()");
     assert!(reply.ends_with("on @user_script:2.\r\n"), "{reply}");
@@ -221,7 +221,7 @@ fn the_inputs_of_published_advisories_are_harmless() {
 }
 
 #[test]
-fn recursion_through_c_functions_ends_before_the_stack_does() {
+fn recursion_through_c_functions_fails_without_overflowing_the_stack() {
     check(&[
         (
             "local text, pattern = ('a'):rep(2500), ('a?'):rep(2500)
@@ -294,7 +294,7 @@ fn a_library_that_hoards_memory_is_loaded_again() {
     for _ in 0..2 {
         let mut encoded = Vec::new();
         let mut reply = Reply::new(&mut encoded, Protocol::Resp2);
-        machine.call(&library, "f", (&[], &[]), &mut Agreeing, &mut reply);
+        machine.call(&library, "f", (&[], &[]), &mut AlwaysOk, &mut reply);
         assert!(String::from_utf8_lossy(&encoded).contains("not enough memory"));
         assert_eq!(run(&mut machine, "return #{1, 2}").1, ":2\r\n");
     }

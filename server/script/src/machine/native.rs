@@ -11,12 +11,12 @@ use mlua::{Lua, LuaString, Table, Value, Variadic};
 use std::rc::Rc;
 use tandem_proto::Protocol;
 
-/// The place of the function that is not of the sandbox: what called or raised.
+/// Chunk name of `sandbox.lua`. Its frames are skipped when an error is located.
 const SANDBOX: &str = "=sandbox";
-/// Deepest level of the stack that is looked at for it.
+/// Most stack frames that are searched for the location of an error.
 const LEVELS_MAX: usize = 20;
 
-/// Makes a table of them.
+/// Creates the table of native functions.
 pub(super) fn create(lua: &Lua, state: &Rc<State>) -> mlua::Result<Table> {
     let (native, version) = (lua.create_table()?, state.version.as_str());
     native.raw_set("version", version)?;
@@ -29,7 +29,7 @@ pub(super) fn create(lua: &Lua, state: &Rc<State>) -> mlua::Result<Table> {
     native.raw_set("cjson", cjson::create(lua, &state.cjson)?)?;
     let sha1 = |lua: &Lua, text: LuaString| lua.create_string(digest(&text.as_bytes()));
     native.raw_set("sha1hex", lua.create_function(sha1)?)?;
-    let check = |_: &Lua, (name, flags): (LuaString, Table)| Ok(refusal(&name, &flags));
+    let check = |_: &Lua, (name, flags): (LuaString, Table)| Ok(registration_error(&name, &flags));
     native.raw_set("check_function", lua.create_function(check)?)?;
     native.raw_set(
         "position",
@@ -83,15 +83,14 @@ pub(super) fn create(lua: &Lua, state: &Rc<State>) -> mlua::Result<Table> {
     Ok(native)
 }
 
-/// The generator of `lrand48` with a seed of its own, as Redis has it (`rand.c`): the same seed gives the same
-/// numbers everywhere.
+/// Adds a private `lrand48` generator, as in Redis' `rand.c`. A seed yields the same numbers on every platform.
 fn create_random(lua: &Lua, state: &Rc<State>, native: &Table) -> mlua::Result<()> {
     const MASK: u64 = (1 << 48) - 1;
     let shared = Rc::clone(state);
     let draw = move |_: &Lua, ()| {
         let next = (shared.random.get().wrapping_mul(0x5_DEEC_E66D) + 0xB) & MASK;
         shared.random.set(next);
-        // The highest of 2^31 numbers counts as the lowest, so that none is 1.
+        // The highest of the 2^31 values maps to 0, so that the result is below 1.
         let most = i32::MAX.unsigned_abs();
         Ok(f64::from((next >> 17) as u32 % most) / f64::from(most))
     };
@@ -105,7 +104,7 @@ fn create_random(lua: &Lua, state: &Rc<State>, native: &Table) -> mlua::Result<(
     native.raw_set("randomseed", lua.create_function(seed)?)
 }
 
-/// Where the function stands that called the sandbox, or raised an error: source and line.
+/// Returns the source and line of the innermost Lua frame outside the sandbox.
 fn position(lua: &Lua) -> (Option<String>, Option<usize>) {
     for level in 1..LEVELS_MAX {
         let found = lua.inspect_stack(level, |debug| {
@@ -124,8 +123,8 @@ fn position(lua: &Lua) -> (Option<String>, Option<usize>) {
     (None, None)
 }
 
-/// Why a function is not registered.
-fn refusal(name: &LuaString, flags: &Table) -> Option<String> {
+/// Returns the error message if the name or the flags of a function are invalid.
+fn registration_error(name: &LuaString, flags: &Table) -> Option<String> {
     for flag in flags.sequence_values::<Value>() {
         let is_known = matches!(
             flag, Ok(Value::String(name)) if ScriptFlags::find(&name.as_bytes()).is_some()

@@ -6,24 +6,24 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use tandem_proto::Protocol;
 
-/// Set by scripts, or for them.
+/// Settings of the interpreter, and state of the running script.
 pub(super) struct State {
-    /// The version of Redis that scripts are told.
+    /// Redis version that scripts see.
     pub(super) version: String,
     /// Memory limit of the interpreter.
     pub(super) bytes_max: usize,
-    /// Whether the script that runs has to end.
-    pub(super) is_over: Box<dyn Fn() -> bool>,
+    /// Returns whether the running script must stop.
+    pub(super) must_stop: Box<dyn Fn() -> bool>,
     pub(super) is_stopped: Cell<bool>,
     /// Whether the next command is only checked, for `redis.acl_check_cmd`.
     pub(super) is_dry_run: Cell<bool>,
     /// Chosen by `redis.setresp`.
     pub(super) protocol: Cell<Protocol>,
-    /// Of `math.random`.
+    /// Generator state of `math.random`.
     pub(super) random: Cell<u64>,
     pub(super) cjson: Rc<Cell<cjson::Settings>>,
     /// Lines of `redis.log`.
     pub(super) log: RefCell<Vec<(LogLevel, Vec<u8>)>>,
-    /// Memory that these lines take.
+    /// Memory use of `log`.
     pub(super) log_bytes: Cell<usize>,
 }

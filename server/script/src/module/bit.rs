@@ -1,15 +1,15 @@
 //! `bit`: operations on 32-bit integers, as in Lua `BitOp` 1.0.2.
 
-use crate::arguments::{Arguments, Refusal, Results};
+use crate::arguments::{Arguments, CallError, Results};
 use mlua::{Lua, Table};
 
-/// Makes the library.
+/// Creates the library.
 pub(crate) fn create(lua: &Lua) -> mlua::Result<Table> {
     super::table(
         lua,
         &[
-            ("tobit", |call| give(call, bits(call, 1)?)),
-            ("bnot", |call| give(call, !bits(call, 1)?)),
+            ("tobit", |call| signed(call, bits(call, 1)?)),
+            ("bnot", |call| signed(call, !bits(call, 1)?)),
             ("band", |call| fold(call, |a, b| a & b)),
             ("bor", |call| fold(call, |a, b| a | b)),
             ("bxor", |call| fold(call, |a, b| a ^ b)),
@@ -20,20 +20,20 @@ pub(crate) fn create(lua: &Lua) -> mlua::Result<Table> {
             }),
             ("rol", |call| shift(call, u32::rotate_left)),
             ("ror", |call| shift(call, u32::rotate_right)),
-            ("bswap", |call| give(call, bits(call, 1)?.swap_bytes())),
+            ("bswap", |call| signed(call, bits(call, 1)?.swap_bytes())),
             ("tohex", to_hex),
         ],
     )
 }
 
-/// An argument modulo 2^32, rounded to the nearest even: adding 2^52 + 2^51 moves its whole part into the
-/// low bits of the float.
-fn bits(call: &Arguments<'_>, index: usize) -> Result<u32, Refusal> {
+/// Returns an argument modulo 2^32, rounded half to even. Adding 2^52 + 2^51 moves the integer part into the low bits
+/// of the float.
+fn bits(call: &Arguments<'_>, index: usize) -> Result<u32, CallError> {
     Ok((call.number(index)? + 6_755_399_441_055_744.0).to_bits() as u32)
 }
 
-fn give(call: &Arguments<'_>, bits: u32) -> Results {
-    call.give(bits.cast_signed())
+fn signed(call: &Arguments<'_>, bits: u32) -> Results {
+    call.returning(bits.cast_signed())
 }
 
 fn fold(call: &Arguments<'_>, combine: fn(u32, u32) -> u32) -> Results {
@@ -41,14 +41,14 @@ fn fold(call: &Arguments<'_>, combine: fn(u32, u32) -> u32) -> Results {
     for index in 2..=call.count() {
         all = combine(all, bits(call, index)?);
     }
-    give(call, all)
+    signed(call, all)
 }
 
 fn shift(call: &Arguments<'_>, shift: fn(u32, u32) -> u32) -> Results {
-    give(call, shift(bits(call, 1)?, bits(call, 2)? & 31))
+    signed(call, shift(bits(call, 1)?, bits(call, 2)? & 31))
 }
 
-/// `tohex(x [, digits])`: upper-case digits for a negative number of them.
+/// `tohex(x [, digits])`. A negative number of digits selects upper case.
 fn to_hex(call: &Arguments<'_>) -> Results {
     let value = bits(call, 1)?;
     let digits = if call.count() < 2 {
@@ -62,5 +62,5 @@ fn to_hex(call: &Arguments<'_>) -> Results {
         format!("{value:08x}")
     };
     let count = digits.unsigned_abs().min(8) as usize;
-    call.give(&text[8 - count..])
+    call.returning(&text[8 - count..])
 }

@@ -11,7 +11,7 @@ use mlua::{LightUserData, Lua, Table};
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// Makes the library. Its functions read and change `settings`.
+/// Creates the library. Its functions read and change `settings`.
 pub(crate) fn create(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<Table> {
     let module = settings::create(lua, settings)?;
     let read = Rc::clone(settings);

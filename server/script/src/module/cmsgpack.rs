@@ -1,6 +1,6 @@
 //! `cmsgpack`: `MessagePack`, as in lua-cmsgpack 0.4.0.
 
-use crate::arguments::{Arguments, Refusal, Results, check_room};
+use crate::arguments::{Arguments, CallError, Results, check_room};
 use crate::memory;
 use mlua::{IntoLua, Lua, MultiValue, Table, Value};
 use rmp::Marker;
@@ -10,12 +10,12 @@ use rmp::encode::{
     write_str_len,
 };
 
-/// Deepest nesting of tables that is written; what lies deeper becomes nil.
+/// Deepest nesting that is encoded. Deeper tables become nil.
 const ENCODE_DEPTH_MAX: usize = 16;
-/// Deepest nesting that is read.
+/// Deepest nesting that is decoded.
 const DECODE_DEPTH_MAX: usize = 1000;
 
-/// Makes the library.
+/// Creates the library.
 pub(crate) fn create(lua: &Lua) -> mlua::Result<Table> {
     let module = super::table(
         lua,
@@ -36,26 +36,31 @@ pub(crate) fn create(lua: &Lua) -> mlua::Result<Table> {
     Ok(module)
 }
 
-/// `pack(...)`: the texts of all arguments, one behind the other.
+/// `pack(...)`: the concatenated encodings of all arguments.
 fn pack(call: &Arguments<'_>) -> Results {
     if call.count() == 0 {
-        return Err(call.refuse(0, "MessagePack pack needs input."));
+        return Err(call.bad_argument(0, "MessagePack pack needs input."));
     }
     let (mut out, bytes_max) = (Vec::new(), memory::bytes_left(call.lua));
     for value in call.values() {
         write(value, 0, bytes_max, &mut out)?;
     }
-    call.give(call.lua.create_string(&out)?)
+    call.returning(call.lua.create_string(&out)?)
 }
 
-/// Writing into memory does not fail.
-fn done<T, E>(result: Result<T, E>) -> Result<(), Refusal> {
+/// Converts the result of a write to a `Vec`, which cannot fail.
+fn done<T, E>(result: Result<T, E>) -> Result<(), CallError> {
     result
         .map(drop)
-        .map_err(|_| Refusal("out of memory".to_owned()))
+        .map_err(|_| CallError("out of memory".to_owned()))
 }
 
-fn write(value: &Value, depth: usize, bytes_max: usize, out: &mut Vec<u8>) -> Result<(), Refusal> {
+fn write(
+    value: &Value,
+    depth: usize,
+    bytes_max: usize,
+    out: &mut Vec<u8>,
+) -> Result<(), CallError> {
     memory::check(out.len(), bytes_max)?;
     match value {
         Value::String(text) => {
@@ -88,7 +93,7 @@ fn write_table(
     depth: usize,
     bytes_max: usize,
     out: &mut Vec<u8>,
-) -> Result<(), Refusal> {
+) -> Result<(), CallError> {
     let (mut count, mut last, mut is_array) = (0, 0, true);
     for pair in table.pairs::<Value, Value>() {
         match pair?.0 {
@@ -111,19 +116,18 @@ fn write_table(
     Ok(())
 }
 
-/// Reads this many values from an offset on, or all of them. With a limit the next offset comes first, -1 at
-/// the end.
+/// Decodes up to `limit` values from `offset`. With a limit, the first result is the next offset, or -1 at the end.
 fn unpack(call: &Arguments<'_>, limit: Option<i64>, offset: i64) -> Results {
     let data = call.string(1)?;
     let data = data.as_bytes();
     let length = data.len();
     if offset < 0 || limit.is_some_and(|limit| limit < 0) {
-        return Err(Refusal(format!(
+        return Err(CallError(format!(
             "Invalid request to unpack with offset of {offset} and limit of {length}."
         )));
     }
     let Some(mut rest) = data.get(offset as usize..) else {
-        return Err(Refusal(format!(
+        return Err(CallError(format!(
             "Start offset {offset} greater than input length {length}."
         )));
     };
@@ -144,12 +148,12 @@ fn unpack(call: &Arguments<'_>, limit: Option<i64>, offset: i64) -> Results {
     Ok(results)
 }
 
-fn missing<E>(_: E) -> Refusal {
-    Refusal("Missing bytes in input.".to_owned())
+fn missing<E>(_: E) -> CallError {
+    CallError("Missing bytes in input.".to_owned())
 }
 
-fn read(lua: &Lua, rest: &mut &[u8], depth: usize) -> Result<Value, Refusal> {
-    let bad = || Refusal("Bad data format in input.".to_owned());
+fn read(lua: &Lua, rest: &mut &[u8], depth: usize) -> Result<Value, CallError> {
+    let bad = || CallError("Bad data format in input.".to_owned());
     if depth > DECODE_DEPTH_MAX {
         return Err(bad());
     }
@@ -205,13 +209,13 @@ fn read(lua: &Lua, rest: &mut &[u8], depth: usize) -> Result<Value, Refusal> {
     }
 }
 
-fn read_text(lua: &Lua, rest: &mut &[u8], length: usize) -> Result<Value, Refusal> {
-    let (text, behind) = rest.split_at_checked(length).ok_or_else(|| missing(()))?;
-    *rest = behind;
+fn read_text(lua: &Lua, rest: &mut &[u8], length: usize) -> Result<Value, CallError> {
+    let (text, tail) = rest.split_at_checked(length).ok_or_else(|| missing(()))?;
+    *rest = tail;
     Ok(lua.create_string(text)?.into_lua(lua)?)
 }
 
-fn read_array(lua: &Lua, rest: &mut &[u8], count: u32, depth: usize) -> Result<Value, Refusal> {
+fn read_array(lua: &Lua, rest: &mut &[u8], count: u32, depth: usize) -> Result<Value, CallError> {
     let table = lua.create_table()?;
     for index in 1..=count {
         table.raw_set(index, read(lua, rest, depth + 1)?)?;
@@ -219,7 +223,7 @@ fn read_array(lua: &Lua, rest: &mut &[u8], count: u32, depth: usize) -> Result<V
     Ok(Value::Table(table))
 }
 
-fn read_map(lua: &Lua, rest: &mut &[u8], count: u32, depth: usize) -> Result<Value, Refusal> {
+fn read_map(lua: &Lua, rest: &mut &[u8], count: u32, depth: usize) -> Result<Value, CallError> {
     let table = lua.create_table()?;
     for _ in 0..count {
         let key = read(lua, rest, depth + 1)?;

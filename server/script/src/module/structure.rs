@@ -3,39 +3,38 @@
 //! ```text
 //! > <  byte order        b B  h H  l L  T   integers of 1, 2, 8 and 8 bytes; capitals are unsigned
 //! !n   alignment         in In              integers of n bytes, 4 by default
-//! x    a zero            f d                floats
-//! s    text and a zero   cn                 n bytes; c0: all, or as many as the number before says
+//! x    a NUL byte        f d                floats
+//! s    text and a NUL    cn                 n bytes; c0: the whole string, or the preceding number of bytes
 //! ```
 
-use crate::arguments::{Arguments, Refusal, Results, check_room};
+use crate::arguments::{Arguments, CallError, Results, check_room};
 use crate::memory;
 use mlua::{IntoLua, Lua, MultiValue, Table, Value};
 
-/// Longest integer.
 const INTEGER_BYTES_MAX: usize = 32;
 /// The alignment of `!` alone.
 const ALIGNMENT: usize = 8;
 
-/// Makes the library.
+/// Creates the library.
 pub(crate) fn create(lua: &Lua) -> mlua::Result<Table> {
     super::table(lua, &[("pack", pack), ("unpack", unpack), ("size", size)])
 }
 
-fn fail<T>(reason: &str) -> Result<T, Refusal> {
-    Err(Refusal(reason.to_owned()))
+fn fail<T>(reason: &str) -> Result<T, CallError> {
+    Err(CallError(reason.to_owned()))
 }
 
 /// One element of a format.
 struct Element {
     option: u8,
-    /// Its bytes; 0 where the format does not say.
+    /// Size in bytes, or 0 if it is variable.
     size: usize,
-    /// Zeros before it.
+    /// Bytes of padding before the element.
     padding: usize,
     is_big_endian: bool,
 }
 
-/// Reads a format.
+/// Parser of a format string.
 struct Format<'f> {
     rest: &'f [u8],
     is_big_endian: bool,
@@ -44,7 +43,7 @@ struct Format<'f> {
 
 impl<'f> Format<'f> {
     fn new(text: &'f [u8]) -> Self {
-        // C reads up to a zero.
+        // A NUL byte ends the format, as in C.
         let end = text.iter().position(|byte| *byte == 0);
         Self {
             rest: &text[..end.unwrap_or(text.len())],
@@ -53,7 +52,7 @@ impl<'f> Format<'f> {
         }
     }
 
-    fn number(&mut self, default: usize) -> Result<usize, Refusal> {
+    fn number(&mut self, default: usize) -> Result<usize, CallError> {
         let digits = self.rest.iter().take_while(|byte| byte.is_ascii_digit());
         let (digits, rest) = self.rest.split_at(digits.count());
         self.rest = rest;
@@ -66,8 +65,8 @@ impl<'f> Format<'f> {
         number.map_or_else(|| fail("integral size overflow"), Ok)
     }
 
-    /// Reads up to the next element, which begins `at` bytes behind the beginning.
-    fn next(&mut self, call: &Arguments<'_>, at: usize) -> Result<Option<Element>, Refusal> {
+    /// Parses the next element. `at` is the offset in the data, which determines the padding.
+    fn next(&mut self, call: &Arguments<'_>, at: usize) -> Result<Option<Element>, CallError> {
         while let [option, rest @ ..] = self.rest {
             self.rest = rest;
             let size = match option {
@@ -93,7 +92,7 @@ impl<'f> Format<'f> {
                 b's' => 0,
                 other => {
                     let shown = char::from(*other);
-                    return Err(call.refuse(1, &format!("invalid format option '{shown}'")));
+                    return Err(call.bad_argument(1, &format!("invalid format option '{shown}'")));
                 }
             };
             if matches!(option, b'i' | b'I') && size > INTEGER_BYTES_MAX {
@@ -118,7 +117,7 @@ impl<'f> Format<'f> {
     }
 }
 
-/// Bytes in the order of this machine, turned where the other one is asked for.
+/// Converts between little endian and the requested byte order.
 fn ordered<const N: usize>(mut bytes: [u8; N], is_big_endian: bool) -> [u8; N] {
     if is_big_endian {
         bytes.reverse();
@@ -155,7 +154,7 @@ fn pack(call: &Arguments<'_>) -> Results {
                     element.size
                 };
                 let part = value.get(..size);
-                out.extend(part.ok_or_else(|| call.refuse(index, "string too short"))?);
+                out.extend(part.ok_or_else(|| call.bad_argument(index, "string too short"))?);
                 if element.option == b's' {
                     out.push(0);
                 }
@@ -164,10 +163,10 @@ fn pack(call: &Arguments<'_>) -> Results {
         }
         index += usize::from(element.option != b'x');
     }
-    call.give(call.lua.create_string(&out)?)
+    call.returning(call.lua.create_string(&out)?)
 }
 
-/// Writes an integer; beyond eight bytes it is filled up with zeros, as in C.
+/// Writes an integer. Bytes beyond the eighth are zero, as in the C library.
 fn put_integer(value: f64, element: &Element, out: &mut Vec<u8>) {
     let value = if value < 0.0 {
         (value as i64).cast_unsigned()
@@ -197,19 +196,19 @@ fn get_integer(bytes: &[u8], element: &Element) -> f64 {
     (value.cast_signed() << unused >> unused) as f64
 }
 
-/// `unpack(format, data [, position])`: the values, and the position behind them.
+/// `unpack(format, data [, position])`: the values, and the position after them.
 fn unpack(call: &Arguments<'_>) -> Results {
     let (text, data) = (call.string(1)?, call.string(2)?);
     let (text, data) = (text.as_bytes(), data.as_bytes());
     let mut at = match call.integer_or(3, 1)? {
         position if position > 0 => position as usize - 1,
-        _ => return Err(call.refuse(3, "offset must be 1 or greater")),
+        _ => return Err(call.bad_argument(3, "offset must be 1 or greater")),
     };
     let mut format = Format::new(&text);
     let mut results = MultiValue::new();
     let read = |at: usize, size: usize| {
         let part = at.checked_add(size).and_then(|end| data.get(at..end));
-        part.ok_or_else(|| call.refuse(2, "data string too short"))
+        part.ok_or_else(|| call.bad_argument(2, "data string too short"))
     };
     while let Some(element) = format.next(call, at)? {
         at += element.padding;
@@ -265,7 +264,7 @@ fn unpack(call: &Arguments<'_>) -> Results {
     Ok(results)
 }
 
-/// `size(format)`: the bytes that it takes.
+/// `size(format)`: the size of the packed data in bytes.
 fn size(call: &Arguments<'_>) -> Results {
     let text = call.string(1)?;
     let text = text.as_bytes();
@@ -273,10 +272,10 @@ fn size(call: &Arguments<'_>) -> Results {
     let mut at = 0;
     while let Some(element) = format.next(call, at)? {
         match (element.option, element.size) {
-            (b's', _) => return Err(call.refuse(1, "option 's' has no fixed size")),
-            (b'c', 0) => return Err(call.refuse(1, "option 'c0' has no fixed size")),
+            (b's', _) => return Err(call.bad_argument(1, "option 's' has no fixed size")),
+            (b'c', 0) => return Err(call.bad_argument(1, "option 'c0' has no fixed size")),
             _ => at += element.padding + element.size,
         }
     }
-    call.give(at as i64)
+    call.returning(at as i64)
 }

@@ -1,19 +1,19 @@
-//! JSON text as Lua values.
+//! Decodes JSON into Lua values.
 
 use super::settings::{DEPTH_MAX, Settings};
-use crate::arguments::{Arguments, Refusal, Results};
+use crate::arguments::{Arguments, CallError, Results};
 use mlua::{IntoLua, LightUserData, Lua, Value};
 
 /// `decode(text)`
 pub(super) fn decode(call: &Arguments<'_>, settings: Settings) -> Results {
     if call.count() != 1 {
-        return Err(call.refuse(1, "expected 1 argument"));
+        return Err(call.bad_argument(1, "expected 1 argument"));
     }
     let text = call.string(1)?;
     let text = text.as_bytes();
     if let [0, _, ..] | [_, 0, ..] = *text {
         let reason = "JSON parser does not support UTF-16 or UTF-32";
-        return Err(Refusal(reason.to_owned()));
+        return Err(CallError(reason.to_owned()));
     }
     let mut parser = Parser {
         lua: call.lua,
@@ -25,7 +25,7 @@ pub(super) fn decode(call: &Arguments<'_>, settings: Settings) -> Results {
     let first = parser.next();
     let value = parser.value(first)?;
     match parser.next() {
-        (_, Token::End) => call.give(value),
+        (_, Token::End) => call.returning(value),
         token => Err(unexpected("the end", &token)),
     }
 }
@@ -46,10 +46,10 @@ enum Token {
     Error(&'static str),
 }
 
-/// A token and where it begins.
-type Placed = (usize, Token);
+/// The offset of a token, and the token.
+type Located = (usize, Token);
 
-fn unexpected(wanted: &str, (at, token): &Placed) -> Refusal {
+fn unexpected(wanted: &str, (at, token): &Located) -> CallError {
     let found = match token {
         Token::ObjectBegin => "T_OBJ_BEGIN",
         Token::ObjectEnd => "T_OBJ_END",
@@ -64,9 +64,9 @@ fn unexpected(wanted: &str, (at, token): &Placed) -> Refusal {
         Token::Null => "T_NULL",
         Token::Error(reason) => reason,
     };
-    let place = at + 1;
-    Refusal(format!(
-        "Expected {wanted} but found {found} at character {place}"
+    let column = at + 1;
+    CallError(format!(
+        "Expected {wanted} but found {found} at character {column}"
     ))
 }
 
@@ -83,12 +83,12 @@ impl<'t> Parser<'t> {
         &self.text[self.at..]
     }
 
-    fn next(&mut self) -> Placed {
+    fn next(&mut self) -> Located {
         let blanks = self.rest().iter();
         self.at += blanks.take_while(|byte| b" \t\n\r".contains(byte)).count();
         let (start, rest) = (self.at, self.rest());
         let (length, token) = match rest {
-            // A zero ends the text, as in C.
+            // A NUL byte ends the text, as in C.
             [] | [0, ..] => (0, Token::End),
             [b'{', ..] => (1, Token::ObjectBegin),
             [b'}', ..] => (1, Token::ObjectEnd),
@@ -119,7 +119,7 @@ impl<'t> Parser<'t> {
         }
     }
 
-    fn string(&mut self) -> Placed {
+    fn string(&mut self) -> Located {
         let (start, mut out) = (self.at, Vec::new());
         self.at += 1;
         loop {
@@ -156,7 +156,7 @@ impl<'t> Parser<'t> {
         }
     }
 
-    fn value(&mut self, token: Placed) -> Result<Value, Refusal> {
+    fn value(&mut self, token: Located) -> Result<Value, CallError> {
         Ok(match token.1 {
             Token::String(text) => self.lua.create_string(text)?.into_lua(self.lua)?,
             Token::Number(number) => Value::Number(number),
@@ -168,11 +168,14 @@ impl<'t> Parser<'t> {
         })
     }
 
-    fn nested(&mut self, read: fn(&mut Self) -> Result<Value, Refusal>) -> Result<Value, Refusal> {
+    fn nested(
+        &mut self,
+        read: fn(&mut Self) -> Result<Value, CallError>,
+    ) -> Result<Value, CallError> {
         self.depth += 1;
         if self.depth > self.settings.decode_depth_max.min(DEPTH_MAX) {
             let (depth, at) = (self.depth, self.at);
-            return Err(Refusal(format!(
+            return Err(CallError(format!(
                 "Found too many nested data structures ({depth}) at character {at}"
             )));
         }
@@ -181,7 +184,7 @@ impl<'t> Parser<'t> {
         Ok(value)
     }
 
-    fn object(&mut self) -> Result<Value, Refusal> {
+    fn object(&mut self) -> Result<Value, CallError> {
         let table = self.lua.create_table()?;
         let mut token = self.next();
         if matches!(token.1, Token::ObjectEnd) {
@@ -206,7 +209,7 @@ impl<'t> Parser<'t> {
         }
     }
 
-    fn array(&mut self) -> Result<Value, Refusal> {
+    fn array(&mut self) -> Result<Value, CallError> {
         let table = self.lua.create_table()?;
         let mut token = self.next();
         if matches!(token.1, Token::ArrayEnd) {
@@ -224,7 +227,7 @@ impl<'t> Parser<'t> {
     }
 }
 
-/// Whether text begins like a number that C reads and JSON does not have.
+/// Whether the text begins with a number that C accepts but JSON does not.
 fn is_invalid_number(text: &[u8]) -> bool {
     if text.first() == Some(&b'+') {
         return true;
@@ -240,7 +243,7 @@ fn begins_with(text: &[u8], word: &[u8]) -> bool {
         .is_some_and(|start| start.eq_ignore_ascii_case(word))
 }
 
-/// Reads as much of a number as there is, as C's `strtod`: its length and its value.
+/// Parses the longest prefix that is a number, like C's `strtod`. Returns its length and value.
 fn read_number(text: &[u8]) -> Option<(usize, f64)> {
     let sign = usize::from(matches!(text.first(), Some(b'+' | b'-')));
     let unsigned = &text[sign..];
@@ -293,7 +296,7 @@ fn read_number(text: &[u8]) -> Option<(usize, f64)> {
     Some((sign + end, factor * value))
 }
 
-/// Reads `\uXXXX`, or two of them that make one character.
+/// Parses `\uXXXX` or a surrogate pair. Returns its length and the character.
 fn read_escape(text: &[u8]) -> Option<(usize, char)> {
     let unit = |at: usize| {
         let digits = text.get(at..at + 6)?.strip_prefix(b"\\u")?;

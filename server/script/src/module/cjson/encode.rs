@@ -1,7 +1,7 @@
-//! Lua values as JSON text.
+//! Encodes Lua values as JSON.
 
 use super::settings::{DEPTH_MAX, InvalidNumbers, Settings};
-use crate::arguments::{Arguments, Refusal, Results, type_name};
+use crate::arguments::{Arguments, CallError, Results, type_name};
 use crate::memory;
 use crate::number::general;
 use mlua::{Table, Value};
@@ -9,30 +9,30 @@ use mlua::{Table, Value};
 /// `encode(value)`
 pub(super) fn encode(call: &Arguments<'_>, settings: Settings) -> Results {
     let [value] = call.values() else {
-        return Err(call.refuse(1, "expected 1 argument"));
+        return Err(call.bad_argument(1, "expected 1 argument"));
     };
-    let mut text = Text {
+    let mut encoder = Encoder {
         settings,
         out: Vec::new(),
         bytes_max: memory::bytes_left(call.lua),
     };
-    text.value(value, 0)?;
-    call.give(call.lua.create_string(&text.out)?)
+    encoder.value(value, 0)?;
+    call.returning(call.lua.create_string(&encoder.out)?)
 }
 
-struct Text {
+struct Encoder {
     settings: Settings,
     out: Vec<u8>,
     bytes_max: usize,
 }
 
-fn refuse(value: &Value, reason: &str) -> Refusal {
+fn cannot_serialise(value: &Value, reason: &str) -> CallError {
     let name = type_name(value);
-    Refusal(format!("Cannot serialise {name}: {reason}"))
+    CallError(format!("Cannot serialise {name}: {reason}"))
 }
 
-impl Text {
-    fn value(&mut self, value: &Value, depth: i64) -> Result<(), Refusal> {
+impl Encoder {
+    fn value(&mut self, value: &Value, depth: i64) -> Result<(), CallError> {
         match value {
             Value::String(text) => self.string(&text.as_bytes())?,
             Value::Integer(number) => self.number(*number as f64)?,
@@ -41,12 +41,12 @@ impl Text {
             Value::Nil => self.out.extend(b"null"),
             Value::LightUserData(pointer) if pointer.0.is_null() => self.out.extend(b"null"),
             Value::Table(table) => self.table(table, depth + 1)?,
-            other => return Err(refuse(other, "type not supported")),
+            other => return Err(cannot_serialise(other, "type not supported")),
         }
         Ok(memory::check(self.out.len(), self.bytes_max)?)
     }
 
-    fn string(&mut self, text: &[u8]) -> Result<(), Refusal> {
+    fn string(&mut self, text: &[u8]) -> Result<(), CallError> {
         self.out.push(b'"');
         for byte in text {
             memory::check(self.out.len(), self.bytes_max)?;
@@ -65,17 +65,20 @@ impl Text {
         Ok(())
     }
 
-    fn number(&mut self, number: f64) -> Result<(), Refusal> {
+    fn number(&mut self, number: f64) -> Result<(), CallError> {
         if !number.is_finite() {
             match self.settings.encode_invalid {
                 InvalidNumbers::Refuse => {
-                    return Err(refuse(&Value::Number(number), "must not be NaN or Inf"));
+                    return Err(cannot_serialise(
+                        &Value::Number(number),
+                        "must not be NaN or Inf",
+                    ));
                 }
                 InvalidNumbers::Null => {
                     self.out.extend(b"null");
                     return Ok(());
                 }
-                // Whatever its sign.
+                // The sign of NaN is not written.
                 InvalidNumbers::Write if number.is_nan() => {
                     self.out.extend(b"nan");
                     return Ok(());
@@ -88,9 +91,9 @@ impl Text {
         Ok(())
     }
 
-    fn table(&mut self, table: &Table, depth: i64) -> Result<(), Refusal> {
+    fn table(&mut self, table: &Table, depth: i64) -> Result<(), CallError> {
         if depth > self.settings.encode_depth_max.min(DEPTH_MAX) {
-            return Err(Refusal(format!(
+            return Err(CallError(format!(
                 "Cannot serialise, excessive nesting ({depth})"
             )));
         }
@@ -122,7 +125,7 @@ impl Text {
         Ok(())
     }
 
-    fn key(&mut self, key: &Value) -> Result<(), Refusal> {
+    fn key(&mut self, key: &Value) -> Result<(), CallError> {
         match key {
             Value::String(text) => self.string(&text.as_bytes())?,
             Value::Integer(_) | Value::Number(_) => {
@@ -130,14 +133,19 @@ impl Text {
                 self.value(key, 0)?;
                 self.out.push(b'"');
             }
-            _ => return Err(refuse(key, "table key must be a number or string")),
+            _ => {
+                return Err(cannot_serialise(
+                    key,
+                    "table key must be a number or string",
+                ));
+            }
         }
         self.out.push(b':');
         Ok(())
     }
 
-    /// The places of a table that has nothing but numbers from 1 on; `None` for any other.
-    fn array_length(&self, table: &Table) -> Result<Option<i64>, Refusal> {
+    /// Returns the highest index if the table is encoded as an array, and `None` if it is encoded as an object.
+    fn array_length(&self, table: &Table) -> Result<Option<i64>, CallError> {
         let (mut last, mut count) = (0, 0);
         for pair in table.pairs::<Value, Value>() {
             match pair?.0 {
@@ -152,7 +160,7 @@ impl Text {
             && last > settings.sparse_safe;
         if is_sparse && !settings.converts_sparse {
             let reason = "excessively sparse array";
-            return Err(refuse(&Value::Table(table.clone()), reason));
+            return Err(cannot_serialise(&Value::Table(table.clone()), reason));
         }
         Ok((!is_sparse).then_some(last))
     }

@@ -1,11 +1,11 @@
 //! Settings of `cjson`. Changes last until the script ends.
 
-use crate::arguments::{Arguments, Refusal, Results, function};
+use crate::arguments::{Arguments, CallError, Results, function};
 use mlua::{IntoLua, Lua, MultiValue, Table, Value};
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// Deepest nesting whatever a script sets: the stack of a thread holds no more.
+/// Upper bound of both depth settings, so that the stack cannot overflow.
 pub(super) const DEPTH_MAX: i64 = 1000;
 
 /// Handling of numbers that JSON cannot represent.
@@ -16,14 +16,13 @@ pub(super) enum InvalidNumbers {
     Null,
 }
 
-/// The settings.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Settings {
-    /// Whether very sparse arrays become objects; else they are refused.
+    /// Whether excessively sparse arrays are encoded as objects instead of being rejected.
     pub(super) converts_sparse: bool,
-    /// How many times more places than elements make an array very sparse; 0: none is.
+    /// Ratio of highest index to elements above which an array is excessively sparse. 0 disables the check.
     pub(super) sparse_ratio: i64,
-    /// Places up to which an array is never very sparse.
+    /// Highest index up to which an array never counts as excessively sparse.
     pub(super) sparse_safe: i64,
     pub(super) encode_depth_max: i64,
     pub(super) decode_depth_max: i64,
@@ -31,7 +30,7 @@ pub(crate) struct Settings {
     pub(super) decodes_invalid: bool,
     /// Significant digits of numbers.
     pub(super) precision: i64,
-    /// Whether memory is kept for the next text. It always is.
+    /// Value of `encode_keep_buffer`, which has no effect.
     keeps_buffer: bool,
 }
 
@@ -51,26 +50,26 @@ impl Default for Settings {
     }
 }
 
-/// Reads an argument into a setting, if there is one, and returns the setting.
+/// Stores an integer argument in a setting if it is given, and returns the setting.
 fn integer(
     call: &Arguments<'_>,
     index: usize,
     setting: &mut i64,
-    (least, most): (i64, i64),
-) -> Result<Value, Refusal> {
+    (min, max): (i64, i64),
+) -> Result<Value, CallError> {
     if !call.value(index).is_nil() {
         let value = call.integer(index)?;
-        if !(least..=most).contains(&value) {
-            let reason = format!("expected integer between {least} and {most}");
-            return Err(call.refuse(1, &reason));
+        if !(min..=max).contains(&value) {
+            let reason = format!("expected integer between {min} and {max}");
+            return Err(call.bad_argument(1, &reason));
         }
         *setting = value;
     }
     Ok(Value::Integer(*setting))
 }
 
-/// The same for a truth value, or the words `on` and `off`.
-fn switch(call: &Arguments<'_>, index: usize, setting: &mut bool) -> Result<Value, Refusal> {
+/// Like [`integer`], for a boolean or the words `on` and `off`.
+fn switch(call: &Arguments<'_>, index: usize, setting: &mut bool) -> Result<Value, CallError> {
     match call.value(index) {
         Value::Nil => {}
         Value::Boolean(value) => *setting = *value,
@@ -79,7 +78,7 @@ fn switch(call: &Arguments<'_>, index: usize, setting: &mut bool) -> Result<Valu
             *setting = match word.as_str() {
                 "on" => true,
                 "off" => false,
-                _ => return Err(call.refuse(index, &format!("invalid option '{word}'"))),
+                _ => return Err(call.bad_argument(index, &format!("invalid option '{word}'"))),
             };
         }
     }
@@ -92,7 +91,7 @@ fn invalid_numbers(call: &Arguments<'_>, settings: &mut Settings) -> Results {
         settings.encode_invalid = InvalidNumbers::Null;
     }
     if is_null || call.value(1).is_nil() && settings.encode_invalid == InvalidNumbers::Null {
-        return call.give("null");
+        return call.returning("null");
     }
     let mut writes = settings.encode_invalid == InvalidNumbers::Write;
     let shown = switch(call, 1, &mut writes)?;
@@ -101,35 +100,35 @@ fn invalid_numbers(call: &Arguments<'_>, settings: &mut Settings) -> Results {
     } else {
         InvalidNumbers::Refuse
     };
-    call.give(shown)
+    call.returning(shown)
 }
 
-/// Makes a table of the functions that change `settings`.
+/// Creates a table of the functions that change `settings`.
 pub(super) fn create(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<Table> {
     type Change = fn(&Arguments<'_>, &mut Settings) -> Results;
-    const MOST: i64 = i32::MAX as i64;
+    const MAX: i64 = i32::MAX as i64;
     let rows: [(&'static str, usize, Change); 7] = [
         ("encode_sparse_array", 3, |call, settings| {
             let converts = switch(call, 1, &mut settings.converts_sparse)?;
-            let ratio = integer(call, 2, &mut settings.sparse_ratio, (0, MOST))?;
-            let safe = integer(call, 3, &mut settings.sparse_safe, (0, MOST))?;
+            let ratio = integer(call, 2, &mut settings.sparse_ratio, (0, MAX))?;
+            let safe = integer(call, 3, &mut settings.sparse_safe, (0, MAX))?;
             Ok(MultiValue::from_vec(vec![converts, ratio, safe]))
         }),
         ("encode_max_depth", 1, |call, settings| {
-            call.give(integer(call, 1, &mut settings.encode_depth_max, (1, MOST))?)
+            call.returning(integer(call, 1, &mut settings.encode_depth_max, (1, MAX))?)
         }),
         ("decode_max_depth", 1, |call, settings| {
-            call.give(integer(call, 1, &mut settings.decode_depth_max, (1, MOST))?)
+            call.returning(integer(call, 1, &mut settings.decode_depth_max, (1, MAX))?)
         }),
         ("encode_number_precision", 1, |call, settings| {
-            call.give(integer(call, 1, &mut settings.precision, (1, 14))?)
+            call.returning(integer(call, 1, &mut settings.precision, (1, 14))?)
         }),
         ("encode_keep_buffer", 1, |call, settings| {
-            call.give(switch(call, 1, &mut settings.keeps_buffer)?)
+            call.returning(switch(call, 1, &mut settings.keeps_buffer)?)
         }),
         ("encode_invalid_numbers", 1, invalid_numbers),
         ("decode_invalid_numbers", 1, |call, settings| {
-            call.give(switch(call, 1, &mut settings.decodes_invalid)?)
+            call.returning(switch(call, 1, &mut settings.decodes_invalid)?)
         }),
     ];
     let module = lua.create_table()?;
@@ -137,7 +136,7 @@ pub(super) fn create(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<T
         let shared = Rc::clone(settings);
         let body = move |call: &Arguments<'_>| {
             if call.count() > count_max {
-                return Err(call.refuse(count_max + 1, "found too many arguments"));
+                return Err(call.bad_argument(count_max + 1, "found too many arguments"));
             }
             let mut settings = shared.get();
             let results = change(call, &mut settings)?;
