@@ -8,24 +8,20 @@
 //! ```
 //! DUMP writes the oldest encoding that can hold the value. RESTORE and `dump/file.rs` read all encodings.
 
-mod checksum;
 pub(crate) mod file;
 mod footer;
-pub(crate) mod length;
 pub(crate) mod libraries;
-pub(crate) mod packed;
 pub(crate) mod piece;
-pub(crate) mod reader;
 mod stream;
 mod value;
 
 use crate::argument::{integer, is};
 use crate::env::Env;
 use crate::expiry::{Present, TimeForm, has_come};
+use crate::rdb::length::{put_length, put_number, put_string};
+use crate::rdb::reader::{RdbError, Reader};
 use crate::refusal::{Done, Refusal};
-use length::{put_length, put_number, put_string};
 use piece::Piece;
-use reader::{RdbError, Reader};
 use tandem_merge::record::{ELEMENT_BYTES_MIN, RECORD_BYTES_MAX, TooLarge};
 use tandem_merge::stamp::{deadline_of_ms, ms_of};
 use tandem_merge::{Draft, Kind};

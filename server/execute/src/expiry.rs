@@ -1,6 +1,8 @@
 //! Times in arguments: from a number of seconds to the millisecond at which a key ends, by the clock of the
 //! instance. Unix times are translated on the way in and out: clients name them by the wall clock.
 
+pub(crate) mod conditions;
+
 use crate::argument::integer;
 use crate::refusal::Refusal;
 use tandem_merge::stamp::{Stamp, deadline_of_ms, ms_of};
@@ -100,6 +102,39 @@ impl TimeForm {
 /// Whether a moment has come, so that a key with this end is removed instead.
 pub(crate) fn has_come(moment_ms: i64, now: Stamp) -> bool {
     u64::try_from(moment_ms).map_or(true, |moment| moment <= ms_of(now))
+}
+
+/// How the TTL family shows an end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TimeLeft {
+    /// TTL: seconds from now, rounded.
+    Seconds,
+    /// PTTL: milliseconds from now.
+    Milliseconds,
+    /// EXPIRETIME: Unix time in seconds, rounded.
+    UnixSeconds,
+    /// PEXPIRETIME: Unix time in milliseconds.
+    UnixMilliseconds,
+}
+
+/// Returns the reply of a command of the TTL family.
+pub(crate) fn ttl_reply(
+    is_there: bool,
+    end_ms: Option<u64>,
+    form: TimeLeft,
+    present: Present,
+) -> i64 {
+    let Some(end_ms) = end_ms.filter(|_| is_there) else {
+        return if is_there { -1 } else { -2 };
+    };
+    let left_ms = end_ms.saturating_sub(present.now_ms);
+    let shown = match form {
+        TimeLeft::Seconds => (left_ms + 500) / 1000,
+        TimeLeft::Milliseconds => left_ms,
+        TimeLeft::UnixSeconds => (present.unix_ms(end_ms) + 500) / 1000,
+        TimeLeft::UnixMilliseconds => present.unix_ms(end_ms),
+    };
+    shown as i64
 }
 
 #[cfg(test)]

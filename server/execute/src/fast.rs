@@ -5,7 +5,7 @@
 //! [`execute`](crate::execute), which says the same of everything here, only slower.
 
 use crate::env::Env;
-use crate::one::One;
+use crate::single_key::One;
 use crate::{hash, keys, list, set, stream, string, zset};
 use tandem_merge::{EffectWriter, Object, OriginIndex, Origins};
 use tandem_proto::{CommandId, CommandSpec, Group, Reply};

@@ -6,8 +6,8 @@ pub(crate) mod fast;
 
 use crate::argument::{float, integer};
 use crate::collection::{Collection, Values, holds};
-use crate::counter::{answer_integer, exact};
 use crate::refusal::{Done, Refusal};
+use crate::string::counter::{answer_integer, exact};
 use std::borrow::Cow;
 use tandem_merge::{Draft, Kind, Number};
 use tandem_proto::Reply;

@@ -4,12 +4,12 @@
 pub(crate) mod commands;
 mod debug;
 mod estimate;
-mod place;
+mod register;
 
 use crate::refusal::{Done, Refusal};
 use crate::string::string_at;
 use estimate::estimate;
-use place::place;
+use register::register_and_rank;
 use tandem_merge::hyperloglog::{HyperLogLog, largest_registers};
 use tandem_merge::{Draft, Patch};
 use tandem_proto::Reply;
@@ -34,7 +34,7 @@ fn pfadd(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let mut log = stored.unwrap_or_default();
     let (is_dense, mut raised) = (!log.is_sparse(), Vec::new());
     for element in &args[2..] {
-        let (register, value) = place(element);
+        let (register, value) = register_and_rank(element);
         if log.raise(register, value)? {
             raised.push(Patch::register(register, value));
         }

@@ -8,7 +8,7 @@
 
 pub(crate) mod commands;
 pub(crate) mod copy;
-pub(crate) mod expire;
+mod expire;
 pub(crate) mod fast;
 pub(crate) mod object;
 pub(crate) mod sort;

@@ -14,7 +14,6 @@
 mod argument;
 mod bitmap;
 mod collection;
-mod counter;
 mod dump;
 mod env;
 mod expiry;
@@ -25,11 +24,12 @@ mod hyperloglog;
 mod keys;
 mod list;
 mod multi_pop;
-mod one;
 mod random;
+mod rdb;
 mod refusal;
 mod scan;
 mod set;
+mod single_key;
 mod stream;
 mod string;
 #[cfg(test)]
@@ -44,11 +44,11 @@ extern crate self as tandem_execute;
 pub use dump::file::{RdbFile, RdbItem, RdbKey};
 pub use dump::libraries::{dump_libraries, read_libraries};
 pub use dump::piece::Piece;
-pub use dump::reader::RdbError;
 pub use env::Env;
 pub use fast::fast;
 pub use keys::copy::{CopyRequest, copy_across};
 pub use keys::sort::keys_by_content;
+pub use rdb::reader::RdbError;
 pub use stream::{StreamId, StreamPiece, has_consumer, is_entry};
 pub use time_limit::{may_wait, time_limit, waiting_args};
 

@@ -7,6 +7,7 @@
 )]
 
 pub(crate) mod commands;
+pub(crate) mod counter;
 pub(crate) mod fast;
 pub(crate) mod lcs;
 pub(crate) mod set;

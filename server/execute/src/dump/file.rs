@@ -3,8 +3,8 @@
 use super::footer::is_known;
 use super::libraries::LIBRARY;
 use super::piece::Piece;
-use super::reader::{RdbError, Reader};
 use super::value;
+use crate::rdb::reader::{RdbError, Reader};
 use std::io::Read;
 
 const SLOT_INFO: u8 = 244;

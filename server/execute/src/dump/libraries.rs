@@ -1,8 +1,8 @@
 //! Libraries of functions in the format of Redis' RDB files: FUNCTION DUMP and RESTORE.
 
 use super::footer;
-use super::length::put_string;
-use super::reader::Reader;
+use crate::rdb::length::put_string;
+use crate::rdb::reader::Reader;
 use tandem_merge::record::RECORD_BYTES_MAX;
 
 /// Stands before the text of a library (`RDB_OPCODE_FUNCTION2` in Redis' `rdb.h`).

@@ -8,8 +8,8 @@
 //! consumer = name, seen time, [3: active time], ids of its pending entries
 //! ```
 
-use super::packed::{Encoding, Packed};
-use super::reader::{RdbError, Reader};
+use crate::rdb::packed::{Encoding, Packed};
+use crate::rdb::reader::{RdbError, Reader};
 use crate::stream::{StreamId, StreamPiece};
 use std::collections::BTreeMap;
 use std::io::Read;

@@ -1,6 +1,7 @@
 //! Claims about DUMP and RESTORE.
 
 use super::{check_payload, footer};
+use crate::rdb::length::put_length;
 use crate::refusal::Refusal;
 use crate::testing::{Site, run_cases, shown, split};
 use crate::{RdbError, RdbFile, RdbItem};
@@ -88,8 +89,8 @@ fn payload(number: u8, content: &[u8]) -> Vec<u8> {
 fn packed_zeros(rounds: usize) -> Vec<u8> {
     let packed = [&[0, 0][..], &[0xe0, 0xff, 0].repeat(rounds)[..]].concat();
     let mut string = vec![0xc3];
-    super::put_length(packed.len(), &mut string);
-    super::put_length(1 + 264 * rounds, &mut string);
+    put_length(packed.len(), &mut string);
+    put_length(1 + 264 * rounds, &mut string);
     [string, packed].concat()
 }
 
@@ -151,7 +152,7 @@ fn a_file_that_is_cut_or_damaged_anywhere_is_refused() {
     let payload = dump(&mut site, "s");
     let value = &footer::split(&payload).expect("a footer")[1..];
     let mut file = [b"REDIS0010\xfe\x00\x13\x01s", value, b"\xff"].concat();
-    file.extend(super::checksum::crc64(0, &file).to_le_bytes());
+    file.extend(crate::rdb::checksum::crc64(0, &file).to_le_bytes());
     assert_eq!(read_file(&file).expect("a valid file"), 7);
     for at in 0..file.len() {
         assert!(read_file(&file[..at]).is_err(), "cut at {at}");

@@ -1,9 +1,9 @@
 //! Reads a value of any type and encoding (`rdbLoadObject` in Redis' `rdb.c`).
 
-use super::packed::{Encoding, Packed};
 use super::piece::Piece;
-use super::reader::{RdbError, Reader, parse_score};
 use super::stream;
+use crate::rdb::packed::{Encoding, Packed};
+use crate::rdb::reader::{RdbError, Reader, parse_score};
 use std::io::Read;
 
 /// Reads a value of the RDB type `number`, and passes its pieces to `take`.

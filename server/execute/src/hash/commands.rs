@@ -2,8 +2,7 @@
 
 use super::{HASH, expiry};
 use crate::env::Env;
-use crate::expiry::TimeForm;
-use crate::keys::expire::TimeLeft;
+use crate::expiry::{TimeForm, TimeLeft};
 use crate::refusal::Done;
 use crate::{random, scan};
 use tandem_merge::Draft;

@@ -2,8 +2,8 @@
 
 use crate::argument::{integer, integer_from, is};
 use crate::collection::holds;
-use crate::expiry::{Present, TimeForm, has_come};
-use crate::keys::expire::{Conditions, TimeLeft, shown};
+use crate::expiry::conditions::Conditions;
+use crate::expiry::{Present, TimeForm, TimeLeft, has_come, ttl_reply};
 use crate::refusal::{Done, Refusal};
 use crate::string::set::time_form;
 use tandem_merge::stamp::{deadline_of_ms, ms_of};
@@ -125,7 +125,7 @@ pub(super) fn httl(
         TimeLeft::Milliseconds | TimeLeft::UnixMilliseconds => 0,
     };
     for_each((args[1], fields), draft, reply, |_, _, end_ms| {
-        shown(true, end_ms.map(|end_ms| end_ms + rounding), form, present)
+        ttl_reply(true, end_ms.map(|end_ms| end_ms + rounding), form, present)
     });
     Ok(())
 }

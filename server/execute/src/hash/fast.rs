@@ -1,7 +1,7 @@
 //! Commands on hashes that need no draft.
 
-use crate::counter::answer_integer;
-use crate::one::One;
+use crate::single_key::One;
+use crate::string::counter::answer_integer;
 use tandem_merge::{EffectWriter, Kind, Number};
 use tandem_proto::{CommandId, Reply, number};
 

@@ -5,68 +5,12 @@
     reason = "commands have one shape, whether they can refuse or not"
 )]
 
-use crate::argument::is;
-use crate::expiry::{Present, TimeForm, has_come};
-use crate::refusal::{Done, Refusal};
+use crate::expiry::conditions::Conditions;
+use crate::expiry::{Present, TimeForm, TimeLeft, has_come, ttl_reply};
+use crate::refusal::Done;
 use tandem_merge::Draft;
 use tandem_merge::stamp::{deadline_of_ms, ms_of};
 use tandem_proto::Reply;
-
-/// On what a new end depends.
-#[derive(Debug, Clone, Copy, Default)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "four options, each given or not"
-)]
-pub(crate) struct Conditions {
-    /// NX: the key has no end yet.
-    none: bool,
-    /// XX: it has one.
-    some: bool,
-    /// GT: the new one is later; no end at all is the latest.
-    later: bool,
-    /// LT: the new one is earlier.
-    earlier: bool,
-}
-
-impl Conditions {
-    /// `parseExtendedExpireArgumentsOrReply` in Redis' `expire.c`. The option that does not exist
-    /// comes back, since its error repeats it.
-    pub(crate) fn parse<'a>(options: &[&'a [u8]]) -> Result<Result<Self, Refusal>, &'a [u8]> {
-        let mut parsed = Self::default();
-        for option in options {
-            let condition = [
-                ("nx", &mut parsed.none),
-                ("xx", &mut parsed.some),
-                ("gt", &mut parsed.later),
-                ("lt", &mut parsed.earlier),
-            ]
-            .into_iter()
-            .find(|(name, _)| is(option, name));
-            let Some((_, condition)) = condition else {
-                return Err(option);
-            };
-            *condition = true;
-        }
-        Ok(
-            if parsed.none && (parsed.some || parsed.later || parsed.earlier) {
-                Err(Refusal::ExpireConditions)
-            } else if parsed.later && parsed.earlier {
-                Err(Refusal::ExpireOrders)
-            } else {
-                Ok(parsed)
-            },
-        )
-    }
-
-    pub(crate) fn hold(self, old_ms: Option<u64>, new_ms: i64) -> bool {
-        let old_ms = old_ms.map(|old| old as i64);
-        !(self.none && old_ms.is_some()
-            || self.some && old_ms.is_none()
-            || self.later && old_ms.is_none_or(|old| new_ms <= old)
-            || self.earlier && old_ms.is_some_and(|old| new_ms >= old))
-    }
-}
 
 /// `EXPIRE key seconds [NX | XX] [GT | LT]` and its relatives.
 pub(crate) fn expire(
@@ -104,19 +48,6 @@ fn end_of(draft: &Draft<'_>, key: &[u8]) -> Option<u64> {
     draft.deadline(key).map(ms_of)
 }
 
-/// How the TTL family shows an end.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TimeLeft {
-    /// TTL: seconds from now, rounded.
-    Seconds,
-    /// PTTL: milliseconds from now.
-    Milliseconds,
-    /// EXPIRETIME: Unix time in seconds, rounded.
-    UnixSeconds,
-    /// PEXPIRETIME: Unix time in milliseconds.
-    UnixMilliseconds,
-}
-
 /// `TTL key` and its relatives: -2 without the key, -1 without an end.
 pub(crate) fn ttl(
     args: &[&[u8]],
@@ -126,23 +57,8 @@ pub(crate) fn ttl(
     reply: &mut Reply<'_>,
 ) -> Done {
     let is_there = draft.kind(args[1]).is_some();
-    reply.integer(shown(is_there, end_of(draft, args[1]), form, present));
+    reply.integer(ttl_reply(is_there, end_of(draft, args[1]), form, present));
     Ok(())
-}
-
-/// Returns the reply of a command of the TTL family.
-pub(crate) fn shown(is_there: bool, end_ms: Option<u64>, form: TimeLeft, present: Present) -> i64 {
-    let Some(end_ms) = end_ms.filter(|_| is_there) else {
-        return if is_there { -1 } else { -2 };
-    };
-    let left_ms = end_ms.saturating_sub(present.now_ms);
-    let shown = match form {
-        TimeLeft::Seconds => (left_ms + 500) / 1000,
-        TimeLeft::Milliseconds => left_ms,
-        TimeLeft::UnixSeconds => (present.unix_ms(end_ms) + 500) / 1000,
-        TimeLeft::UnixMilliseconds => present.unix_ms(end_ms),
-    };
-    shown as i64
 }
 
 /// `PERSIST key`

@@ -1,8 +1,7 @@
 //! Commands on any key that need no draft.
 
-use super::expire::{TimeLeft, shown};
-use crate::expiry::{TimeForm, has_come};
-use crate::one::One;
+use crate::expiry::{TimeForm, TimeLeft, has_come, ttl_reply};
+use crate::single_key::One;
 use tandem_merge::stamp::{deadline_of_ms, ms_of};
 use tandem_merge::{EffectWriter, direct};
 use tandem_proto::{CommandId, Reply};
@@ -39,7 +38,7 @@ fn answer_time(one: &One<'_>, form: TimeLeft, reply: &mut Reply<'_>) {
     let end = one
         .object
         .and_then(|object| object.visible_deadline(one.now));
-    reply.integer(shown(!one.is_free(), end.map(ms_of), form, one.present));
+    reply.integer(ttl_reply(!one.is_free(), end.map(ms_of), form, one.present));
 }
 
 fn expire(

@@ -2,7 +2,7 @@
 
 use super::answer_range;
 use crate::argument::integer;
-use crate::one::One;
+use crate::single_key::One;
 use tandem_merge::{EffectWriter, Kind, Side};
 use tandem_proto::{CommandId, Reply};
 

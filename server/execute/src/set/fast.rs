@@ -1,7 +1,7 @@
 //! Commands on sets that need no draft.
 
 use crate::env::Env;
-use crate::one::One;
+use crate::single_key::One;
 use tandem_merge::{EffectWriter, Kind};
 use tandem_proto::{CommandId, Reply};
 

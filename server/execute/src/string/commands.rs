@@ -1,7 +1,7 @@
 //! Dispatch table of the commands on strings and counters.
 
+use super::counter;
 use super::{lcs, set};
-use crate::counter;
 use crate::env::Env;
 use crate::expiry::TimeForm;
 use crate::refusal::Done;

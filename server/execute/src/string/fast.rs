@@ -1,9 +1,9 @@
 //! Commands on strings and counters that need no draft.
 
+use super::counter::{answer_integer, negated};
 use crate::argument::is;
-use crate::counter::{answer_integer, negated};
 use crate::expiry::TimeForm;
-use crate::one::One;
+use crate::single_key::One;
 use tandem_merge::stamp::deadline_of_ms;
 use tandem_merge::{EffectWriter, Kind, NEVER, Number, Stamp, direct};
 use tandem_proto::{CommandId, Reply, number};

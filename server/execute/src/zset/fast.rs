@@ -1,7 +1,7 @@
 //! Commands on sorted sets that need no draft.
 
 use crate::argument::float;
-use crate::one::{ELEMENTS_INLINE, One};
+use crate::single_key::{ELEMENTS_INLINE, One};
 use smallvec::SmallVec;
 use std::cmp::Ordering;
 use tandem_merge::{EffectWriter, Kind, score};

@@ -20,7 +20,7 @@ const fn table() -> [u64; 256] {
 }
 
 /// Continues a checksum over more bytes.
-pub(super) fn crc64(sum: u64, bytes: &[u8]) -> u64 {
+pub(crate) fn crc64(sum: u64, bytes: &[u8]) -> u64 {
     bytes.iter().fold(sum, |sum, byte| {
         TABLE[usize::from(sum as u8 ^ byte)] ^ (sum >> 8)
     })

@@ -28,9 +28,9 @@ pub enum RdbError {
 
 /// An input with the checksum of all bytes that were read from it.
 #[derive(Debug)]
-pub(super) struct Reader<R> {
-    pub(super) input: R,
-    pub(super) checksum: u64,
+pub(crate) struct Reader<R> {
+    pub(crate) input: R,
+    pub(crate) checksum: u64,
 }
 
 /// A length, or the encoding of a string.
@@ -40,23 +40,23 @@ enum Length {
 }
 
 impl<R: Read> Reader<R> {
-    pub(super) fn new(input: R) -> Self {
+    pub(crate) fn new(input: R) -> Self {
         Self { input, checksum: 0 }
     }
 
-    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], RdbError> {
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], RdbError> {
         let mut bytes = [0; N];
         self.input.read_exact(&mut bytes)?;
         self.checksum = crc64(self.checksum, &bytes);
         Ok(bytes)
     }
 
-    pub(super) fn byte(&mut self) -> Result<u8, RdbError> {
+    pub(crate) fn byte(&mut self) -> Result<u8, RdbError> {
         self.array().map(|[byte]| byte)
     }
 
     /// Reads a Unix time in milliseconds.
-    pub(super) fn time(&mut self) -> Result<i64, RdbError> {
+    pub(crate) fn time(&mut self) -> Result<i64, RdbError> {
         self.array().map(i64::from_le_bytes)
     }
 
@@ -85,18 +85,18 @@ impl<R: Read> Reader<R> {
         }))
     }
 
-    pub(super) fn length(&mut self) -> Result<u64, RdbError> {
+    pub(crate) fn length(&mut self) -> Result<u64, RdbError> {
         match self.length_or_encoding()? {
             Length::Bytes(length) => Ok(length),
             Length::Encoding(_) => Err(RdbError::Invalid("length")),
         }
     }
 
-    pub(super) fn skip_lengths(&mut self, count: usize) -> Result<(), RdbError> {
+    pub(crate) fn skip_lengths(&mut self, count: usize) -> Result<(), RdbError> {
         (0..count).try_for_each(|_| self.length().map(drop))
     }
 
-    pub(super) fn string(&mut self) -> Result<Vec<u8>, RdbError> {
+    pub(crate) fn string(&mut self) -> Result<Vec<u8>, RdbError> {
         let integer = |value: i32| Ok(value.to_string().into_bytes());
         match self.length_or_encoding()? {
             Length::Bytes(length) => self.take(length),
@@ -112,13 +112,13 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    pub(super) fn binary_score(&mut self) -> Result<f64, RdbError> {
+    pub(crate) fn binary_score(&mut self) -> Result<f64, RdbError> {
         let score = Some(f64::from_le_bytes(self.array()?));
         let score = score.filter(|score| !score.is_nan());
         score.ok_or(RdbError::Invalid("score"))
     }
 
-    pub(super) fn text_score(&mut self) -> Result<f64, RdbError> {
+    pub(crate) fn text_score(&mut self) -> Result<f64, RdbError> {
         match self.byte()? {
             253 => Err(RdbError::Invalid("score")),
             254 => Ok(f64::INFINITY),
@@ -128,7 +128,7 @@ impl<R: Read> Reader<R> {
     }
 }
 
-pub(super) fn parse_score(text: &[u8]) -> Result<f64, RdbError> {
+pub(crate) fn parse_score(text: &[u8]) -> Result<f64, RdbError> {
     number::parse_f64(text).ok_or(RdbError::Invalid("score"))
 }
 

@@ -29,7 +29,7 @@ fn hash(bytes: &[u8]) -> u64 {
 }
 
 /// The register of an element, and one more than the zeros that its hash ends with behind the register's number.
-pub(super) fn place(element: &[u8]) -> (usize, u8) {
+pub(super) fn register_and_rank(element: &[u8]) -> (usize, u8) {
     let hash = hash(element);
     let register = hash as usize % REGISTERS;
     let rest = hash >> (u64::BITS - REST_BITS) | 1 << REST_BITS;

@@ -1,8 +1,8 @@
 //! Counters: strings that numbers are added to. The sum is the draft's (MODEL.md, rule 9).
 
+use super::string_at;
 use crate::argument::{float, integer};
 use crate::refusal::{Done, Refusal};
-use crate::string::string_at;
 use tandem_merge::{Draft, Kind, Number};
 use tandem_proto::{Reply, number};
 

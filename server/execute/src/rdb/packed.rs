@@ -10,7 +10,7 @@ const END: u8 = 0xff;
 const INVALID: RdbError = RdbError::Invalid("packed collection");
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Encoding {
+pub(crate) enum Encoding {
     Zipmap,
     Ziplist,
     Listpack,
@@ -18,7 +18,7 @@ pub(super) enum Encoding {
 }
 
 /// The unread elements of a packed collection.
-pub(super) struct Packed<'a> {
+pub(crate) struct Packed<'a> {
     bytes: &'a [u8],
     encoding: Encoding,
     /// Size of an integer in an intset.
@@ -28,7 +28,7 @@ pub(super) struct Packed<'a> {
 }
 
 impl<'a> Packed<'a> {
-    pub(super) fn open(bytes: &'a [u8], encoding: Encoding) -> Result<Self, RdbError> {
+    pub(crate) fn open(bytes: &'a [u8], encoding: Encoding) -> Result<Self, RdbError> {
         let mut packed = Self {
             bytes,
             encoding,
@@ -39,11 +39,11 @@ impl<'a> Packed<'a> {
         Ok(packed)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    pub(super) fn text(&mut self) -> Result<Vec<u8>, RdbError> {
+    pub(crate) fn text(&mut self) -> Result<Vec<u8>, RdbError> {
         match self.encoding {
             Encoding::Zipmap => self.zipmap_element(),
             Encoding::Ziplist => self.ziplist_element(),
@@ -53,7 +53,7 @@ impl<'a> Packed<'a> {
         .ok_or(INVALID)
     }
 
-    pub(super) fn integer(&mut self) -> Result<i64, RdbError> {
+    pub(crate) fn integer(&mut self) -> Result<i64, RdbError> {
         parse_i64(&self.text()?).ok_or(INVALID)
     }
 
