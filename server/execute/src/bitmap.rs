@@ -1,4 +1,4 @@
-//! Bits of strings. Bit 0 is the highest one of the first byte.
+//! Bit operations on strings. Bit 0 is the most significant bit of the first byte.
 
 mod combine;
 pub(crate) mod commands;
@@ -11,7 +11,7 @@ use crate::string::{STRING_BYTES_MAX, length_at};
 use tandem_merge::{Draft, Patch};
 use tandem_proto::{Reply, number};
 
-/// Checks the position of a bit: `None` is one that is no number.
+/// Validates a bit offset. `None` stands for an argument that is not a number.
 fn position(offset: Option<i64>) -> Result<u64, Refusal> {
     let offset = offset.and_then(|offset| u64::try_from(offset).ok());
     offset
@@ -21,7 +21,7 @@ fn position(offset: Option<i64>) -> Result<u64, Refusal> {
         ))
 }
 
-/// Reads a bit; `None` behind the end of the string.
+/// Reads a bit. Returns `None` beyond the end of the string.
 fn bit_at(draft: &Draft<'_>, key: &[u8], offset: u64) -> Result<Option<bool>, Refusal> {
     let (at, length) = (offset as usize / 8, length_at(draft, key)?.unwrap_or(0));
     Ok((at < length).then(|| draft.substring(key, at..at + 1)[0] & 0x80 >> (offset % 8) != 0))

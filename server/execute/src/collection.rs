@@ -5,32 +5,30 @@ use std::ops::Range;
 use tandem_merge::{Draft, Kind, score};
 use tandem_proto::Reply;
 
-/// A type that holds elements by name, as the commands see it that all such types have.
+/// Description of a hash, set or sorted set, for the commands that these types have in common.
 #[derive(Debug)]
 pub(crate) struct Collection {
-    /// The type.
     pub(crate) kind: Kind,
-    /// Most elements that Redis keeps in one piece (`*-max-listpack-entries`).
+    /// Most elements that Redis stores in a listpack (`*-max-listpack-entries`).
     pub(crate) listpack_entries: usize,
-    /// Most bytes of a name or value there (`*-max-listpack-value`).
+    /// Longest name or value that Redis stores in a listpack (`*-max-listpack-value`).
     pub(crate) listpack_bytes: usize,
-    /// The values of its elements.
     pub(crate) values: Values,
 }
 
 /// Type of the values of a collection's elements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Values {
-    /// None.
+    /// Elements have only names, as in a set.
     None,
-    /// Byte strings.
+    /// Byte strings, as in a hash.
     Bytes,
-    /// Scores.
+    /// Scores, as in a sorted set.
     Scores,
 }
 
 impl Values {
-    /// Writes the value of an element; nothing where there are none.
+    /// Writes the value of an element, if the type has values.
     pub(crate) fn write(self, value: &[u8], reply: &mut Reply<'_>) {
         match self {
             Self::None => {}
@@ -40,7 +38,7 @@ impl Values {
     }
 }
 
-/// Whether a key holds this type; refuses a key of another one.
+/// Whether the key exists. Fails if it has another type.
 pub(crate) fn holds(draft: &Draft<'_>, key: &[u8], kind: Kind) -> Result<bool, Refusal> {
     match draft.kind(key) {
         None => Ok(false),
@@ -50,7 +48,7 @@ pub(crate) fn holds(draft: &Draft<'_>, key: &[u8], kind: Kind) -> Result<bool, R
 }
 
 impl Collection {
-    /// Whether a key holds a collection that Redis would keep in one piece.
+    /// Whether Redis would store this collection as a listpack.
     pub(crate) fn is_listpack(&self, draft: &Draft<'_>, key: &[u8]) -> bool {
         let fits = |bytes: &[u8]| bytes.len() <= self.listpack_bytes;
         draft.element_count(key, self.kind) <= self.listpack_entries
@@ -60,8 +58,7 @@ impl Collection {
     }
 }
 
-/// The indexes from `start` to `stop`, both inclusive, among `count` elements. Negative ones count from
-/// the end: -1 is the last.
+/// Resolves the inclusive range from `start` to `stop` among `count` elements. Negative indexes count from the end.
 pub(crate) fn indexes(start: i64, stop: i64, count: usize) -> Range<usize> {
     let count = count as i64;
     let from_front = |at: i64| if at < 0 { at.saturating_add(count) } else { at };

@@ -1,5 +1,4 @@
-//! DUMP and RESTORE: what a key holds in the format of Redis' RDB files, so that it can move between
-//! Redis and Tandem.
+//! DUMP and RESTORE, which move values between Redis and Tandem in the format of RDB files.
 //!
 //! ```text
 //! type  content                             version  checksum
@@ -17,7 +16,7 @@ mod value;
 
 use crate::argument::{integer, is};
 use crate::env::Env;
-use crate::expiry::{Present, TimeForm, has_come};
+use crate::expiry::{Present, TimeForm, is_due};
 use crate::rdb::length::{put_length, put_number, put_string};
 use crate::rdb::reader::{RdbError, Reader};
 use crate::refusal::{Done, Refusal};
@@ -71,7 +70,7 @@ pub(crate) fn dump(
             }
             match kind {
                 Kind::List | Kind::Hash => put_string(&value, &mut out),
-                // A score is eight bytes here as there.
+                // Scores are stored in the same eight bytes as in RDB.
                 Kind::Zset => out.extend_from_slice(&value),
                 Kind::Set | Kind::String | Kind::Stream | Kind::FieldExpiry => {}
             }
@@ -82,15 +81,15 @@ pub(crate) fn dump(
     Ok(())
 }
 
-/// Options of RESTORE.
+/// RestoreOptions of RESTORE.
 #[derive(Debug, Default)]
-struct Options {
+struct RestoreOptions {
     replaces: bool,
     /// ABSTTL: the TTL is a Unix time.
     is_absolute: bool,
 }
 
-impl Options {
+impl RestoreOptions {
     /// Reads `[REPLACE] [ABSTTL] [IDLETIME seconds | FREQ frequency]`; the last two have no effect.
     fn parse(mut rest: &[&[u8]]) -> Result<Self, Refusal> {
         let mut options = Self::default();
@@ -135,7 +134,7 @@ pub(crate) fn restore(
     reply: &mut Reply<'_>,
 ) -> Done {
     let (key, ttl, payload) = (args[1], args[2], args[3]);
-    let options = Options::parse(&args[4..])?;
+    let options = RestoreOptions::parse(&args[4..])?;
     if !options.replaces && draft.kind(key).is_some() {
         return Err(Refusal::Busy);
     }
@@ -149,7 +148,7 @@ pub(crate) fn restore(
     let end_ms = end_ms.transpose()?;
     let content = check_payload(payload)?;
     draft.delete(key);
-    if end_ms.is_none_or(|end_ms| !has_come(end_ms, draft.now())) {
+    if end_ms.is_none_or(|end_ms| !is_due(end_ms, draft.now())) {
         read_content(content, &mut |piece| {
             piece.write(key, draft, env);
             Ok(())
@@ -164,8 +163,8 @@ pub(crate) fn restore(
 
 const BAD_FORMAT: Refusal = Refusal::Message("Bad data format");
 
-/// Returns the content of a payload if it is valid and fits in a record. A small payload can unpack to more than
-/// there is memory, so nothing of it is kept.
+/// Returns the content of a payload if it is valid and fits in a record. The pieces are discarded, because a small
+/// payload can decompress to more than the available memory.
 fn check_payload(payload: &[u8]) -> Result<&[u8], Refusal> {
     let content = footer::split(payload).ok_or(Refusal::Message(footer::DAMAGED))?;
     let mut bytes = 0;

@@ -6,20 +6,21 @@ use tandem_merge::stamp::ms_of;
 
 /// Inputs of a command other than its arguments and keys.
 pub struct Env<'e> {
-    /// The clock reading at which the command runs. The time of its draft decides what has expired: it is the same,
+    /// Clock reading at which the command runs. The time of the draft decides which keys have expired. Both are equal,
     /// except for commands from the replication stream of Redis.
     pub now: Stamp,
-    /// The wall clock in Unix milliseconds, for times of day that clients name.
+    /// Wall clock in Unix milliseconds, for absolute times in arguments and replies.
     pub wall_ms: u64,
-    /// Where another group writes to the same data, a number of this life of the server; else 0.
+    /// Nonzero number derived from the origin of this instance if several masters write to the data, and otherwise 0.
+    /// It keeps the stream ids of different masters apart.
     pub life: u32,
-    /// Gives 64 random bits.
+    /// Returns 64 random bits.
     pub random: &'e mut dyn FnMut() -> u64,
 }
 
 impl Env<'_> {
-    /// Whether another group writes to the same data. A write that changes nothing here is a record
-    /// then, so that it wins over a concurrent removal that it has not seen.
+    /// Whether several masters write to the data. In that case even a write that changes nothing produces a record, so
+    /// that it wins over a concurrent removal.
     pub(crate) fn is_shared(&self) -> bool {
         self.life != 0
     }
@@ -36,9 +37,9 @@ impl Env<'_> {
         self.present().deadline_at(unix_ms)
     }
 
-    /// Draws a number below `end`.
+    /// Returns a random number below `end`.
     pub(crate) fn below(&mut self, end: usize) -> usize {
-        // The high half of the product: even to one in 2^64 / end.
+        // Multiply-shift reduction. The bias is at most `end` / 2^64.
         ((u128::from((self.random)()) * end as u128) >> 64) as usize
     }
 }

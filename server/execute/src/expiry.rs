@@ -1,5 +1,5 @@
-//! Times in arguments: from a number of seconds to the millisecond at which a key ends, by the clock of the
-//! instance. Unix times are translated on the way in and out: clients name them by the wall clock.
+//! Converts the times in arguments and replies. Expiry uses the clock of the instance, but clients give Unix times by
+//! the wall clock, so those are translated in both directions.
 
 pub(crate) mod conditions;
 
@@ -7,17 +7,17 @@ use crate::argument::integer;
 use crate::refusal::Refusal;
 use tandem_merge::stamp::{Stamp, deadline_of_ms, ms_of};
 
-/// The present by both clocks, in Unix milliseconds.
+/// The current time on both clocks, in Unix milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Present {
-    /// By the clock of the instance, which runs evenly: ends of keys are kept by it.
+    /// Time on the clock of the instance, which does not jump. Deadlines refer to this clock.
     pub(crate) now_ms: u64,
-    /// By the wall clock.
+    /// Time on the wall clock.
     pub(crate) wall_ms: u64,
 }
 
 impl Present {
-    /// The moment of a Unix time that a client names.
+    /// Converts a client's Unix time to the clock of the instance.
     fn moment_ms(self, unix_ms: i64) -> Option<i64> {
         let ahead_ms = self.now_ms as i64 - self.wall_ms as i64;
         unix_ms.checked_add(ahead_ms)
@@ -28,13 +28,13 @@ impl Present {
         deadline_of_ms(self.moment_ms(unix_ms).unwrap_or(unix_ms).max(0) as u64)
     }
 
-    /// The Unix time of a moment, as a client is told.
+    /// Converts a time on the clock of the instance to a client's Unix time.
     pub(crate) fn unix_ms(self, moment_ms: u64) -> u64 {
         (moment_ms + self.wall_ms).saturating_sub(self.now_ms)
     }
 }
 
-/// How an argument names a time.
+/// Unit and reference point of a time argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TimeForm {
     /// Seconds from now: EX, EXPIRE.
@@ -48,7 +48,7 @@ pub(crate) enum TimeForm {
 }
 
 impl TimeForm {
-    /// Whether it counts from now.
+    /// Whether the time is relative to now.
     pub(crate) fn is_relative(self) -> bool {
         matches!(self, Self::Seconds | Self::Milliseconds)
     }
@@ -57,7 +57,8 @@ impl TimeForm {
         matches!(self, Self::Seconds | Self::UnixSeconds)
     }
 
-    /// Reads the moment that `text` names for `command`; it may lie in the past, and before 1970.
+    /// Parses a time argument of `command`, and converts it to the clock of the instance. The result may be in the
+    /// past, or negative.
     pub(crate) fn moment_ms(
         self,
         text: &[u8],
@@ -69,8 +70,8 @@ impl TimeForm {
             .ok_or(Refusal::ExpireTime(command))
     }
 
-    /// As [`moment_ms`](Self::moment_ms), but refuses what is not a positive number, as SET does.
-    pub(crate) fn moment_ahead_ms(
+    /// Like [`moment_ms`](Self::moment_ms), but the argument must be positive, as for SET.
+    pub(crate) fn positive_moment_ms(
         self,
         text: &[u8],
         present: Present,
@@ -99,12 +100,12 @@ impl TimeForm {
     }
 }
 
-/// Whether a moment has come, so that a key with this end is removed instead.
-pub(crate) fn has_come(moment_ms: i64, now: Stamp) -> bool {
+/// Whether a time has been reached, so that setting it as the expiry deletes the key.
+pub(crate) fn is_due(moment_ms: i64, now: Stamp) -> bool {
     u64::try_from(moment_ms).map_or(true, |moment| moment <= ms_of(now))
 }
 
-/// How the TTL family shows an end.
+/// Unit and reference point of the reply of a command of the TTL family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TimeLeft {
     /// TTL: seconds from now, rounded.
@@ -119,13 +120,13 @@ pub(crate) enum TimeLeft {
 
 /// Returns the reply of a command of the TTL family.
 pub(crate) fn ttl_reply(
-    is_there: bool,
+    exists: bool,
     end_ms: Option<u64>,
     form: TimeLeft,
     present: Present,
 ) -> i64 {
-    let Some(end_ms) = end_ms.filter(|_| is_there) else {
-        return if is_there { -1 } else { -2 };
+    let Some(end_ms) = end_ms.filter(|_| exists) else {
+        return if exists { -1 } else { -2 };
     };
     let left_ms = end_ms.saturating_sub(present.now_ms);
     let shown = match form {
@@ -154,41 +155,41 @@ mod tests {
         assert_eq!(moment(TimeForm::UnixSeconds, "10"), Ok(10_000));
         assert_eq!(moment(TimeForm::UnixMilliseconds, "-10"), Ok(-10));
         assert_eq!(moment(TimeForm::Seconds, "ten"), Err(Refusal::NotInteger));
-        let most = i64::MAX.to_string();
+        let max = i64::MAX.to_string();
         for form in [
             TimeForm::Seconds,
             TimeForm::Milliseconds,
             TimeForm::UnixSeconds,
         ] {
             assert_eq!(
-                moment(form, &most),
+                moment(form, &max),
                 Err(Refusal::ExpireTime("x")),
                 "{form:?}"
             );
         }
-        assert_eq!(moment(TimeForm::UnixMilliseconds, &most), Ok(i64::MAX));
+        assert_eq!(moment(TimeForm::UnixMilliseconds, &max), Ok(i64::MAX));
     }
 
     #[test]
-    fn a_moment_ahead_is_a_positive_number() {
-        let moment = |text: &str| TimeForm::Seconds.moment_ahead_ms(text.as_bytes(), PRESENT, "x");
+    fn an_expiry_of_set_must_be_positive() {
+        let moment =
+            |text: &str| TimeForm::Seconds.positive_moment_ms(text.as_bytes(), PRESENT, "x");
         assert_eq!(moment("1"), Ok(1_700_000_001_000));
         assert_eq!(moment("0"), Err(Refusal::ExpireTime("x")));
         assert_eq!(moment("-1"), Err(Refusal::ExpireTime("x")));
     }
 
     #[test]
-    fn a_moment_comes_with_its_own_millisecond() {
-        let come =
-            |moment_ms| has_come(moment_ms, tandem_merge::stamp::stamp_of_ms(PRESENT.now_ms));
-        assert!(come(-1));
-        assert!(come(1_700_000_000_000));
-        assert!(!come(1_700_000_000_001));
+    fn a_time_is_due_from_its_own_millisecond_on() {
+        let due = |moment_ms| is_due(moment_ms, tandem_merge::stamp::stamp_of_ms(PRESENT.now_ms));
+        assert!(due(-1));
+        assert!(due(1_700_000_000_000));
+        assert!(!due(1_700_000_000_001));
     }
 
     #[test]
     fn only_unix_times_follow_the_wall_clock() {
-        // It was set forward by an hour a moment ago.
+        // The wall clock has just jumped forward by an hour.
         let present = Present {
             wall_ms: PRESENT.wall_ms + 3_600_000,
             ..PRESENT

@@ -1,22 +1,19 @@
-//! The hot path: commands on one key, without options that ask questions, straight from the object
-//! to effects and reply.
+//! The fast path: simple commands on one key, computed directly from the object without a draft.
 //!
-//! Whatever is unusual (another type, a number that is none, an error) is left to
-//! [`execute`](crate::execute), which says the same of everything here, only slower.
+//! All unusual cases, including every error, are left to [`execute`](crate::execute). It produces the same results for
+//! the commands here, only more slowly.
 
 use crate::env::Env;
-use crate::single_key::One;
+use crate::single_key::SingleKey;
 use crate::{hash, keys, list, set, stream, string, zset};
 use tandem_merge::{EffectWriter, Object, OriginIndex, Origins};
 use tandem_proto::{CommandId, CommandSpec, Group, Reply};
 
-/// Runs a command on one key if it is one of the simple ones, and says whether it did. If not,
-/// nothing was written anywhere. `object` is what the command's key holds, `own` the writer's
-/// origin once it has written; what it would write goes to `out`, empty for a command that changes
-/// nothing.
+/// Tries to run a command on one key. Returns false, without any output, if the command needs a draft. `object` is the
+/// object at the key, and `own` is the origin of this instance once it has written. The effects are appended to `out`.
 #[expect(
     clippy::too_many_arguments,
-    reason = "the hot path borrows everything one by one"
+    reason = "the fast path borrows each part separately"
 )]
 #[inline]
 pub fn fast(
@@ -32,7 +29,7 @@ pub fn fast(
     if object.is_some_and(Object::has_field_expiry) {
         return false;
     }
-    let one = One {
+    let target = SingleKey {
         object,
         own,
         origins,
@@ -41,15 +38,15 @@ pub fn fast(
         is_shared: env.is_shared(),
     };
     let done = match spec.group {
-        Group::String => string::fast::run(&one, spec.id, args, out, reply),
-        Group::Hash => hash::fast::run(&one, spec.id, args, out, reply),
-        Group::List => list::fast::run(&one, spec.id, args, out, reply),
-        Group::Set => set::fast::run(&one, spec.id, args, env, out, reply),
-        Group::Zset => zset::fast::run(&one, spec.id, args, out, reply),
+        Group::String => string::fast::run(&target, spec.id, args, out, reply),
+        Group::Hash => hash::fast::run(&target, spec.id, args, out, reply),
+        Group::List => list::fast::run(&target, spec.id, args, out, reply),
+        Group::Set => set::fast::run(&target, spec.id, args, env, out, reply),
+        Group::Zset => zset::fast::run(&target, spec.id, args, out, reply),
         Group::Stream if spec.id == CommandId::XAdd => {
-            stream::xadd_fast(&one, args, env, out, reply)
+            stream::xadd_fast(&target, args, env, out, reply)
         }
-        Group::Generic => keys::fast::run(&one, spec.id, args, out, reply),
+        Group::Generic => keys::fast::run(&target, spec.id, args, out, reply),
         Group::Bitmap
         | Group::Geo
         | Group::HyperLogLog

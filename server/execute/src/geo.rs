@@ -9,7 +9,7 @@ pub(crate) mod search;
 use crate::argument::{float, is};
 use crate::env::Env;
 use crate::refusal::{Done, Refusal};
-use crate::zset::add::{Options, put};
+use crate::zset::add::{ZaddOptions, put};
 use crate::zset::{is_zset, score_of};
 use position::{LATITUDES, LONGITUDES, Position};
 use tandem_merge::Draft;
@@ -27,7 +27,7 @@ fn parse_position(longitude: &[u8], latitude: &[u8]) -> Result<Position, Refusal
     })
 }
 
-/// Reads a unit, and gives its length in metres.
+/// Parses a unit, and returns its length in metres.
 fn parse_unit(unit: &[u8]) -> Result<f64, Refusal> {
     let units = [("m", 1.0), ("km", 1000.0), ("ft", 0.3048), ("mi", 1609.34)];
     let found = units.into_iter().find(|(name, _)| is(unit, name));
@@ -60,13 +60,13 @@ pub(crate) fn geoadd(
     env: &Env<'_>,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let (options, rest) = Options::parse(&args[2..], &["nx", "xx", "ch"]);
-    let places = match rest.as_chunks::<3>() {
-        (places @ [_, ..], []) if options.check(places.len()).is_ok() => places,
+    let (options, rest) = ZaddOptions::parse(&args[2..], &["nx", "xx", "ch"]);
+    let triples = match rest.as_chunks::<3>() {
+        (triples @ [_, ..], []) if options.check(triples.len()).is_ok() => triples,
         _ => return Err(Refusal::Syntax),
     };
-    let mut members = Vec::with_capacity(places.len());
-    for [longitude, latitude, member] in places {
+    let mut members = Vec::with_capacity(triples.len());
+    for [longitude, latitude, member] in triples {
         members.push((parse_position(longitude, latitude)?.score(), *member));
     }
     put(args[1], options, &members, draft, env, reply)

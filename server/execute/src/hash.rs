@@ -20,12 +20,12 @@ pub(crate) const HASH: Collection = Collection {
     values: Values::Bytes,
 };
 
-/// Whether a key holds a hash; refuses another type.
+/// Whether the key holds a hash. Fails if it has another type.
 pub(crate) fn is_hash(draft: &Draft<'_>, key: &[u8]) -> Result<bool, Refusal> {
     holds(draft, key, Kind::Hash)
 }
 
-/// The encoding that Redis would use.
+/// Returns the encoding that Redis would use.
 pub(crate) fn encoding(draft: &Draft<'_>, key: &[u8]) -> &'static str {
     if HASH.is_listpack(draft, key) {
         if draft.field_deadlines(key).is_empty() {
@@ -49,7 +49,7 @@ fn field<'d>(
     }
 }
 
-/// `HSET key field value [field value ...]`; gives the number of new fields.
+/// `HSET key field value [field value ...]`; replies with the number of new fields.
 pub(crate) fn hset(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let new = set_fields(args, "hset", draft)?;
     reply.integer(new);
@@ -144,7 +144,7 @@ pub(crate) fn hvals(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) ->
     Ok(())
 }
 
-/// `HDEL key field [field ...]`; gives the number of fields removed.
+/// `HDEL key field [field ...]`; replies with the number of fields removed.
 pub(crate) fn hdel(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     is_hash(draft, args[1])?;
     let gone = args[2..]

@@ -14,7 +14,7 @@ use tandem_merge::hyperloglog::{HyperLogLog, largest_registers};
 use tandem_merge::{Draft, Patch};
 use tandem_proto::Reply;
 
-/// Reads the HyperLogLog at a key; refuses everything else.
+/// Reads the HyperLogLog at a key. Fails for any other value.
 fn read<'d>(draft: &'d Draft<'_>, key: &[u8]) -> Result<Option<HyperLogLog<'d>>, Refusal> {
     let value = string_at(draft, key)?;
     let log = value.map(|value| HyperLogLog::read(value).ok_or(Refusal::NotHyperLogLog));
@@ -51,7 +51,7 @@ fn pfadd(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     Ok(())
 }
 
-/// `PFCOUNT key...`: of several, how many distinct elements they have together.
+/// `PFCOUNT key...`; for several keys, the cardinality of their union.
 fn pfcount(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let logs = args[1..]
         .iter()

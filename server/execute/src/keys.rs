@@ -1,9 +1,8 @@
-//! Keys, whatever they hold: removing, finding, moving. Ends are in `keys/expire.rs`, the other files
-//! are named for their command.
+//! Commands on keys of any type. Expiry is in `keys/expire.rs`; the other files are named after their commands.
 
 #![expect(
     clippy::unnecessary_wraps,
-    reason = "commands have one shape, whether they can refuse or not"
+    reason = "all command functions have the same return type"
 )]
 
 pub(crate) mod commands;
@@ -27,11 +26,11 @@ pub(crate) fn del(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) 
 
 /// `EXISTS key [key ...]`, `TOUCH key [key ...]`: a key named twice counts twice.
 pub(crate) fn exists(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    let there = args[1..]
+    let existing = args[1..]
         .iter()
         .filter(|key| draft.kind(key).is_some())
         .count();
-    reply.integer(there as i64);
+    reply.integer(existing as i64);
     Ok(())
 }
 
@@ -41,7 +40,7 @@ pub(crate) fn type_of(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) 
     Ok(())
 }
 
-/// Checks that the record can hold what a key shows as the content of another one.
+/// Fails if a copy of the source's content would not fit in the record.
 fn admit_copy(source: &[u8], target: &[u8], draft: &Draft<'_>) -> Done {
     if source != target {
         draft.admit(target, draft.shown_bytes(source))?;
@@ -49,7 +48,7 @@ fn admit_copy(source: &[u8], target: &[u8], draft: &Draft<'_>) -> Done {
     Ok(())
 }
 
-/// Moves a key that exists, in constant time where that is possible.
+/// Renames an existing key, in constant time if possible.
 fn move_key(source: &[u8], target: &[u8], draft: &mut Draft<'_>, env: &Env<'_>) -> Done {
     if env.is_shared() || !draft.refer(source, target, true) {
         admit_copy(source, target, draft)?;

@@ -1,15 +1,15 @@
-//! Commands over a view of the data: reply and effects, without I/O.
+//! Executes data commands on a view of the data. The result is a reply and a list of effects; there is no I/O.
 //!
 //! ```text
-//! spec, args ─▶ fast ───────────────────────────▶ reply, effects      one key, nothing special
-//!                 │ not for it
+//! spec, args ─▶ fast ───────────────────────────▶ reply, effects      common case on one key
+//!                 │ declined
 //!                 ▼
 //!              execute ─▶ one family's commands ─▶ reply, draft       everything else; MULTI runs
 //!                         string hash set ... keys                    several over one draft
 //! ```
-//! A type is a folder: `commands.rs` says which function carries out which command, `fast.rs` what
-//! needs no draft. Commands about whole databases (SCAN, KEYS, FLUSHDB, ...), transactions and
-//! connections are the node's. Time and randomness come in through [`Env`].
+//! Each data type has a folder, in which `commands.rs` is the dispatch table and `fast.rs` has the commands that need
+//! no draft. The server itself handles transactions, connections and commands on whole databases, such as SCAN and
+//! FLUSHDB. Time and randomness come in through [`Env`].
 
 mod argument;
 mod bitmap;
@@ -55,10 +55,10 @@ pub use time_limit::{may_wait, time_limit, waiting_args};
 use tandem_merge::Draft;
 use tandem_proto::{CommandId, CommandSpec, Group, Reply, command};
 
-/// Runs one data command; `args[0]` is its name. Writes exactly one reply. Errors are replies too,
-/// and a command that answers one has left no effect in the draft.
+/// Runs one data command, whose name is `args[0]`, and writes exactly one reply. A command that replies with an error
+/// leaves no effect in the draft.
 ///
-/// A COPY that names another database is not for here: see [`CopyRequest`].
+/// The caller handles a COPY or MOVE to another database; see [`CopyRequest`].
 pub fn execute(
     spec: &CommandSpec,
     args: &[&[u8]],

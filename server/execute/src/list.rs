@@ -12,19 +12,19 @@ use crate::refusal::{Done, Refusal};
 use tandem_merge::{Draft, Elements, Kind};
 use tandem_proto::Reply;
 
-/// Most bytes of a list that Redis keeps in one piece (`list-max-listpack-size`).
+/// Largest list that Redis stores in a single listpack (`list-max-listpack-size`).
 const LISTPACK_BYTES: usize = 8 * 1024;
 
-/// Whether a key holds a list; refuses another type.
+/// Whether the key holds a list. Fails if it has another type.
 pub(crate) fn is_list(draft: &Draft<'_>, key: &[u8]) -> Result<bool, Refusal> {
     holds(draft, key, Kind::List)
 }
 
-/// The encoding that Redis would use.
+/// Returns the encoding that Redis would use.
 pub(crate) fn encoding(draft: &Draft<'_>, key: &[u8]) -> &'static str {
     let elements = draft.by_position(key);
     let mut bytes = 0;
-    // Each element takes a byte or more beside its own.
+    // Each element has at least two bytes of overhead in a listpack.
     let fits = elements.range(0..elements.len()).all(|(_, value)| {
         bytes += value.len() + 2;
         bytes <= LISTPACK_BYTES
@@ -32,7 +32,7 @@ pub(crate) fn encoding(draft: &Draft<'_>, key: &[u8]) -> &'static str {
     if fits { "listpack" } else { "quicklist" }
 }
 
-/// The index that a client means: a negative one counts from the end. `None` if no element has it.
+/// Resolves an index, which counts from the end if it is negative. Returns `None` if it is out of range.
 fn index_of(text: &[u8], count: usize) -> Result<Option<usize>, Refusal> {
     let index = integer(text)?;
     let index = if index < 0 {

@@ -3,7 +3,7 @@
 use crate::argument::{NUMKEYS, integer_from, is};
 use crate::refusal::Refusal;
 
-/// An end of a collection in order.
+/// An end of an ordered collection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
     /// The lowest score; the head of a list.
@@ -46,7 +46,7 @@ impl<'r, 'a> MultiPop<'r, 'a> {
         Ok(Self { keys, end, count })
     }
 
-    /// The first key that `holds` says yes of; a refusal on the way there is the answer.
+    /// Returns the first key for which `holds` is true. Stops at the first error.
     pub(crate) fn first_with(
         &self,
         mut holds: impl FnMut(&[u8]) -> Result<bool, Refusal>,

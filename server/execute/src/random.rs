@@ -36,8 +36,8 @@ pub(crate) fn choose(
     }
     let count = integer_between(count, -i64::MAX, i64::MAX)?;
     let values = shown_values(collection.values, &args[3..])?;
-    let most = i64::MAX as u64 / if values == Values::None { 1 } else { 2 };
-    if count.unsigned_abs() > most {
+    let max = i64::MAX as u64 / if values == Values::None { 1 } else { 2 };
+    if count.unsigned_abs() > max {
         return Err(Refusal::OutOfRange);
     }
     let is_empty = !holds(draft, key, kind)? || count == 0;
@@ -67,7 +67,7 @@ pub(crate) fn choose(
     Ok(())
 }
 
-/// The values that the options behind a count ask for.
+/// Parses the option after the count, which selects the values in the reply.
 fn shown_values(values: Values, options: &[&[u8]]) -> Result<Values, Refusal> {
     let word = match values {
         Values::Scores => "withscores",
@@ -80,8 +80,8 @@ fn shown_values(values: Values, options: &[&[u8]]) -> Result<Values, Refusal> {
     }
 }
 
-/// Returns `count` different random indexes below `size`, or all of them where that is fewer. Its time
-/// depends on `count` alone (R. Floyd's algorithm: J. Bentley, "Programming Pearls", CACM 30/9, 1987).
+/// Returns `count` distinct random indexes below `size`, or all indexes if there are fewer. The time depends only on
+/// `count` (R. Floyd's algorithm: J. Bentley, "Programming Pearls", CACM 30/9, 1987).
 pub(crate) fn distinct(size: usize, count: usize, env: &mut Env<'_>) -> BTreeSet<usize> {
     let mut chosen = BTreeSet::new();
     if count >= size {

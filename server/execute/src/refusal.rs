@@ -1,95 +1,95 @@
-//! Why a command is refused, in Redis' words: client libraries and people search for them.
+//! Errors of commands. The messages are those of Redis, because client libraries match them and users search for them.
 
 use tandem_merge::hyperloglog::Corrupted;
 use tandem_merge::record::TooLarge;
 use tandem_merge::{AddError, TooDeep};
 use thiserror::Error;
 
-/// Result of a command function: it has written its one reply, or says why it refuses. A refusal comes before the
-/// first byte of reply and before the first effect.
+/// Result of a command function. On success it has written its one reply. It may fail only before the first byte of the
+/// reply and before the first effect.
 pub(crate) type Done = Result<(), Refusal>;
 
-/// Why a command is refused.
+/// Reason why a command fails.
 #[derive(Debug, Clone, Copy, PartialEq, Error)]
 pub(crate) enum Refusal {
     /// The key holds another type.
     #[error("WRONGTYPE Operation against a key holding the wrong kind of value")]
     WrongType,
-    /// Options that do not exist, or not together.
+    /// An unknown option, or options that conflict.
     #[error("ERR syntax error")]
     Syntax,
-    /// A count of arguments that the table does not tell, such as a field without value.
+    /// A wrong number of arguments that the command table cannot detect, such as a field without a value.
     #[error("ERR wrong number of arguments for '{0}' command")]
     Arity(&'static str),
-    /// An argument, or a stored string, that has to be an integer.
+    /// An argument or a stored string is not an integer.
     #[error("ERR value is not an integer or out of range")]
     NotInteger,
     /// An integer argument beyond its bounds.
-    #[error("ERR value is out of range, value must between {least} and {most}")]
+    #[error("ERR value is out of range, value must between {min} and {max}")]
     OutOfBounds {
         /// The lowest value allowed.
-        least: i64,
+        min: i64,
         /// The highest value allowed.
-        most: i64,
+        max: i64,
     },
-    /// An integer argument that is too large for what is asked.
+    /// An integer argument is too large for the command.
     #[error("ERR value is out of range")]
     OutOfRange,
-    /// An argument, or a stored string, that has to be a float.
+    /// An argument or a stored string is not a float.
     #[error("ERR value is not a valid float")]
     NotFloat,
-    /// A stored field that has to be an integer.
+    /// A stored field is not an integer.
     #[error("ERR hash value is not an integer")]
     FieldNotInteger,
-    /// A stored field that has to be a float.
+    /// A stored field is not a float.
     #[error("ERR hash value is not a float")]
     FieldNotFloat,
-    /// A float increment that is no finite number.
+    /// A float increment is NaN or infinite.
     #[error("ERR value is NaN or Infinity")]
     IncrementNotFinite,
     /// An integer sum beyond 64 bits.
     #[error("ERR increment or decrement would overflow")]
     Overflow,
-    /// A decrement that cannot be turned round.
+    /// A decrement that cannot be negated.
     #[error("ERR decrement would overflow")]
     DecrementOverflow,
-    /// A float sum that is no finite number.
+    /// A float sum is NaN or infinite.
     #[error("ERR increment would produce NaN or Infinity")]
     NanOrInfinity,
-    /// A time that is not ahead, or too far ahead to be counted.
+    /// An expiry that is not positive, or that overflows.
     #[error("ERR invalid expire time in '{0}' command")]
     ExpireTime(&'static str),
-    /// NX next to XX, GT or LT.
+    /// NX together with XX, GT or LT.
     #[error("ERR NX and XX, GT or LT options at the same time are not compatible")]
     ExpireConditions,
-    /// GT next to LT.
+    /// GT together with LT.
     #[error("ERR GT and LT options at the same time are not compatible")]
     ExpireOrders,
     /// A string that would be longer than a client may send.
     #[error("ERR string exceeds maximum allowed size (proto-max-bulk-len)")]
     TooLong,
-    /// A write that no record can hold.
+    /// A write that exceeds the size limit of a record.
     #[error("ERR {0}")]
     TooLarge(#[from] TooLarge),
-    /// An insertion that a list has no place for.
+    /// An insertion into a list whose position would be nested too deeply.
     #[error("ERR {0}")]
     TooDeep(#[from] TooDeep),
     /// A negative offset.
     #[error("ERR offset is out of range")]
     Offset,
-    /// A cursor that is no number.
+    /// A cursor that is not a number.
     #[error("ERR invalid cursor")]
     Cursor,
-    /// A key that has to exist.
+    /// A required key does not exist.
     #[error("ERR no such key")]
     NoSuchKey,
-    /// A key that must not exist.
+    /// The target key exists already.
     #[error("BUSYKEY Target key name already exists.")]
     Busy,
     /// COPY of a key onto itself.
     #[error("ERR source and destination objects are the same")]
     SameKey,
-    /// A string that is no HyperLogLog.
+    /// A string that is not a HyperLogLog.
     #[error("WRONGTYPE Key is not a valid HyperLogLog string value.")]
     NotHyperLogLog,
     /// A HyperLogLog whose registers cannot be read.
@@ -98,16 +98,16 @@ pub(crate) enum Refusal {
     /// An error that is specific to one command or type.
     #[error("ERR {0}")]
     Message(&'static str),
-    /// A number of keys that is none.
+    /// A key count below 1.
     #[error("ERR at least 1 input key is needed for '{0}' command")]
     NoInputKey(&'static str),
-    /// The same with the name of the command behind it.
+    /// A message followed by the name of the command.
     #[error("ERR {0} {1}")]
     For(&'static str, &'static str),
-    /// Longitude and latitude that no index can hold.
+    /// A longitude or latitude outside the indexable range.
     #[error("ERR invalid longitude,latitude pair {0:.6},{1:.6}")]
     Position(f64, f64),
-    /// OBJECT FREQ, which needs what is not kept.
+    /// OBJECT FREQ, because access frequencies are not tracked.
     #[error(
         "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust."
     )]
@@ -115,7 +115,7 @@ pub(crate) enum Refusal {
 }
 
 impl Refusal {
-    /// Why an addition to a string was refused.
+    /// Converts the error of an increment of a string.
     pub(crate) fn of_string(error: AddError) -> Self {
         match error {
             AddError::WrongType => Self::WrongType,
@@ -126,7 +126,7 @@ impl Refusal {
         }
     }
 
-    /// Why an addition to a field was refused.
+    /// Converts the error of an increment of a hash field.
     pub(crate) fn of_field(error: AddError) -> Self {
         match error {
             AddError::NotInteger => Self::FieldNotInteger,

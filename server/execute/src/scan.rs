@@ -1,10 +1,10 @@
-//! HSCAN, SSCAN, ZSCAN: the elements of a collection in the order of a fixed hash of their names, so
-//! that a cursor means the same whatever was added and removed since, and on every instance.
+//! HSCAN, SSCAN and ZSCAN. Elements are visited in the order of a fixed hash of their names, so that a cursor stays
+//! valid across writes and on every instance.
 //!
 //! ```text
-//! 0 ─────── elements by place ───────▶ 2^53      a cursor is the next element's place; 0 begins and ends
+//! 0 ─────── elements by hash ────────▶ 2^53      a cursor is the hash of the next element; 0 starts and ends a scan
 //! ```
-//! An element that is there from the first call to the last is returned at least once.
+//! An element that exists from the first call to the last is returned at least once.
 
 use crate::argument::{integer, is};
 use crate::collection::{Collection, Values, holds};
@@ -12,16 +12,16 @@ use crate::refusal::{Done, Refusal};
 use tandem_merge::{Draft, place, score};
 use tandem_proto::{Reply, glob, number};
 
-/// Elements for which COUNT asks when it is not given.
+/// Default of COUNT.
 const COUNT_DEFAULT: usize = 10;
 
-/// Options after the cursor.
-struct Options<'a> {
+/// ScanOptions after the cursor.
+struct ScanOptions<'a> {
     pattern: Option<&'a [u8]>,
     count: usize,
 }
 
-impl<'a> Options<'a> {
+impl<'a> ScanOptions<'a> {
     fn parse(mut options: &[&'a [u8]]) -> Result<Self, Refusal> {
         let mut parsed = Self {
             pattern: None,
@@ -47,7 +47,7 @@ impl<'a> Options<'a> {
         Ok(parsed)
     }
 
-    fn takes(&self, name: &[u8]) -> bool {
+    fn matches(&self, name: &[u8]) -> bool {
         self.pattern
             .is_none_or(|pattern| glob::matches(pattern, name))
     }
@@ -66,15 +66,15 @@ pub(crate) fn scan(
         answer(collection.values, 0, &[], reply);
         return Ok(());
     }
-    let options = Options::parse(&args[3..])?;
+    let options = ScanOptions::parse(&args[3..])?;
     let elements = draft.by_place(key, kind);
-    // Redis returns what it keeps in one piece as a whole.
+    // Redis returns a whole listpack in one call.
     let (start, end) = if collection.is_listpack(draft, key) {
         (0, elements.len())
     } else {
         let start = elements.partition_point(|name, _| place(name) < cursor);
         let last = elements.at(start.saturating_add(options.count - 1));
-        // All that share the last one's place go with it: the cursor cannot tell them apart.
+        // Include all elements with the same hash as the last one, because a cursor cannot separate them.
         let end = last.map_or(elements.len(), |(last, _)| {
             let last = place(last);
             elements.partition_point(|name, _| place(name) <= last)
@@ -83,7 +83,7 @@ pub(crate) fn scan(
     };
     let next = elements.at(end).map_or(0, |(name, _)| place(name));
     let range = elements.range(start..end);
-    let found: Vec<_> = range.filter(|(name, _)| options.takes(name)).collect();
+    let found: Vec<_> = range.filter(|(name, _)| options.matches(name)).collect();
     answer(collection.values, next, &found, reply);
     Ok(())
 }
@@ -96,7 +96,7 @@ fn answer(values: Values, next: u64, found: &[(&[u8], &[u8])], reply: &mut Reply
     for (name, value) in found {
         reply.bulk(name);
         match values {
-            // As text in RESP3, too.
+            // Scores are bulk strings even in RESP3.
             Values::Scores => reply.bulk(number::shortest(score(value)).as_bytes()),
             values => values.write(value, reply),
         }

@@ -1,5 +1,4 @@
-//! Sets: adding, removing, asking. What several sets have in common is in `set/algebra.rs`, SPOP in
-//! `set/pop.rs`.
+//! Sets. Unions, intersections and differences are in `set/algebra.rs`, and SPOP is in `set/pop.rs`.
 
 pub(crate) mod algebra;
 pub(crate) mod commands;
@@ -19,15 +18,15 @@ pub(crate) const SET: Collection = Collection {
     listpack_bytes: 64,
     values: Values::None,
 };
-/// Most members of a set of integers that Redis keeps as numbers (`set-max-intset-entries`).
+/// Most members that Redis stores in an intset (`set-max-intset-entries`).
 const INTEGERS_MAX: usize = 512;
 
-/// Whether a key holds a set; refuses another type.
+/// Whether the key holds a set. Fails if it has another type.
 pub(crate) fn is_set(draft: &Draft<'_>, key: &[u8]) -> Result<bool, Refusal> {
     holds(draft, key, Kind::Set)
 }
 
-/// The encoding that Redis would use.
+/// Returns the encoding that Redis would use.
 pub(crate) fn encoding(draft: &Draft<'_>, key: &[u8]) -> &'static str {
     let mut members = draft.elements(key, Kind::Set);
     if draft.element_count(key, Kind::Set) <= INTEGERS_MAX
@@ -41,12 +40,12 @@ pub(crate) fn encoding(draft: &Draft<'_>, key: &[u8]) -> &'static str {
     }
 }
 
-/// Whether a key shows a set with this member.
+/// Whether the key is a set with this member.
 pub(crate) fn has_member(draft: &Draft<'_>, key: &[u8], member: &[u8]) -> bool {
     draft.element(key, Kind::Set, member).is_some()
 }
 
-/// Adds a member to a set or a free key. Returns whether it is new.
+/// Adds a member to a set, which is created if necessary. Returns whether the member is new.
 fn add(key: &[u8], member: &[u8], draft: &mut Draft<'_>, env: &Env<'_>) -> bool {
     let is_new = !has_member(draft, key, member);
     if is_new || env.is_shared() {
@@ -55,7 +54,7 @@ fn add(key: &[u8], member: &[u8], draft: &mut Draft<'_>, env: &Env<'_>) -> bool 
     is_new
 }
 
-/// `SADD key member [member ...]`; gives the number of new members.
+/// `SADD key member [member ...]`; replies with the number of new members.
 pub(crate) fn sadd(
     args: &[&[u8]],
     draft: &mut Draft<'_>,
@@ -69,7 +68,7 @@ pub(crate) fn sadd(
     Ok(())
 }
 
-/// `SREM key member [member ...]`; gives the number of members removed.
+/// `SREM key member [member ...]`; replies with the number of members removed.
 pub(crate) fn srem(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     is_set(draft, args[1])?;
     let members = args[2..].iter();

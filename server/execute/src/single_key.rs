@@ -1,5 +1,5 @@
-//! One key as the hot path sees it: its object, without a draft. Each family's `fast.rs` says which of
-//! its commands need no more.
+//! The fast path's view of a single key: its object, without a draft. The `fast.rs` of each type lists the commands
+//! that use it.
 
 use crate::expiry::Present;
 use crate::refusal::Refusal;
@@ -9,31 +9,31 @@ use tandem_merge::{
     EffectWriter, Elements, Kind, Number, Object, OriginIndex, Origins, Side, Stamp, direct,
 };
 
-/// Elements of a command that need no allocation.
+/// Number of elements that a command can handle without allocating.
 pub(crate) const ELEMENTS_INLINE: usize = 4;
 
 /// Context of a command on one key.
-pub(crate) struct One<'a> {
+pub(crate) struct SingleKey<'a> {
     pub(crate) object: Option<&'a Object>,
     pub(crate) own: Option<OriginIndex>,
     pub(crate) origins: &'a Origins,
     pub(crate) now: Stamp,
     pub(crate) present: Present,
-    /// Whether another group writes to the same data.
+    /// Whether several masters write to the data.
     pub(crate) is_shared: bool,
 }
 
-impl One<'_> {
-    /// Whether the key shows nothing.
+impl SingleKey<'_> {
+    /// Whether the key does not exist.
     #[inline]
     pub(crate) fn is_free(&self) -> bool {
         self.object
             .is_none_or(|object| object.kind(self.now, self.origins).is_none())
     }
 
-    /// The object, if the key shows anything; refuses another type.
+    /// Returns the object if the key exists. Fails if it has another type.
     #[inline]
-    pub(crate) fn seen(&self, kind: Kind) -> Result<Option<&Object>, Refusal> {
+    pub(crate) fn object_of(&self, kind: Kind) -> Result<Option<&Object>, Refusal> {
         let shown = self
             .object
             .and_then(|object| object.kind(self.now, self.origins));
@@ -44,26 +44,26 @@ impl One<'_> {
         }
     }
 
-    /// How many elements the key has; refuses a key of another type.
+    /// Returns the number of elements. Fails if the key has another type.
     #[inline]
     pub(crate) fn count(&self, kind: Kind) -> Result<i64, Refusal> {
-        let object = self.seen(kind)?;
+        let object = self.object_of(kind)?;
         let count = object.map(|object| object.element_count(kind, self.now, self.origins));
         Ok(count.unwrap_or(0) as i64)
     }
 
-    /// The value of an element; refuses a key of another type.
+    /// Returns the value of an element. Fails if the key has another type.
     #[inline]
     pub(crate) fn element(
         &self,
         kind: Kind,
         name: &[u8],
     ) -> Result<Option<Cow<'_, [u8]>>, Refusal> {
-        let object = self.seen(kind)?;
+        let object = self.object_of(kind)?;
         Ok(object.and_then(|object| object.element(kind, name, self.now, self.origins)))
     }
 
-    /// Writes an element of a key that is free or shows this type.
+    /// Writes an element. The key must be absent or have this type.
     #[inline]
     pub(crate) fn put(
         &self,
@@ -77,8 +77,8 @@ impl One<'_> {
         direct::put_elements(object, key, kind, &[(name, value)], now, origins, out);
     }
 
-    /// Writes elements, except those whose old value `stays`, and returns the number of new ones. `None` where a draft
-    /// is needed: for another type, or a name that occurs twice.
+    /// Writes elements, except those whose old value `stays`, and returns the number of new ones. Returns `None` if a
+    /// draft is needed: for another type, or a name that occurs twice.
     #[inline]
     pub(crate) fn put_all<'e>(
         &self,
@@ -87,7 +87,7 @@ impl One<'_> {
         stays: impl Fn(&[u8], &[u8]) -> bool,
         out: &mut EffectWriter,
     ) -> Option<i64> {
-        let (object, now, origins) = (self.seen(kind).ok()?, self.now, self.origins);
+        let (object, now, origins) = (self.object_of(kind).ok()?, self.now, self.origins);
         let mut elements: SmallVec<[_; ELEMENTS_INLINE]> = elements.collect();
         elements.sort_unstable_by_key(|(name, _)| *name);
         if elements.windows(2).any(|two| two[0].0 == two[1].0) {
@@ -97,7 +97,7 @@ impl One<'_> {
         elements.retain(|(name, value)| {
             let old = object.and_then(|object| object.element(kind, name, now, origins));
             added += i64::from(old.is_none());
-            // Between masters, the repeated write still wins against a concurrent removal.
+            // With several masters, a repeated write is recorded, so that it wins over a concurrent removal.
             self.is_shared || old.is_none_or(|old| !stays(&old, value))
         });
         if !elements.is_empty() {
@@ -106,7 +106,7 @@ impl One<'_> {
         Some(added)
     }
 
-    /// Writes elements at an end of a list, and gives the new length; `None` where a draft is needed.
+    /// Pushes elements to an end of a list, and returns the new length, or `None` if a draft is needed.
     #[inline]
     pub(crate) fn push(
         &self,
@@ -119,32 +119,32 @@ impl One<'_> {
         direct::push(object, key, side, values, self.own?, now, origins, out)
     }
 
-    /// Removes an element from an end of a list; `None` where a draft is needed.
+    /// Pops an element from an end of a list. Returns `None` if a draft is needed.
     #[inline]
     pub(crate) fn pop(&self, side: Side, out: &mut EffectWriter) -> Option<&[u8]> {
         direct::pop(self.only(Kind::List)?, side, self.now, self.origins, out)
     }
 
-    /// The object, if it holds this type and nothing else.
+    /// Returns the object if it holds only this type.
     #[inline]
     fn only(&self, kind: Kind) -> Option<&Object> {
         self.object.filter(|object| object.is_only(kind, self.now))
     }
 
-    /// The elements in order, at least one; `None` where a draft is needed.
+    /// Returns the elements in order, of which there is at least one, or `None` if a draft is needed.
     #[inline]
     pub(crate) fn elements(&self, kind: Kind) -> Option<Elements<'_>> {
         Some(Elements::of(self.only(kind)?, kind, self.now, self.origins))
     }
 
-    /// Removes an element that is there; `None` where a draft is needed.
+    /// Removes an existing element. Returns `None` if a draft is needed.
     #[inline]
     pub(crate) fn remove(&self, kind: Kind, name: &[u8], out: &mut EffectWriter) -> Option<()> {
         direct::remove(self.only(kind)?, (kind, name), self.now, self.origins, out);
         Some(())
     }
 
-    /// Removes elements, and returns how many there were. `None` where a draft is needed.
+    /// Removes elements, and returns how many existed, or `None` if a draft is needed.
     #[inline]
     pub(crate) fn remove_all(
         &self,
@@ -157,7 +157,7 @@ impl One<'_> {
         names.sort_unstable();
         names.dedup();
         names.retain(|name| object.element(kind, name, now, origins).is_some());
-        // The last of several elements would take the key along.
+        // Removing the last of several elements also deletes the key, which needs a draft.
         if names.len() > 1 && names.len() == object.element_count(kind, now, origins) {
             return None;
         }
@@ -167,7 +167,7 @@ impl One<'_> {
         Some(names.len() as i64)
     }
 
-    /// Adds to an element, and gives its sum; `None` where that is refused.
+    /// Increments an element, and returns the sum, or `None` if the increment fails.
     #[inline]
     pub(crate) fn add(
         &self,

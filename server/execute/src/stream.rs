@@ -1,8 +1,8 @@
 //! Streams and their consumer groups.
 //!
-//! A stream is a collection whose elements stand in the order of their names: entries, what its writers have added,
-//! groups, their consumers and pending entries. `layout.rs` describes each. Every writer keeps what it alone changes
-//! in elements of its own, so that two masters never overwrite each other's.
+//! A stream is a collection whose elements are ordered by name. They hold entries, the state of each writer, groups,
+//! consumers and pending entries; `layout.rs` describes them. Each writer keeps its own state in separate elements, so
+//! that masters never overwrite each other's.
 //!
 //! ```text
 //! XADD ─▶ entry + state of its writer

@@ -1,9 +1,9 @@
-//! Strings: reading, writing, adding to and cutting from them. SET and GETEX with their options are
-//! in `string/set.rs`, LCS is in `string/lcs.rs`.
+//! Strings. SET and GETEX with their options are in `string/set.rs`, counters in `string/counter.rs`, and LCS in
+//! `string/lcs.rs`.
 
 #![expect(
     clippy::unnecessary_wraps,
-    reason = "commands have one shape, whether they can refuse or not"
+    reason = "all command functions have the same return type"
 )]
 
 pub(crate) mod commands;
@@ -22,11 +22,10 @@ use tandem_proto::{Reply, number};
 /// Longest string: Redis' `proto-max-bulk-len`.
 pub(crate) const STRING_BYTES_MAX: u64 = 512 * 1024 * 1024;
 
-/// Longest string that Redis keeps in one piece with its head
-/// (`OBJ_ENCODING_EMBSTR_SIZE_LIMIT` in `object.c`).
+/// Longest string that Redis embeds in its object header (`OBJ_ENCODING_EMBSTR_SIZE_LIMIT` in `object.c`).
 const EMBEDDED_BYTES_MAX: usize = 44;
 
-/// The encoding that Redis would use.
+/// Returns the encoding that Redis would use.
 pub(crate) fn encoding(draft: &Draft<'_>, key: &[u8]) -> &'static str {
     let value = draft.string(key).unwrap_or_default();
     if number::parse_i64(&value).is_some() {
@@ -38,7 +37,7 @@ pub(crate) fn encoding(draft: &Draft<'_>, key: &[u8]) -> &'static str {
     }
 }
 
-/// The string at a key; refuses another type.
+/// Returns the string at a key. Fails if the key has another type.
 pub(crate) fn string_at<'d>(
     draft: &'d Draft<'_>,
     key: &[u8],
@@ -50,7 +49,7 @@ pub(crate) fn string_at<'d>(
     }
 }
 
-/// The length of the string at a key; refuses another type.
+/// Returns the length of the string at a key. Fails if the key has another type.
 pub(crate) fn length_at(draft: &Draft<'_>, key: &[u8]) -> Result<Option<usize>, Refusal> {
     match draft.string_length(key) {
         None if draft.kind(key).is_some() => Err(Refusal::WrongType),
@@ -72,7 +71,7 @@ pub(crate) fn get(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> D
     answer_string(args[1], draft, reply)
 }
 
-/// `MGET key [key ...]`: a key of another type has no string.
+/// `MGET key [key ...]`; replies with null for a key of another type.
 pub(crate) fn mget(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
     reply.array(args.len() - 1);
     for key in &args[1..] {
@@ -164,8 +163,8 @@ pub(crate) fn getrange(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>)
     Ok(())
 }
 
-/// The bytes from `start` to `end`, both inclusive; negative ones count from the end, -1 is the
-/// last. `getrangeCommand` in Redis' `t_string.c`.
+/// Resolves the inclusive range from `start` to `end`, like `getrangeCommand` in Redis' `t_string.c`. Negative indexes
+/// count from the end.
 fn range(length: i64, start: i64, end: i64) -> Range<usize> {
     if start < 0 && end < 0 && start > end {
         return 0..0;

@@ -1,4 +1,4 @@
-//! Claims about commands as such, whatever their family.
+//! Tests that apply to the commands of all types.
 
 use crate::testing::{Site, next_random, shown};
 use crate::{Env, execute, is_data_command};
@@ -146,9 +146,9 @@ const LINES: &[&str] = &[
     "LRANGE a 0 -1",
 ];
 
-/// A transaction answers as its commands one by one, and leaves the same state.
+/// A transaction has the same replies and final state as its commands run separately.
 #[test]
-fn commands_over_one_draft_do_what_they_do_one_by_one() {
+fn commands_on_one_draft_behave_as_if_run_separately() {
     let mut seed = 11;
     for round in 0..400 {
         let mut one_by_one = Site::new();
@@ -213,7 +213,7 @@ fn the_table_and_the_dispatch_know_the_same_commands() {
         };
         let mut out = Vec::new();
         let mut reply = Reply::new(&mut out, Protocol::Resp2);
-        // As many arguments as it takes at least; what they say does not matter here.
+        // The minimum number of arguments. Their content does not matter here.
         let count = spec.arity.unsigned_abs() as usize;
         let mut args: Vec<&[u8]> = vec![b"1"; count];
         args[0] = spec.name.as_bytes();

@@ -1,5 +1,5 @@
-//! How long a command waits at most that may wait. Waiting is the node's: here such a command answers at
-//! once, null where there is nothing.
+//! Timeouts of blocking commands. In this crate such commands reply at once, with null if there is no data. The server
+//! implements blocking.
 
 use crate::refusal::Refusal;
 use crate::stream;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use tandem_merge::Draft;
 use tandem_proto::{CommandId, CommandSpec, number};
 
-/// Reads a time limit in seconds; `None`: it waits for ever.
+/// Parses a timeout in seconds. `None` means no timeout.
 pub(crate) fn parse(text: &[u8]) -> Result<Option<Duration>, Refusal> {
     let refusal = Refusal::Message("timeout is not a float or out of range");
     let ms = (number::parse_f64(text).ok_or(refusal)? * 1000.0).ceil();
@@ -20,7 +20,7 @@ pub(crate) fn parse(text: &[u8]) -> Result<Option<Duration>, Refusal> {
     Ok((ms > 0.0).then(|| Duration::from_millis(ms as u64)))
 }
 
-/// Returns how long a command waits at most that has found nothing; `None`: for ever.
+/// Returns the timeout of a blocking command, or `None` to wait forever.
 pub fn time_limit(spec: &CommandSpec, args: &[&[u8]]) -> Option<Duration> {
     let text = match spec.id {
         CommandId::XRead | CommandId::XReadGroup => return stream::time_limit(args),
@@ -30,12 +30,12 @@ pub fn time_limit(spec: &CommandSpec, args: &[&[u8]]) -> Option<Duration> {
     parse(text?).ok()?
 }
 
-/// Whether a command that can wait does so if it finds nothing.
+/// Whether a blocking command waits if there is no data. XREAD and XREADGROUP do so only with BLOCK.
 pub fn may_wait(spec: &CommandSpec, args: &[&[u8]]) -> bool {
     !matches!(spec.id, CommandId::XRead | CommandId::XReadGroup) || stream::blocks(args)
 }
 
-/// The arguments with which a command waits: what stands for the present state is replaced by it.
+/// Returns the arguments with which a blocked command is retried. Each `$` of XREAD is replaced by the current last id.
 pub fn waiting_args(spec: &CommandSpec, args: &[&[u8]], draft: &Draft<'_>) -> Vec<Vec<u8>> {
     if spec.id == CommandId::XRead {
         return stream::with_last_ids(args, draft);

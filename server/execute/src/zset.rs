@@ -1,6 +1,5 @@
-//! Sorted sets: members with scores. Reading, ranking and removing members; ZADD is in `zset/add.rs`,
-//! ranges in `zset/range.rs`, ZPOPMIN and its relatives in `zset/pop.rs`, what several sorted sets have
-//! in common in `zset/algebra.rs`.
+//! Sorted sets: scores, ranks and removal of members. ZADD is in `zset/add.rs`, ranges are in `zset/range.rs`, ZPOPMIN
+//! and its relatives in `zset/pop.rs`, and unions, intersections and differences in `zset/algebra.rs`.
 
 pub(crate) mod add;
 pub(crate) mod algebra;
@@ -24,12 +23,12 @@ pub(crate) const ZSET: Collection = Collection {
     values: Values::Scores,
 };
 
-/// Whether a key holds a sorted set; refuses another type.
+/// Whether the key holds a sorted set. Fails if it has another type.
 pub(crate) fn is_zset(draft: &Draft<'_>, key: &[u8]) -> Result<bool, Refusal> {
     holds(draft, key, Kind::Zset)
 }
 
-/// The encoding that Redis would use.
+/// Returns the encoding that Redis would use.
 pub(crate) fn encoding(draft: &Draft<'_>, key: &[u8]) -> &'static str {
     if ZSET.is_listpack(draft, key) {
         "listpack"
@@ -45,7 +44,7 @@ pub(crate) fn score_of(draft: &Draft<'_>, key: &[u8], member: &[u8]) -> Option<f
         .map(|value| score(&value))
 }
 
-/// Writes members with or without their scores; `count` says how many there are.
+/// Writes `count` members, with or without their scores.
 pub(crate) fn answer_members<'m>(
     members: impl Iterator<Item = (&'m [u8], f64)>,
     count: usize,
@@ -67,7 +66,7 @@ pub(crate) fn answer_members<'m>(
     }
 }
 
-/// Replaces what a key holds by these members, and writes their number.
+/// Replaces the value of a key with these members, and replies with their number.
 pub(crate) fn store(
     key: &[u8],
     members: &[(Vec<u8>, f64)],
@@ -151,7 +150,7 @@ pub(crate) fn zrank(
     Ok(())
 }
 
-/// `ZREM key member [member ...]`; gives the number of members removed.
+/// `ZREM key member [member ...]`; replies with the number of members removed.
 pub(crate) fn zrem(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     is_zset(draft, args[1])?;
     let members = args[2..].iter();

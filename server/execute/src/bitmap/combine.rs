@@ -1,4 +1,4 @@
-//! BITOP: strings bit by bit. A shorter one is followed by zeros.
+//! BITOP: bitwise operations on strings. Shorter strings are padded with zeros.
 
 use crate::argument::is;
 use crate::refusal::{Done, Refusal};
@@ -8,14 +8,14 @@ use tandem_merge::{Draft, NEVER};
 use tandem_proto::Reply;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Operation {
+enum BitOperation {
     And,
     Or,
     Xor,
     Not,
 }
 
-impl Operation {
+impl BitOperation {
     fn parse(word: &[u8]) -> Result<Self, Refusal> {
         let words = [
             ("and", Self::And),
@@ -56,8 +56,8 @@ impl Operation {
 /// `BITOP AND | OR | XOR | NOT destkey key [key ...]`
 pub(super) fn bitop(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let (target, sources) = (args[2], &args[3..]);
-    let operation = Operation::parse(args[1])?;
-    if operation == Operation::Not && sources.len() > 1 {
+    let operation = BitOperation::parse(args[1])?;
+    if operation == BitOperation::Not && sources.len() > 1 {
         return Err(Refusal::Message(
             "BITOP NOT must be called with a single source key.",
         ));

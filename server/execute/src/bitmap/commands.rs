@@ -6,7 +6,7 @@ use crate::refusal::Done;
 use tandem_merge::Draft;
 use tandem_proto::{CommandId, Reply};
 
-/// Runs a command on bits; `None` if it is none.
+/// Runs a command on bits. Returns `None` for any other command.
 pub(crate) fn run(
     id: CommandId,
     args: &[&[u8]],

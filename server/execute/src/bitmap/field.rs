@@ -8,16 +8,16 @@ use crate::string::length_at;
 use tandem_merge::{Draft, Patch};
 use tandem_proto::{Reply, number};
 
-/// Bytes that hold any field, wherever in the first one it begins.
+/// Number of bytes that contain any field, whatever its bit offset in the first byte.
 const WINDOW_BYTES: usize = 16;
 const WINDOW_BITS: u32 = 128;
 
 /// Handling of a number that does not fit.
 #[derive(Debug, Clone, Copy)]
 enum Overflow {
-    /// It loses its highest bits.
+    /// The highest bits are dropped.
     Wrap,
-    /// The nearest one that fits takes its place.
+    /// The number is clamped to the range of the field.
     Saturate,
     /// Nothing is written.
     Fail,
@@ -36,12 +36,12 @@ impl Overflow {
     }
 }
 
-/// Where an integer stands, and how it is written.
+/// Offset and encoding of an integer in a string.
 #[derive(Debug, Clone, Copy)]
 struct Field {
     is_signed: bool,
     bits: u32,
-    /// Its first bit, which is the highest one.
+    /// Offset of the most significant bit.
     offset: u64,
 }
 
@@ -77,7 +77,7 @@ impl Field {
         self.wrap((top >> (WINDOW_BITS - self.bits)) as i128)
     }
 
-    /// The patch that writes a number which fits.
+    /// Returns the patch that writes a number, which must fit the field.
     fn patch(self, number: i64) -> Patch<'static> {
         Patch::Bits {
             offset: self.offset as usize,
@@ -98,7 +98,7 @@ impl Field {
     }
 
     fn fit(self, number: i128, overflow: Overflow) -> Option<i64> {
-        let (least, most) = if self.is_signed {
+        let (min, max) = if self.is_signed {
             let half = 1i128 << (self.bits - 1);
             (-half, half - 1)
         } else {
@@ -106,8 +106,8 @@ impl Field {
         };
         match overflow {
             Overflow::Wrap => Some(self.wrap(number)),
-            Overflow::Saturate => Some(number.clamp(least, most) as i64),
-            Overflow::Fail => (least..=most).contains(&number).then_some(number as i64),
+            Overflow::Saturate => Some(number.clamp(min, max) as i64),
+            Overflow::Fail => (min..=max).contains(&number).then_some(number as i64),
         }
     }
 }
@@ -120,33 +120,33 @@ enum Action {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Operation {
+struct FieldOperation {
     field: Field,
     action: Action,
     overflow: Overflow,
 }
 
-impl Operation {
+impl FieldOperation {
     fn parse_all(mut rest: &[&[u8]]) -> Result<Vec<Self>, Refusal> {
         let mut all = Vec::new();
         let mut overflow = Overflow::Wrap;
         while !rest.is_empty() {
-            let (field, action, behind) = match rest {
-                [word, how, behind @ ..] if is(word, "overflow") => {
+            let (field, action, tail) = match rest {
+                [word, how, tail @ ..] if is(word, "overflow") => {
                     overflow = Overflow::parse(how)?;
-                    rest = behind;
+                    rest = tail;
                     continue;
                 }
-                [word, encoding, offset, behind @ ..] if is(word, "get") => {
-                    (Field::parse(encoding, offset)?, Action::Get, behind)
+                [word, encoding, offset, tail @ ..] if is(word, "get") => {
+                    (Field::parse(encoding, offset)?, Action::Get, tail)
                 }
-                [word, encoding, offset, value, behind @ ..] if is(word, "set") => {
+                [word, encoding, offset, value, tail @ ..] if is(word, "set") => {
                     let field = Field::parse(encoding, offset)?;
-                    (field, Action::Set(integer(value)?), behind)
+                    (field, Action::Set(integer(value)?), tail)
                 }
-                [word, encoding, offset, delta, behind @ ..] if is(word, "incrby") => {
+                [word, encoding, offset, delta, tail @ ..] if is(word, "incrby") => {
                     let field = Field::parse(encoding, offset)?;
-                    (field, Action::Add(integer(delta)?), behind)
+                    (field, Action::Add(integer(delta)?), tail)
                 }
                 _ => return Err(Refusal::Syntax),
             };
@@ -155,18 +155,18 @@ impl Operation {
                 action,
                 overflow,
             });
-            rest = behind;
+            rest = tail;
         }
         Ok(all)
     }
 
-    /// The last bit that it may write.
+    /// Returns the offset of the last bit that the operation may write.
     fn last_written(&self) -> Option<u64> {
         let last = self.field.offset + u64::from(self.field.bits) - 1;
         (!matches!(self.action, Action::Get)).then_some(last)
     }
 
-    /// Carries it out, and gives its result; `None` when the number does not fit.
+    /// Runs the operation and returns its result, or `None` on overflow with `OVERFLOW FAIL`.
     fn run(
         &self,
         draft: &mut Draft<'_>,
@@ -191,8 +191,13 @@ impl Operation {
     }
 }
 
-/// Answers operations that only read.
-fn answer(operations: &[Operation], key: &[u8], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
+/// Writes the results of read-only operations.
+fn answer(
+    operations: &[FieldOperation],
+    key: &[u8],
+    draft: &Draft<'_>,
+    reply: &mut Reply<'_>,
+) -> Done {
     length_at(draft, key)?;
     reply.array(operations.len());
     for operation in operations {
@@ -209,13 +214,17 @@ pub(super) fn bitfield(
     env: &Env<'_>,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let operations = Operation::parse_all(&args[2..])?;
-    let Some(last) = operations.iter().filter_map(Operation::last_written).max() else {
+    let operations = FieldOperation::parse_all(&args[2..])?;
+    let Some(last) = operations
+        .iter()
+        .filter_map(FieldOperation::last_written)
+        .max()
+    else {
         return answer(&operations, args[1], draft, reply);
     };
     let (key, offset) = (args[1], last as usize / 8 + 1);
     let length = length_at(draft, key)?.unwrap_or(0);
-    // Nothing may be refused once the reply has begun.
+    // All checks come first, because a command cannot fail once its reply has begun.
     draft.admit(key, length.max(offset))?;
     if length < offset {
         draft.patch(key, Patch::Write { offset, bytes: &[] })?;
@@ -233,7 +242,7 @@ pub(super) fn bitfield(
 
 /// `BITFIELD_RO key [GET encoding offset] ...`
 pub(super) fn bitfield_ro(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    let operations = Operation::parse_all(&args[2..])?;
+    let operations = FieldOperation::parse_all(&args[2..])?;
     if operations.iter().any(|one| one.last_written().is_some()) {
         return Err(Refusal::Message(
             "BITFIELD_RO only supports the GET subcommand",

@@ -25,16 +25,16 @@ impl Unit {
     }
 }
 
-/// Bits of a string, from the first to the last one, both included.
+/// An inclusive range of bit offsets.
 #[derive(Debug, Clone, Copy)]
-struct Span {
+struct BitSpan {
     first: usize,
     last: usize,
 }
 
-impl Span {
-    /// The bits between two indexes, both included; negative ones count from the end, -1 is the last.
-    /// `None`: there are none.
+impl BitSpan {
+    /// Resolves an inclusive range of indexes, of which negative ones count from the end. Returns `None` if it is
+    /// empty.
     fn between(start: i64, end: i64, unit: Unit, string: &[u8]) -> Option<Self> {
         let bits = if unit == Unit::Byte { 8 } else { 1 };
         let count = string.len() as i64 * 8 / bits;
@@ -46,7 +46,7 @@ impl Span {
         })
     }
 
-    /// The bytes in which it lies, one after the other with its place. Bits outside of it are 0.
+    /// Returns the index and value of each byte in the range, after an XOR with `flip`. Bits outside the range are 0.
     fn bytes(self, string: &[u8], flip: u8) -> impl Iterator<Item = (usize, u8)> {
         let (from, to) = (self.first / 8, self.last / 8);
         let head = 0xff_u8 >> (self.first % 8);
@@ -72,17 +72,17 @@ pub(super) fn bitcount(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>)
         return Ok(());
     };
     let span = match &args[2..] {
-        [] => Span::between(0, -1, Unit::Byte, &string),
+        [] => BitSpan::between(0, -1, Unit::Byte, &string),
         [start, end, unit @ ..] if unit.len() < 2 => {
             let (start, end) = (integer(start)?, integer(end)?);
             if start < 0 && end < 0 && start > end {
-                // Nothing, also where both lie before the string.
+                // The range is empty, even if both indexes would be clamped to 0.
                 None
             } else {
                 let unit = unit
                     .first()
                     .map_or(Ok(Unit::Byte), |word| Unit::parse(word))?;
-                Span::between(start, end, unit, &string)
+                BitSpan::between(start, end, unit, &string)
             }
         }
         _ => return Err(Refusal::Syntax),
@@ -116,15 +116,15 @@ pub(super) fn bitpos(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -
         }
         _ => return Err(Refusal::Syntax),
     };
-    let span = Span::between(start, end.unwrap_or(-1), unit, &string);
+    let span = BitSpan::between(start, end.unwrap_or(-1), unit, &string);
     let found = span.and_then(|span| {
         let mut bytes = span.bytes(&string, if is_set { 0 } else { 0xff });
         let (at, byte) = bytes.find(|(_, byte)| *byte != 0)?;
         Some(at * 8 + byte.leading_zeros() as usize)
     });
-    // A string is followed by zeros, unless its end was named.
-    let behind = span.filter(|_| !is_set && end.is_none());
-    let found = found.or(behind.map(|_| string.len() * 8));
+    // Without an explicit end, the string counts as padded with zeros.
+    let padded = span.filter(|_| !is_set && end.is_none());
+    let found = found.or(padded.map(|_| string.len() * 8));
     reply.integer(found.map_or(-1, |found| found as i64));
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Claims about the bits of strings.
+//! Tests of the bits of strings.
 
 use crate::testing::{Site, run_cases, shown};
 
@@ -9,7 +9,7 @@ fn bits_answer_as_redis_does() {
 }
 
 #[test]
-fn a_bit_beyond_what_a_record_holds_is_refused_before_memory_is_taken() {
+fn a_bit_beyond_the_record_limit_is_refused_before_allocating() {
     let mut site = Site::new();
     let reply = shown(&site.run("SETBIT k 4294967295 1"));
     assert!(
@@ -20,7 +20,7 @@ fn a_bit_beyond_what_a_record_holds_is_refused_before_memory_is_taken() {
 }
 
 #[test]
-fn a_bit_that_is_as_it_was_is_written_only_beside_another_group() {
+fn an_unchanged_bit_is_written_only_with_several_masters() {
     let mut site = Site::new();
     site.run("SETBIT k 7 1");
     let sequence = site.sequence;

@@ -40,11 +40,11 @@ pub enum RdbItem {
 /// A key of an RDB file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RdbKey {
-    /// Number of its database.
+    /// Number of the database.
     pub database: u32,
-    /// Its name.
+    /// The key.
     pub name: Vec<u8>,
-    /// Its expiry in Unix milliseconds.
+    /// Expiry in Unix milliseconds.
     pub expiry_ms: Option<i64>,
     value_type: u8,
 }

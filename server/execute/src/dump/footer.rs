@@ -15,14 +15,14 @@ pub(super) fn is_known(version: u16) -> bool {
     matches!(version, 0..=14 | 80)
 }
 
-/// Ends a dump.
+/// Appends the footer.
 pub(super) fn put(version: u16, out: &mut Vec<u8>) {
     out.extend_from_slice(&version.to_le_bytes());
     let checksum = crc64(0, out);
     out.extend_from_slice(&checksum.to_le_bytes());
 }
 
-/// Returns what stands before the end, if that is right.
+/// Returns the content before the footer, if the footer is valid.
 pub(super) fn split(payload: &[u8]) -> Option<&[u8]> {
     let length = payload.len().checked_sub(BYTES)?;
     let (content, footer) = payload.split_at(length);

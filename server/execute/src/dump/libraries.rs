@@ -5,10 +5,10 @@ use crate::rdb::length::put_string;
 use crate::rdb::reader::Reader;
 use tandem_merge::record::RECORD_BYTES_MAX;
 
-/// Stands before the text of a library (`RDB_OPCODE_FUNCTION2` in Redis' `rdb.h`).
+/// Opcode that precedes the code of a library (`RDB_OPCODE_FUNCTION2` in Redis' `rdb.h`).
 pub(super) const LIBRARY: u8 = 245;
 
-/// Returns the texts of libraries as FUNCTION DUMP does.
+/// Serializes the code of libraries as FUNCTION DUMP does.
 pub fn dump_libraries<'c>(codes: impl IntoIterator<Item = &'c [u8]>) -> Vec<u8> {
     let mut out = Vec::new();
     for code in codes {
@@ -19,7 +19,7 @@ pub fn dump_libraries<'c>(codes: impl IntoIterator<Item = &'c [u8]>) -> Vec<u8> 
     out
 }
 
-/// Reads the texts of libraries.
+/// Returns the code of the libraries in a dump.
 ///
 /// # Errors
 /// Returns Redis' error message for an invalid dump.
@@ -41,7 +41,7 @@ pub fn read_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, &'static str> {
 }
 
 #[test]
-fn libraries_come_back_from_their_dump() {
+fn libraries_survive_a_round_trip() {
     let codes = [&b"#!lua name=a\n"[..], &[b'x'; 100]];
     let dump = dump_libraries(codes);
     assert_eq!(

@@ -20,14 +20,14 @@ pub enum Piece {
     Scored(Vec<u8>, f64),
     /// A field of a hash, and its value.
     Field(Vec<u8>, Vec<u8>),
-    /// The same with its expiry in Unix milliseconds.
+    /// A field of a hash, its value, and its expiry in Unix milliseconds.
     ExpiringField(Vec<u8>, Vec<u8>, i64),
     /// A part of a stream.
     Stream(StreamPiece),
 }
 
 impl Piece {
-    /// Returns its approximate size in a record.
+    /// Returns the approximate size of the piece in a record.
     pub fn bytes(&self) -> usize {
         let content = match self {
             Self::String(text) | Self::Item(text) | Self::Member(text) => text.len(),
@@ -41,7 +41,7 @@ impl Piece {
         content + ELEMENT_BYTES
     }
 
-    /// Adds it to a key that holds nothing but the earlier pieces of the same value.
+    /// Adds the piece to a key that holds only the earlier pieces of the same value.
     pub fn write(&self, key: &[u8], draft: &mut Draft<'_>, env: &Env<'_>) {
         match self {
             Self::String(value) => draft.set(key, value, NEVER),

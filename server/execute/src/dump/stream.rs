@@ -42,7 +42,7 @@ pub(super) fn read<E: From<RdbError>>(
     ensure(reader.length()? == length)?;
     let last = read_id(reader)?;
     ensure(top <= Some(last))?;
-    let (mut removed, mut added) = (StreamId::LEAST, length);
+    let (mut removed, mut added) = (StreamId::MIN, length);
     if revision >= 2 {
         read_id(reader)?;
         (removed, added) = (read_id(reader)?, read_count(reader)?.max(length));
@@ -85,7 +85,7 @@ fn read_time(reader: &mut Reader<impl Read>) -> Result<u64, RdbError> {
     Ok(reader.time()?.max(0) as u64)
 }
 
-/// Reads a number of fields, and `each` texts for each of them.
+/// Reads a field count, followed by `each` strings for each field.
 fn read_texts(node: &mut Packed<'_>, each: i64) -> Result<Vec<Vec<u8>>, RdbError> {
     let count = node.integer()?;
     ensure((0..=FIELDS_MAX).contains(&count))?;

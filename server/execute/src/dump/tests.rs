@@ -1,4 +1,4 @@
-//! Claims about DUMP and RESTORE.
+//! Tests of DUMP and RESTORE.
 
 use super::{check_payload, footer};
 use crate::rdb::length::put_length;
@@ -8,7 +8,7 @@ use crate::{RdbError, RdbFile, RdbItem};
 use tandem_proto::value::decode;
 
 #[test]
-fn what_redis_dumps_is_restored() {
+fn dumps_of_redis_are_restored() {
     let (commands, _) = run_cases(include_str!("../../tests/cases/dump.txt"));
     assert!(commands > 100, "{commands} commands");
 }
@@ -20,10 +20,10 @@ fn dump(site: &mut Site, key: &str) -> Vec<u8> {
 }
 
 #[test]
-fn every_type_comes_back_as_it_was() {
+fn every_type_survives_a_round_trip() {
     let mut site = Site::new();
     let long = "x".repeat(20_000);
-    for (fill, question) in [
+    for (fill, query) in [
         ("SET k hello".to_owned(), "GET k"),
         ("SET k \"\"".to_owned(), "GET k"),
         (format!("SET k {long}"), "GET k"),
@@ -38,17 +38,17 @@ fn every_type_comes_back_as_it_was() {
     ] {
         site.run("DEL k");
         site.run(&fill);
-        let before = site.run(question);
+        let before = site.run(query);
         let payload = dump(&mut site, "k");
         site.run("DEL k");
         let mut args = split("RESTORE k 0");
         args.push(payload);
-        assert_eq!(shown(&site.run_args(&args)), "+OK", "{question}");
-        assert_eq!(shown(&site.run(question)), shown(&before));
+        assert_eq!(shown(&site.run_args(&args)), "+OK", "{query}");
+        assert_eq!(shown(&site.run(query)), shown(&before));
     }
 }
 
-/// Damage that the checksum does not show, as a client can send it, ends in a refusal at most.
+/// A client can send malformed content with a valid checksum. That must not cause a panic.
 #[test]
 fn damaged_content_is_refused_or_read() {
     let mut seed = 5;
@@ -75,17 +75,17 @@ fn damaged_content_is_refused_or_read() {
             read += usize::from(check_payload(&damaged).is_ok());
         }
     }
-    assert!(read > 1000, "{read} were read all the same");
+    assert!(read > 1000, "{read} were accepted");
 }
 
-/// A payload of a type with this content, as DUMP would give it.
+/// Returns a DUMP payload with this type and content.
 fn payload(number: u8, content: &[u8]) -> Vec<u8> {
     let mut payload = [&[number][..], content].concat();
     footer::put(footer::VERSION, &mut payload);
     payload
 }
 
-/// Bytes that LZF has packed as well as it can: zeros, 264 in three bytes.
+/// Returns a string of zeros at the highest LZF ratio: 264 bytes in three.
 fn packed_zeros(rounds: usize) -> Vec<u8> {
     let packed = [&[0, 0][..], &[0xe0, 0xff, 0].repeat(rounds)[..]].concat();
     let mut string = vec![0xc3];
@@ -95,7 +95,7 @@ fn packed_zeros(rounds: usize) -> Vec<u8> {
 }
 
 #[test]
-fn a_dump_that_unpacks_to_more_than_a_record_holds_is_refused_before_it_fills_the_memory() {
+fn a_dump_that_decompresses_beyond_the_record_limit_is_refused_early() {
     let whole = packed_zeros(1_000);
     assert!(check_payload(&payload(0, &whole)).is_ok());
     let one = packed_zeros(300_000);

@@ -13,7 +13,7 @@ pub(super) fn read<R: Read, E: From<RdbError>>(
     take: &mut dyn FnMut(Piece) -> Result<(), E>,
 ) -> Result<(), E> {
     use Encoding::{Intset, Listpack, Ziplist, Zipmap};
-    let mut value = Value { reader, take };
+    let mut value = ValueReader { reader, take };
     match number {
         0 => value.string(Piece::String),
         1 => value.each(|from| from.string().map(Piece::Item)),
@@ -60,12 +60,12 @@ pub(super) fn read<R: Read, E: From<RdbError>>(
     }
 }
 
-struct Value<'v, R, E> {
+struct ValueReader<'v, R, E> {
     reader: &'v mut Reader<R>,
     take: &'v mut dyn FnMut(Piece) -> Result<(), E>,
 }
 
-impl<R: Read, E: From<RdbError>> Value<'_, R, E> {
+impl<R: Read, E: From<RdbError>> ValueReader<'_, R, E> {
     fn string(&mut self, piece: fn(Vec<u8>) -> Piece) -> Result<(), E> {
         (self.take)(piece(self.reader.string()?))
     }

@@ -3,26 +3,23 @@
 use crate::argument::is;
 use crate::refusal::Refusal;
 
-/// On what a new end depends.
+/// Conditions under which a new expiry is set.
 #[derive(Debug, Clone, Copy, Default)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "four options, each given or not"
-)]
+#[expect(clippy::struct_excessive_bools, reason = "four independent options")]
 pub(crate) struct Conditions {
-    /// NX: the key has no end yet.
+    /// NX: there is no expiry yet.
     none: bool,
-    /// XX: it has one.
+    /// XX: there is an expiry.
     some: bool,
-    /// GT: the new one is later; no end at all is the latest.
+    /// GT: the new expiry is later. No expiry counts as infinitely late.
     later: bool,
-    /// LT: the new one is earlier.
+    /// LT: the new expiry is earlier.
     earlier: bool,
 }
 
 impl Conditions {
-    /// `parseExtendedExpireArgumentsOrReply` in Redis' `expire.c`. The option that does not exist
-    /// comes back, since its error repeats it.
+    /// Parses the options like `parseExtendedExpireArgumentsOrReply` in Redis' `expire.c`. The outer error is an
+    /// unknown option, which the error reply quotes.
     pub(crate) fn parse<'a>(options: &[&'a [u8]]) -> Result<Result<Self, Refusal>, &'a [u8]> {
         let mut parsed = Self::default();
         for option in options {

@@ -1,10 +1,10 @@
-//! Claims about the hot path. That it says and writes what a draft does is checked for every command
-//! of every other test (`testing::Site::run_args`).
+//! Tests of the fast path. `testing::Site::run_args` also compares it with the draft path for every command of every
+//! other test.
 
 use crate::testing::{Site, shown};
 
 #[test]
-fn simple_commands_take_the_hot_path() {
+fn simple_commands_take_the_fast_path() {
     let mut site = Site::new();
     for line in [
         "GET k",
@@ -78,7 +78,7 @@ fn simple_commands_take_the_hot_path() {
 }
 
 #[test]
-fn what_needs_words_is_left_to_a_draft() {
+fn errors_and_options_are_left_to_a_draft() {
     let mut site = Site::new();
     site.run("HSET h f v");
     site.run("SET s abc");
@@ -108,7 +108,7 @@ fn what_needs_words_is_left_to_a_draft() {
 }
 
 #[test]
-fn expired_keys_are_gone_on_both_ways() {
+fn expired_keys_are_gone_on_both_paths() {
     let mut site = Site::new();
     let mut run = |line: &str| shown(&site.run(line));
     for (set_up, line, reply) in [
@@ -158,7 +158,7 @@ fn expired_keys_are_gone_on_both_ways() {
 }
 
 #[test]
-fn a_key_lives_through_the_millisecond_of_its_end() {
+fn a_key_exists_through_the_millisecond_of_its_expiry() {
     let mut site = Site::new();
     let mut run = |line: &str| shown(&site.run(line));
     run("SET k v PX 5");

@@ -10,9 +10,9 @@ const MERCATOR_MAX_M: f64 = 20_037_726.37;
 /// Shape of the search area around its centre. Sizes in metres.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Shape {
-    /// All points at most so far away.
+    /// All points within a distance.
     Circle {
-        /// The distance.
+        /// Greatest distance from the centre.
         radius: f64,
     },
     /// All points between two meridians and two parallels.
@@ -41,7 +41,7 @@ pub(crate) fn distance(one: Position, other: Position) -> f64 {
 }
 
 impl Shape {
-    /// The distance of a point from the centre, if it lies in the shape.
+    /// Returns the distance of a point from the centre, if the point is inside the shape.
     pub(crate) fn distance(self, centre: Position, point: Position) -> Option<f64> {
         let distance = || distance(centre, point);
         match self {
@@ -58,7 +58,7 @@ impl Shape {
         }
     }
 
-    /// Half of its width and height, and the distance of its farthest point from the centre.
+    /// Returns half of the width, half of the height, and the distance of the farthest point from the centre.
     fn extent(self) -> (f64, f64, f64) {
         match self {
             Self::Circle { radius } => (radius, radius, radius),
@@ -69,12 +69,12 @@ impl Shape {
         }
     }
 
-    /// Cells that cover the shape: that of the centre and those around it, as far as they are needed.
+    /// Returns the cells that cover the shape: the cell of the centre, and the neighbours that are needed.
     pub(crate) fn cells(self, centre: Position) -> Vec<Cell> {
         let (width, height, radius) = self.extent();
         let angle = |metres: f64| (metres / EARTH_RADIUS_M).to_degrees();
         let up = angle(height);
-        // Meridians are nearest to each other at the side of the pole.
+        // Meridians are closest together on the side that faces the pole.
         let side = if centre.latitude < 0.0 {
             centre.latitude - up
         } else {
@@ -107,7 +107,7 @@ impl Shape {
         };
         let mut cells = Vec::with_capacity(AROUND.len());
         for (to_east, to_north) in AROUND.into_iter().filter(is_needed) {
-            // On a coarse map the same cell lies on both sides.
+            // On a coarse grid, the same cell can be the neighbour on both sides.
             let cell = cell.neighbour(to_east, to_north);
             if !cells.contains(&cell) {
                 cells.push(cell);
@@ -117,8 +117,8 @@ impl Shape {
     }
 }
 
-/// A cell and those around it, to the east and to the north, in the order of Redis: searches that end at
-/// the first points found depend on it.
+/// Offsets (east, north) of a cell and its neighbours, in the order of Redis. The result of `COUNT ANY` depends on this
+/// order.
 const AROUND: [(i64, i64); 9] = [
     (0, 0),
     (0, 1),
@@ -131,7 +131,7 @@ const AROUND: [(i64, i64); 9] = [
     (-1, -1),
 ];
 
-/// How finely the map is cut so that a cell and those around it cover a radius.
+/// Returns the precision, in bits for each coordinate, at which a cell and its neighbours cover a radius.
 fn step_for(radius_m: f64, latitude: f64) -> u32 {
     if radius_m == 0.0 {
         return STEP_MAX;

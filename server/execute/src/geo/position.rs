@@ -1,5 +1,5 @@
-//! Positions as scores of 52 bits: 26 of the latitude and 26 of the longitude, interleaved, so that what
-//! is near in the order is near on the map. The format is that of Redis (`geohash.c`).
+//! Encodes positions as 52-bit scores in the format of Redis' `geohash.c`. The 26 bits of latitude and longitude are
+//! interleaved, so that similar scores are close on the map.
 
 /// A range of degrees.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -26,13 +26,13 @@ impl Degrees {
         (self.min..=self.max).contains(&degrees)
     }
 
-    /// The number of the part that a coordinate lies in when the range is cut into 2^step parts.
+    /// Returns the index of the part that contains a coordinate when the range is divided into 2^step parts.
     fn part(self, degrees: f64, step: u32) -> u64 {
         let share = (degrees - self.min) / (self.max - self.min);
         (share * (1u64 << step) as f64) as u64
     }
 
-    /// A part of the range.
+    /// Returns the range of the part with this index.
     fn of_part(self, part: u64, step: u32) -> Self {
         let degrees =
             |part: u64| self.min + (part as f64 / (1u64 << step) as f64) * (self.max - self.min);
@@ -55,7 +55,7 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    /// The position that a score stands for: the middle of its cell.
+    /// Decodes a score to the centre of its cell.
     pub(crate) fn of_score(score: f64) -> Self {
         // An invalid position is shown as in Redis: a negative score by its two's complement, one of 2^64 or more as
         // 0.
@@ -77,13 +77,13 @@ impl Position {
         }
     }
 
-    /// The score of the position, which must be one that can be indexed.
+    /// Encodes the position, which must be within the indexable ranges.
     pub(crate) fn score(self) -> f64 {
         Cell::at(self, STEP_MAX).bits as f64
     }
 
-    /// The standard geohash of 11 characters. Its latitudes reach to the poles, and its last character
-    /// has no bits left.
+    /// Returns the standard geohash of 11 characters. Its latitudes extend to the poles. The last character is always
+    /// 0, because the 52 bits are used up.
     pub(crate) fn geohash(self) -> [u8; 11] {
         const ALPHABET: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
         let all = Degrees {
@@ -138,7 +138,7 @@ impl Cell {
         }
     }
 
-    /// The scores of the positions in it: from the first on, and below the second.
+    /// Returns the half-open range of scores in this cell.
     pub(crate) fn scores(self) -> (f64, f64) {
         let shift = 2 * (STEP_MAX - self.step);
         (
@@ -157,7 +157,7 @@ const MASKS: [u64; 6] = [
     0x0000_0000_ffff_ffff,
 ];
 
-/// Moves each of the lower 32 bits to twice its place
+/// Moves each of the lower 32 bits from position i to position 2i
 /// (<https://graphics.stanford.edu/~seander/bithacks.html#InterleaveBMN>).
 fn spread(bits: u64) -> u64 {
     let steps = (0..5).rev();
@@ -166,7 +166,7 @@ fn spread(bits: u64) -> u64 {
     })
 }
 
-/// Undoes [`spread`]; odd bits are left out.
+/// Reverses [`spread`], ignoring the odd bits.
 fn gather(bits: u64) -> u64 {
     (0..5).fold(bits & MASKS[0], |bits, at| {
         (bits | bits >> (1 << at)) & MASKS[at + 1]

@@ -19,16 +19,13 @@ enum Order {
 
 /// Arguments of a search.
 #[derive(Debug, Clone, Copy)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "five options, each given or not"
-)]
-struct Request<'a> {
+#[expect(clippy::struct_excessive_bools, reason = "five independent options")]
+struct SearchRequest<'a> {
     id: CommandId,
     source: &'a [u8],
     centre: Option<Position>,
     shape: Option<Shape>,
-    /// Length in metres of the unit that distances are told in.
+    /// Length in metres of the unit of distances.
     unit: f64,
     with_distance: bool,
     with_score: bool,
@@ -36,15 +33,15 @@ struct Request<'a> {
     order: Option<Order>,
     /// 0 stands for no limit.
     count: usize,
-    /// The first results found will do.
+    /// ANY: the first matches suffice, even if they are not the nearest.
     any: bool,
-    /// Where the results go.
+    /// Key in which the results are stored.
     target: Option<&'a [u8]>,
-    /// They are stored with their distances as scores.
+    /// Whether the stored scores are distances instead of positions.
     stores_distance: bool,
 }
 
-/// Reads `value [value ...] unit`, and gives the values in metres with the length of the unit.
+/// Parses `value [value ...] unit`. Returns the values in metres, and the length of the unit.
 fn lengths<const N: usize>(
     args: [&[u8]; N],
     unit: &[u8],
@@ -62,7 +59,7 @@ fn lengths<const N: usize>(
     Ok((values.map(|value| value * unit), unit))
 }
 
-impl<'a> Request<'a> {
+impl<'a> SearchRequest<'a> {
     fn parse(id: CommandId, args: &[&'a [u8]], draft: &Draft<'_>) -> Result<Self, Refusal> {
         let is_store = id == CommandId::GeoSearchStore;
         let mut request = Self {
@@ -101,7 +98,7 @@ impl<'a> Request<'a> {
         while let [option, rest @ ..] = options {
             options = match request.take_option(option, rest)? {
                 Some(rest) => rest,
-                None => request.take_place(
+                None => request.take_area(
                     option,
                     rest,
                     (&mut has_centre, &mut has_shape),
@@ -131,7 +128,8 @@ impl<'a> Request<'a> {
         Ok(())
     }
 
-    /// Takes an option that all forms have, or nearly all, and gives what follows.
+    /// Parses an option other than centre and shape. Returns the remaining arguments, or `None` if the option is
+    /// unknown.
     fn take_option<'r>(
         &mut self,
         option: &[u8],
@@ -171,9 +169,9 @@ impl<'a> Request<'a> {
         Ok(Some(rest))
     }
 
-    /// Takes centre or shape of a GEOSEARCH, and gives what follows. Without `draft` the source does not
-    /// exist, and no member is looked for.
-    fn take_place<'r>(
+    /// Parses the centre or shape of a GEOSEARCH, and returns the remaining arguments. `draft` is `None` if the source
+    /// does not exist, in which case no member is looked up.
+    fn take_area<'r>(
         &mut self,
         option: &[u8],
         rest: &'r [&'a [u8]],
@@ -243,28 +241,28 @@ impl<'a> Request<'a> {
         Ok(())
     }
 
-    /// The members in the shape, as many and in the order as asked for.
-    fn find(&self, draft: &Draft<'_>) -> Vec<Found> {
+    /// Returns the members inside the shape, sorted and limited as requested.
+    fn find(&self, draft: &Draft<'_>) -> Vec<Match> {
         let Some((centre, shape)) = self.centre.zip(self.shape) else {
             return Vec::new();
         };
         let elements = draft.by_score(self.source);
         let mut found = Vec::new();
-        let most = if self.any { self.count } else { usize::MAX };
+        let limit = if self.any { self.count } else { usize::MAX };
         for cell in shape.cells(centre) {
             let (min, max) = cell.scores();
             let range = Scores::half_open(min, max).find(&elements);
             let near = elements.range(range).filter_map(|(member, value)| {
                 let position = Position::of_score(score(value));
                 let distance = shape.distance(centre, position)?;
-                Some(Found {
+                Some(Match {
                     member: member.to_vec(),
                     score: score(value),
                     position,
                     distance: distance / self.unit,
                 })
             });
-            found.extend(near.take(most - found.len()));
+            found.extend(near.take(limit - found.len()));
         }
         let nearest_first = self.count > 0 && !self.any;
         let order = self.order.or(nearest_first.then_some(Order::Ascending));
@@ -285,11 +283,11 @@ impl<'a> Request<'a> {
 }
 
 /// A member that a search has found.
-struct Found {
+struct Match {
     member: Vec<u8>,
     score: f64,
     position: Position,
-    /// From the centre, in the unit of the request.
+    /// Distance from the centre, in the unit of the request.
     distance: f64,
 }
 
@@ -300,7 +298,7 @@ pub(crate) fn search(
     draft: &mut Draft<'_>,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let request = Request::parse(id, args, draft)?;
+    let request = SearchRequest::parse(id, args, draft)?;
     let found = request.find(draft);
     if let Some(target) = request.target {
         let members: Vec<(Vec<u8>, f64)> = found

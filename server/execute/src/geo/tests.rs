@@ -1,4 +1,4 @@
-//! Claims about geospatial indexes.
+//! Tests of geospatial indexes.
 
 use super::area::{Shape, distance};
 use super::position::Position;
@@ -10,7 +10,7 @@ fn geospatial_indexes_answer_as_redis_does() {
     assert!(commands > 100, "{commands} commands");
 }
 
-/// A random number from one to another.
+/// Returns a random number between `min` and `max`.
 fn between(min: f64, max: f64, seed: &mut u64) -> f64 {
     min + (max - min) * (next_random(seed) >> 11) as f64 / (1u64 << 53) as f64
 }
@@ -33,8 +33,7 @@ fn a_score_keeps_a_position_to_less_than_a_metre() {
     }
 }
 
-/// Redis gives up meridians beyond 180 degrees and circles around a pole; away from those nothing is
-/// missed.
+/// Redis misses points across the antimeridian and around the poles, so the test stays away from those.
 #[test]
 fn the_cells_of_a_search_cover_its_shape() {
     let mut seed = 7;
@@ -52,7 +51,7 @@ fn the_cells_of_a_search_cover_its_shape() {
                 height: size / 3.0,
             }
         };
-        // Near enough to be inside more often than not.
+        // Close enough that most points are inside the shape.
         let reach = size / 150_000.0;
         let point = Position {
             longitude: centre.longitude + between(-reach, reach, &mut seed),

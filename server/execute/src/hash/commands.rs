@@ -8,7 +8,7 @@ use crate::{random, scan};
 use tandem_merge::Draft;
 use tandem_proto::{CommandId, Reply};
 
-/// Runs a command on hashes; `None` if it is none.
+/// Runs a command on hashes. Returns `None` for any other command.
 pub(crate) fn run(
     id: CommandId,
     args: &[&[u8]],

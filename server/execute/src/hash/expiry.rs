@@ -3,7 +3,7 @@
 use crate::argument::{integer, integer_from, is};
 use crate::collection::holds;
 use crate::expiry::conditions::Conditions;
-use crate::expiry::{Present, TimeForm, TimeLeft, has_come, ttl_reply};
+use crate::expiry::{Present, TimeForm, TimeLeft, is_due, ttl_reply};
 use crate::refusal::{Done, Refusal};
 use crate::string::set::time_form;
 use tandem_merge::stamp::{deadline_of_ms, ms_of};
@@ -13,7 +13,7 @@ use tandem_proto::Reply;
 /// Latest expiry in Unix milliseconds (`HFE_MAX_ABS_TIME_MSEC` in Redis).
 const EXPIRY_MS_MAX: u64 = (1 << 46) - 1;
 
-/// Answers for a field.
+/// Reply codes for a field.
 const NO_FIELD: i64 = -2;
 const NO_EXPIRY: i64 = -1;
 const UNCHANGED: i64 = 0;
@@ -55,7 +55,7 @@ fn parse_time(
         .ok_or(Refusal::ExpireTime(command))
 }
 
-/// Answers for each field. `answer` gets those that exist, with their expiry.
+/// Writes a reply code for each field. `answer` is called for the existing fields, with their expiry.
 fn for_each(
     (key, fields): (&[u8], &[&[u8]]),
     draft: &mut Draft<'_>,
@@ -75,7 +75,7 @@ fn for_each(
 }
 
 fn expire_at(draft: &mut Draft<'_>, key: &[u8], field: &[u8], end_ms: i64) -> i64 {
-    if has_come(end_ms, draft.now()) {
+    if is_due(end_ms, draft.now()) {
         draft.remove(key, Kind::Hash, field);
         return DELETED;
     }

@@ -1,4 +1,4 @@
-//! Claims about hashes.
+//! Tests of hashes.
 
 use crate::testing::{Site, run_cases, shown};
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ fn hashes_answer_as_redis_does() {
     assert!(commands > 200, "{commands} commands");
 }
 
-/// A hash of `count` fields in a new site.
+/// Creates a site with a hash of `count` fields.
 fn site_with(count: usize) -> Site {
     let mut site = Site::new();
     for chunk in (0..count).collect::<Vec<_>>().chunks(500) {
@@ -39,7 +39,7 @@ fn scan(site: &mut Site, cursor: u64, options: &str) -> (u64, Vec<(String, Strin
 }
 
 #[test]
-fn hscan_gives_every_field_once_while_nothing_changes() {
+fn hscan_returns_every_field_once_while_nothing_changes() {
     for (count, options) in [
         (600, ""),
         (600, "COUNT 1"),
@@ -53,13 +53,13 @@ fn hscan_gives_every_field_once_while_nothing_changes() {
             assert!(next < 1 << 53, "cursor {next}");
             for (field, value) in fields {
                 assert_eq!(field, format!("field:{value}"));
-                assert!(seen.insert(field), "given twice");
+                assert!(seen.insert(field), "a field is returned twice");
             }
             calls += 1;
             if next == 0 {
                 break;
             }
-            assert!(next > cursor, "a cursor that goes back");
+            assert!(next > cursor, "the cursor moves backwards");
             cursor = next;
         }
         assert_eq!(seen.len(), count);
@@ -71,13 +71,13 @@ fn hscan_gives_every_field_once_while_nothing_changes() {
 }
 
 #[test]
-fn hscan_gives_what_stays_while_others_come_and_go() {
+fn hscan_returns_all_stable_fields_while_others_change() {
     let mut site = site_with(1500);
     let (mut cursor, mut seen, mut round) = (0, BTreeSet::new(), 0);
     loop {
         let (next, fields) = scan(&mut site, cursor, "COUNT 50");
         seen.extend(fields.into_iter().map(|(field, _)| field));
-        // Fields from 1000 on go one by one, new ones come.
+        // Delete the fields from 1000 on, and add new ones.
         for n in round * 20..(round + 1) * 20 {
             site.run(&format!("HDEL h field:{}", 1000 + n % 500));
             site.run(&format!("HSET h new:{n} x"));
@@ -94,7 +94,7 @@ fn hscan_gives_what_stays_while_others_come_and_go() {
 }
 
 #[test]
-fn hscan_of_a_large_hash_filters_what_it_gives_and_not_what_it_walks() {
+fn hscan_with_match_finds_all_matching_fields_of_a_large_hash() {
     let mut site = site_with(1000);
     let (mut cursor, mut seen) = (0, Vec::new());
     loop {
@@ -111,14 +111,14 @@ fn hscan_of_a_large_hash_filters_what_it_gives_and_not_what_it_walks() {
 }
 
 #[test]
-fn hscan_gives_a_small_hash_as_a_whole() {
+fn hscan_returns_a_small_hash_in_one_call() {
     let mut site = site_with(512);
     let (cursor, fields) = scan(&mut site, 0, "COUNT 1");
     assert_eq!((cursor, fields.len()), (0, 512));
 }
 
 #[test]
-fn hrandfield_gives_distinct_fields_and_repeats_only_when_asked() {
+fn hrandfield_repeats_fields_only_with_a_negative_count() {
     let mut site = site_with(50);
     let texts = |value: Value| -> Vec<String> {
         let elements = value.as_elements().expect("an array").iter();
@@ -135,7 +135,7 @@ fn hrandfield_gives_distinct_fields_and_repeats_only_when_asked() {
     assert_eq!(
         repeated.iter().collect::<BTreeSet<_>>().len(),
         50,
-        "each comes up"
+        "every field is chosen"
     );
     let with_values = texts(value_of(&mut site, "HRANDFIELD h -30 WITHVALUES"));
     assert_eq!(with_values.len(), 60);
@@ -151,7 +151,11 @@ fn hrandfield_gives_distinct_fields_and_repeats_only_when_asked() {
         let one = value_of(&mut site, "HRANDFIELD h");
         chosen.insert(one.as_str().expect("a field").to_owned());
     }
-    assert!(chosen.len() > 45, "{} of 50 fields came up", chosen.len());
+    assert!(
+        chosen.len() > 45,
+        "{} of 50 fields were chosen",
+        chosen.len()
+    );
 }
 
 #[test]
@@ -159,7 +163,7 @@ fn all_fields_keep_their_values() {
     let mut site = site_with(1200);
     site.protocol = Protocol::Resp3;
     let Value::Map(fields) = value_of(&mut site, "HGETALL h") else {
-        panic!("no map");
+        panic!("the reply is not a map");
     };
     assert_eq!(fields.len(), 1200);
     for (field, value) in &fields {

@@ -1,9 +1,9 @@
-//! How many distinct elements there are, by the registers: Otmar Ertl, "New cardinality estimation algorithms
-//! for HyperLogLog sketches", arXiv:1702.01284. The same numbers as in Redis, to the last digit.
+//! Estimates the cardinality from the registers, with exactly the results of Redis. See Otmar Ertl, "New cardinality
+//! estimation algorithms for HyperLogLog sketches", arXiv:1702.01284.
 
 use tandem_merge::hyperloglog::REGISTERS;
 
-/// The largest register that a hash can give, less one.
+/// Largest register value that a hash can produce, minus one.
 const HIGHEST: usize = 50;
 /// 0.5 / ln 2
 const ALPHA: f64 = 0.721_347_520_444_481_7;
@@ -24,7 +24,7 @@ pub(super) fn estimate(registers: &[u8]) -> u64 {
 
 #[expect(
     clippy::float_cmp,
-    reason = "the sum is over when a term changes nothing"
+    reason = "the series has converged when a term no longer changes the sum"
 )]
 fn sigma(mut x: f64) -> f64 {
     if x == 1.0 {

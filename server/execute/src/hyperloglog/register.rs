@@ -5,7 +5,7 @@ use tandem_merge::hyperloglog::REGISTERS;
 const SEED: u64 = 0xADC8_3B19;
 const MULTIPLIER: u64 = 0xC6A4_A793_5BD1_E995;
 const SHIFT: u32 = 47;
-/// Bits of the hash that do not name the register.
+/// Number of hash bits that remain after the register index.
 const REST_BITS: u32 = u64::BITS - REGISTERS.trailing_zeros();
 
 /// `MurmurHash64A`.
@@ -28,7 +28,8 @@ fn hash(bytes: &[u8]) -> u64 {
     hash ^ hash >> SHIFT
 }
 
-/// The register of an element, and one more than the zeros that its hash ends with behind the register's number.
+/// Returns the register index of an element, and its rank: one more than the number of trailing zeros in the rest of
+/// its hash.
 pub(super) fn register_and_rank(element: &[u8]) -> (usize, u8) {
     let hash = hash(element);
     let register = hash as usize % REGISTERS;

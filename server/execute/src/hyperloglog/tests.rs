@@ -21,7 +21,7 @@ fn counts_are_those_of_redis() {
 }
 
 #[test]
-fn what_is_none_is_refused() {
+fn values_that_are_not_hyperloglogs_are_refused() {
     let mut site = Site::new();
     site.run("SET s text");
     site.run("RPUSH l x");

@@ -1,7 +1,7 @@
 //! COPY, inside a database and from one to another, and MOVE.
 //!
-//! A draft is one database's. When a command names a database, the node asks [`CopyRequest::parse`] which
-//! one, and if it is not the client's own, runs [`copy_across`] with the drafts of both.
+//! A draft covers one database. The server calls [`CopyRequest::parse`] to find the target database. If that is not the
+//! selected one, it runs [`copy_across`] with the drafts of both.
 
 use crate::argument::{integer_between, is};
 use crate::env::Env;
@@ -15,19 +15,19 @@ use tandem_proto::{CommandId, Reply};
 pub struct CopyRequest<'a> {
     /// The key to copy.
     pub source: &'a [u8],
-    /// The key it becomes.
+    /// The destination key.
     pub target: &'a [u8],
-    /// The target's database as the client gave it, in range or not; `None`: the client's own.
+    /// Destination database, not yet checked against the number of databases. `None` for the selected one.
     pub database: Option<i32>,
-    /// Whether what the target holds goes.
+    /// Whether an existing destination is replaced.
     pub replaces: bool,
-    /// Whether the source goes: MOVE.
+    /// Whether the source is deleted, as by MOVE.
     pub moves: bool,
 }
 
 impl<'a> CopyRequest<'a> {
-    /// Reads `COPY source target [DB n] [REPLACE]` or `MOVE key n`. `None` for other commands, and for
-    /// what [`execute`](crate::execute) will refuse.
+    /// Parses `COPY source target [DB n] [REPLACE]` or `MOVE key n`. Returns `None` for other commands and for invalid
+    /// arguments, which [`execute`](crate::execute) reports.
     pub fn parse(id: CommandId, args: &[&'a [u8]]) -> Option<Self> {
         match id {
             CommandId::Copy => Self::read(args).ok(),
@@ -80,13 +80,13 @@ fn database_number(text: &[u8]) -> Result<i32, Refusal> {
     Ok(integer_between(text, i32::MIN.into(), i32::MAX.into())? as i32)
 }
 
-/// `MOVE key n` where `n` is the draft's own database, or no number.
+/// `MOVE key n`, where `n` is the selected database or invalid. Always fails.
 pub(crate) fn move_here(args: &[&[u8]]) -> Done {
     CopyRequest::read_move(args)?;
     Err(Refusal::SameKey)
 }
 
-/// `COPY source target [DB n] [REPLACE]` where `n` is the draft's own database.
+/// `COPY source target [DB n] [REPLACE]` within the selected database.
 pub(crate) fn copy(
     args: &[&[u8]],
     draft: &mut Draft<'_>,
@@ -97,17 +97,18 @@ pub(crate) fn copy(
     if request.source == request.target {
         return Err(Refusal::SameKey);
     }
-    let may = request.replaces || draft.kind(request.target).is_none();
-    if may {
+    let may_write = request.replaces || draft.kind(request.target).is_none();
+    if may_write {
         super::admit_copy(request.source, request.target, draft)?;
     }
-    let refers = may && !env.is_shared() && draft.refer(request.source, request.target, false);
-    reply.integer((refers || may && draft.copy(request.source, request.target)).into());
+    let refers =
+        may_write && !env.is_shared() && draft.refer(request.source, request.target, false);
+    reply.integer((refers || may_write && draft.copy(request.source, request.target)).into());
     Ok(())
 }
 
-/// Copies or moves a key from one database to another and writes the reply. That `request.database` exists
-/// and is not the source's own is the caller's to know; the keys may be equal.
+/// Copies or moves a key to another database, and writes the reply. The caller ensures that `request.database` exists
+/// and differs from the source database. The two keys may_write be equal.
 pub fn copy_across(
     request: &CopyRequest<'_>,
     source: &mut Draft<'_>,
@@ -115,8 +116,8 @@ pub fn copy_across(
     reply: &mut Reply<'_>,
 ) {
     let kind = source.kind(request.source);
-    let may = request.replaces || target.kind(request.target).is_none();
-    if let Some(kind) = kind.filter(|_| may) {
+    let may_write = request.replaces || target.kind(request.target).is_none();
+    if let Some(kind) = kind.filter(|_| may_write) {
         if let Err(refusal) = target.admit(request.target, source.shown_bytes(request.source)) {
             reply.error_display(Refusal::TooLarge(refusal));
             return;
@@ -126,7 +127,7 @@ pub fn copy_across(
             source.delete(request.source);
         }
     }
-    reply.integer((kind.is_some() && may).into());
+    reply.integer((kind.is_some() && may_write).into());
 }
 
 fn transfer(request: &CopyRequest<'_>, kind: Kind, source: &Draft<'_>, target: &mut Draft<'_>) {

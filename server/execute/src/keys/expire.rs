@@ -1,12 +1,12 @@
-//! When keys end: the EXPIRE family, the TTL family, PERSIST.
+//! Expiry of keys: the EXPIRE family, the TTL family and PERSIST.
 
 #![expect(
     clippy::unnecessary_wraps,
-    reason = "commands have one shape, whether they can refuse or not"
+    reason = "all command functions have the same return type"
 )]
 
 use crate::expiry::conditions::Conditions;
-use crate::expiry::{Present, TimeForm, TimeLeft, has_come, ttl_reply};
+use crate::expiry::{Present, TimeForm, TimeLeft, is_due, ttl_reply};
 use crate::refusal::Done;
 use tandem_merge::Draft;
 use tandem_merge::stamp::{deadline_of_ms, ms_of};
@@ -33,8 +33,8 @@ pub(crate) fn expire(
         }
     };
     let end_ms = form.moment_ms(args[2], present, command)?;
-    let holds = draft.kind(key).is_some() && conditions.hold(end_of(draft, key), end_ms);
-    if holds && has_come(end_ms, draft.now()) {
+    let holds = draft.kind(key).is_some() && conditions.hold(expiry_of(draft, key), end_ms);
+    if holds && is_due(end_ms, draft.now()) {
         draft.delete(key);
     } else if holds {
         draft.expire(key, deadline_of_ms(end_ms as u64));
@@ -43,12 +43,12 @@ pub(crate) fn expire(
     Ok(())
 }
 
-/// The moment at which a key ends.
-fn end_of(draft: &Draft<'_>, key: &[u8]) -> Option<u64> {
+/// Returns the expiry of a key in milliseconds.
+fn expiry_of(draft: &Draft<'_>, key: &[u8]) -> Option<u64> {
     draft.deadline(key).map(ms_of)
 }
 
-/// `TTL key` and its relatives: -2 without the key, -1 without an end.
+/// `TTL key` and its relatives: -2 if the key does not exist, and -1 if it has no expiry.
 pub(crate) fn ttl(
     args: &[&[u8]],
     form: TimeLeft,
@@ -56,8 +56,8 @@ pub(crate) fn ttl(
     present: Present,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let is_there = draft.kind(args[1]).is_some();
-    reply.integer(ttl_reply(is_there, end_of(draft, args[1]), form, present));
+    let exists = draft.kind(args[1]).is_some();
+    reply.integer(ttl_reply(exists, expiry_of(draft, args[1]), form, present));
     Ok(())
 }
 

@@ -1,5 +1,5 @@
-//! OBJECT and MEMORY: how what a key holds would be kept by Redis, and the memory it takes here. Tools
-//! ask; Tandem answers by the content, since it keeps everything in its own way.
+//! OBJECT and MEMORY, which tools use. OBJECT ENCODING reports the encoding that Redis would choose for the content,
+//! since Tandem's own encodings differ.
 
 use crate::argument::{integer, is};
 use crate::refusal::{Done, Refusal};
@@ -20,7 +20,7 @@ pub(crate) fn object(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -
     match subcommand.to_ascii_lowercase().as_slice() {
         b"encoding" => reply.bulk(encoding(key, kind, draft).as_bytes()),
         b"refcount" => reply.integer(1),
-        // When a key was used is not kept: nothing is ever removed for want of use.
+        // Access times are not tracked, because keys are never deleted for being idle.
         b"idletime" => reply.integer(0),
         _ => return Err(Refusal::NoFrequency),
     }
@@ -47,7 +47,7 @@ pub(crate) fn memory(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -
     Ok(())
 }
 
-/// The encoding that Redis would use.
+/// Returns the encoding that Redis would use.
 fn encoding(key: &[u8], kind: Kind, draft: &Draft<'_>) -> &'static str {
     match kind {
         Kind::String => string::encoding(draft, key),

@@ -1,7 +1,7 @@
-//! SORT: the elements of a list, set or sorted set in order, by themselves or by what other keys hold.
+//! SORT: orders the elements of a list, set or sorted set, by their own values or by those of other keys.
 //!
-//! `BY weight_*` and `GET object_*->name` name keys by the elements. The node has to lock those too:
-//! [`keys_by_content`] says which they are.
+//! `BY weight_*` and `GET object_*->name` derive key names from the elements. The server must lock those keys too, and
+//! gets them from [`keys_by_content`].
 
 use crate::argument::{integer, is};
 use crate::refusal::{Done, Refusal};
@@ -22,12 +22,12 @@ const LOCKED_KEYS_MAX: usize = 1024;
 enum Pattern<'a> {
     /// `#`: the element itself.
     Element,
-    /// No `*`: nothing.
+    /// A pattern without `*`, which matches nothing.
     Nothing,
     /// A string, or the field of a hash.
     Key {
-        before: &'a [u8],
-        behind: &'a [u8],
+        prefix: &'a [u8],
+        suffix: &'a [u8],
         field: Option<&'a [u8]>,
     },
 }
@@ -41,22 +41,22 @@ impl<'a> Pattern<'a> {
         let Some(star) = text.iter().position(|byte| *byte == b'*') else {
             return Self::Nothing;
         };
-        let (before, rest) = (&text[..star], &text[star + 1..]);
+        let (prefix, rest) = (&text[..star], &text[star + 1..]);
         let arrow = rest.windows(2).position(|two| two == b"->");
-        let (behind, field) = match arrow {
+        let (suffix, field) = match arrow {
             Some(arrow) if arrow + 2 < rest.len() => (&rest[..arrow], Some(&rest[arrow + 2..])),
             _ => (rest, None),
         };
         Self::Key {
-            before,
-            behind,
+            prefix,
+            suffix,
             field,
         }
     }
 
     fn key(self, element: &[u8]) -> Option<Vec<u8>> {
         match self {
-            Self::Key { before, behind, .. } => Some([before, element, behind].concat()),
+            Self::Key { prefix, suffix, .. } => Some([prefix, element, suffix].concat()),
             Self::Element | Self::Nothing => None,
         }
     }
@@ -77,10 +77,10 @@ impl<'a> Pattern<'a> {
 
 /// Arguments of SORT.
 #[derive(Debug, Default)]
-struct Request<'a> {
+struct SortRequest<'a> {
     by: Option<&'a [u8]>,
     gets: Vec<Pattern<'a>>,
-    /// LIMIT: how many to leave out, and how many to give.
+    /// Offset and count of LIMIT.
     skipped: usize,
     taken: Option<usize>,
     descends: bool,
@@ -88,7 +88,7 @@ struct Request<'a> {
     target: Option<&'a [u8]>,
 }
 
-impl<'a> Request<'a> {
+impl<'a> SortRequest<'a> {
     fn parse(id: CommandId, args: &[&'a [u8]]) -> Result<Self, Refusal> {
         let mut request = Self::default();
         let mut rest = &args[2..];
@@ -127,7 +127,7 @@ impl<'a> Request<'a> {
         Ok(request)
     }
 
-    /// Whether the elements keep their own order. A set that is stored has to have one that is the same at all times.
+    /// Whether sorting is skipped. A set that is stored is always sorted, so that the result is deterministic.
     fn is_unsorted(&self, kind: Kind) -> bool {
         self.has_constant_weight() && !(kind == Kind::Set && self.target.is_some())
     }
@@ -142,7 +142,7 @@ impl<'a> Request<'a> {
         start..start + self.taken.unwrap_or(count).min(count - start)
     }
 
-    /// Returns the elements of a key that have to be sorted, or those of the result if none has to be.
+    /// Returns the elements to sort, or the final elements if sorting is skipped.
     fn elements(&self, key: &[u8], draft: &Draft<'_>) -> Result<(Kind, Vec<Element>), Refusal> {
         let kind = draft.kind(key).unwrap_or(Kind::List);
         let ordered = match kind {
@@ -175,7 +175,7 @@ impl<'a> Request<'a> {
         } else {
             (self.by.map(Pattern::parse), self.is_alpha)
         };
-        let turned = |order: Ordering| {
+        let directed = |order: Ordering| {
             if self.descends {
                 order.reverse()
             } else {
@@ -187,7 +187,7 @@ impl<'a> Request<'a> {
         let mut order: Vec<usize> = (0..elements.len()).collect();
         if is_alpha {
             let weights: Vec<_> = weights.collect();
-            order.sort_by(|one, other| turned(weights[*one].cmp(&weights[*other])));
+            order.sort_by(|one, other| directed(weights[*one].cmp(&weights[*other])));
             return Ok(order);
         }
         let scores = weights.map(|weight| weight.map_or(Some(0.0), |text| score(&text)));
@@ -197,13 +197,13 @@ impl<'a> Request<'a> {
             let order = scores[one]
                 .partial_cmp(&scores[other])
                 .unwrap_or(Ordering::Equal);
-            turned(order.then_with(|| elements[one].cmp(&elements[other])))
+            directed(order.then_with(|| elements[one].cmp(&elements[other])))
         });
         Ok(order)
     }
 }
 
-/// Reads a score as C's `strtod` does: blanks may precede it, a zero byte ends it, and no text at all is 0.
+/// Parses a score like C's `strtod`: leading white space is skipped, a NUL byte ends the text, and empty text is 0.
 fn score(text: &[u8]) -> Option<f64> {
     let end = text.iter().position(|byte| *byte == 0);
     let text = text[..end.unwrap_or(text.len())].trim_ascii_start();
@@ -220,7 +220,7 @@ pub(crate) fn sort(
     draft: &mut Draft<'_>,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let request = Request::parse(id, args)?;
+    let request = SortRequest::parse(id, args)?;
     let (kind, elements) = request.elements(args[1], draft)?;
     let chosen = if request.is_unsorted(kind) {
         (0..elements.len()).collect()
@@ -258,8 +258,8 @@ pub(crate) fn sort(
     Ok(())
 }
 
-/// Names the keys that a command reads because of what other keys hold: those of SORT's patterns. Returns `None` if
-/// there are more than `LOCKED_KEYS_MAX`; the caller then locks the whole database.
+/// Returns the keys that the patterns of SORT refer to. Returns `None` if there are more than `LOCKED_KEYS_MAX`; the
+/// caller then locks the whole database.
 pub fn keys_by_content(
     spec: &CommandSpec,
     args: &[&[u8]],
@@ -267,7 +267,7 @@ pub fn keys_by_content(
 ) -> Option<Vec<Vec<u8>>> {
     let is_sort =
         matches!(spec.id, CommandId::Sort | CommandId::SortRo) && spec.accepts(args.len());
-    let Some(Ok(request)) = is_sort.then(|| Request::parse(spec.id, args)) else {
+    let Some(Ok(request)) = is_sort.then(|| SortRequest::parse(spec.id, args)) else {
         return Some(Vec::new());
     };
     let by = request.by.map(Pattern::parse);

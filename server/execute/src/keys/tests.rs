@@ -1,4 +1,4 @@
-//! Claims about keys.
+//! Tests of keys.
 
 use crate::testing::{Site, run_cases, shown, split};
 use crate::{CopyRequest, copy_across};
@@ -17,7 +17,7 @@ fn sort_answers_as_redis_does() {
 }
 
 #[test]
-fn sort_refuses_a_result_that_no_record_holds_before_it_copies_it() {
+fn sort_refuses_a_result_beyond_the_record_limit_before_copying_it() {
     let mut site = Site::new();
     site.run(&format!("RPUSH l{}", " 1".repeat(3_000)));
     site.run("SETRANGE v1 1000000 x");
@@ -30,18 +30,18 @@ fn sort_refuses_a_result_that_no_record_holds_before_it_copies_it() {
     }
 }
 
-/// Copies from one site's database to another's; gives the reply.
+/// Copies from the database of one site to that of another, and returns the reply.
 fn copy_between(from: &Site, to: &mut Site, line: &str) -> String {
     let args = split(line);
     let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-    let request = CopyRequest::parse(CommandId::Copy, &args).expect("a COPY that can be read");
+    let request = CopyRequest::parse(CommandId::Copy, &args).expect("a valid COPY");
     let mut source = from.draft();
     let reply = to.with_draft(|target, reply| copy_across(&request, &mut source, target, reply));
     shown(&reply)
 }
 
 #[test]
-fn copy_says_which_database_it_wants() {
+fn a_copy_request_names_its_target_database() {
     let request = |line: &str| {
         let args = split(line);
         let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
@@ -63,7 +63,7 @@ fn copy_says_which_database_it_wants() {
 }
 
 #[test]
-fn copy_reaches_another_database_with_value_and_end() {
+fn copy_to_another_database_keeps_value_and_expiry() {
     let (mut one, mut two) = (Site::new(), Site::new());
     one.run("SET s v EX 100");
     one.run("INCRBY n 5");
@@ -98,7 +98,7 @@ fn copy_reaches_another_database_with_value_and_end() {
 }
 
 #[test]
-fn a_copy_without_end_takes_the_targets_end_away() {
+fn copying_a_persistent_key_removes_the_expiry_of_the_target() {
     let (mut one, mut two) = (Site::new(), Site::new());
     one.run("SET s v");
     one.run("HSET h f v");

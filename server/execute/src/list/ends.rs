@@ -1,4 +1,4 @@
-//! The ends of lists: LPUSH, LPOP, LMPOP, LMOVE, their relatives for the tail, and those that may wait.
+//! Commands on the ends of lists: LPUSH, LPOP, LMPOP and LMOVE, with their right-hand and blocking variants.
 
 use super::is_list;
 use crate::argument::{POSITIVE, integer_from, is};
@@ -47,7 +47,7 @@ pub(crate) fn push(
     Ok(())
 }
 
-/// Removes up to `count` elements from an end, and gives them in the order of their removal.
+/// Removes up to `count` elements from an end, and returns them in the order of removal.
 fn take(key: &[u8], end: End, count: usize, draft: &mut Draft<'_>) -> Vec<Vec<u8>> {
     let elements = draft.by_position(key);
     let size = elements.len();
@@ -154,8 +154,8 @@ pub(crate) fn blpop(
     Ok(())
 }
 
-/// `LMOVE source destination LEFT | RIGHT LEFT | RIGHT`, `BLMOVE` with a timeout behind it,
-/// `RPOPLPUSH source destination`, `BRPOPLPUSH` with a timeout behind it
+/// `LMOVE source destination LEFT | RIGHT LEFT | RIGHT` and `RPOPLPUSH source destination`, and their blocking variants
+/// with a final timeout.
 pub(crate) fn lmove(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let (ends, limit) = match args[3..] {
         [] => ([End::Last, End::First], None),

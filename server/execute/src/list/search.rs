@@ -7,13 +7,14 @@ use crate::refusal::{Done, Refusal};
 use tandem_merge::{Draft, Kind, Side};
 use tandem_proto::Reply;
 
-/// The indexes of the elements with a value, from one end or the other; at most `most` are looked at.
+/// Returns the indexes of up to `matches` elements with a value, searching from either end. At most `max` elements are
+/// compared.
 fn find(
     draft: &Draft<'_>,
     key: &[u8],
     value: &[u8],
     from_tail: bool,
-    (matches, most): (usize, usize),
+    (matches, max): (usize, usize),
 ) -> Vec<usize> {
     let elements = draft.by_position(key);
     let (mut found, mut looked) = (Vec::new(), 0);
@@ -26,14 +27,14 @@ fn find(
             });
         }
         looked += 1;
-        found.len() < matches && looked < most
+        found.len() < matches && looked < max
     });
     found
 }
 
 /// `LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len]`
 pub(crate) fn lpos(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    let (mut rank, mut count, mut most) = (1, None, 0);
+    let (mut rank, mut count, mut max) = (1, None, 0);
     let mut options = args[3..].iter();
     while let Some(option) = options.next() {
         let value = options.next().ok_or(Refusal::Syntax)?;
@@ -48,7 +49,7 @@ pub(crate) fn lpos(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> 
         } else if is(option, "count") {
             count = Some(integer_from(0, value, "COUNT can't be negative")?);
         } else if is(option, "maxlen") {
-            most = integer_from(0, value, "MAXLEN can't be negative")?;
+            max = integer_from(0, value, "MAXLEN can't be negative")?;
         } else {
             return Err(Refusal::Syntax);
         }
@@ -58,7 +59,7 @@ pub(crate) fn lpos(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> 
     // 0 stands for no limit.
     let or_all = |limit: usize| if limit == 0 { usize::MAX } else { limit };
     let matches = or_all(count.unwrap_or(1)).saturating_add(skipped);
-    let found = find(draft, args[1], args[2], rank < 0, (matches, or_all(most)));
+    let found = find(draft, args[1], args[2], rank < 0, (matches, or_all(max)));
     let mut found = found.into_iter().skip(skipped);
     match count {
         Some(_) => {
@@ -81,8 +82,8 @@ pub(crate) fn linsert(
     reply: &mut Reply<'_>,
 ) -> Done {
     let (key, pivot, element) = (args[1], args[3], args[4]);
-    let is_behind = is(args[2], "after");
-    if !is_behind && !is(args[2], "before") {
+    let is_after = is(args[2], "after");
+    if !is_after && !is(args[2], "before") {
         return Err(Refusal::Syntax);
     }
     if !is_list(draft, key)? {
@@ -95,7 +96,7 @@ pub(crate) fn linsert(
         return Ok(());
     };
     let (index, count) = (
-        index + usize::from(is_behind),
+        index + usize::from(is_after),
         draft.element_count(key, Kind::List),
     );
     if index == count {
@@ -111,16 +112,16 @@ pub(crate) fn linsert(
     Ok(())
 }
 
-/// `LREM key count element`; gives the number of elements removed.
+/// `LREM key count element`; replies with the number of elements removed.
 pub(crate) fn lrem(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let count = integer(args[2])?;
     is_list(draft, args[1])?;
-    let most = match count.unsigned_abs() as usize {
+    let max = match count.unsigned_abs() as usize {
         0 => usize::MAX,
-        most => most,
+        max => max,
     };
-    let mut found = find(draft, args[1], args[3], count < 0, (most, usize::MAX));
-    // From the tail on, so that the others keep their indexes.
+    let mut found = find(draft, args[1], args[3], count < 0, (max, usize::MAX));
+    // Remove from the tail first, so that the remaining indexes stay valid.
     found.sort_unstable();
     for index in found.iter().rev() {
         draft.cut(args[1], *index..index + 1);

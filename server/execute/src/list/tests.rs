@@ -1,4 +1,4 @@
-//! Claims about lists.
+//! Tests of lists.
 
 use crate::testing::{Site, run_cases, shown};
 
@@ -59,7 +59,7 @@ fn pushes_insertions_and_removals_keep_the_order() {
 }
 
 #[test]
-fn what_changes_nothing_writes_nothing() {
+fn a_command_that_changes_nothing_writes_no_record() {
     let mut site = Site::new();
     site.run("RPUSH l a b");
     let sequence = site.sequence;
@@ -78,7 +78,7 @@ fn what_changes_nothing_writes_nothing() {
 }
 
 #[test]
-fn insertions_at_one_place_are_limited_only_between_masters() {
+fn insertions_at_one_position_are_limited_only_with_several_masters() {
     for is_shared in [false, true] {
         let mut site = Site::new();
         site.is_shared = is_shared;

@@ -1,9 +1,9 @@
-//! The checksum of Redis' `crc64.c`: polynomial of Jones, reflected, beginning with 0.
+//! The CRC-64 of Redis' `crc64.c`: Jones polynomial, reflected, initial value 0.
 
 const TABLE: [u64; 256] = table();
 
 const fn table() -> [u64; 256] {
-    /// The polynomial with its bits turned round.
+    /// The polynomial in reflected bit order.
     const POLYNOMIAL: u64 = 0x95ac_9329_ac4b_c9b5;
     let mut table = [0; 256];
     let mut byte = 0;

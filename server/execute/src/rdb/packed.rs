@@ -144,7 +144,7 @@ impl<'a> Packed<'a> {
             0..0x80 => return Some(first.to_string().into_bytes()),
             0x80..0xc0 => (first & 0x3f).into(),
             0xc0..0xe0 => {
-                // Thirteen bits with a sign.
+                // A signed 13-bit integer.
                 let value = i16::from_be_bytes([first, self.byte()?]) << 3 >> 3;
                 return Some(value.to_string().into_bytes());
             }

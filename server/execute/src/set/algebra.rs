@@ -7,9 +7,9 @@ use std::collections::HashSet;
 use tandem_merge::{Draft, Kind};
 use tandem_proto::Reply;
 
-/// How a result is made of several sets.
+/// An operation on several sets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Operation {
+pub(crate) enum SetOperation {
     /// The members that all sets have.
     Intersection,
     /// The members that any set has.
@@ -20,7 +20,7 @@ pub(crate) enum Operation {
 
 /// `SINTER | SUNION | SDIFF key [key ...]`
 pub(crate) fn answer(
-    operation: Operation,
+    operation: SetOperation,
     args: &[&[u8]],
     draft: &Draft<'_>,
     reply: &mut Reply<'_>,
@@ -35,7 +35,7 @@ pub(crate) fn answer(
 
 /// `SINTERSTORE | SUNIONSTORE | SDIFFSTORE destination key [key ...]`
 pub(crate) fn store(
-    operation: Operation,
+    operation: SetOperation,
     args: &[&[u8]],
     draft: &mut Draft<'_>,
     reply: &mut Reply<'_>,
@@ -82,20 +82,20 @@ fn check_types(keys: &[&[u8]], draft: &Draft<'_>) -> Done {
 }
 
 fn members<'d>(
-    operation: Operation,
+    operation: SetOperation,
     keys: &[&[u8]],
     draft: &'d Draft<'_>,
 ) -> Result<Vec<&'d [u8]>, Refusal> {
     check_types(keys, draft)?;
     Ok(match operation {
-        Operation::Intersection => intersection(keys, draft).collect(),
-        Operation::Union => {
+        SetOperation::Intersection => intersection(keys, draft).collect(),
+        SetOperation::Union => {
             let mut seen = HashSet::new();
             let all = keys.iter().flat_map(|key| draft.elements(key, Kind::Set));
             let members = all.map(|(member, _)| member);
             members.filter(|member| seen.insert(*member)).collect()
         }
-        Operation::Difference => {
+        SetOperation::Difference => {
             let has = |member: &[u8]| keys[1..].iter().any(|key| has_member(draft, key, member));
             let first = draft.elements(keys[0], Kind::Set);
             let members = first.map(|(member, _)| member);
@@ -104,7 +104,7 @@ fn members<'d>(
     })
 }
 
-/// The members that all sets have: those of the smallest that the others have, too.
+/// Returns the intersection, by looking up each member of the smallest set in the others.
 fn intersection<'d>(keys: &[&[u8]], draft: &'d Draft<'_>) -> impl Iterator<Item = &'d [u8]> {
     let count = |key: &&&[u8]| draft.element_count(key, Kind::Set);
     let smallest = *keys.iter().min_by_key(count).unwrap_or(&&[][..]);

@@ -1,6 +1,6 @@
 //! Dispatch table of the commands on sets.
 
-use super::algebra::Operation::{Difference, Intersection, Union};
+use super::algebra::SetOperation::{Difference, Intersection, Union};
 use super::{SET, algebra, pop};
 use crate::env::Env;
 use crate::refusal::Done;
@@ -8,7 +8,7 @@ use crate::{random, scan};
 use tandem_merge::Draft;
 use tandem_proto::{CommandId, Reply};
 
-/// Runs a command on sets; `None` if it is none.
+/// Runs a command on sets. Returns `None` for any other command.
 pub(crate) fn run(
     id: CommandId,
     args: &[&[u8]],

@@ -1,14 +1,14 @@
 //! Commands on sets that need no draft.
 
 use crate::env::Env;
-use crate::single_key::One;
+use crate::single_key::SingleKey;
 use tandem_merge::{EffectWriter, Kind};
 use tandem_proto::{CommandId, Reply};
 
-/// Runs a command; `None` if it needs a draft, and nothing was written then.
+/// Runs a command on the fast path. Returns `None`, without any output, if it needs a draft.
 #[inline]
 pub(crate) fn run(
-    one: &One<'_>,
+    target: &SingleKey<'_>,
     id: CommandId,
     args: &[&[u8]],
     env: &mut Env<'_>,
@@ -17,21 +17,21 @@ pub(crate) fn run(
 ) -> Option<()> {
     match (id, args) {
         (CommandId::SIsMember, [_, _, member]) => {
-            reply.integer(one.element(Kind::Set, member).ok()?.is_some().into());
+            reply.integer(target.element(Kind::Set, member).ok()?.is_some().into());
         }
-        (CommandId::SCard, [_, _]) => reply.integer(one.count(Kind::Set).ok()?),
+        (CommandId::SCard, [_, _]) => reply.integer(target.count(Kind::Set).ok()?),
         (CommandId::SAdd, [_, key, members @ ..]) if !members.is_empty() => {
             let members = members.iter().map(|member| (*member, &[][..]));
-            reply.integer(one.put_all((key, Kind::Set), members, |_, _| true, out)?);
+            reply.integer(target.put_all((key, Kind::Set), members, |_, _| true, out)?);
         }
         (CommandId::SPop, [_, _]) => {
-            let members = one.elements(Kind::Set)?;
+            let members = target.elements(Kind::Set)?;
             let (member, _) = members.at(env.below(members.len()))?;
-            one.remove(Kind::Set, member, out)?;
+            target.remove(Kind::Set, member, out)?;
             reply.bulk(member);
         }
         (CommandId::SRem, [_, _, _, ..]) => {
-            reply.integer(one.remove_all(Kind::Set, &args[2..], out)?);
+            reply.integer(target.remove_all(Kind::Set, &args[2..], out)?);
         }
         _ => return None,
     }

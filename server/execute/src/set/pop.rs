@@ -1,4 +1,4 @@
-//! SPOP: removes random members and returns them. The record names them.
+//! SPOP: removes random members and returns them. The record lists the chosen members.
 
 use super::is_set;
 use crate::argument::{POSITIVE, integer_from};

@@ -1,4 +1,4 @@
-//! Claims about sets.
+//! Tests of sets.
 
 use crate::testing::{Site, run_cases, shown};
 use std::collections::BTreeSet;
@@ -21,14 +21,14 @@ fn members(site: &mut Site, line: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_member_that_is_there_is_written_again_only_where_another_group_could_remove_it() {
+fn an_existing_member_is_written_again_only_with_several_masters() {
     let mut site = Site::new();
     site.run("SADD s a");
     assert_eq!(shown(&site.run("SADD s a")), ":0");
-    assert_eq!(site.sequence, 1, "alone, no record");
+    assert_eq!(site.sequence, 1, "a single master writes no record");
     site.is_shared = true;
     assert_eq!(shown(&site.run("SADD s a")), ":0");
-    assert_eq!(site.sequence, 2, "shared, a record");
+    assert_eq!(site.sequence, 2, "one of several masters writes a record");
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn spop_returns_what_it_removes() {
 }
 
 #[test]
-fn every_choice_of_members_comes_up() {
+fn srandmember_can_choose_every_subset() {
     let mut site = Site::new();
     site.run("SADD s a b c d");
     let mut chosen = BTreeSet::new();
@@ -70,7 +70,7 @@ fn the_encoding_is_the_one_that_redis_would_choose() {
         (&*format!("SADD i {}", "x".repeat(65)), "hashtable"),
     ] {
         site.run(line);
-        let told = shown(&site.run("OBJECT ENCODING i"));
-        assert!(told.ends_with(encoding), "{line}: {told}");
+        let reply = shown(&site.run("OBJECT ENCODING i"));
+        assert!(reply.ends_with(encoding), "{line}: {reply}");
     }
 }

@@ -4,19 +4,19 @@ use super::entry::encode;
 use super::id::StreamId;
 use super::layout::{Name, Writer};
 use super::state::State;
-use super::trim::{Options, Trim, names_at, remove_all};
+use super::trim::{Trim, TrimOptions, names_at, remove_all};
 use super::view::Stream;
 use crate::argument::is;
 use crate::env::Env;
 use crate::refusal::{Done, Refusal};
-use crate::single_key::One;
+use crate::single_key::SingleKey;
 use tandem_merge::rules::{Rule, off};
 use tandem_merge::{Draft, EffectWriter, Kind};
 use tandem_proto::Reply;
 
 /// The id that a client asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Wanted {
+enum RequestedId {
     /// `*`
     Any,
     /// `ms-*`
@@ -24,7 +24,7 @@ enum Wanted {
     This(StreamId),
 }
 
-impl Wanted {
+impl RequestedId {
     fn parse(text: &[u8]) -> Result<Self, Refusal> {
         if text == b"*" {
             return Ok(Self::Any);
@@ -35,7 +35,7 @@ impl Wanted {
         StreamId::parse(text, 0).map(Self::This)
     }
 
-    /// Chooses an id behind the last one.
+    /// Chooses an id greater than `last`.
     fn choose(self, last: StreamId, now_ms: u64, writer: Writer) -> Result<StreamId, Refusal> {
         let next = match self {
             Self::This(id) => Some(id),
@@ -66,8 +66,8 @@ impl Wanted {
     }
 }
 
-/// The number behind another one. Where there are several writers, its lower half is the writer's own: they
-/// never choose the same id.
+/// Returns the next sequence part of an id. With several writers, its lower 32 bits identify the writer, so that no two
+/// choose the same id.
 fn next_number(last: u64, writer: Writer) -> Option<u64> {
     if writer == 0 || off(Rule::StreamIds) {
         return last.checked_add(1);
@@ -77,16 +77,16 @@ fn next_number(last: u64, writer: Writer) -> Option<u64> {
 }
 
 /// `[NOMKSTREAM] [trimming] (* | id) field value...`
-struct Request<'r, 'a> {
+struct AddRequest<'r, 'a> {
     creates: bool,
     trim: Option<Trim>,
-    id: Wanted,
+    id: RequestedId,
     fields: &'r [&'a [u8]],
 }
 
-impl<'r, 'a> Request<'r, 'a> {
+impl<'r, 'a> AddRequest<'r, 'a> {
     fn parse(mut rest: &'r [&'a [u8]]) -> Result<Self, Refusal> {
-        let (mut options, mut creates) = (Options::default(), true);
+        let (mut options, mut creates) = (TrimOptions::default(), true);
         let (id, fields) = loop {
             let [word, tail @ ..] = rest else {
                 return Err(Refusal::Arity("xadd"));
@@ -96,7 +96,7 @@ impl<'r, 'a> Request<'r, 'a> {
                 continue;
             }
             match options.take(rest)? {
-                0 => break (Wanted::parse(word)?, tail),
+                0 => break (RequestedId::parse(word)?, tail),
                 taken => rest = &rest[taken..],
             }
         };
@@ -104,7 +104,7 @@ impl<'r, 'a> Request<'r, 'a> {
         if fields.is_empty() || fields.len() % 2 == 1 {
             return Err(Refusal::Arity("xadd"));
         }
-        if id == Wanted::This(StreamId::LEAST) {
+        if id == RequestedId::This(StreamId::MIN) {
             let text = "The ID specified in XADD must be greater than 0-0";
             return Err(Refusal::Message(text));
         }
@@ -125,50 +125,50 @@ pub(super) fn xadd(
     reply: &mut Reply<'_>,
 ) -> Done {
     let (key, writer) = (args[1], env.life);
-    let request = Request::parse(&args[2..])?;
-    let (exists, mut state, id, (going, goes)) = {
+    let request = AddRequest::parse(&args[2..])?;
+    let (exists, mut state, id, (trimmed, is_trimmed)) = {
         let stream = Stream::open(draft, key)?;
         if !stream.exists() && !request.creates {
             reply.null();
             return Ok(());
         }
         let state = State::read(&stream, writer);
-        if state.last == StreamId::MOST {
+        if state.last == StreamId::MAX {
             return Err(Refusal::Message(
                 "The stream has exhausted the last possible ID, unable to add more items",
             ));
         }
         let id = request.id.choose(state.last, env.wall_ms, writer)?;
         let chosen = request.trim.map(|trim| trim.choose(&stream, Some(id)));
-        let (places, goes) = chosen.unwrap_or_default();
-        let going = names_at(&stream, places);
-        (stream.exists(), state, id, (going, goes))
+        let (indexes, is_trimmed) = chosen.unwrap_or_default();
+        let trimmed = names_at(&stream, indexes);
+        (stream.exists(), state, id, (trimmed, is_trimmed))
     };
     if !exists {
         // Remove the remains of a deleted stream.
         draft.delete(key);
     }
-    let fields = (!goes).then_some(request.fields);
+    let fields = (!is_trimmed).then_some(request.fields);
     append(&mut state, (env, id), fields, |name, value| {
         draft.put(key, Kind::Stream, name, value);
     });
-    remove_all(key, &going, draft);
+    remove_all(key, &trimmed, draft);
     id.answer(reply);
     Ok(())
 }
 
-/// Runs XADD without trimming on a stream that exists; `None` if it needs a draft.
+/// Runs XADD without trimming on an existing stream. Returns `None` if a draft is needed.
 pub(crate) fn xadd_fast(
-    one: &One<'_>,
+    target: &SingleKey<'_>,
     args: &[&[u8]],
     env: &Env<'_>,
     out: &mut EffectWriter,
     reply: &mut Reply<'_>,
 ) -> Option<()> {
-    let request = Request::parse(args.get(2..)?)
+    let request = AddRequest::parse(args.get(2..)?)
         .ok()
         .filter(|request| request.trim.is_none())?;
-    let mut state = State::read(&Stream(one.elements(Kind::Stream)?), env.life);
+    let mut state = State::read(&Stream(target.elements(Kind::Stream)?), env.life);
     if state.numbers.is_empty() {
         return None;
     }
@@ -178,7 +178,7 @@ pub(crate) fn xadd_fast(
         (env, id),
         Some(request.fields),
         |name, value| {
-            one.put(args[1], Kind::Stream, name, value, out);
+            target.put(args[1], Kind::Stream, name, value, out);
         },
     );
     id.answer(reply);

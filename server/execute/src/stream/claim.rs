@@ -1,6 +1,6 @@
-//! XCLAIM and XAUTOCLAIM: pending entries change hands.
+//! XCLAIM and XAUTOCLAIM, which transfer pending entries to another consumer.
 
-use super::consumer::note_visit;
+use super::consumer::record_activity;
 use super::id::StreamId;
 use super::pending::Pending;
 use super::refuse;
@@ -13,34 +13,34 @@ use tandem_proto::{Reply, number};
 
 /// Largest `COUNT` of `XAUTOCLAIM`, as in Redis.
 const COUNT_MAX: usize = isize::MAX as usize / 16;
-/// Pending entries that XAUTOCLAIM looks at for each one that it may return.
+/// Number of pending entries that XAUTOCLAIM examines for each one that it may return.
 const ATTEMPTS: usize = 10;
 
 /// The claiming consumer and its options.
 struct Claim<'a> {
     group: (&'a [u8], &'a [u8]),
     consumer: &'a [u8],
-    /// Entries that were delivered later stay where they are.
+    /// Minimum idle time of an entry that can be claimed.
     idle_ms: u64,
     delivered_ms: u64,
-    /// The new count of deliveries; `None`: one more, or the same with `JUSTID`.
+    /// New delivery count. With `None`, the count is incremented unless `JUSTID` is given.
     count: Option<u64>,
     only_ids: bool,
-    /// Whether entries are taken that were not pending.
-    takes_any: bool,
+    /// FORCE: entries that are not pending are claimed too.
+    forces: bool,
 }
 
 /// Result of claiming an entry.
 enum Outcome {
     Taken,
-    /// It stays.
+    /// The entry is not idle for long enough, or not pending.
     Kept,
-    /// There is no such entry any more, and it is not pending either.
+    /// The entry was deleted from the stream, and is now removed from the pending entries.
     Gone,
 }
 
 impl<'a> Claim<'a> {
-    /// Reads what both commands begin with: `key group consumer min-idle-time`.
+    /// Parses the common arguments of both commands: `key group consumer min-idle-time`.
     fn new(args: &[&'a [u8]], refusal: &'static str, env: &Env<'_>) -> Result<Self, Refusal> {
         Ok(Self {
             group: (args[1], args[2]),
@@ -49,17 +49,17 @@ impl<'a> Claim<'a> {
             delivered_ms: env.wall_ms,
             count: None,
             only_ids: false,
-            takes_any: false,
+            forces: false,
         })
     }
 
-    /// Sets when the entries count as delivered. A time ahead is the present.
+    /// Sets the delivery time. A time in the future is replaced by the current time.
     fn set_time(&mut self, time: i64, env: &Env<'_>) {
         let time = u64::try_from(time).ok().filter(|time| *time <= env.wall_ms);
         self.delivered_ms = time.unwrap_or(env.wall_ms);
     }
 
-    /// Takes an entry, and writes it.
+    /// Claims an entry, and writes it to the reply.
     fn take(
         &self,
         id: StreamId,
@@ -74,7 +74,7 @@ impl<'a> Claim<'a> {
             if let Some(entry) = entry {
                 let is_free = match &pending {
                     Some(pending) => pending.idle_ms(env.wall_ms) >= self.idle_ms,
-                    None => self.takes_any,
+                    None => self.forces,
                 };
                 if !is_free {
                     return Ok(Outcome::Kept);
@@ -103,11 +103,11 @@ impl<'a> Claim<'a> {
         Ok(Outcome::Taken)
     }
 
-    /// Notes that the consumer has got entries, if it has.
+    /// Updates the times of the consumer if it has claimed any entry.
     fn finish(&self, taken: usize, draft: &mut Draft<'_>, env: &Env<'_>) -> Done {
         if taken > 0 {
             let before = Stream::open(draft, self.group.0)?.consumer(self.group.1, self.consumer);
-            note_visit(
+            record_activity(
                 self.group,
                 self.consumer,
                 before,
@@ -142,12 +142,12 @@ pub(super) fn xclaim(
         .iter()
         .map_while(|text| StreamId::parse(text, 0).ok())
         .collect();
-    let mut last = StreamId::LEAST;
+    let mut last = StreamId::MIN;
     let mut rest = &args[5 + ids.len()..];
     while let [word, tail @ ..] = rest {
         rest = match tail {
             _ if is(word, "force") => {
-                claim.takes_any = true;
+                claim.forces = true;
                 tail
             }
             _ if is(word, "justid") => {
@@ -237,13 +237,13 @@ pub(super) fn xautoclaim(
             refuse::no_group(group, "", reply);
             return Ok(());
         }
-        let pending = stream.pending_between(group.1, None, (start, StreamId::MOST));
+        let pending = stream.pending_between(group.1, None, (start, StreamId::MAX));
         let ids = pending.map(|(id, _)| id);
         ids.take(count.saturating_mul(ATTEMPTS).saturating_add(1))
             .collect()
     };
     let (mut entries, mut taken, mut gone) = (Vec::new(), 0, Vec::new());
-    let mut next = StreamId::LEAST;
+    let mut next = StreamId::MIN;
     for (at, id) in candidates.into_iter().enumerate() {
         if taken + gone.len() == count || at == count.saturating_mul(ATTEMPTS) {
             next = id;

@@ -1,32 +1,34 @@
 //! The consumers of a group.
 
-use super::layout::{Fields, Name, Value};
-use super::request::Request;
+use super::layout::{FieldReader, FieldWriter, Name};
+use super::request::ReadRequest;
 use super::view::Stream;
 use tandem_merge::{Draft, Kind};
 use tandem_proto::CommandId;
 
-/// When a consumer was there, as Unix times in milliseconds.
+/// Activity of a consumer, as Unix times in milliseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Consumer {
-    /// When it has asked for something.
+    /// Time of the last attempt to read or claim.
     pub(super) seen_ms: u64,
-    /// When it has got something; 0: never.
+    /// Time at which the consumer last received an entry, or 0.
     pub(super) active_ms: u64,
 }
 
 impl Consumer {
     fn read(value: &[u8]) -> Self {
-        let mut fields = Fields::of(value);
+        let mut fields = FieldReader::of(value);
         Self {
             seen_ms: fields.number(),
             active_ms: fields.number(),
         }
     }
 
-    /// Writes it.
+    /// Stores the consumer.
     pub(super) fn write(self, (key, group): (&[u8], &[u8]), name: &[u8], draft: &mut Draft<'_>) {
-        let value = Value::default().number(self.seen_ms).number(self.active_ms);
+        let value = FieldWriter::default()
+            .number(self.seen_ms)
+            .number(self.active_ms);
         draft.put(key, Kind::Stream, &Name::consumer(group, name), &value.0);
     }
 }
@@ -43,23 +45,23 @@ impl Stream<'_> {
         group: &[u8],
     ) -> impl ExactSizeIterator<Item = (&[u8], Consumer)> {
         let start = Name::consumers(group);
-        let consumers = self.range(self.below(&start));
+        let consumers = self.range(self.prefixed(&start));
         consumers.map(move |(name, value)| (&name[start.len()..], Consumer::read(value)))
     }
 }
 
-/// Notes that a consumer has asked for something, and whether it has got any.
-pub(super) fn note_visit(
+/// Updates the times of a consumer after a request, which may have returned entries.
+pub(super) fn record_activity(
     group: (&[u8], &[u8]),
     name: &[u8],
     before: Option<Consumer>,
-    (now_ms, has_got): (u64, bool),
+    (now_ms, has_received): (u64, bool),
     draft: &mut Draft<'_>,
 ) {
     let active_ms = before.unwrap_or_default().active_ms;
     let consumer = Consumer {
         seen_ms: now_ms,
-        active_ms: if has_got { now_ms } else { active_ms },
+        active_ms: if has_received { now_ms } else { active_ms },
     };
     if before != Some(consumer) {
         consumer.write(group, name, draft);
@@ -69,7 +71,9 @@ pub(super) fn note_visit(
 /// Whether a stream has the consumer that `XREADGROUP`, `XCLAIM` or `XAUTOCLAIM` would create.
 pub fn has_consumer(id: CommandId, args: &[&[u8]], key: &[u8], draft: &Draft<'_>) -> bool {
     let named = match id {
-        CommandId::XReadGroup => Request::parse(args, true).ok().and_then(|one| one.group),
+        CommandId::XReadGroup => ReadRequest::parse(args, true)
+            .ok()
+            .and_then(|one| one.group),
         CommandId::XClaim | CommandId::XAutoClaim => Some((args[2], args[3])),
         _ => None,
     };

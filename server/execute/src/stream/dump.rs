@@ -18,7 +18,7 @@ const NODE_ENTRIES: usize = 100;
 
 pub(crate) fn dump(draft: &Draft<'_>, key: &[u8], out: &mut Vec<u8>) -> Done {
     let stream = Stream::open(draft, key)?;
-    let entries: Vec<_> = stream.range(stream.below(&Name::entries())).collect();
+    let entries: Vec<_> = stream.range(stream.prefixed(&Name::entries())).collect();
     put_length(entries.len().div_ceil(NODE_ENTRIES), out);
     for node in entries.chunks(NODE_ENTRIES) {
         put_node(node, out);
@@ -68,8 +68,8 @@ fn put_node(entries: &[(&[u8], &[u8])], out: &mut Vec<u8>) {
     put_string(&node.finish(), out);
 }
 
-/// Writes how far a group has read. Redis knows only one id, so the position is moved back before entries of other
-/// masters that arrived late: they must not be skipped.
+/// Writes the position of a group. Redis stores only one id, so the position is moved back before any unread entries
+/// that arrived late from other masters.
 fn put_position(stream: &Stream<'_>, state: &State, group: &Group, out: &mut Vec<u8>) {
     let cursor = group.furthest();
     let (last, read) = match unread(stream, state, group, 1).ids[..] {
@@ -87,7 +87,7 @@ fn put_consumers(stream: &Stream<'_>, group: &[u8], out: &mut Vec<u8>) {
         .map(|(name, consumer)| (name.to_vec(), (consumer.seen_ms, Vec::new())))
         .collect();
     put_length(stream.pending_count(group), out);
-    for (id, pending) in stream.pending_between(group, None, (StreamId::LEAST, StreamId::MOST)) {
+    for (id, pending) in stream.pending_between(group, None, (StreamId::MIN, StreamId::MAX)) {
         out.extend(id.to_bytes());
         out.extend(pending.delivered_ms.to_le_bytes());
         put_number(pending.count, out);

@@ -1,7 +1,7 @@
-//! An entry: fields with their values, and who has written it.
+//! An entry of a stream: fields with their values, and its writer.
 
 use super::id::StreamId;
-use super::layout::{Fields, Name, Value, Writer};
+use super::layout::{FieldReader, FieldWriter, Name, Writer};
 use super::view::Stream;
 use tandem_proto::Reply;
 
@@ -9,20 +9,20 @@ use tandem_proto::Reply;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Entry<'v> {
     pub(super) writer: Writer,
-    /// Its number among those of its writer; 0 where there is only one.
+    /// Number among the entries of its writer, or 0 with a single writer.
     pub(super) number: u64,
     value: &'v [u8],
 }
 
 /// Encodes an entry.
 pub(super) fn encode(writer: Writer, number: u64, texts: &[&[u8]]) -> Vec<u8> {
-    let head = Value::default().number(writer.into()).number(number);
+    let head = FieldWriter::default().number(writer.into()).number(number);
     texts.iter().fold(head, |value, text| value.text(text)).0
 }
 
 impl<'v> Entry<'v> {
     pub(super) fn read(value: &'v [u8]) -> Self {
-        let mut fields = Fields::of(value);
+        let mut fields = FieldReader::of(value);
         Self {
             writer: fields.writer(),
             number: fields.number(),
@@ -30,15 +30,15 @@ impl<'v> Entry<'v> {
         }
     }
 
-    /// Fields and values in turn.
+    /// Returns the fields and values, alternating.
     pub(super) fn texts(&self) -> impl Iterator<Item = &'v [u8]> {
-        let mut fields = Fields::of(self.value);
+        let mut fields = FieldReader::of(self.value);
         fields.writer();
         fields.number();
         std::iter::from_fn(move || (!fields.is_empty()).then(|| fields.text()))
     }
 
-    /// Writes it with its id.
+    /// Writes the id and the entry to a reply.
     pub(super) fn answer(&self, id: StreamId, reply: &mut Reply<'_>) {
         reply.array(2);
         id.answer(reply);

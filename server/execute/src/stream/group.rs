@@ -1,40 +1,40 @@
-//! A consumer group: from where on it reads, and how far it has come.
+//! Consumer groups and their read positions.
 //!
-//! Where there is one writer, the group itself says how far. Where there are several, each keeps a cursor of its
-//! own, which holds for the generation of the group that it was read from: XGROUP CREATE and SETID begin a new one.
+//! With a single writer, the element of the group holds the position. With several, each writer has its own cursor,
+//! which is valid for one generation of the group. XGROUP CREATE and XGROUP SETID start a new generation.
 
 use super::id::StreamId;
-use super::layout::{Fields, Name, Value, Writer, writer_in};
+use super::layout::{FieldReader, FieldWriter, Name, Writer, writer_in};
 use super::state::State;
 use super::view::Stream;
 use crate::env::Env;
 use tandem_merge::rules::{Rule, off};
 use tandem_merge::{Draft, Kind};
 
-/// How far a group has read: entries up to an id, as far as they were known.
+/// Read position of a group: all entries up to an id that were known at the time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Cursor {
     pub(super) last: StreamId,
-    /// How many entries were read in all; `None` if that cannot be told.
+    /// Total number of entries read, or `None` if it is unknown.
     pub(super) read: Option<u64>,
-    /// The last number of each writer that was known.
+    /// Number of the last known entry of each writer.
     pub(super) seen: Vec<(Writer, u64)>,
 }
 
 impl Cursor {
-    /// The last number of a writer that it knows.
+    /// Returns the number of the last known entry of a writer.
     pub(super) fn seen_of(&self, writer: Writer) -> u64 {
         let found = self.seen.iter().find(|(one, _)| *one == writer);
         found.map_or(0, |(_, number)| *number)
     }
 
-    /// Whether it has passed everything that another one has.
+    /// Whether this cursor has passed all entries that `other` has passed.
     fn includes(&self, other: &Self) -> bool {
         let mut seen = other.seen.iter();
         other.last <= self.last && seen.all(|(writer, number)| *number <= self.seen_of(*writer))
     }
 
-    fn read_from(fields: &mut Fields<'_>) -> Self {
+    fn read_from(fields: &mut FieldReader<'_>) -> Self {
         let last = fields.id();
         let read = fields.number().checked_sub(1);
         let mut seen = Vec::new();
@@ -45,7 +45,7 @@ impl Cursor {
     }
 
     pub(super) fn encode(&self, generation: u64) -> Vec<u8> {
-        let value = Value::default().number(generation).id(self.last);
+        let value = FieldWriter::default().number(generation).id(self.last);
         let value = value.number(self.read.map_or(0, |read| read + 1));
         let seen = self.seen.iter();
         seen.fold(value, |value, (writer, number)| {
@@ -55,22 +55,22 @@ impl Cursor {
     }
 }
 
-/// A group.
+/// A consumer group.
 #[derive(Debug, Clone)]
 pub(super) struct Group {
     generation: u64,
-    /// Where it began, and how far each writer has read.
+    /// The cursor in the element of the group, followed by those of the writers.
     cursors: Vec<(Option<Writer>, Cursor)>,
 }
 
 impl Group {
     fn read(stream: &Stream<'_>, name: &[u8], value: &[u8]) -> Self {
-        let mut fields = Fields::of(value);
+        let mut fields = FieldReader::of(value);
         let generation = fields.number();
         let start = (None, Cursor::read_from(&mut fields));
         let cursors = stream.starting_with(Name::cursors(name));
         let cursors = cursors.filter_map(|(name, value)| {
-            let mut fields = Fields::of(value);
+            let mut fields = FieldReader::of(value);
             let holds = fields.number() == generation || off(Rule::Generations);
             holds.then(|| (Some(writer_in(name)), Cursor::read_from(&mut fields)))
         });
@@ -84,7 +84,7 @@ impl Group {
         self.cursors.iter().map(|(_, cursor)| cursor)
     }
 
-    /// The cursor that has come furthest.
+    /// Returns the most advanced cursor.
     pub(super) fn furthest(&self) -> &Cursor {
         let furthest = self
             .cursors()
@@ -92,7 +92,7 @@ impl Group {
         furthest.unwrap_or(&self.cursors[0].1)
     }
 
-    /// Notes how far the own writer has read. Cursors that have come no further go.
+    /// Stores the cursor of the local writer, and removes the cursors that it includes.
     pub(super) fn advance(
         &self,
         (key, name): (&[u8], &[u8]),
@@ -144,7 +144,7 @@ impl Stream<'_> {
 
     /// All groups by name.
     pub(super) fn groups(&self) -> impl ExactSizeIterator<Item = (&[u8], Group)> {
-        let groups = self.range(self.below(&Name::groups()));
+        let groups = self.range(self.prefixed(&Name::groups()));
         groups.map(move |(name, value)| {
             let name = &name[1..];
             (name, Group::read(self, name, value))

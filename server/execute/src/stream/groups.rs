@@ -16,13 +16,13 @@ use tandem_proto::{CommandId, Reply, command};
 
 /// `[MKSTREAM] [ENTRIESREAD entries-read]`
 #[derive(Debug, Default)]
-struct Options {
+struct GroupOptions {
     creates_stream: bool,
     read: Option<u64>,
 }
 
-impl Options {
-    /// Reads them; `None` if they are none.
+impl GroupOptions {
+    /// Parses the options. Returns `None` if one is unknown.
     fn parse(mut rest: &[&[u8]], may_create: bool) -> Result<Option<Self>, Refusal> {
         let mut options = Self::default();
         while let [word, tail @ ..] = rest {
@@ -61,14 +61,14 @@ pub(super) fn xgroup(
     let group = (key, group);
     let (creates, sets_id) = (is(name, "create"), is(name, "setid"));
     let options = match rest {
-        [_, options @ ..] if creates || sets_id => Options::parse(options, creates)?,
-        _ => Some(Options::default()),
+        [_, options @ ..] if creates || sets_id => GroupOptions::parse(options, creates)?,
+        _ => Some(GroupOptions::default()),
     };
     let Some(options) = options else {
         refuse::options(args, reply);
         return Ok(());
     };
-    let (exists, is_there) = {
+    let (exists, has_group) = {
         let stream = Stream::open(draft, key)?;
         (stream.exists(), stream.group(group.1).is_some())
     };
@@ -78,7 +78,7 @@ pub(super) fn xgroup(
              MKSTREAM option to create an empty stream automatically.",
         ));
     }
-    if !is_there && !creates && !is(name, "destroy") {
+    if !has_group && !creates && !is(name, "destroy") {
         refuse::no_group_at(group, reply);
         return Ok(());
     }
@@ -87,11 +87,11 @@ pub(super) fn xgroup(
             let state = State::read(&Stream::open(draft, key)?, env.life);
             let last = match *start {
                 b"$" => state.last,
-                b"-" if sets_id => StreamId::LEAST,
-                b"+" if sets_id => StreamId::MOST,
+                b"-" if sets_id => StreamId::MIN,
+                b"+" if sets_id => StreamId::MAX,
                 start => StreamId::parse(start, 0)?,
             };
-            if creates && is_there {
+            if creates && has_group {
                 reply.error("BUSYGROUP Consumer Group name already exists");
                 return Ok(());
             }
@@ -100,7 +100,7 @@ pub(super) fn xgroup(
                 draft.delete(key);
                 state.write(key, draft);
             } else if creates {
-                // And of a group.
+                // Remove the remains of a deleted group.
                 remove_group(group, draft)?;
             }
             begin(group, (last, options.read), &state, env, draft);
@@ -122,13 +122,13 @@ pub(super) fn xgroup(
         [consumer] => reply.integer(remove_consumer(group, consumer, draft)?),
         _ => {
             remove_group(group, draft)?;
-            reply.integer(is_there.into());
+            reply.integer(has_group.into());
         }
     }
     Ok(())
 }
 
-/// Removes a group with all that belongs to it.
+/// Removes a group with its cursors, consumers and pending entries.
 fn remove_group((key, group): (&[u8], &[u8]), draft: &mut Draft<'_>) -> Done {
     let names: Vec<Name> = {
         let stream = Stream::open(draft, key)?;
@@ -138,10 +138,10 @@ fn remove_group((key, group): (&[u8], &[u8]), draft: &mut Draft<'_>) -> Done {
             Name::all_pending(group),
             Name::pending_by_consumer(group),
         ];
-        let places = parts
+        let elements = parts
             .iter()
-            .flat_map(|start| stream.range(stream.below(start)));
-        let names = places.map(|(name, _)| Name::copied(name));
+            .flat_map(|start| stream.range(stream.prefixed(start)));
+        let names = elements.map(|(name, _)| Name::copied(name));
         let itself = stream
             .value(&Name::group(group))
             .map(|_| Name::group(group));
@@ -157,7 +157,7 @@ fn remove_consumer(
     consumer: &[u8],
     draft: &mut Draft<'_>,
 ) -> Result<i64, Refusal> {
-    let all = (StreamId::LEAST, StreamId::MOST);
+    let all = (StreamId::MIN, StreamId::MAX);
     let theirs: Vec<_> = Stream::open(draft, key)?
         .pending_between(group, Some(consumer), all)
         .collect();

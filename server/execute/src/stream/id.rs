@@ -1,4 +1,4 @@
-//! The id of an entry: milliseconds, and a number among those of the same one.
+//! Ids of stream entries: a time in milliseconds, and a sequence number within that millisecond.
 
 use crate::refusal::Refusal;
 use tandem_proto::Reply;
@@ -13,7 +13,7 @@ pub struct StreamId {
 /// Error for an invalid id.
 const INVALID: Refusal = Refusal::Message("Invalid stream ID specified as stream command argument");
 
-/// Reads a whole number as Redis' `string2ull`.
+/// Parses an unsigned integer like Redis' `string2ull`.
 fn parse(text: &[u8]) -> Option<u64> {
     let is_number = !text.is_empty() && text.iter().all(u8::is_ascii_digit);
     std::str::from_utf8(text)
@@ -24,13 +24,13 @@ fn parse(text: &[u8]) -> Option<u64> {
 }
 
 impl StreamId {
-    pub(crate) const LEAST: Self = Self { ms: 0, number: 0 };
-    pub(crate) const MOST: Self = Self {
+    pub(crate) const MIN: Self = Self { ms: 0, number: 0 };
+    pub(crate) const MAX: Self = Self {
         ms: u64::MAX,
         number: u64::MAX,
     };
 
-    /// Reads `ms-number`, or `ms` alone with the number given.
+    /// Parses `ms-number`, or `ms` alone with `number` as the default.
     pub(crate) fn parse(text: &[u8], number: u64) -> Result<Self, Refusal> {
         let mut parts = text.splitn(2, |byte| *byte == b'-');
         let ms = parts.next().and_then(parse).ok_or(INVALID)?;
@@ -41,7 +41,7 @@ impl StreamId {
         Ok(Self { ms, number })
     }
 
-    /// Reads the beginning of a range: `-`, `+`, an id, or `(` and an id that is left out.
+    /// Parses the start of a range: `-`, `+`, an id, or `(` and an exclusive id.
     pub(crate) fn parse_start(text: &[u8]) -> Result<Self, Refusal> {
         match text {
             [b'(', rest @ ..] if !rest.is_empty() => Self::parse(rest, 0)?
@@ -51,7 +51,7 @@ impl StreamId {
         }
     }
 
-    /// Reads the end of a range in the same way.
+    /// Parses the end of a range, which has the same forms as the start.
     pub(crate) fn parse_end(text: &[u8]) -> Result<Self, Refusal> {
         match text {
             [b'(', rest @ ..] if !rest.is_empty() => Self::parse(rest, u64::MAX)?
@@ -63,13 +63,13 @@ impl StreamId {
 
     fn parse_bound(text: &[u8], number: u64) -> Result<Self, Refusal> {
         match text {
-            b"-" => Ok(Self::LEAST),
-            b"+" => Ok(Self::MOST),
+            b"-" => Ok(Self::MIN),
+            b"+" => Ok(Self::MAX),
             _ => Self::parse(text, number),
         }
     }
 
-    /// The next id; `None` behind the last one.
+    /// Returns the next id, or `None` after the greatest one.
     pub(crate) fn next(self) -> Option<Self> {
         match self.number.checked_add(1) {
             Some(number) => Some(Self { number, ..self }),
@@ -80,7 +80,7 @@ impl StreamId {
         }
     }
 
-    /// The id before; `None` before the first one.
+    /// Returns the previous id, or `None` before the smallest one.
     pub(crate) fn previous(self) -> Option<Self> {
         match self.number.checked_sub(1) {
             Some(number) => Some(Self { number, ..self }),
@@ -91,12 +91,12 @@ impl StreamId {
         }
     }
 
-    /// Its bytes, which stand in the order of ids.
+    /// Encodes the id so that byte order equals id order.
     pub(crate) fn to_bytes(self) -> [u8; 16] {
         (u128::from(self.ms) << 64 | u128::from(self.number)).to_be_bytes()
     }
 
-    /// Reads them.
+    /// Reverses [`Self::to_bytes`].
     pub(crate) fn from_bytes(bytes: [u8; 16]) -> Self {
         let both = u128::from_be_bytes(bytes);
         Self {
@@ -105,7 +105,7 @@ impl StreamId {
         }
     }
 
-    /// Writes it as text.
+    /// Writes the id to a reply as text.
     pub(crate) fn answer(self, reply: &mut Reply<'_>) {
         let (mut ms, mut number) = (itoa::Buffer::new(), itoa::Buffer::new());
         reply.bulk(

@@ -14,8 +14,8 @@ use crate::refusal::{Done, Refusal};
 use tandem_merge::Draft;
 use tandem_proto::{CommandId, Reply, command};
 
-/// Entries of each kind that `XINFO STREAM key FULL` shows.
-const SHOWN: i64 = 10;
+/// Default `COUNT` of `XINFO STREAM key FULL`.
+const COUNT_DEFAULT: i64 = 10;
 
 fn number(name: &str, value: usize, reply: &mut Reply<'_>) {
     reply.bulk(name.as_bytes());
@@ -66,10 +66,10 @@ pub(super) fn xinfo(
         }
         [] if is(name, "groups") => groups(&stream, &state, reply),
         [] => overview(&stream, &state, reply),
-        [full] if is(full, "full") => details(&stream, &state, SHOWN as usize, reply),
+        [full] if is(full, "full") => details(&stream, &state, COUNT_DEFAULT as usize, reply),
         [full, word, count] if is(full, "full") && is(word, "count") => {
             let count = integer(count)?;
-            let count = if count < 0 { SHOWN } else { count };
+            let count = if count < 0 { COUNT_DEFAULT } else { count };
             let count = if count == 0 {
                 usize::MAX
             } else {
@@ -131,7 +131,7 @@ fn summary(stream: &Stream<'_>, state: &State, reply: &mut Reply<'_>) {
     id("last-generated-id", state.last, reply);
     id("max-deleted-entry-id", state.removed, reply);
     number("entries-added", state.added as usize, reply);
-    let first = stream.ends().map_or(StreamId::LEAST, |(first, _)| first);
+    let first = stream.ends().map_or(StreamId::MIN, |(first, _)| first);
     id("recorded-first-entry-id", first, reply);
 }
 
@@ -156,7 +156,7 @@ fn details(stream: &Stream<'_>, state: &State, count: usize, reply: &mut Reply<'
     reply.map(9);
     summary(stream, state, reply);
     reply.bulk(b"entries");
-    let entries = stream.range(stream.below(&Name::entries())).take(count);
+    let entries = stream.range(stream.prefixed(&Name::entries())).take(count);
     reply.array(entries.len());
     entries.for_each(|(name, value)| Entry::read(value).answer(id_in(name), reply));
     reply.bulk(b"groups");
@@ -194,7 +194,7 @@ fn pending(
     count: usize,
     reply: &mut Reply<'_>,
 ) {
-    let all = (StreamId::LEAST, StreamId::MOST);
+    let all = (StreamId::MIN, StreamId::MAX);
     let found: Vec<_> = stream
         .pending_between(group, consumer, all)
         .take(count)

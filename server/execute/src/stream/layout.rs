@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! 0 id                   an entry                   its writer, its number there, fields and values
-//! 1 writer               what a writer has added    last id, last removed id, entries, last number
+//! 1 writer               the state of a writer      last id, last removed id, entries, last number
 //! 2 group                a group                    generation, cursor
-//! 3 group writer         how far a writer has read  generation, cursor     (where there are several writers)
+//! 3 group writer         the cursor of a writer     generation, cursor     (where there are several writers)
 //! 4 group consumer       a consumer                 when it was seen, when it was active
 //! 5 group id             a pending entry            consumer, when and how often it was delivered
 //! 6 group consumer id    the same by consumer
@@ -12,7 +12,7 @@
 //!
 //! cursor = last id, entries read, (writer, number) of all entries that were known then
 //! ```
-//! Names of groups and consumers are preceded by their lengths, but for the last part.
+//! Names of groups and consumers are prefixed with their length, unless they end the element name.
 
 use super::id::StreamId;
 use tandem_merge::codec::{Reader, put_prefixed, put_varint};
@@ -31,13 +31,13 @@ enum Part {
     Written = 7,
 }
 
-/// Bytes that most names and values do not exceed.
+/// Initial capacity of names and values, which is enough for most.
 const USUAL_BYTES: usize = 64;
 
-/// The number of a writer: 0 where there is only one.
+/// Identifies a writer. It is 0 if there is only one master.
 pub(super) type Writer = u32;
 
-/// A name, or the beginning of all names of a kind.
+/// An element name, or a prefix of names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Name(Vec<u8>);
 
@@ -46,7 +46,7 @@ impl Name {
         Self(Vec::with_capacity(USUAL_BYTES)).with(&[part as u8])
     }
 
-    /// The name of an element that is there.
+    /// Copies the name of an existing element.
     pub(super) fn copied(name: &[u8]) -> Self {
         Self(name.to_vec())
     }
@@ -108,7 +108,7 @@ impl Name {
         Self::all_pending(group).with(&id.to_bytes())
     }
 
-    /// The beginning of all names that [`Name::pending_of`] gives for a group.
+    /// Returns the prefix of all names that [`Name::pending_of`] returns for a group.
     pub(super) fn pending_by_consumer(group: &[u8]) -> Self {
         Self::new(Part::PendingOf).with_text(group)
     }
@@ -121,7 +121,7 @@ impl Name {
         Self::all_pending_of(group, consumer).with(&id.to_bytes())
     }
 
-    /// Returns the consumer in a name that begins with this result of [`Name::pending_by_consumer`].
+    /// Returns the consumer in a name. `self` is the prefix from [`Name::pending_by_consumer`].
     pub(super) fn consumer_in<'n>(&self, name: &'n [u8]) -> &'n [u8] {
         &name[self.len() + size_of::<u32>()..name.len() - size_of::<StreamId>()]
     }
@@ -134,14 +134,14 @@ impl Name {
         Self::all_written(writer).with(&number.to_be_bytes())
     }
 
-    /// Returns the name with this beginning and an id.
+    /// Returns this prefix followed by an id.
     pub(super) fn with_id(&self, id: StreamId) -> Self {
         Self([&self.0[..], &id.to_bytes()].concat())
     }
 
-    /// Returns the first name behind all that begin like this.
+    /// Returns the smallest name that is greater than all names with this prefix.
     pub(super) fn successor(mut self) -> Self {
-        // The first byte is a part, so it stays.
+        // The first byte is a `Part` and below 255, so it is never removed.
         while self.0.pop_if(|byte| *byte == u8::MAX).is_some() {}
         if let Some(last) = self.0.last_mut() {
             *last += 1;
@@ -149,7 +149,7 @@ impl Name {
         self
     }
 
-    /// What stands in a name behind this beginning.
+    /// Strips this prefix from a name.
     pub(super) fn rest_of<'n>(&self, name: &'n [u8]) -> Option<&'n [u8]> {
         name.strip_prefix(self.0.as_slice())
     }
@@ -183,10 +183,10 @@ pub(super) fn number_in(name: &[u8]) -> u64 {
     u64::from_be_bytes(name.last_chunk().copied().unwrap_or_default())
 }
 
-/// Reads a value. What it lacks reads as zero.
-pub(super) struct Fields<'v>(Reader<'v>);
+/// Decodes the fields of a value. Missing fields read as zero.
+pub(super) struct FieldReader<'v>(Reader<'v>);
 
-impl<'v> Fields<'v> {
+impl<'v> FieldReader<'v> {
     pub(super) fn of(value: &'v [u8]) -> Self {
         Self(Reader::new(value))
     }
@@ -213,17 +213,17 @@ impl<'v> Fields<'v> {
     }
 }
 
-/// Writes a value.
+/// Encodes the fields of a value.
 #[derive(Debug)]
-pub(super) struct Value(pub(super) Vec<u8>);
+pub(super) struct FieldWriter(pub(super) Vec<u8>);
 
-impl Default for Value {
+impl Default for FieldWriter {
     fn default() -> Self {
         Self(Vec::with_capacity(USUAL_BYTES))
     }
 }
 
-impl Value {
+impl FieldWriter {
     pub(super) fn number(mut self, number: u64) -> Self {
         put_varint(&mut self.0, number);
         self

@@ -1,7 +1,7 @@
-//! Pending entries: given to a consumer, and not acknowledged yet.
+//! Pending entries: delivered to a consumer, but not yet acknowledged.
 
 use super::id::StreamId;
-use super::layout::{Fields, Name, Value, id_in};
+use super::layout::{FieldReader, FieldWriter, Name, id_in};
 use super::refuse;
 use super::trim::remove_all;
 use super::view::Stream;
@@ -20,15 +20,15 @@ const ENTRIES_PER_COUNT: usize = 16;
 pub(super) struct Pending {
     /// The consumer that owns the entry.
     pub(super) consumer: Vec<u8>,
-    /// When it was delivered last, as a Unix time in milliseconds.
+    /// Time of the last delivery in Unix milliseconds.
     pub(super) delivered_ms: u64,
-    /// How often.
+    /// Number of deliveries.
     pub(super) count: u64,
 }
 
 impl Pending {
     fn read(value: &[u8]) -> Self {
-        let mut fields = Fields::of(value);
+        let mut fields = FieldReader::of(value);
         Self {
             consumer: fields.text().to_vec(),
             delivered_ms: fields.number(),
@@ -36,12 +36,12 @@ impl Pending {
         }
     }
 
-    /// For how many milliseconds its consumer has it.
+    /// Returns the milliseconds since the last delivery.
     pub(super) fn idle_ms(&self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.delivered_ms)
     }
 
-    /// Writes it, in place of what was there.
+    /// Stores the pending entry, replacing `before`.
     pub(super) fn write(
         &self,
         (key, group): (&[u8], &[u8]),
@@ -52,21 +52,22 @@ impl Pending {
         if let Some(before) = before {
             before.remove_by_consumer((key, group), id, draft);
         }
-        let value = Value::default().text(&self.consumer);
+        let value = FieldWriter::default().text(&self.consumer);
         let value = value.number(self.delivered_ms).number(self.count);
         draft.put(key, Kind::Stream, &Name::pending(group, id), &value.0);
-        // Also if the consumer stays: both elements have to survive a concurrent XACK.
+        // Written even if the consumer is unchanged, because both elements must survive a concurrent XACK.
         let name = Name::pending_of(group, &self.consumer, id);
         draft.put(key, Kind::Stream, &name, &[]);
     }
 
-    /// Removes it.
+    /// Removes the pending entry and its index elements.
     pub(super) fn remove(&self, (key, group): (&[u8], &[u8]), id: StreamId, draft: &mut Draft<'_>) {
         draft.remove(key, Kind::Stream, &Name::pending(group, id));
         self.remove_by_consumer((key, group), id, draft);
     }
 
-    /// Takes it from its consumer, and from those that other masters have given it to at the same time.
+    /// Removes the entry from the index of its consumer, and of any consumers to which other masters delivered it
+    /// concurrently.
     fn remove_by_consumer(
         &self,
         (key, group): (&[u8], &[u8]),
@@ -76,7 +77,7 @@ impl Pending {
         let name = Name::pending(group, id);
         let stored = draft.stored_values(key, Kind::Stream, &name);
         let others = stored
-            .map(|value| Fields::of(value).text())
+            .map(|value| FieldReader::of(value).text())
             .filter(|other| *other != self.consumer);
         let consumers = others.chain([self.consumer.as_slice()]);
         let names: Vec<Name> = consumers
@@ -92,7 +93,7 @@ impl Stream<'_> {
         self.value(&Name::pending(group, id)).map(Pending::read)
     }
 
-    /// Pending entries of a group, or of one consumer, from one id to another, both inclusive.
+    /// Returns the pending entries of a group, or of one consumer, in an inclusive range of ids.
     pub(super) fn pending_between(
         &self,
         group: &[u8],
@@ -109,7 +110,7 @@ impl Stream<'_> {
         names.filter_map(move |name| {
             let id = id_in(name);
             let pending = self.pending(group, id)?;
-            // Two masters can give an entry to two consumers: the later one has it.
+            // Two masters can deliver an entry to different consumers. The later delivery wins.
             let is_theirs = consumer.is_none_or(|consumer| consumer == pending.consumer);
             is_theirs.then_some((id, pending))
         })
@@ -122,29 +123,29 @@ impl Stream<'_> {
     pub(super) fn pending_counts(&self, group: &[u8]) -> BTreeMap<&[u8], usize> {
         let consumers = self.indexed_consumers(group);
         let mut counts = BTreeMap::new();
-        let mut ranges = vec![self.below(&Name::all_pending(group))];
-        while let Some(places) = ranges.pop() {
-            if places.len() <= consumers.len() * ENTRIES_PER_COUNT {
-                for (_, value) in self.range(places) {
-                    *counts.entry(Fields::of(value).text()).or_default() += 1;
+        let mut ranges = vec![self.prefixed(&Name::all_pending(group))];
+        while let Some(indexes) = ranges.pop() {
+            if indexes.len() <= consumers.len() * ENTRIES_PER_COUNT {
+                for (_, value) in self.range(indexes) {
+                    *counts.entry(FieldReader::of(value).text()).or_default() += 1;
                 }
                 continue;
             }
-            let [first, last] = [places.start, places.end - 1].map(|place| {
+            let [first, last] = [indexes.start, indexes.end - 1].map(|index| {
                 self.0
-                    .at(place)
-                    .map_or(StreamId::LEAST, |(name, _)| id_in(name))
+                    .at(index)
+                    .map_or(StreamId::MIN, |(name, _)| id_in(name))
             });
             let share =
                 |consumer| self.between(&Name::all_pending_of(group, consumer), first, last);
             let shares: Vec<usize> = consumers.iter().map(|one| share(one).len()).collect();
-            if shares.iter().sum::<usize>() == places.len() {
+            if shares.iter().sum::<usize>() == indexes.len() {
                 for (consumer, share) in consumers.iter().zip(shares) {
                     *counts.entry(*consumer).or_default() += share;
                 }
-            } else if places.len() > 1 {
-                let middle = places.start.midpoint(places.end);
-                ranges.extend([places.start..middle, middle..places.end]);
+            } else if indexes.len() > 1 {
+                let middle = indexes.start.midpoint(indexes.end);
+                ranges.extend([indexes.start..middle, middle..indexes.end]);
             }
         }
         counts.retain(|_, count| *count > 0);
@@ -154,18 +155,18 @@ impl Stream<'_> {
     /// Returns the consumers in the index of pending entries. Another master may have deleted some of them.
     fn indexed_consumers(&self, group: &[u8]) -> Vec<&[u8]> {
         let start = Name::pending_by_consumer(group);
-        let (mut places, mut consumers) = (self.below(&start), Vec::new());
-        while let Some((name, _)) = self.range(places.clone()).next() {
+        let (mut indexes, mut consumers) = (self.prefixed(&start), Vec::new());
+        while let Some((name, _)) = self.range(indexes.clone()).next() {
             let consumer = start.consumer_in(name);
             consumers.push(consumer);
-            places.start = self.below(&Name::all_pending_of(group, consumer)).end;
+            indexes.start = self.prefixed(&Name::all_pending_of(group, consumer)).end;
         }
         consumers
     }
 
-    /// How many a group has.
+    /// Returns the number of pending entries of a group.
     pub(super) fn pending_count(&self, group: &[u8]) -> usize {
-        self.below(&Name::all_pending(group)).len()
+        self.prefixed(&Name::all_pending(group)).len()
     }
 }
 
@@ -199,7 +200,7 @@ pub(super) fn xpending(
     let group = (args[1], args[2]);
     let request = match &args[3..] {
         [] => None,
-        rest => Some(Request::parse(rest)?),
+        rest => Some(PendingRequest::parse(rest)?),
     };
     let stream = Stream::open(draft, group.0)?;
     if stream.group(group.1).is_none() {
@@ -225,14 +226,14 @@ pub(super) fn xpending(
 }
 
 /// `[IDLE min-idle-time] start end count [consumer]`
-struct Request<'a> {
+struct PendingRequest<'a> {
     idle_ms: u64,
     range: (StreamId, StreamId),
     count: usize,
     consumer: Option<&'a [u8]>,
 }
 
-impl<'a> Request<'a> {
+impl<'a> PendingRequest<'a> {
     fn parse(rest: &[&'a [u8]]) -> Result<Self, Refusal> {
         let (idle_ms, rest) = match rest {
             [_, _] | [_] => return Err(Refusal::Syntax),
@@ -255,9 +256,9 @@ impl<'a> Request<'a> {
     }
 }
 
-/// How many are pending, the first and the last one, and how many each consumer has.
+/// Writes the number of pending entries, their smallest and greatest id, and the number for each consumer.
 fn summarize(stream: &Stream<'_>, group: &[u8], reply: &mut Reply<'_>) {
-    let mut all = stream.range(stream.below(&Name::all_pending(group)));
+    let mut all = stream.range(stream.prefixed(&Name::all_pending(group)));
     reply.array(4);
     reply.integer(all.len() as i64);
     let Some((first, _)) = all.next() else {

@@ -40,16 +40,16 @@ pub(super) fn xrange(
         reply.null_array();
         return Ok(());
     }
-    let places = stream.between(&Name::entries(), start, end);
-    let count = count.min(places.len());
+    let indexes = stream.between(&Name::entries(), start, end);
+    let count = count.min(indexes.len());
     reply.array(count);
-    let places = if is_reverse {
-        places.end - count..places.end
+    let indexes = if is_reverse {
+        indexes.end - count..indexes.end
     } else {
-        places.start..places.start + count
+        indexes.start..indexes.start + count
     };
     let mut answer = |(name, value): (&[u8], &[u8])| Entry::read(value).answer(id_in(name), reply);
-    let entries = stream.range(places);
+    let entries = stream.range(indexes);
     if is_reverse {
         entries.rev().for_each(&mut answer);
     } else {
@@ -80,11 +80,11 @@ pub(super) fn xdel(
         let ids = args[2..].iter().map(|text| StreamId::parse(text, 0));
         let mut ids = ids.collect::<Result<BTreeSet<_>, _>>()?;
         ids.retain(|id| stream.entry(*id).is_some());
-        let places = ids
+        let indexes = ids
             .iter()
             .map(|id| stream.between(&Name::entries(), *id, *id));
-        let names: Vec<Name> = places
-            .flat_map(|places| names_at(&stream, places))
+        let names: Vec<Name> = indexes
+            .flat_map(|indexes| names_at(&stream, indexes))
             .collect();
         let state = State::read(&stream, env.life);
         (ids, names, state)

@@ -1,12 +1,12 @@
-//! XREAD and XREADGROUP. Waiting is the node's: here they answer at once, null where there is nothing.
+//! XREAD and XREADGROUP. They reply at once, with null if there are no entries. The server implements blocking.
 
-use super::consumer::note_visit;
+use super::consumer::record_activity;
 use super::entry::Entry;
 use super::id::StreamId;
 use super::layout::{Name, id_in};
 use super::pending::Pending;
 use super::refuse;
-use super::request::Request;
+use super::request::ReadRequest;
 use super::state::State;
 use super::unread::unread;
 use super::view::Stream;
@@ -16,14 +16,14 @@ use tandem_merge::Draft;
 use tandem_proto::Reply;
 use tandem_proto::reply::Protocol;
 
-/// Replies of single streams, one behind the other.
-struct Found {
+/// The concatenated replies for the individual streams.
+struct StreamReplies {
     protocol: Protocol,
     count: usize,
     bytes: Vec<u8>,
 }
 
-impl Found {
+impl StreamReplies {
     fn new(reply: &Reply<'_>) -> Self {
         Self {
             protocol: reply.protocol(),
@@ -55,7 +55,7 @@ impl Found {
 
 /// `XREAD [COUNT count] [BLOCK milliseconds] STREAMS key... id...`
 pub(super) fn xread(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    let request = Request::parse(args, false)?;
+    let request = ReadRequest::parse(args, false)?;
     let mut wanted = Vec::new();
     for (key, id) in request.keys.iter().zip(request.ids) {
         let stream = Stream::open(draft, key)?;
@@ -71,14 +71,14 @@ pub(super) fn xread(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) ->
         };
         wanted.push((*key, stream, last));
     }
-    let mut found = Found::new(reply);
+    let mut found = StreamReplies::new(reply);
     for (key, stream, last) in &wanted {
         let Some(next) = last.next() else { continue };
-        let places = stream.between(&Name::entries(), next, StreamId::MOST);
-        if places.is_empty() {
+        let indexes = stream.between(&Name::entries(), next, StreamId::MAX);
+        if indexes.is_empty() {
             continue;
         }
-        let entries = stream.range(places).take(request.count);
+        let entries = stream.range(indexes).take(request.count);
         let mut reply = found.begin(key);
         reply.array(entries.len());
         entries.for_each(|(name, value)| Entry::read(value).answer(id_in(name), &mut reply));
@@ -94,11 +94,11 @@ pub(super) fn xreadgroup(
     env: &Env<'_>,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let request = Request::parse(args, true)?;
+    let request = ReadRequest::parse(args, true)?;
     let Some((group, consumer)) = request.group else {
         return Err(Refusal::Syntax);
     };
-    // `None`: what is new.
+    // `None` stands for `>`, the undelivered entries.
     let mut wanted = Vec::new();
     for (key, id) in request.keys.iter().zip(request.ids) {
         if Stream::open(draft, key)?.group(group).is_none() {
@@ -117,9 +117,9 @@ pub(super) fn xreadgroup(
             id => Some(StreamId::parse(id, 0)?),
         });
     }
-    let mut found = Found::new(reply);
+    let mut found = StreamReplies::new(reply);
     for (key, last) in request.keys.iter().zip(wanted) {
-        let reader = Reader {
+        let reader = GroupReader {
             group: (key, group),
             consumer,
             count: request.count,
@@ -135,17 +135,17 @@ pub(super) fn xreadgroup(
 }
 
 /// A consumer that reads a stream.
-struct Reader<'a> {
-    /// Key and name.
+struct GroupReader<'a> {
+    /// Key of the stream, and name of the group.
     group: (&'a [u8], &'a [u8]),
     consumer: &'a [u8],
     count: usize,
     needs_no_ack: bool,
 }
 
-impl Reader<'_> {
-    /// Delivers what the group has not read yet.
-    fn read_new(&self, draft: &mut Draft<'_>, env: &Env<'_>, found: &mut Found) -> Done {
+impl GroupReader<'_> {
+    /// Delivers the entries that the group has not read yet.
+    fn read_new(&self, draft: &mut Draft<'_>, env: &Env<'_>, found: &mut StreamReplies) -> Done {
         let (key, name) = self.group;
         let (group, new, before, consumer) = {
             let stream = Stream::open(draft, key)?;
@@ -171,7 +171,7 @@ impl Reader<'_> {
             let before: Vec<_> = new.ids.iter().map(|id| stream.pending(name, *id)).collect();
             (group, new, before, stream.consumer(name, self.consumer))
         };
-        note_visit(
+        record_activity(
             self.group,
             self.consumer,
             consumer,
@@ -192,18 +192,18 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Delivers once more what the consumer has pending behind an id.
+    /// Delivers the consumer's pending entries after an id again.
     fn read_again(
         &self,
         last: StreamId,
         draft: &mut Draft<'_>,
         env: &Env<'_>,
-        found: &mut Found,
+        found: &mut StreamReplies,
     ) -> Done {
         let (key, name) = self.group;
         let (delivered, consumer) = {
             let stream = Stream::open(draft, key)?;
-            let range = last.next().map(|next| (next, StreamId::MOST));
+            let range = last.next().map(|next| (next, StreamId::MAX));
             let pending =
                 range.map(|range| stream.pending_between(name, Some(self.consumer), range));
             let pending: Vec<_> = pending.into_iter().flatten().take(self.count).collect();
@@ -222,12 +222,12 @@ impl Reader<'_> {
             }
             (delivered, stream.consumer(name, self.consumer))
         };
-        let has_got = !delivered.is_empty();
-        note_visit(
+        let has_received = !delivered.is_empty();
+        record_activity(
             self.group,
             self.consumer,
             consumer,
-            (env.wall_ms, has_got),
+            (env.wall_ms, has_received),
             draft,
         );
         for (id, before) in delivered {

@@ -1,22 +1,22 @@
-//! Refusals that repeat what the client has sent, in Redis' words.
+//! Error replies that quote the client's arguments, with the messages of Redis.
 
 use tandem_proto::Reply;
 
-/// A text as C prints it: up to a zero byte.
+/// Truncates text at a NUL byte, as C does.
 fn text(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
     let end = bytes.iter().position(|byte| *byte == 0);
     String::from_utf8_lossy(&bytes[..end.unwrap_or(bytes.len())])
 }
 
-/// There is no such stream, or no such group. `place` says where it was looked for.
-pub(super) fn no_group((key, group): (&[u8], &[u8]), place: &str, reply: &mut Reply<'_>) {
+/// Reports that the stream or the group does not exist. `suffix` ends the message.
+pub(super) fn no_group((key, group): (&[u8], &[u8]), suffix: &str, reply: &mut Reply<'_>) {
     let (key, group) = (text(key), text(group));
     reply.error_display(format_args!(
-        "NOGROUP No such key '{key}' or consumer group '{group}'{place}"
+        "NOGROUP No such key '{key}' or consumer group '{group}'{suffix}"
     ));
 }
 
-/// The stream is there, but not the group.
+/// Reports that the stream has no such group.
 pub(super) fn no_group_at((key, group): (&[u8], &[u8]), reply: &mut Reply<'_>) {
     let (key, group) = (text(key), text(group));
     reply.error_display(format_args!(
@@ -24,7 +24,7 @@ pub(super) fn no_group_at((key, group): (&[u8], &[u8]), reply: &mut Reply<'_>) {
     ));
 }
 
-/// The options of a subcommand are not right.
+/// Reports invalid options of a subcommand.
 pub(super) fn options(args: &[&[u8]], reply: &mut Reply<'_>) {
     let (name, command) = (text(args[1]), text(args[0]).to_uppercase());
     reply.error_display(format_args!(

@@ -11,18 +11,18 @@ use tandem_proto::number::parse_i64;
 
 /// `[COUNT count] [BLOCK milliseconds] [GROUP group consumer] [NOACK] STREAMS key... id...`
 #[derive(Debug)]
-pub(super) struct Request<'r, 'a> {
-    /// The most entries of each stream.
+pub(super) struct ReadRequest<'r, 'a> {
+    /// Most entries to return for each stream.
     pub(super) count: usize,
     /// Group and consumer.
     pub(super) group: Option<(&'a [u8], &'a [u8])>,
-    /// Whether entries are not pending once they are delivered.
+    /// NOACK: delivered entries do not become pending.
     pub(super) needs_no_ack: bool,
     pub(super) keys: &'r [&'a [u8]],
     pub(super) ids: &'r [&'a [u8]],
 }
 
-impl<'r, 'a> Request<'r, 'a> {
+impl<'r, 'a> ReadRequest<'r, 'a> {
     pub(super) fn parse(args: &'r [&'a [u8]], is_group: bool) -> Result<Self, Refusal> {
         let (mut count, mut group, mut needs_no_ack) = (usize::MAX, None, false);
         let mut rest = &args[1..];
@@ -95,25 +95,25 @@ fn limit<'a>(args: &[&'a [u8]]) -> Option<&'a [u8]> {
     options.nth(1).copied()
 }
 
-/// Whether XREAD or XREADGROUP waits if there is nothing.
+/// Whether XREAD or XREADGROUP blocks if there are no entries.
 pub(crate) fn blocks(args: &[&[u8]]) -> bool {
     limit(args).is_some()
 }
 
-/// For how long; `None`: for ever.
+/// Returns the timeout of BLOCK, or `None` to wait forever.
 pub(crate) fn time_limit(args: &[&[u8]]) -> Option<Duration> {
     parse_limit(limit(args)?).ok()?
 }
 
-/// The arguments with the ids that `$` stands for now.
+/// Returns the arguments with each `$` replaced by the current last id of its stream.
 pub(crate) fn with_last_ids(args: &[&[u8]], draft: &Draft<'_>) -> Vec<Vec<u8>> {
     let mut words: Vec<Vec<u8>> = args.iter().map(|word| word.to_vec()).collect();
-    if let Ok(request) = Request::parse(args, false) {
+    if let Ok(request) = ReadRequest::parse(args, false) {
         let first = args.len() - request.ids.len();
         for (at, (key, id)) in request.keys.iter().zip(request.ids).enumerate() {
             if *id == b"$" {
                 let stream = Stream::open(draft, key);
-                let last = stream.map_or(StreamId::LEAST, |stream| State::read(&stream, 0).last);
+                let last = stream.map_or(StreamId::MIN, |stream| State::read(&stream, 0).last);
                 words[first + at] = last.to_string().into_bytes();
             }
         }

@@ -31,7 +31,7 @@ pub(super) fn xsetid(
                         "The ID specified in XSETID is smaller than the provided max_deleted_entry_id",
                     ));
                 }
-                removed = Some(id).filter(|id| *id != StreamId::LEAST);
+                removed = Some(id).filter(|id| *id != StreamId::MIN);
             }
             _ => return Err(Refusal::Syntax),
         }

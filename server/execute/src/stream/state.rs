@@ -1,7 +1,7 @@
 //! Metadata of a stream: the last id, and how many entries it has ever had.
 
 use super::id::StreamId;
-use super::layout::{Fields, Name, Value, Writer, id_in, writer_in};
+use super::layout::{FieldReader, FieldWriter, Name, Writer, id_in, writer_in};
 use super::view::Stream;
 use tandem_merge::rules::{Rule, off};
 use tandem_merge::{Draft, Kind, Stamp};
@@ -11,15 +11,15 @@ use tandem_merge::{Draft, Kind, Stamp};
 struct Share {
     last: StreamId,
     removed: StreamId,
-    /// Entries, as a number that wraps: XSETID can take some away.
+    /// Number of added entries. It wraps around, because XSETID can lower the total.
     added: u64,
-    /// The number of its last entry.
+    /// Number of the writer's last entry.
     number: u64,
 }
 
 impl Share {
     fn read(value: &[u8]) -> Self {
-        let mut fields = Fields::of(value);
+        let mut fields = FieldReader::of(value);
         Self {
             last: fields.id(),
             removed: fields.id(),
@@ -32,7 +32,7 @@ impl Share {
 /// The additions of all writers.
 #[derive(Debug, Clone)]
 pub(super) struct State {
-    /// The largest id that was ever given.
+    /// The greatest id that was ever assigned.
     pub(super) last: StreamId,
     /// The largest id that XDEL has removed.
     pub(super) removed: StreamId,
@@ -45,11 +45,11 @@ pub(super) struct State {
 }
 
 impl State {
-    /// Reads it for a writer, who may change its own share.
+    /// Reads the state for a writer, which may then change its own share.
     pub(super) fn read(stream: &Stream<'_>, writer: Writer) -> Self {
         let mut state = Self {
-            last: StreamId::LEAST,
-            removed: StreamId::LEAST,
+            last: StreamId::MIN,
+            removed: StreamId::MIN,
             added: 0,
             numbers: Vec::new(),
             writer,
@@ -74,7 +74,7 @@ impl State {
         state
     }
 
-    /// Notes a new entry, and returns its number.
+    /// Records a new entry, and returns its number.
     pub(super) fn add(&mut self, id: StreamId, now: Stamp) -> u64 {
         if self.writer != 0 && self.own.number == 0 && !off(Rule::EntryNumbers) {
             // A cursor can outlive a deletion of the stream, and would skip numbers that are used again.
@@ -87,8 +87,8 @@ impl State {
         self.own.number
     }
 
-    /// Notes that an entry was removed. Where there are several writers this is not kept: a removal that
-    /// writes would bring back a stream which another master has deleted.
+    /// Records the removal of an entry, and returns whether the state has changed. With several writers it is not
+    /// recorded, because that write would resurrect a stream that another master has deleted.
     pub(super) fn remove(&mut self, id: StreamId) -> bool {
         let is_kept = self.writer == 0 && id > self.removed;
         if is_kept {
@@ -98,7 +98,7 @@ impl State {
         is_kept
     }
 
-    /// Sets the last id, which other writers may have raised further, and what else is given.
+    /// Sets the last id, and optionally the other values. The last id of another writer may still be greater.
     pub(super) fn set(&mut self, last: StreamId, added: Option<u64>, removed: Option<StreamId>) {
         self.own.last = last;
         if let Some(added) = added {
@@ -108,7 +108,7 @@ impl State {
         self.own.removed = removed.unwrap_or(self.own.removed);
     }
 
-    /// Writes the own share. That alone makes a stream exist.
+    /// Stores the share of the local writer. A stream exists as long as it has a share.
     pub(super) fn write(&self, key: &[u8], draft: &mut Draft<'_>) {
         draft.put(
             key,
@@ -118,23 +118,23 @@ impl State {
         );
     }
 
-    /// Encodes the own share.
+    /// Encodes the share of the local writer.
     pub(super) fn own_value(&self) -> Vec<u8> {
         let own = self.own;
-        let value = Value::default().id(own.last).id(own.removed);
+        let value = FieldWriter::default().id(own.last).id(own.removed);
         value.number(own.added).number(own.number).0
     }
 }
 
 impl Stream<'_> {
-    /// How many entries there are.
+    /// Returns the number of entries.
     pub(super) fn length(&self) -> usize {
-        self.below(&Name::entries()).len()
+        self.prefixed(&Name::entries()).len()
     }
 
     /// The ids of the first and the last entry.
     pub(super) fn ends(&self) -> Option<(StreamId, StreamId)> {
-        let mut entries = self.range(self.below(&Name::entries()));
+        let mut entries = self.range(self.prefixed(&Name::entries()));
         let (first, _) = entries.next()?;
         let last = entries.next_back().map_or(first, |(name, _)| name);
         Some((id_in(first), id_in(last)))

@@ -1,4 +1,4 @@
-//! Claims about streams that no comparison with Redis shows.
+//! Tests of streams that the comparison with Redis does not cover.
 
 use crate::testing::{Site, shown};
 

@@ -1,4 +1,4 @@
-//! MAXLEN and MINID: the oldest entries go.
+//! Trimming of the oldest entries by MAXLEN or MINID.
 
 use super::entry::Entry;
 use super::id::StreamId;
@@ -10,7 +10,7 @@ use std::ops::Range;
 use tandem_merge::{Draft, Kind};
 use tandem_proto::Reply;
 
-/// Entries that `~` removes at most, unless LIMIT says otherwise.
+/// Default of LIMIT with `~`.
 const REMOVED_MAX: usize = 10_000;
 
 /// The entries to keep.
@@ -18,28 +18,28 @@ const REMOVED_MAX: usize = 10_000;
 pub(super) enum Bound {
     /// This number of the newest entries.
     Length(usize),
-    /// Those from this id on.
+    /// The entries from this id on.
     Id(StreamId),
 }
 
-/// Options for trimming.
+/// TrimOptions for trimming.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Trim {
     bound: Bound,
-    /// How many entries go at most.
+    /// Most entries to remove.
     limit: usize,
 }
 
 /// Reads the options of XTRIM and XADD.
 #[derive(Debug, Default)]
-pub(super) struct Options {
+pub(super) struct TrimOptions {
     bound: Option<Bound>,
     is_approximate: bool,
     limit: Option<usize>,
 }
 
-impl Options {
-    /// Reads an option, and returns how many arguments it has; 0 if it is none of these.
+impl TrimOptions {
+    /// Parses an option, and returns the number of arguments that it consumed, or 0 if it is not a trimming option.
     pub(super) fn take(&mut self, args: &[&[u8]]) -> Result<usize, Refusal> {
         let [name, rest @ ..] = args else {
             return Ok(0);
@@ -101,33 +101,33 @@ impl Options {
 }
 
 impl Trim {
-    /// The places of the entries that go once this one was added, and whether it goes as well.
+    /// Returns the indexes of the entries to remove after `new` is added, and whether `new` is removed too.
     pub(super) fn choose(
         &self,
         stream: &Stream<'_>,
         new: Option<StreamId>,
     ) -> (Range<usize>, bool) {
-        let entries = stream.below(&Name::entries());
+        let entries = stream.prefixed(&Name::entries());
         let all = entries.len() + usize::from(new.is_some());
-        let (going, takes_new) = match self.bound {
+        let (excess, takes_new) = match self.bound {
             Bound::Length(length) => {
-                let going = all.saturating_sub(length);
-                (going, going > entries.len())
+                let excess = all.saturating_sub(length);
+                (excess, excess > entries.len())
             }
             Bound::Id(first) => {
-                let older = stream.below_while(&Name::entries(), |name, _| id_in(name) < first);
+                let older = stream.prefixed_while(&Name::entries(), |name, _| id_in(name) < first);
                 (older.len(), new.is_some_and(|new| new < first))
             }
         };
-        let going = going.min(entries.len());
-        let end = entries.start + going.min(self.limit);
-        (entries.start..end, takes_new && going < self.limit)
+        let excess = excess.min(entries.len());
+        let end = entries.start + excess.min(self.limit);
+        (entries.start..end, takes_new && excess < self.limit)
     }
 }
 
-/// The names of the elements that entries at these places consist of.
-pub(super) fn names_at(stream: &Stream<'_>, places: Range<usize>) -> Vec<Name> {
-    let names = stream.range(places).flat_map(|(name, value)| {
+/// Returns the names of all elements that belong to the entries at these indexes.
+pub(super) fn names_at(stream: &Stream<'_>, indexes: Range<usize>) -> Vec<Name> {
+    let names = stream.range(indexes).flat_map(|(name, value)| {
         let entry = Entry::read(value);
         let written = (entry.writer != 0).then(|| Name::written(entry.writer, entry.number));
         [Some(Name::entry(id_in(name))), written]
@@ -144,7 +144,7 @@ pub(super) fn remove_all(key: &[u8], names: &[Name], draft: &mut Draft<'_>) {
 
 /// `XTRIM key (MAXLEN | MINID) [= | ~] threshold [LIMIT count]`
 pub(super) fn xtrim(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    let mut options = Options::default();
+    let mut options = TrimOptions::default();
     let mut rest = &args[2..];
     while !rest.is_empty() {
         match options.take(rest)? {
@@ -157,8 +157,8 @@ pub(super) fn xtrim(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>
     ))?;
     let (count, names) = {
         let stream = Stream::open(draft, args[1])?;
-        let (places, _) = trim.choose(&stream, None);
-        (places.len(), names_at(&stream, places))
+        let (indexes, _) = trim.choose(&stream, None);
+        (indexes.len(), names_at(&stream, indexes))
     };
     remove_all(args[1], &names, draft);
     reply.integer(count as i64);

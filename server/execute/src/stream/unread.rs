@@ -1,8 +1,8 @@
 //! The entries that a group has not read yet.
 //!
-//! Entries of one writer come in the order of their ids, and with consecutive numbers. So a cursor has passed the
-//! first of them, up to its id and to the last number that was known then. Those behind are new, also if other
-//! entries with greater ids were read before they arrived.
+//! The entries of one writer arrive in id order, with consecutive numbers. A cursor has therefore passed a prefix of
+//! them, bounded by its id and by the last number that was known then. The rest are new, even if entries with greater
+//! ids were read before they arrived.
 //!
 //! ```text
 //! writer 1   ●  ●     ●  ●│  ○         ● read   ○ new   │ the cursor's id
@@ -17,32 +17,34 @@ use super::view::Stream;
 use std::ops::Range;
 use tandem_merge::rules::{Rule, off};
 
-/// Entries that a group has not read, and where it stands once it has read them.
+/// Entries that a group has not read, and its cursor after reading them.
 #[derive(Debug)]
 pub(super) struct Unread {
     pub(super) ids: Vec<StreamId>,
     pub(super) cursor: Cursor,
 }
 
-/// Returns the places, in the index of a writer, of the entries that arrived after the group had read others with
+/// Returns the range, in the index of a writer, of the entries that arrived after the group had read others with
 /// greater ids. Takes logarithmic time.
-fn late_places(stream: &Stream<'_>, group: &Group, writer: Writer) -> Range<usize> {
+fn late_indexes(stream: &Stream<'_>, group: &Group, writer: Writer) -> Range<usize> {
     let last = group.furthest().last;
     let written = Name::all_written(writer);
     let end_of = |cursor: &Cursor| {
         let seen = cursor.seen_of(writer);
-        let passed = stream.below_while(&written, |name, id| {
+        let passed = stream.prefixed_while(&written, |name, id| {
             number_in(name) <= seen && id_in(id) <= cursor.last
         });
         passed.end
     };
     let first = group.cursors().map(end_of).max().unwrap_or(0);
-    let end = stream.below_while(&written, |_, id| id_in(id) <= last).end;
+    let end = stream
+        .prefixed_while(&written, |_, id| id_in(id) <= last)
+        .end;
     first..end.max(first)
 }
 
-/// How many entries precede the one with an id, and itself, of all that were ever added; `None` if that cannot be
-/// told (`streamEstimateDistanceFromFirstEverEntry` in Redis).
+/// Returns the number of entries that were ever added up to and including an id, or `None` if it is unknown
+/// (`streamEstimateDistanceFromFirstEverEntry` in Redis).
 pub(super) fn distance(stream: &Stream<'_>, state: &State, id: StreamId) -> Option<u64> {
     if state.added == 0 {
         return Some(0);
@@ -52,7 +54,7 @@ pub(super) fn distance(stream: &Stream<'_>, state: &State, id: StreamId) -> Opti
         return Some(state.added);
     }
     let (first, _) = ends.filter(|_| id < state.last)?;
-    let has_gaps = state.removed != StreamId::LEAST && state.removed >= first;
+    let has_gaps = state.removed != StreamId::MIN && state.removed >= first;
     // A concurrent RENAME or COPY onto the stream can replace a writer's count, while its entries stay.
     let before = state.added.checked_sub(stream.length() as u64)?;
     match id.cmp(&first) {
@@ -66,16 +68,16 @@ pub(super) fn distance(stream: &Stream<'_>, state: &State, id: StreamId) -> Opti
 /// Whether XDEL has removed an entry from this id on, as far as the stream knows.
 fn has_gap_from(ends: Option<(StreamId, StreamId)>, state: &State, id: StreamId) -> bool {
     let has_gaps = ends.is_some_and(|(first, _)| first <= state.removed);
-    has_gaps && state.removed != StreamId::LEAST && id <= state.removed
+    has_gaps && state.removed != StreamId::MIN && id <= state.removed
 }
 
-/// Finds what a group has not read, `count` entries at most: those that came late first.
+/// Finds up to `count` entries that a group has not read, starting with those that arrived late.
 pub(super) fn unread(stream: &Stream<'_>, state: &State, group: &Group, count: usize) -> Unread {
     let furthest = group.furthest();
     let writers = state.numbers.iter().filter(|(writer, _)| *writer != 0);
     // One more than can be delivered, to find the first entry that stays unread.
     let first_late = |writer| -> Vec<(StreamId, u64)> {
-        let late = stream.range(late_places(stream, group, writer));
+        let late = stream.range(late_indexes(stream, group, writer));
         let late = late.take(count.saturating_add(1));
         late.map(|(name, id)| (id_in(id), number_in(name)))
             .collect()
@@ -88,7 +90,7 @@ pub(super) fn unread(stream: &Stream<'_>, state: &State, group: &Group, count: u
     let mut ids: Vec<StreamId> = all_late.map(|(id, _)| *id).collect();
     ids.sort_unstable();
     ids.truncate(count);
-    // Of those that stay, the cursor knows nothing yet.
+    // The cursor must stop before the late entries that remain unread.
     let read_upto = ids.last().copied().unwrap_or_default();
     let seen = state
         .numbers
@@ -107,8 +109,8 @@ pub(super) fn unread(stream: &Stream<'_>, state: &State, group: &Group, count: u
     cursor.read = cursor.read.map(|read| read + ids.len() as u64);
     let next = furthest.last.next().filter(|_| ids.len() < count);
     if let Some(next) = next {
-        let new = stream.between(&Name::entries(), next, StreamId::MOST);
-        let has_removed = state.removed != StreamId::LEAST;
+        let new = stream.between(&Name::entries(), next, StreamId::MAX);
+        let has_removed = state.removed != StreamId::MIN;
         let ends = has_removed.then(|| stream.ends()).flatten();
         for (name, _) in stream.range(new).take(count - ids.len()) {
             let id = id_in(name);
@@ -124,14 +126,15 @@ pub(super) fn unread(stream: &Stream<'_>, state: &State, group: &Group, count: u
     Unread { ids, cursor }
 }
 
-/// How many entries a group has still to read; `None` if that cannot be told (`streamReplyWithCGLag` in Redis).
+/// Returns the number of entries that a group has not read, or `None` if it is unknown (`streamReplyWithCGLag` in
+/// Redis).
 pub(super) fn lag(stream: &Stream<'_>, state: &State, group: &Group) -> Option<u64> {
     if state.numbers.iter().any(|(writer, _)| *writer != 0) {
         let next = group.furthest().last.next();
-        let new = next.map(|next| stream.between(&Name::entries(), next, StreamId::MOST).len());
+        let new = next.map(|next| stream.between(&Name::entries(), next, StreamId::MAX).len());
         let late = state.numbers.iter().filter(|(writer, _)| *writer != 0);
         let late: usize = late
-            .map(|(writer, _)| late_places(stream, group, *writer).len())
+            .map(|(writer, _)| late_indexes(stream, group, *writer).len())
             .sum();
         return Some((new.unwrap_or(0) + late) as u64);
     }

@@ -7,34 +7,34 @@ use crate::refusal::Refusal;
 use std::ops::Range;
 use tandem_merge::{Draft, Elements, Kind};
 
-/// A stream; without elements where there is none.
+/// The elements of a stream, which are empty if the key does not exist.
 pub(super) struct Stream<'d>(pub(super) Elements<'d>);
 
 impl<'d> Stream<'d> {
-    /// Refuses a key of another type.
+    /// Fails if the key has another type.
     pub(super) fn open(draft: &'d Draft<'_>, key: &[u8]) -> Result<Self, Refusal> {
         holds(draft, key, Kind::Stream)?;
         Ok(Self(draft.by_name(key)))
     }
 
-    /// Whether there is one. What other masters have written to groups of a deleted stream is none.
+    /// Whether the stream exists. Elements that other masters wrote to the groups of a deleted stream do not count.
     pub(super) fn exists(&self) -> bool {
         self.starting_with(Name::writers()).next().is_some()
     }
 
-    /// Names and values of the elements whose names begin like this.
+    /// Returns the names and values of the elements with this prefix.
     pub(super) fn starting_with(&self, start: Name) -> impl Iterator<Item = (&[u8], &[u8])> {
         let rest = self.range(self.0.count_before(&start)..usize::MAX);
         rest.take_while(move |(name, _)| name.starts_with(&start))
     }
 
-    /// The places of the elements whose names begin like this.
-    pub(super) fn below(&self, start: &Name) -> Range<usize> {
+    /// Returns the indexes of the elements with this prefix.
+    pub(super) fn prefixed(&self, start: &Name) -> Range<usize> {
         self.0.count_before(start)..self.0.count_before(&start.clone().successor())
     }
 
-    /// The same, up to the first one for which this does not hold.
-    pub(super) fn below_while(
+    /// Like [`Self::prefixed`], but stops at the first element for which `holds` is false.
+    pub(super) fn prefixed_while(
         &self,
         start: &Name,
         mut holds: impl FnMut(&[u8], &[u8]) -> bool,
@@ -46,19 +46,19 @@ impl<'d> Stream<'d> {
         first..end
     }
 
-    /// The places of the entries, or pending entries, from one id to another, both inclusive.
+    /// Returns the indexes of the entries, or pending entries, in an inclusive range of ids.
     pub(super) fn between(&self, start: &Name, first: StreamId, last: StreamId) -> Range<usize> {
         let from = self.0.count_before(&start.with_id(first));
         let to = self.0.count_before(&start.with_id(last).successor());
         from..to.max(from)
     }
 
-    /// Names and values of elements.
+    /// Returns the names and values of the elements at these indexes.
     pub(super) fn range(
         &self,
-        places: Range<usize>,
+        indexes: Range<usize>,
     ) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> + ExactSizeIterator {
-        self.0.range(places)
+        self.0.range(indexes)
     }
 
     /// The value of an element.

@@ -8,7 +8,7 @@ use crate::refusal::Done;
 use tandem_merge::Draft;
 use tandem_proto::{CommandId, Reply};
 
-/// Runs a command on strings; `None` if it is none.
+/// Runs a command on strings. Returns `None` for any other command.
 pub(crate) fn run(
     id: CommandId,
     args: &[&[u8]],
@@ -25,10 +25,8 @@ pub(crate) fn run(
         CommandId::GetDel => super::getdel(args, draft, reply),
         CommandId::GetEx => set::getex(args, draft, present, reply),
         CommandId::SetNx => super::setnx(args, draft, reply),
-        CommandId::SetEx => set::set_ending(args, TimeForm::Seconds, name, draft, present, reply),
-        CommandId::PSetEx => {
-            set::set_ending(args, TimeForm::Milliseconds, name, draft, present, reply)
-        }
+        CommandId::SetEx => set::setex(args, TimeForm::Seconds, name, draft, present, reply),
+        CommandId::PSetEx => set::setex(args, TimeForm::Milliseconds, name, draft, present, reply),
         CommandId::MSet => super::mset(args, draft, reply),
         CommandId::MGet => super::mget(args, draft, reply),
         CommandId::MSetNx => super::msetnx(args, draft, reply),

@@ -1,4 +1,4 @@
-//! Counters: strings that numbers are added to. The sum is the draft's (MODEL.md, rule 9).
+//! Counters: strings to which numbers are added. The draft computes the sum (rule 9 of the merge model).
 
 use super::string_at;
 use crate::argument::{float, integer};
@@ -49,8 +49,8 @@ pub(crate) fn incrbyfloat(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Rep
     Ok(())
 }
 
-/// The increment `text`, read as `delta`, as a whole number where it, the old value and the sum are
-/// whole: those stay exact to the last digit, as in the long doubles that Redis reckons with.
+/// Converts an increment, given as `text` and parsed as `delta`. The result is an integer if the increment, the old
+/// value and their sum all are. Such sums stay exact, as with the long doubles of Redis.
 pub(crate) fn exact(text: &[u8], delta: f64, old: Option<&[u8]>) -> Number {
     let whole = number::parse_i64(text).or_else(|| number::whole(delta));
     let old = old.map_or(Some(0), number::parse_i64);
@@ -64,7 +64,7 @@ pub(crate) fn exact(text: &[u8], delta: f64, old: Option<&[u8]>) -> Number {
 pub(crate) fn answer_integer(sum: Number, reply: &mut Reply<'_>) {
     match sum {
         Number::Int(value) => reply.integer(value),
-        // An integer added to a whole float stays whole.
+        // Adding an integer to an integral float yields an integral float.
         Number::Float(value) => reply.integer(value as i64),
     }
 }

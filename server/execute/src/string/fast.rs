@@ -3,15 +3,15 @@
 use super::counter::{answer_integer, negated};
 use crate::argument::is;
 use crate::expiry::TimeForm;
-use crate::single_key::One;
+use crate::single_key::SingleKey;
 use tandem_merge::stamp::deadline_of_ms;
 use tandem_merge::{EffectWriter, Kind, NEVER, Number, Stamp, direct};
 use tandem_proto::{CommandId, Reply, number};
 
-/// Runs a command; `None` if it needs a draft, and nothing was written then.
+/// Runs a command on the fast path. Returns `None`, without any output, if it needs a draft.
 #[inline]
 pub(crate) fn run(
-    one: &One<'_>,
+    target: &SingleKey<'_>,
     id: CommandId,
     args: &[&[u8]],
     out: &mut EffectWriter,
@@ -19,13 +19,13 @@ pub(crate) fn run(
 ) -> Option<()> {
     use CommandId::{Decr, DecrBy, Get, Incr, IncrBy, PSetEx, Set, SetEx, SetNx, StrLen};
     match (id, args) {
-        (Get, [_, _]) => get(one, reply)?,
+        (Get, [_, _]) => get(target, reply)?,
         (StrLen, [_, _]) => {
-            let value = one.seen(Kind::String).ok()?;
-            let value = value.and_then(|object| object.string(one.now, one.origins));
+            let value = target.object_of(Kind::String).ok()?;
+            let value = value.and_then(|object| object.string(target.now, target.origins));
             reply.integer(value.map_or(0, |value| value.len() as i64));
         }
-        (Set, [_, key, value]) => set(one, key, value, NEVER, out, reply),
+        (Set, [_, key, value]) => set(target, key, value, NEVER, out, reply),
         (Set, [_, key, value, option, time]) => {
             let form = if is(option, "ex") {
                 TimeForm::Seconds
@@ -34,74 +34,81 @@ pub(crate) fn run(
             } else {
                 return None;
             };
-            set(one, key, value, deadline(one, form, time)?, out, reply);
+            set(
+                target,
+                key,
+                value,
+                deadline(target, form, time)?,
+                out,
+                reply,
+            );
         }
         (SetEx, [_, key, time, value]) => {
-            let deadline = deadline(one, TimeForm::Seconds, time)?;
-            set(one, key, value, deadline, out, reply);
+            let deadline = deadline(target, TimeForm::Seconds, time)?;
+            set(target, key, value, deadline, out, reply);
         }
         (PSetEx, [_, key, time, value]) => {
-            let deadline = deadline(one, TimeForm::Milliseconds, time)?;
-            set(one, key, value, deadline, out, reply);
+            let deadline = deadline(target, TimeForm::Milliseconds, time)?;
+            set(target, key, value, deadline, out, reply);
         }
         (SetNx, [_, key, value]) => {
-            let is_free = one.is_free();
+            let is_free = target.is_free();
             if is_free {
-                direct::set_string(one.object, key, value, NEVER, one.origins, out);
+                direct::set_string(target.object, key, value, NEVER, target.origins, out);
             }
             reply.integer(is_free.into());
         }
-        (Incr, [_, key]) => add(one, key, 1, out, reply)?,
-        (Decr, [_, key]) => add(one, key, -1, out, reply)?,
-        (IncrBy, [_, key, delta]) => add(one, key, number::parse_i64(delta)?, out, reply)?,
-        (DecrBy, [_, key, delta]) => add(one, key, negated(delta).ok()?, out, reply)?,
+        (Incr, [_, key]) => add(target, key, 1, out, reply)?,
+        (Decr, [_, key]) => add(target, key, -1, out, reply)?,
+        (IncrBy, [_, key, delta]) => add(target, key, number::parse_i64(delta)?, out, reply)?,
+        (DecrBy, [_, key, delta]) => add(target, key, negated(delta).ok()?, out, reply)?,
         _ => return None,
     }
     Some(())
 }
 
 #[inline]
-fn get(one: &One<'_>, reply: &mut Reply<'_>) -> Option<()> {
-    match one.object {
+fn get(target: &SingleKey<'_>, reply: &mut Reply<'_>) -> Option<()> {
+    match target.object {
         None => reply.null(),
-        Some(object) => match object.string(one.now, one.origins) {
+        Some(object) => match object.string(target.now, target.origins) {
             Some(value) => reply.bulk(&value),
-            None => one.is_free().then(|| reply.null())?,
+            None => target.is_free().then(|| reply.null())?,
         },
     }
     Some(())
 }
 
-/// The deadline that a relative time names; `None` unless it lies ahead.
-fn deadline(one: &One<'_>, form: TimeForm, time: &[u8]) -> Option<Stamp> {
-    let end_ms = form.moment_ahead_ms(time, one.present, "").ok()?;
+/// Returns the deadline for a relative time, or `None` unless it is in the future.
+fn deadline(target: &SingleKey<'_>, form: TimeForm, time: &[u8]) -> Option<Stamp> {
+    let end_ms = form.positive_moment_ms(time, target.present, "").ok()?;
     let deadline = deadline_of_ms(u64::try_from(end_ms).ok()?);
-    (deadline >= one.now).then_some(deadline)
+    (deadline >= target.now).then_some(deadline)
 }
 
 #[inline]
 fn set(
-    one: &One<'_>,
+    target: &SingleKey<'_>,
     key: &[u8],
     value: &[u8],
     deadline: Stamp,
     out: &mut EffectWriter,
     reply: &mut Reply<'_>,
 ) {
-    direct::set_string(one.object, key, value, deadline, one.origins, out);
+    direct::set_string(target.object, key, value, deadline, target.origins, out);
     reply.ok();
 }
 
 #[inline]
 fn add(
-    one: &One<'_>,
+    target: &SingleKey<'_>,
     key: &[u8],
     delta: i64,
     out: &mut EffectWriter,
     reply: &mut Reply<'_>,
 ) -> Option<()> {
     answer_integer(
-        one.add(key, Kind::String, &[], Number::Int(delta), out)?,
+        target.add(key, Kind::String, &[], Number::Int(delta), out)?,
         reply,
     );
     Some(())

@@ -7,22 +7,22 @@ use std::ops::RangeInclusive;
 use tandem_merge::{Draft, Kind};
 use tandem_proto::Reply;
 
-/// Options of LCS.
+/// LcsOptions of LCS.
 #[derive(Debug, Default)]
-struct Options {
+struct LcsOptions {
     wants_length: bool,
     wants_ranges: bool,
     has_lengths: bool,
-    least: i64,
+    min: i64,
 }
 
-impl Options {
+impl LcsOptions {
     fn parse(options: &[&[u8]]) -> Result<Self, Refusal> {
         let mut parsed = Self::default();
         let mut options = options.iter();
         while let Some(option) = options.next() {
             if is(option, "minmatchlen") {
-                parsed.least = integer(options.next().ok_or(Refusal::Syntax)?)?;
+                parsed.min = integer(options.next().ok_or(Refusal::Syntax)?)?;
                 continue;
             }
             let known = [
@@ -41,14 +41,14 @@ impl Options {
     }
 }
 
-/// Lengths of the subsequences of all beginnings of two strings.
-struct Table<'s> {
+/// Lengths of the longest common subsequences of all pairs of prefixes.
+struct LcsTable<'s> {
     one: &'s [u8],
     two: &'s [u8],
     lengths: Vec<u32>,
 }
 
-impl<'s> Table<'s> {
+impl<'s> LcsTable<'s> {
     fn new(one: &'s [u8], two: &'s [u8]) -> Result<Self, Refusal> {
         let width = two.len() + 1;
         let count = (one.len() + 1).saturating_mul(width);
@@ -71,12 +71,12 @@ impl<'s> Table<'s> {
         Ok(Self { one, two, lengths })
     }
 
-    /// The length for the first bytes of both.
+    /// Returns the length for the prefixes of these lengths.
     fn length(&self, one: usize, two: usize) -> u32 {
         self.lengths[one * (self.two.len() + 1) + two]
     }
 
-    /// The indexes of the bytes in common, from the last pair on.
+    /// Returns the index pairs of the common bytes, in reverse order.
     fn pairs(&self) -> Vec<(usize, usize)> {
         let mut pairs = Vec::new();
         let (mut one, mut two) = (self.one.len(), self.two.len());
@@ -96,7 +96,7 @@ impl<'s> Table<'s> {
 
 type Range = RangeInclusive<usize>;
 
-/// Joins pairs that follow each other in both strings.
+/// Merges pairs that are adjacent in both strings into ranges.
 fn ranges(pairs: &[(usize, usize)]) -> Vec<(Range, Range)> {
     let follow =
         |next: &(usize, usize), one: &(usize, usize)| next.0 == one.0 + 1 && next.1 == one.1 + 1;
@@ -115,10 +115,10 @@ pub(crate) fn lcs(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> D
         let text = "The specified keys must contain string values";
         return Err(Refusal::Message(text));
     }
-    let options = Options::parse(&args[3..])?;
+    let options = LcsOptions::parse(&args[3..])?;
     let string = |at: usize| draft.string(args[at]).unwrap_or_default();
     let (one, two) = (string(1), string(2));
-    let table = Table::new(&one, &two)?;
+    let table = LcsTable::new(&one, &two)?;
     let length = i64::from(table.length(one.len(), two.len()));
     if options.wants_length {
         reply.integer(length);
@@ -132,7 +132,7 @@ pub(crate) fn lcs(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> D
     }
     let mut ranges = ranges(&pairs);
     let count = |range: &Range| (range.end() - range.start() + 1) as i64;
-    ranges.retain(|(range, _)| count(range) >= options.least);
+    ranges.retain(|(range, _)| count(range) >= options.min);
     reply.map(2);
     reply.bulk(b"matches");
     reply.array(ranges.len());

@@ -1,17 +1,17 @@
-//! SET, SETEX, PSETEX and GETEX: strings that end, conditions, and what the key held before.
+//! SET, SETEX, PSETEX and GETEX, with their expiry options and conditions.
 
 use super::string_at;
 use crate::argument::is;
-use crate::expiry::{Present, TimeForm, has_come};
+use crate::expiry::{Present, TimeForm, is_due};
 use crate::refusal::{Done, Refusal};
 use tandem_merge::stamp::deadline_of_ms;
 use tandem_merge::{Draft, Kind, NEVER};
 use tandem_proto::Reply;
 
-/// On what SET depends.
+/// Condition under which SET writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Condition {
-    /// NX: the key is free.
+    /// NX: the key does not exist.
     Free,
     /// XX: the key exists.
     Exists,
@@ -19,9 +19,9 @@ enum Condition {
 
 /// Change to the key's expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End<'a> {
-    /// Nothing said.
-    Unsaid,
+enum ExpiryOption<'a> {
+    /// No option is given.
+    Absent,
     /// KEEPTTL
     Keep,
     /// PERSIST
@@ -32,10 +32,10 @@ enum End<'a> {
 
 /// The options of SET and of GETEX.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Options<'a> {
+struct SetOptions<'a> {
     condition: Option<Condition>,
-    gives_old: bool,
-    end: End<'a>,
+    returns_old: bool,
+    end: ExpiryOption<'a>,
 }
 
 /// The command that a list of options belongs to.
@@ -45,14 +45,14 @@ enum Owner {
     GetEx,
 }
 
-impl<'a> Options<'a> {
-    /// Reads options as `parseExtendedStringArgumentsOrReply` in Redis' `t_string.c` does:
-    /// repeating one is no error, contradicting one is.
+impl<'a> SetOptions<'a> {
+    /// Parses options like `parseExtendedStringArgumentsOrReply` in Redis' `t_string.c`. An option may be repeated, but
+    /// conflicting options are an error.
     fn parse(options: &[&'a [u8]], owner: Owner) -> Result<Self, Refusal> {
         let mut parsed = Self {
             condition: None,
-            gives_old: false,
-            end: End::Unsaid,
+            returns_old: false,
+            end: ExpiryOption::Absent,
         };
         let mut rest = options.iter();
         while let Some(option) = rest.next() {
@@ -60,9 +60,9 @@ impl<'a> Options<'a> {
                 continue;
             }
             let end = match time_form(option) {
-                Some(form) => End::At(form, rest.next().ok_or(Refusal::Syntax)?),
-                None if owner == Owner::Set && is(option, "keepttl") => End::Keep,
-                None if owner == Owner::GetEx && is(option, "persist") => End::Persist,
+                Some(form) => ExpiryOption::At(form, rest.next().ok_or(Refusal::Syntax)?),
+                None if owner == Owner::Set && is(option, "keepttl") => ExpiryOption::Keep,
+                None if owner == Owner::GetEx && is(option, "persist") => ExpiryOption::Persist,
                 None => return Err(Refusal::Syntax),
             };
             if !parsed.end.may_become(end) {
@@ -73,14 +73,14 @@ impl<'a> Options<'a> {
         Ok(parsed)
     }
 
-    /// Takes NX, XX and GET; says whether the option was one of them.
+    /// Parses NX, XX or GET. Returns whether the option was one of them.
     fn take_condition(&mut self, option: &[u8]) -> Result<bool, Refusal> {
         let condition = if is(option, "nx") {
             Condition::Free
         } else if is(option, "xx") {
             Condition::Exists
         } else {
-            self.gives_old |= is(option, "get");
+            self.returns_old |= is(option, "get");
             return Ok(is(option, "get"));
         };
         if self.condition.is_some_and(|other| other != condition) {
@@ -91,11 +91,11 @@ impl<'a> Options<'a> {
     }
 }
 
-impl End<'_> {
-    /// Whether a second option about the end agrees with the first: only the same form does.
+impl ExpiryOption<'_> {
+    /// Whether another expiry option may follow this one, which requires the same form.
     fn may_become(self, other: Self) -> bool {
         match (self, other) {
-            (Self::Unsaid, _) => true,
+            (Self::Absent, _) => true,
             (Self::At(form, _), Self::At(other, _)) => form == other,
             (one, other) => one == other,
         }
@@ -123,13 +123,13 @@ pub(crate) fn set(
     reply: &mut Reply<'_>,
 ) -> Done {
     let (key, value) = (args[1], args[2]);
-    let options = Options::parse(&args[3..], Owner::Set)?;
+    let options = SetOptions::parse(&args[3..], Owner::Set)?;
     let end_ms = match options.end {
-        End::At(form, text) => Some(form.moment_ahead_ms(text, present, "set")?),
-        End::Unsaid | End::Keep | End::Persist => None,
+        ExpiryOption::At(form, text) => Some(form.positive_moment_ms(text, present, "set")?),
+        ExpiryOption::Absent | ExpiryOption::Keep | ExpiryOption::Persist => None,
     };
     let kind = draft.kind(key);
-    if options.gives_old {
+    if options.returns_old {
         match string_at(draft, key)? {
             Some(old) => reply.bulk(&old),
             None => reply.null(),
@@ -143,19 +143,21 @@ pub(crate) fn set(
     if holds {
         match end_ms {
             Some(end_ms) => set_until(key, value, end_ms, draft),
-            None if options.end == End::Keep => set_keeping_end(key, value, kind, draft),
+            None if options.end == ExpiryOption::Keep => {
+                set_keeping_expiry(key, value, kind, draft)
+            }
             None => draft.set(key, value, NEVER),
         }
     }
-    if !options.gives_old {
+    if !options.returns_old {
         if holds { reply.ok() } else { reply.null() }
     }
     Ok(())
 }
 
-/// Sets a string that ends; one whose end has passed leaves nothing behind.
+/// Sets a string with an expiry. An expiry in the past leaves no key.
 fn set_until(key: &[u8], value: &[u8], end_ms: i64, draft: &mut Draft<'_>) {
-    // Redis keeps a string through the millisecond of its end, and so does a deadline.
+    // In Redis a key exists through the millisecond of its expiry, and a deadline works the same way.
     match u64::try_from(end_ms) {
         Ok(end_ms) => draft.set(key, value, deadline_of_ms(end_ms)),
         Err(_) => {
@@ -164,7 +166,7 @@ fn set_until(key: &[u8], value: &[u8], end_ms: i64, draft: &mut Draft<'_>) {
     }
 }
 
-fn set_keeping_end(key: &[u8], value: &[u8], kind: Option<Kind>, draft: &mut Draft<'_>) {
+fn set_keeping_expiry(key: &[u8], value: &[u8], kind: Option<Kind>, draft: &mut Draft<'_>) {
     if kind == Some(Kind::String) {
         draft.replace(key, value);
     } else {
@@ -174,7 +176,7 @@ fn set_keeping_end(key: &[u8], value: &[u8], kind: Option<Kind>, draft: &mut Dra
 }
 
 /// `SETEX key seconds value`, `PSETEX key milliseconds value`
-pub(crate) fn set_ending(
+pub(crate) fn setex(
     args: &[&[u8]],
     form: TimeForm,
     command: &'static str,
@@ -182,7 +184,7 @@ pub(crate) fn set_ending(
     present: Present,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let end_ms = form.moment_ahead_ms(args[2], present, command)?;
+    let end_ms = form.positive_moment_ms(args[2], present, command)?;
     set_until(args[1], args[3], end_ms, draft);
     reply.ok();
     Ok(())
@@ -196,25 +198,25 @@ pub(crate) fn getex(
     reply: &mut Reply<'_>,
 ) -> Done {
     let key = args[1];
-    let options = Options::parse(&args[2..], Owner::GetEx)?;
+    let options = SetOptions::parse(&args[2..], Owner::GetEx)?;
     let Some(value) = string_at(draft, key)? else {
         reply.null();
         return Ok(());
     };
     let end_ms = match options.end {
-        End::At(form, text) => Some(form.moment_ahead_ms(text, present, "getex")?),
-        End::Unsaid | End::Keep | End::Persist => None,
+        ExpiryOption::At(form, text) => Some(form.positive_moment_ms(text, present, "getex")?),
+        ExpiryOption::Absent | ExpiryOption::Keep | ExpiryOption::Persist => None,
     };
     reply.bulk(&value);
     drop(value);
     match end_ms {
-        Some(end_ms) if has_come(end_ms, draft.now()) => {
+        Some(end_ms) if is_due(end_ms, draft.now()) => {
             draft.delete(key);
         }
         Some(end_ms) => {
             draft.expire(key, deadline_of_ms(end_ms as u64));
         }
-        None if options.end == End::Persist => {
+        None if options.end == ExpiryOption::Persist => {
             draft.persist(key);
         }
         None => {}

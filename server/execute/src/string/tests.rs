@@ -1,4 +1,4 @@
-//! Claims about strings.
+//! Tests of strings.
 
 use crate::testing::run_cases;
 

@@ -7,17 +7,14 @@ use crate::refusal::{Done, Refusal};
 use tandem_merge::{AddError, Draft, Kind, Number};
 use tandem_proto::Reply;
 
-/// Options before the scores.
+/// ZaddOptions before the scores.
 #[derive(Debug, Clone, Copy, Default)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "six options, each given or not"
-)]
-pub(crate) struct Options {
+#[expect(clippy::struct_excessive_bools, reason = "six independent options")]
+pub(crate) struct ZaddOptions {
     /// NX: only new members.
     new: bool,
-    /// XX: only members that are there.
-    there: bool,
+    /// XX: only existing members.
+    existing: bool,
     /// GT: only to a higher score.
     higher: bool,
     /// LT: only to a lower score.
@@ -28,9 +25,8 @@ pub(crate) struct Options {
     adds: bool,
 }
 
-impl Options {
-    /// Reads options of these names, and gives what follows them (`zaddGenericCommand` in Redis'
-    /// `t_zset.c`).
+impl ZaddOptions {
+    /// Parses the options in `names`, and returns the remaining arguments (`zaddGenericCommand` in Redis' `t_zset.c`).
     pub(crate) fn parse<'r, 'a>(
         mut rest: &'r [&'a [u8]],
         names: &[&str],
@@ -39,7 +35,7 @@ impl Options {
         while let [option, tail @ ..] = rest {
             let known = [
                 ("nx", &mut parsed.new),
-                ("xx", &mut parsed.there),
+                ("xx", &mut parsed.existing),
                 ("gt", &mut parsed.higher),
                 ("lt", &mut parsed.lower),
                 ("ch", &mut parsed.counts_changed),
@@ -58,7 +54,7 @@ impl Options {
 
     /// Rejects options that conflict with each other or with the number of members.
     pub(crate) fn check(self, pairs: usize) -> Done {
-        if self.new && self.there {
+        if self.new && self.existing {
             return Err(Refusal::Message(
                 "XX and NX options at the same time are not compatible",
             ));
@@ -76,10 +72,10 @@ impl Options {
         Ok(())
     }
 
-    /// Whether a member may go from one score to another.
+    /// Whether the options allow this change of a score.
     fn allow(self, old: Option<f64>, new: f64) -> bool {
         match old {
-            None => !self.there,
+            None => !self.existing,
             Some(old) => !self.new && (!self.higher || new > old) && (!self.lower || new < old),
         }
     }
@@ -95,7 +91,7 @@ pub(crate) fn zadd(
     reply: &mut Reply<'_>,
 ) -> Done {
     let names = ["nx", "xx", "gt", "lt", "ch", "incr"];
-    let (mut options, rest) = Options::parse(&args[2..], &names);
+    let (mut options, rest) = ZaddOptions::parse(&args[2..], &names);
     options.adds |= adds;
     let (pairs @ [_, ..], []) = rest.as_chunks::<2>() else {
         return Err(Refusal::Syntax);
@@ -108,10 +104,10 @@ pub(crate) fn zadd(
     put(args[1], options, &members, draft, env, reply)
 }
 
-/// Writes members as far as the options allow, and the reply.
+/// Writes the members that the options allow, and the reply.
 pub(crate) fn put(
     key: &[u8],
-    options: Options,
+    options: ZaddOptions,
     members: &[(f64, &[u8])],
     draft: &mut Draft<'_>,
     env: &Env<'_>,

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use tandem_merge::{Draft, Kind, score};
 use tandem_proto::{CommandId, Reply};
 
-/// How the scores of one member in several sorted sets become one.
+/// Function that combines the scores of a member in several sorted sets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Aggregate {
     Sum,
@@ -30,7 +30,7 @@ fn number_or_zero(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }
 
-/// A key that takes part.
+/// An input key.
 #[derive(Debug, Clone, Copy)]
 struct Source<'a> {
     key: &'a [u8],
@@ -45,13 +45,13 @@ impl Source<'_> {
             .map_or(0, |kind| draft.element_count(self.key, kind))
     }
 
-    /// The score of a member, with this source's weight. As in Redis, NaN is left to the aggregate.
+    /// Returns the weighted score of a member. As in Redis, NaN is left to the aggregate function.
     fn score_of(&self, member: &[u8], draft: &Draft<'_>) -> Option<f64> {
         let value = draft.element(self.key, self.kind?, member)?;
         Some(self.weigh(&value))
     }
 
-    /// The value of a set's member is empty.
+    /// Applies the weight. Members of a plain set have an empty value, which counts as 1.
     fn weigh(&self, value: &[u8]) -> f64 {
         let score = if value.is_empty() { 1.0 } else { score(value) };
         score * self.weight
@@ -65,7 +65,7 @@ impl Source<'_> {
 }
 
 /// Arguments of a command.
-struct Request<'a> {
+struct AlgebraRequest<'a> {
     sources: Vec<Source<'a>>,
     aggregate: Aggregate,
     with_scores: bool,
@@ -73,7 +73,7 @@ struct Request<'a> {
     limit: usize,
 }
 
-impl<'a> Request<'a> {
+impl<'a> AlgebraRequest<'a> {
     /// Reads `numkeys key [key ...]` and the options that the command has
     /// (`zunionInterDiffGenericCommand` in Redis' `t_zset.c`).
     fn parse(id: CommandId, args: &[&'a [u8]], draft: &Draft<'_>) -> Result<Self, Refusal> {
@@ -119,7 +119,7 @@ impl<'a> Request<'a> {
         Ok(request)
     }
 
-    /// Reads as many weights as there are keys, and gives what follows.
+    /// Parses one weight for each key, and returns the remaining arguments.
     fn take_weights<'r>(&mut self, args: &'r [&'a [u8]]) -> Result<&'r [&'a [u8]], Refusal> {
         let split = args.split_at_checked(self.sources.len());
         let (weights, rest) = split.ok_or(Refusal::Syntax)?;
@@ -202,7 +202,7 @@ pub(crate) fn answer(
     draft: &Draft<'_>,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let request = Request::parse(id, &args[1..], draft)?;
+    let request = AlgebraRequest::parse(id, &args[1..], draft)?;
     let with_scores = request.with_scores;
     let mut members = request.members(id, draft);
     members.sort_unstable_by(|(one, its), (other, theirs)| {
@@ -221,7 +221,7 @@ pub(crate) fn store_result(
     draft: &mut Draft<'_>,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let members = Request::parse(id, &args[2..], draft)?.members(id, draft);
+    let members = AlgebraRequest::parse(id, &args[2..], draft)?.members(id, draft);
     // The destination may be one of the sources.
     let members: Vec<(Vec<u8>, f64)> = members
         .into_iter()
@@ -233,7 +233,7 @@ pub(crate) fn store_result(
 /// `ZINTERCARD numkeys key [key ...] [LIMIT limit]`
 pub(crate) fn zintercard(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let id = CommandId::ZInterCard;
-    let members = Request::parse(id, &args[1..], draft)?.members(id, draft);
+    let members = AlgebraRequest::parse(id, &args[1..], draft)?.members(id, draft);
     reply.integer(members.len() as i64);
     Ok(())
 }

@@ -12,7 +12,7 @@ pub(crate) struct Scores {
 }
 
 impl Scores {
-    /// The scores from `min` on and below `max`.
+    /// Creates a range that includes `min` and excludes `max`.
     pub(crate) fn half_open(min: f64, max: f64) -> Self {
         Self {
             min: (min, false),
@@ -47,7 +47,7 @@ impl Scores {
     }
 }
 
-/// Reads a number as C's `strtod` does, which skips leading white space and takes no text for 0.
+/// Parses a number like C's `strtod`, which skips leading white space and returns 0 for empty text.
 fn number(text: &[u8]) -> Option<f64> {
     if text.is_empty() {
         return Some(0.0);
@@ -62,10 +62,10 @@ fn number(text: &[u8]) -> Option<f64> {
 
 /// One end of a range by name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Name<'a> {
+enum NameBound<'a> {
     /// `-`: before all names.
     Lowest,
-    /// `+`: behind all names.
+    /// `+`: after all names.
     Highest,
     /// `[name`
     Inclusive(&'a [u8]),
@@ -73,21 +73,21 @@ enum Name<'a> {
     Exclusive(&'a [u8]),
 }
 
-/// A range by name, for members of one score.
+/// A lexicographical range, for members with equal scores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Names<'a> {
-    min: Name<'a>,
-    max: Name<'a>,
+    min: NameBound<'a>,
+    max: NameBound<'a>,
 }
 
 impl<'a> Names<'a> {
     /// Reads `min max`.
     pub(crate) fn parse(min: &'a [u8], max: &'a [u8]) -> Result<Self, Refusal> {
         let bound = |text: &'a [u8]| match text {
-            b"-" => Some(Name::Lowest),
-            b"+" => Some(Name::Highest),
-            [b'[', name @ ..] => Some(Name::Inclusive(name)),
-            [b'(', name @ ..] => Some(Name::Exclusive(name)),
+            b"-" => Some(NameBound::Lowest),
+            b"+" => Some(NameBound::Highest),
+            [b'[', name @ ..] => Some(NameBound::Inclusive(name)),
+            [b'(', name @ ..] => Some(NameBound::Exclusive(name)),
             _ => None,
         };
         let (min, max) = bound(min)
@@ -99,16 +99,16 @@ impl<'a> Names<'a> {
     /// The indexes of the members in this range.
     pub(crate) fn find(self, elements: &Elements<'_>) -> Range<usize> {
         let start = elements.partition_point(|name, _| match self.min {
-            Name::Lowest => false,
-            Name::Highest => true,
-            Name::Inclusive(min) => name < min,
-            Name::Exclusive(min) => name <= min,
+            NameBound::Lowest => false,
+            NameBound::Highest => true,
+            NameBound::Inclusive(min) => name < min,
+            NameBound::Exclusive(min) => name <= min,
         });
         let end = elements.partition_point(|name, _| match self.max {
-            Name::Lowest => false,
-            Name::Highest => true,
-            Name::Inclusive(max) => name <= max,
-            Name::Exclusive(max) => name < max,
+            NameBound::Lowest => false,
+            NameBound::Highest => true,
+            NameBound::Inclusive(max) => name <= max,
+            NameBound::Exclusive(max) => name < max,
         });
         start..end.max(start)
     }

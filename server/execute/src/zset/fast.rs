@@ -1,32 +1,32 @@
 //! Commands on sorted sets that need no draft.
 
 use crate::argument::float;
-use crate::single_key::{ELEMENTS_INLINE, One};
+use crate::single_key::{ELEMENTS_INLINE, SingleKey};
 use smallvec::SmallVec;
 use std::cmp::Ordering;
 use tandem_merge::{EffectWriter, Kind, score};
 use tandem_proto::{CommandId, Reply};
 
-/// Runs a command; `None` if it needs a draft, and nothing was written then.
+/// Runs a command on the fast path. Returns `None`, without any output, if it needs a draft.
 #[inline]
 pub(crate) fn run(
-    one: &One<'_>,
+    target: &SingleKey<'_>,
     id: CommandId,
     args: &[&[u8]],
     out: &mut EffectWriter,
     reply: &mut Reply<'_>,
 ) -> Option<()> {
     match (id, args) {
-        (CommandId::ZScore, [_, _, member]) => match one.element(Kind::Zset, member).ok()? {
+        (CommandId::ZScore, [_, _, member]) => match target.element(Kind::Zset, member).ok()? {
             Some(value) => reply.double(score(&value)),
             None => reply.null(),
         },
-        (CommandId::ZCard, [_, _]) => reply.integer(one.count(Kind::Zset).ok()?),
+        (CommandId::ZCard, [_, _]) => reply.integer(target.count(Kind::Zset).ok()?),
         (CommandId::ZAdd, [_, key, rest @ ..]) => {
             let (pairs @ [_, ..], []) = rest.as_chunks() else {
                 return None;
             };
-            // An option is no number.
+            // An option does not parse as a score, so it is left to a draft.
             let scores = pairs
                 .iter()
                 .map(|[new, _]| float(new).ok().map(f64::to_le_bytes));
@@ -40,19 +40,19 @@ pub(crate) fn run(
                     .partial_cmp(&score(new))
                     .is_some_and(Ordering::is_eq)
             };
-            reply.integer(one.put_all((key, Kind::Zset), members, stays, out)?);
+            reply.integer(target.put_all((key, Kind::Zset), members, stays, out)?);
         }
         (CommandId::ZPopMin | CommandId::ZPopMax, [_, _]) => {
-            let members = one.elements(Kind::Zset)?;
+            let members = target.elements(Kind::Zset)?;
             let last = members.len() - 1;
             let (member, value) = members.at(if id == CommandId::ZPopMin { 0 } else { last })?;
-            one.remove(Kind::Zset, member, out)?;
+            target.remove(Kind::Zset, member, out)?;
             reply.array(2);
             reply.bulk(member);
             reply.double(score(value));
         }
         (CommandId::ZRem, [_, _, _, ..]) => {
-            reply.integer(one.remove_all(Kind::Zset, &args[2..], out)?);
+            reply.integer(target.remove_all(Kind::Zset, &args[2..], out)?);
         }
         _ => return None,
     }

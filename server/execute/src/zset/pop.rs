@@ -1,5 +1,5 @@
-//! ZPOPMIN, ZPOPMAX, ZMPOP: the members with the lowest or highest scores, removed and returned. The
-//! record names them.
+//! ZPOPMIN, ZPOPMAX and ZMPOP, which remove and return the members with the lowest or highest scores. The record lists
+//! the removed members.
 
 use super::is_zset;
 use crate::argument::{POSITIVE, integer_from};
@@ -9,7 +9,7 @@ use crate::time_limit;
 use tandem_merge::{Draft, Kind, score};
 use tandem_proto::{Protocol, Reply};
 
-/// Removes up to `count` members from an end, and gives them in the order of their removal.
+/// Removes up to `count` members from an end, and returns them in the order of removal.
 pub(crate) fn take(
     key: &[u8],
     end: End,
@@ -42,7 +42,7 @@ pub(crate) fn zpop(args: &[&[u8]], end: End, draft: &mut Draft<'_>, reply: &mut 
     };
     is_zset(draft, args[1])?;
     let taken = take(args[1], end, count.unwrap_or(1), draft);
-    // Pairs only where several were asked for.
+    // RESP3 nests pairs only if a count is given.
     let is_paired = count.is_some() && reply.protocol() == Protocol::Resp3;
     reply.array(taken.len() * if is_paired { 1 } else { 2 });
     for (member, score) in &taken {

@@ -1,4 +1,4 @@
-//! ZRANGE with all its forms old and new, ZRANGESTORE, ZCOUNT, ZLEXCOUNT, and the removal of ranges.
+//! ZRANGE and its legacy variants, ZRANGESTORE, ZCOUNT, ZLEXCOUNT, and the removal of ranges.
 
 use super::bounds::{Names, Scores};
 use super::{answer_members, is_zset, store};
@@ -45,7 +45,7 @@ impl<'a> Span<'a> {
 }
 
 /// Arguments of a command of the ZRANGE family.
-struct Request<'a> {
+struct RangeRequest<'a> {
     span: Span<'a>,
     is_reversed: bool,
     with_scores: bool,
@@ -54,15 +54,15 @@ struct Request<'a> {
     count: i64,
 }
 
-impl<'a> Request<'a> {
-    /// Reads `min max [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]`; the old commands say
-    /// the first two by their names (`zrangeGenericCommand` in Redis' `t_zset.c`).
+impl<'a> RangeRequest<'a> {
+    /// Parses `min max [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]`. The legacy commands imply the first
+    /// two options by their names (`zrangeGenericCommand` in Redis' `t_zset.c`).
     fn parse(id: CommandId, args: &[&'a [u8]]) -> Result<Self, Refusal> {
         use CommandId::{
             ZRange, ZRangeByLex, ZRangeByScore, ZRangeStore, ZRevRange, ZRevRangeByLex,
             ZRevRangeByScore,
         };
-        let is_free = matches!(id, ZRange | ZRangeStore);
+        let is_unified = matches!(id, ZRange | ZRangeStore);
         let mut by = match id {
             ZRangeByScore | ZRevRangeByScore => Some(By::Score),
             ZRangeByLex | ZRevRangeByLex => Some(By::Name),
@@ -79,7 +79,7 @@ impl<'a> Request<'a> {
             } else if let (true, [first, second, rest @ ..]) = (is(option, "limit"), rest) {
                 (offset, count) = (integer(first)?, integer(second)?);
                 options = rest;
-            } else if is_free && !is_reversed && is(option, "rev") {
+            } else if is_unified && !is_reversed && is(option, "rev") {
                 is_reversed = true;
             } else if by.is_none() && is(option, "bylex") {
                 by = Some(By::Name);
@@ -115,7 +115,7 @@ impl<'a> Request<'a> {
         })
     }
 
-    /// The indexes of what is asked for.
+    /// Returns the indexes of the requested members.
     fn find(&self, elements: &Elements<'_>) -> Range<usize> {
         if let (Span::Ranks(start, stop), true) = (self.span, self.is_reversed) {
             let Range { start, end } = indexes(start, stop, elements.len());
@@ -125,7 +125,7 @@ impl<'a> Request<'a> {
         if matches!(self.span, Span::Ranks(..)) {
             return start..end;
         }
-        // A negative offset leads behind the end.
+        // A negative offset yields an empty range.
         let offset = usize::try_from(self.offset).unwrap_or(usize::MAX);
         let offset = offset.min(end - start);
         let count = usize::try_from(self.count).unwrap_or(usize::MAX);
@@ -146,7 +146,7 @@ pub(crate) fn zrange(
     draft: &Draft<'_>,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let request = Request::parse(id, &args[2..])?;
+    let request = RangeRequest::parse(id, &args[2..])?;
     is_zset(draft, args[1])?;
     let elements = draft.by_score(args[1]);
     let range = request.find(&elements);
@@ -163,7 +163,7 @@ pub(crate) fn zrange(
 
 /// `ZRANGESTORE destination source min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]`
 pub(crate) fn zrangestore(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    let request = Request::parse(CommandId::ZRangeStore, &args[3..])?;
+    let request = RangeRequest::parse(CommandId::ZRangeStore, &args[3..])?;
     is_zset(draft, args[2])?;
     let elements = draft.by_score(args[2]);
     let found = elements.range(request.find(&elements));

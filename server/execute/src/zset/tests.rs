@@ -1,4 +1,4 @@
-//! Claims about sorted sets.
+//! Tests of sorted sets.
 
 use crate::testing::{Site, run_cases, shown};
 use tandem_proto::Protocol;
@@ -30,7 +30,7 @@ fn ranks_come_with_their_scores() {
 }
 
 #[test]
-fn scores_are_written_by_their_shortest_digits() {
+fn scores_are_written_in_their_shortest_form() {
     let mut site = Site::new();
     for (score, text) in [
         ("0.1", "0.1"),
@@ -38,15 +38,15 @@ fn scores_are_written_by_their_shortest_digits() {
         ("1e300", "1e+300"),
     ] {
         site.run(&format!("ZADD z {score} m"));
-        let told = shown(&site.run("ZSCORE z m"));
-        assert_eq!(told, format!("${}|{text}", text.len()));
+        let reply = shown(&site.run("ZSCORE z m"));
+        assert_eq!(reply, format!("${}|{text}", text.len()));
         let scanned = shown(&site.run("ZSCAN z 0"));
         assert!(scanned.ends_with(text), "{scanned}");
     }
 }
 
 #[test]
-fn a_score_that_is_there_is_written_again_only_where_another_group_could_remove_it() {
+fn an_unchanged_score_is_written_again_only_with_several_masters() {
     let mut site = Site::new();
     site.run("ZADD z 1 a");
     for line in ["ZADD z 1 a", "ZADD z CH 1 a", "ZADD z INCR 0 a"] {

@@ -1,4 +1,4 @@
-//! Claims about counters.
+//! Tests of counters.
 
 use crate::testing::run_cases;
 
