@@ -8,7 +8,8 @@ pub(super) fn parse(buf: &[u8], limits: &Limits, args: &mut Args) -> Result<Pars
     // Scan at most the longest line and its \r\n.
     let seen = &buf[..buf.len().min(limits.inline_bytes_max.saturating_add(2))];
     let Some(newline) = seen.iter().position(|&byte| byte == b'\n') else {
-        if seen.len() > limits.inline_bytes_max {
+        // A final \r may be the start of the line ending.
+        if seen.strip_suffix(b"\r").unwrap_or(seen).len() > limits.inline_bytes_max {
             return Err(ProtocolError::InlineTooBig);
         }
         return Ok(Parsed::Incomplete { need: 0 });
