@@ -8,6 +8,7 @@
 //! An element that was written by the same record as the base needs no dot. A leaf that is a whole collection or
 //! part of a list has no keys: they are computed when needed. A small collection may use the denser form of [`slots`].
 
+mod check;
 mod convert;
 mod slots;
 mod splice;
@@ -229,18 +230,14 @@ impl<'a> Leaf<'a> {
         (self.width == 0).then_some(Slots(self.bytes))
     }
 
-    /// Whether the bytes have the layout of a non-empty leaf. The elements are not checked, because the code that reads
-    /// a page from disk has verified its checksum.
+    /// Whether these bytes are a leaf with at least one element, all of which can be read. Their order is not checked.
     pub(crate) fn is_sound(bytes: &'a [u8]) -> bool {
         let leaf = Self::new(bytes);
         let first = leaf.ends + leaf.width * leaf.len;
         let is_known = bytes
             .first()
             .is_some_and(|flags| flags & !(KEYED | WIDE) == 0);
-        is_known
-            && leaf.len > 0
-            && first <= bytes.len()
-            && leaf.byte_range(0..leaf.len).end == bytes.len()
+        is_known && leaf.len > 0 && first <= bytes.len() && leaf.has_valid_rows(first)
     }
 
     #[inline]
