@@ -100,6 +100,7 @@ pub fn scan(
         corruptions: Vec::new(),
         unannounced: Vec::new(),
         sync_point: 0,
+        unconfirmed: None,
         torn_bytes: 0,
     };
     if oldest.base > from {
@@ -209,6 +210,9 @@ struct Pass<'o> {
     unannounced: Vec<Range<u64>>,
     /// Highest lsn that a sync point calls durable.
     sync_point: u64,
+    /// LSN of the last damage that only a sync point further on proves to be corruption. Nothing is cut before that
+    /// sync point: the next recovery would mistake the damage for a torn tail, and drop the records after it.
+    unconfirmed: Option<u64>,
     torn_bytes: u64,
 }
 
@@ -217,7 +221,9 @@ impl Pass<'_> {
     fn is_short(&self, before: &Scanned, next: u64, base: u64) -> io::Result<bool> {
         let end = before.end();
         let may_be_torn = next == before.number + 1 && end < base && end >= self.known.saved();
-        Ok(may_be_torn && !self.files.has_sync_point_above(before.number, end)?)
+        Ok(may_be_torn
+            && self.unconfirmed.is_none()
+            && !self.files.has_sync_point_above(before.number, end)?)
     }
 
     fn report(&mut self, segment: u64, offset: u64, damage: Damage, bytes: u64) {
@@ -235,6 +241,7 @@ impl Pass<'_> {
             return;
         }
         if next == before.number + 1 {
+            self.unconfirmed = Some(before.end()).filter(|lsn| *lsn >= self.known.saved());
             self.report(before.number, before.offset, Damage::Missing, lost);
         } else {
             self.report(before.number + 1, 0, Damage::Missing, lost);
@@ -310,7 +317,10 @@ impl Pass<'_> {
                         }
                         Class::SyncPoint => {
                             let sync_point = payload.first_chunk().copied().map(u64::from_le_bytes);
-                            self.sync_point = self.sync_point.max(sync_point.unwrap_or(0));
+                            let sync_point = sync_point.unwrap_or(0);
+                            self.sync_point = self.sync_point.max(sync_point);
+                            self.unconfirmed
+                                .take_if(|lsn| (*lsn + 1..=start).contains(&sync_point));
                         }
                         _ => {}
                     }
@@ -319,6 +329,7 @@ impl Pass<'_> {
                     let place = cursor.offset;
                     let lsn = head.base + place;
                     let was_saved = lsn < self.known.saved()
+                        || self.unconfirmed.is_some()
                         || cursor.was_durable(head.base, lsn)?
                         || self.files.has_sync_point_above(number, lsn)?;
                     if !was_saved {
@@ -327,6 +338,7 @@ impl Pass<'_> {
                         break;
                     }
                     damaged = true;
+                    self.unconfirmed = Some(lsn).filter(|lsn| *lsn >= self.known.saved());
                     self.complete(&mut origins, number, head.base + cursor.len);
                     if !cursor.resync()? {
                         cursor.offset = cursor.len;
