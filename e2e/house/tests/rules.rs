@@ -177,26 +177,7 @@ const MAY_USE_FILES: &[&str] = &[
 ];
 
 /// Imports from a lower file to an upper one.
-const UPWARD: &[Upward] = &[upward(
-    "server/store",
-    "database/checkpoint",
-    "database",
-    "`impl Database` in parts, which share `Upkeep`",
-)];
-
-const fn upward(
-    package: &'static str,
-    from: &'static str,
-    to: &'static str,
-    reason: &'static str,
-) -> Upward {
-    Upward {
-        package,
-        from,
-        to,
-        reason,
-    }
-}
+const UPWARD: &[Upward] = &[];
 
 fn packages() -> Vec<Package> {
     let packages = crates::read(&root()).unwrap();

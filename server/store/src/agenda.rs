@@ -7,7 +7,7 @@
 //! An entry is a hint. It leads to a key's end when it is not later than that: the sweeper looks at what is there
 //! then, and enters the key again if need be. So a deadline that moves further away costs nothing here.
 
-use crate::hash::slice_range;
+use crate::hash::SliceId;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use tandem_merge::Stamp;
@@ -34,14 +34,14 @@ impl Agenda {
     }
 
     /// Takes out the next key that is due: its hash without the lowest bits, within this slice.
-    pub(crate) fn pop_due(&mut self, now: Stamp, (shard, slice): (usize, usize)) -> Option<u64> {
+    pub(crate) fn pop_due(&mut self, now: Stamp, slice: SliceId) -> Option<u64> {
         let Reverse(first) = *self.0.peek()?;
         if first >> HASH_BITS > now >> TIME_SHIFT {
             return None;
         }
         self.0.pop();
         let part = first & ((1 << HASH_BITS) - 1);
-        Some(slice_range(shard, slice).0 | part << SKIPPED_BITS)
+        Some(slice.first() | part << SKIPPED_BITS)
     }
 
     /// Whether this hash is one of those that an entry speaks of.
@@ -68,19 +68,19 @@ impl Agenda {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::hash::{hash_key, shard_of, slice_of, table_hash};
+    use crate::hash::{hash_key, table_hash};
     use hashbrown::HashTable;
     use tandem_merge::stamp::{deadline_of_ms, stamp_of_ms};
 
     #[test]
     fn keys_come_soonest_first_and_only_when_they_are_due() {
-        let place = (3, 5);
-        let first = slice_range(3, 5).0;
+        let slice = SliceId { shard: 3, slice: 5 };
+        let first = slice.first();
         let mut agenda = Agenda::default();
         for ms in [9_000, 1_000, 5_000] {
             agenda.push(deadline_of_ms(ms), first | ms << SKIPPED_BITS);
         }
-        let mut due = |ms| agenda.pop_due(stamp_of_ms(ms), place);
+        let mut due = |ms| agenda.pop_due(stamp_of_ms(ms), slice);
         assert_eq!(due(900), None);
         assert_eq!(due(6_000), Some(first | 1_000 << SKIPPED_BITS));
         assert_eq!(due(6_000), Some(first | 5_000 << SKIPPED_BITS));
@@ -92,7 +92,7 @@ mod tests {
     fn an_end_too_far_away_to_be_named_stays_the_last() {
         let mut agenda = Agenda::default();
         agenda.push(u64::MAX - 1, 1 << SKIPPED_BITS);
-        assert_eq!(agenda.pop_due(stamp_of_ms(1 << 41), (0, 0)), None);
+        assert_eq!(agenda.pop_due(stamp_of_ms(1 << 41), SliceId::nth(0)), None);
         assert_eq!(agenda.len(), 1);
     }
 
@@ -102,8 +102,8 @@ mod tests {
         let keys: Vec<u64> = (0..200_000u32)
             .map(|n| hash_key(&n.to_le_bytes()))
             .collect();
-        let place = (shard_of(keys[0]), slice_of(keys[0]));
-        let here = |hash: &&u64| (shard_of(**hash), slice_of(**hash)) == place;
+        let slice = SliceId::of(keys[0]);
+        let here = |hash: &&u64| SliceId::of(**hash) == slice;
         let mut agenda = Agenda::default();
         for hash in keys.iter().filter(here) {
             table.insert_unique(table_hash(*hash), *hash, |hash| table_hash(*hash));
@@ -111,7 +111,7 @@ mod tests {
         }
         assert!(agenda.len() > 20);
         let mut found = 0;
-        while let Some(entry) = agenda.pop_due(0, place) {
+        while let Some(entry) = agenda.pop_due(0, slice) {
             let mut near = table.iter_hash(table_hash(entry));
             assert!(near.any(|hash| Agenda::leads_to(entry, *hash)));
             found += 1;

@@ -11,24 +11,25 @@ mod run;
 mod snapshots;
 mod write;
 
-pub use guards::Guards;
+pub(crate) use guards::Guards;
+pub(crate) use key::KeyGuard;
 
 use crate::background::give_way;
-use crate::counts::Counts;
+use crate::counts::{Counts, TreeContents};
 use crate::error::StoreError;
-use crate::hash::{SHARDS, SLICES, hash_key, shard_of, slice_of, slice_range};
+use crate::hash::{SHARDS, SLICES, SliceId, hash_key, shard_of, slice_of};
 use crate::listener::Listener;
 use crate::prefetch::TableHint;
-use crate::shard::{ColdDue, Place, Shard, WARMED};
-use crate::tree::{Stored, Tree, check_read};
+use crate::record_info::RecordInfo;
+use crate::shard::{Bucket, ColdDue, Shard, WARMED};
+use crate::tree::{ReadScope, Stored, Tree};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use smallvec::SmallVec;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tandem_merge::{
-    Context, Dot, Effect, EffectReader, NEVER, Object, OriginIndex, OriginSet, Origins, Stamp,
-    VersionVector,
+    Effect, EffectReader, NEVER, Object, OriginIndex, OriginSet, Origins, VersionVector,
 };
 
 /// Shards over a tree.
@@ -61,10 +62,13 @@ const REPORT_TIMEOUT: Duration = Duration::from_millis(100);
 
 impl Cells {
     /// Empty shards over `tree`. Collections from a size of `large_bytes` on are written leaf by leaf.
-    pub fn new(
+    pub(crate) fn new(
         tree: Arc<Tree>,
         origins: &Arc<Origins>,
-        (counts, counted): (Counts, bool),
+        TreeContents {
+            counts,
+            has_counters,
+        }: TreeContents,
         large_bytes: usize,
     ) -> Self {
         let whole = tree.is_empty();
@@ -75,8 +79,8 @@ impl Cells {
             hints: OnceLock::new(),
             tree: RwLock::new(tree),
             // The contributors to counters in the tree are unknown.
-            contributors: AtomicU64::new(if counted { OriginSet::ALL.0 } else { 0 }),
-            remembers: AtomicBool::new(counted),
+            contributors: AtomicU64::new(if has_counters { OriginSet::ALL.0 } else { 0 }),
+            remembers: AtomicBool::new(has_counters),
             has_ready: AtomicBool::new(false),
             listener: OnceLock::new(),
             last_large: Mutex::new(None),
@@ -86,7 +90,7 @@ impl Cells {
             copies: Mutex::default(),
         };
         // The contents of the tree are not known by slice: all are walked through once, if anything ends.
-        let due = if counts.expires > 0 || counted {
+        let due = if counts.expires > 0 || has_counters {
             0
         } else {
             NEVER
@@ -104,7 +108,7 @@ impl Cells {
     }
 
     /// Puts another tree in force and returns the old one. All shards must be locked.
-    pub fn replace_tree(&self, tree: Arc<Tree>) -> Arc<Tree> {
+    pub(crate) fn replace_tree(&self, tree: Arc<Tree>) -> Arc<Tree> {
         if let Some(listener) = self.listener.get() {
             listener.replaced();
         }
@@ -153,13 +157,13 @@ impl Cells {
 
     /// Locks one shard.
     #[inline]
-    pub fn lock_shard(&self, shard: usize) -> MutexGuard<'_, Shard> {
+    pub(crate) fn lock_shard(&self, shard: usize) -> MutexGuard<'_, Shard> {
         self.shards[shard].lock()
     }
 
     /// Locks the shard of one key and makes sure that its object is in memory if it exists.
     #[inline]
-    pub fn lock_one(&self, hash: u64, key: &[u8]) -> Result<Guards<'_>, StoreError> {
+    pub(crate) fn lock_one(&self, hash: u64, key: &[u8]) -> Result<Guards<'_>, StoreError> {
         let at = shard_of(hash);
         let mut guard = self.shards[at].lock();
         self.load_alone(&mut guard, hash, key)?;
@@ -167,7 +171,7 @@ impl Cells {
     }
 
     /// Locks the shards of these keys in order and loads their objects.
-    pub fn lock_keys<'k>(
+    pub(crate) fn lock_keys<'k>(
         &self,
         keys: impl Iterator<Item = &'k [u8]>,
     ) -> Result<Guards<'_>, StoreError> {
@@ -193,7 +197,7 @@ impl Cells {
     }
 
     /// Locks everything.
-    pub fn lock_all(&self) -> Guards<'_> {
+    pub(crate) fn lock_all(&self) -> Guards<'_> {
         Guards {
             list: self.shards.iter().map(Mutex::lock).enumerate().collect(),
             surveyed: None,
@@ -202,7 +206,7 @@ impl Cells {
 
     #[inline]
     fn load(&self, shard: &mut Shard, hash: u64, key: &[u8]) -> Result<(), StoreError> {
-        if shard.place(hash, key).is_none() {
+        if shard.bucket(hash, key).is_none() {
             self.load_cold(shard, hash, key)?;
         }
         Ok(())
@@ -215,24 +219,22 @@ impl Cells {
         shard: &mut MutexGuard<'_, Shard>,
         hash: u64,
         key: &[u8],
-    ) -> Result<(Option<Place>, bool), StoreError> {
+    ) -> Result<(Option<Bucket>, bool), StoreError> {
         let mut is_read = false;
         loop {
-            let place = shard.place(hash, key);
-            if place.is_some() || shard.is_whole(slice_of(hash)) {
-                return Ok((place, is_read));
+            let bucket = shard.bucket(hash, key);
+            if bucket.is_some() || shard.is_whole(slice_of(hash)) {
+                return Ok((bucket, is_read));
             }
             let tree = self.tree();
             let version = tree.version();
             let stored = MutexGuard::unlocked(shard, || {
-                let state = tree.get(hash, key)?;
-                let object = state.map(|state| tree.load(key, &state));
-                object.transpose().map_err(StoreError::from)
+                ReadScope::try_run(|scope| read_from(scope, &tree, hash, key))
             })?;
             is_read = true;
             // Others may have read the key, changed it, and written and forgotten it again.
             let is_current = Arc::ptr_eq(&tree, &self.tree()) && tree.version() == version;
-            if is_current && shard.place(hash, key).is_none() {
+            if is_current && shard.bucket(hash, key).is_none() {
                 return Ok((stored.map(|object| shard.admit(hash, object)), true));
             }
         }
@@ -241,7 +243,7 @@ impl Cells {
     /// Brings in what the tree holds of a key.
     fn load_cold(&self, shard: &mut Shard, hash: u64, key: &[u8]) -> Result<(), StoreError> {
         if !shard.is_whole(slice_of(hash))
-            && let Some(object) = self.read(hash, key)?
+            && let Some(object) = ReadScope::try_run(|scope| self.read(scope, hash, key))?
         {
             shard.admit(hash, object);
         }
@@ -249,14 +251,17 @@ impl Cells {
     }
 
     /// Reads what the tree holds of a key that is not in memory.
-    pub(crate) fn read(&self, hash: u64, key: &[u8]) -> Result<Option<Object>, StoreError> {
-        let tree = self.tree();
-        let state = tree.get(hash, key)?;
-        Ok(state.map(|state| tree.load(key, &state)).transpose()?)
+    pub(crate) fn read(
+        &self,
+        scope: &ReadScope,
+        hash: u64,
+        key: &[u8],
+    ) -> Result<Option<Object>, StoreError> {
+        read_from(scope, &self.tree(), hash, key)
     }
 
     /// Makes sure that a key's object is in memory; its shard must be among the guards.
-    pub fn load_into(&self, guards: &mut Guards<'_>, key: &[u8]) -> Result<(), StoreError> {
+    pub(crate) fn load_into(&self, guards: &mut Guards<'_>, key: &[u8]) -> Result<(), StoreError> {
         let hash = hash_key(key);
         if let Some(shard) = guards.shard_mut(hash) {
             self.load(shard, hash, key)?;
@@ -267,77 +272,74 @@ impl Cells {
     /// Applies a record's effects to locked shards whose objects are loaded. A flush needs all
     /// shards and an empty tree to go on with, from `fresh`; it returns the old tree. A record with copies
     /// needs `seen`, the version vector of its writer.
-    pub fn apply(
+    pub(crate) fn apply(
         &self,
         guards: &mut Guards<'_>,
         effects: &[u8],
-        (dot, stamp): (Dot, Stamp),
-        context: Context<'_>,
+        record: RecordInfo<'_>,
         seen: Option<&VersionVector>,
         fresh: &mut dyn FnMut() -> Arc<Tree>,
     ) -> Result<Option<Arc<Tree>>, StoreError> {
-        if let Some(seen) = seen {
-            self.copy(guards, effects, (dot, stamp), (context, seen))?;
-        }
-        let mut reader = EffectReader::new(effects);
-        let mut old_tree = None;
-        while let Some(effect) = reader.next_effect()? {
-            let Some(key) = effect.key() else {
-                let written = (dot, stamp);
-                old_tree =
-                    Some(self.flush(guards, effect.watermarks(), written, context, fresh())?);
-                continue;
-            };
-            if matches!(effect, Effect::Copy { .. }) {
-                continue;
+        ReadScope::try_run(|scope| {
+            if let Some(seen) = seen {
+                self.copy(scope, guards, effects, record, seen)?;
             }
-            self.note(&effect, dot.origin);
-            let hash = hash_key(key);
-            let Some(shard) = guards.shard_mut(hash) else {
-                continue;
-            };
-            let place = shard.place(hash, key);
-            self.announce(shard, (hash, key), &effect);
-            shard.apply((hash, key), place, &effect, (dot, stamp), context)?;
-        }
-        Ok(old_tree)
+            let mut reader = EffectReader::new(effects);
+            let mut old_tree = None;
+            while let Some(effect) = reader.next_effect()? {
+                let Some(key) = effect.key() else {
+                    old_tree = Some(self.flush(guards, effect.watermarks(), record, fresh())?);
+                    continue;
+                };
+                if matches!(effect, Effect::Copy { .. }) {
+                    continue;
+                }
+                self.note(&effect, record.dot.origin);
+                let hash = hash_key(key);
+                let Some(shard) = guards.shard_mut(hash) else {
+                    continue;
+                };
+                let bucket = shard.bucket(hash, key);
+                self.announce(shard, (hash, key), &effect);
+                shard.apply(scope, (hash, key), bucket, &effect, record)?;
+            }
+            Ok(old_tree)
+        })
     }
 
-    /// Calls `each` with the objects of one slice from hash `from` on, in order of (hash, key), while
-    /// the shard is locked; stops when it says false. `begin` runs once under the lock, before.
-    pub fn visit_slice(
+    /// Locks a slice and calls `each` with its objects from hash `from` on, in order of (hash, key), until `each`
+    /// returns false. Returns false if it stopped early. After an error, `each` may have seen incomplete objects.
+    pub(crate) fn visit_slice(
         &self,
-        (at, slice): (usize, usize),
+        id: SliceId,
         from: u64,
-        begin: impl FnOnce(&Shard),
         each: impl FnMut(u64, &Object) -> bool,
-    ) -> Result<(), StoreError> {
-        let shard = self.shards[at].lock();
-        begin(&shard);
-        self.visit_locked(&shard, (at, slice), from, each)?;
-        Ok(())
+    ) -> Result<bool, StoreError> {
+        let shard = self.shards[id.shard].lock();
+        ReadScope::try_run(|scope| self.visit_locked(scope, &shard, id, from, each))
     }
 
-    /// The same for a shard that is locked already. Returns whether `each` wants more.
-    pub fn visit_locked(
+    /// Like [`visit_slice`](Self::visit_slice), for a shard that is already locked.
+    pub(crate) fn visit_locked(
         &self,
+        scope: &ReadScope,
         shard: &Shard,
-        (at, slice): (usize, usize),
+        id: SliceId,
         from: u64,
         mut each: impl FnMut(u64, &Object) -> bool,
     ) -> Result<bool, StoreError> {
         let mut resident: Vec<(u64, &Object)> = shard
-            .slice(slice)
+            .slice(scope, id.slice)
             .map(|object| (hash_key(object.key()), object))
             .filter(|(hash, _)| *hash >= from)
             .collect();
         resident.sort_unstable_by(|a, b| (a.0, a.1.key()).cmp(&(b.0, b.1.key())));
-        let (first, last) = slice_range(at, slice);
         let tree = self.tree();
-        let mut stored: Box<dyn Iterator<Item = _>> = if tree.is_empty() || shard.is_whole(slice) {
+        let mut stored: Box<dyn Iterator<Item = _>> = if tree.is_empty() || shard.is_whole(id.slice)
+        {
             Box::new(std::iter::empty())
         } else {
-            Box::new(tree.scan(first.max(from), last))
+            Box::new(tree.scan(id.first().max(from), id.last()))
         };
         let mut resident = resident.into_iter().peekable();
         let mut cold: Option<Stored> = stored.next().transpose()?;
@@ -359,32 +361,41 @@ impl Cells {
                     .is_none_or(|(hash, object)| object.is_void() || each(hash, object))
             } else if let Some(stored_now) = cold.take() {
                 cold = stored.next().transpose()?;
-                let object = tree.load(stored_now.key(), stored_now.state())?;
+                let object = tree.load(scope, stored_now.key(), stored_now.state())?;
                 each(stored_now.hash, &object)
             } else {
                 true
             };
-            check_read()?;
             if !goes_on {
                 return Ok(false);
             }
         }
     }
 
-    /// Calls `each` with the objects in memory, slice by slice from this one on and around, until it
-    /// has said yes to one of a slice.
-    pub fn visit_resident(&self, from: usize, mut each: impl FnMut(&Object) -> bool) {
-        for step in 0..SHARDS * SLICES {
-            let place = (from % (SHARDS * SLICES) + step) % (SHARDS * SLICES);
-            let shard = self.shards[place / SLICES].lock();
-            let mut found = false;
-            for object in shard.slice(place % SLICES) {
-                found |= each(object);
-            }
-            if found {
-                return;
+    /// Calls `each` with the objects in memory, starting at the slice with index `from` and wrapping around. Stops
+    /// after a slice in which `each` returned true.
+    pub(crate) fn visit_resident(
+        &self,
+        from: usize,
+        mut each: impl FnMut(&Object) -> bool,
+    ) -> Result<(), StoreError> {
+        let count = SHARDS * SLICES;
+        for id in SliceId::nth(from % count)
+            .onwards()
+            .chain(SliceId::all())
+            .take(count)
+        {
+            let shard = self.shards[id.shard].lock();
+            let found = ReadScope::run(|scope| {
+                shard
+                    .slice(scope, id.slice)
+                    .fold(false, |found, object| each(object) || found)
+            });
+            if found? {
+                break;
             }
         }
+        Ok(())
     }
 
     /// Takes in another part of an object, none of whose elements is here.
@@ -395,27 +406,16 @@ impl Cells {
         }
         let mut shard = self.shards[shard_of(hash)].lock();
         self.load(&mut shard, hash, part.key())?;
-        shard.join(hash, part, Object::absorb);
-        Ok(check_read()?)
+        Ok(ReadScope::run(|scope| {
+            shard.join(scope, hash, part, Object::absorb)
+        })?)
     }
 
     /// Calls `each` with every object, slice by slice; stops when it says false.
     pub fn visit_all(&self, mut each: impl FnMut(u64, &Object) -> bool) -> Result<(), StoreError> {
-        let mut goes_on = true;
-        for at in 0..SHARDS {
-            for slice in 0..SLICES {
-                self.visit_slice(
-                    (at, slice),
-                    0,
-                    |_| {},
-                    |hash, object| {
-                        goes_on = each(hash, object);
-                        goes_on
-                    },
-                )?;
-                if !goes_on {
-                    return Ok(());
-                }
+        for id in SliceId::all() {
+            if !self.visit_slice(id, 0, &mut each)? {
+                break;
             }
         }
         Ok(())
@@ -458,7 +458,7 @@ impl Cells {
     }
 
     /// Tells every shard a new origin table. Must be called before a dot of a new origin arrives.
-    pub fn set_origins(&self, origins: &Arc<Origins>) {
+    pub(crate) fn set_origins(&self, origins: &Arc<Origins>) {
         for shard in &self.shards {
             shard.lock().origins = Arc::clone(origins);
         }
@@ -473,16 +473,16 @@ impl Cells {
 
     /// Prefetches the objects of a slice, a few at a time, so that a scan does not wait for memory under the shard's
     /// lock.
-    pub(crate) fn warm(&self, at: usize, slice: usize) {
+    pub(crate) fn warm(&self, id: SliceId) {
         give_way();
         let mut from = 0;
-        while self.shards[at].lock().warm(slice, from, WARMED) {
+        while self.shards[id.shard].lock().warm(id.slice, from, WARMED) {
             from += WARMED;
         }
     }
 
     /// Exchanges the contents of two states of the same database. No other thread may hold a lock on either.
-    pub fn swap(&self, guards: &mut Guards<'_>, other: &Self) -> Arc<Tree> {
+    pub(crate) fn swap(&self, guards: &mut Guards<'_>, other: &Self) -> Arc<Tree> {
         for (mine, theirs) in guards.shards_mut().zip(&other.shards) {
             let mut theirs = theirs.lock();
             std::mem::swap(mine, &mut theirs);
@@ -499,7 +499,14 @@ impl Cells {
     }
 }
 
-/// The slice a hash lies in, as (shard, slice).
-pub fn place_of(hash: u64) -> (usize, usize) {
-    (shard_of(hash), slice_of(hash))
+fn read_from(
+    scope: &ReadScope,
+    tree: &Tree,
+    hash: u64,
+    key: &[u8],
+) -> Result<Option<Object>, StoreError> {
+    let state = tree.get(hash, key)?;
+    Ok(state
+        .map(|state| tree.load(scope, key, &state))
+        .transpose()?)
 }

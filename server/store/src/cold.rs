@@ -1,7 +1,7 @@
 //! Objects read from the tree while a whole database is locked: a script may ask for any key.
 
 use crate::error::StoreError;
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 use tandem_merge::Object;
 
 /// A slot that is filled at most once, and whose content stays where it is: it can be borrowed while
@@ -21,7 +21,7 @@ struct Node {
 #[derive(Debug, Default)]
 pub(crate) struct ColdObjects {
     root: Slot,
-    failure: OnceCell<StoreError>,
+    failure: RefCell<Option<StoreError>>,
 }
 
 impl ColdObjects {
@@ -40,11 +40,10 @@ impl ColdObjects {
             slot = &node.next[(bits & 1) as usize];
             bits >>= 1;
         }
-        let object = read().unwrap_or_else(|error| {
-            // The first failure is told.
-            drop(self.failure.set(error));
-            None
-        });
+        let fail = |error| {
+            self.failure.borrow_mut().get_or_insert(error);
+        };
+        let object = read().map_err(fail).ok()?;
         let node = || {
             Box::new(Node {
                 hash,
@@ -56,27 +55,41 @@ impl ColdObjects {
         slot.get_or_init(node).object.as_ref()
     }
 
-    /// Gives up all objects, with the hashes of their keys.
-    ///
-    /// # Errors
-    /// Fails if an object could not be read. The command saw it as missing.
-    pub(crate) fn take(&mut self) -> Result<Vec<(u64, Object)>, StoreError> {
-        if let Some(error) = self.failure.take() {
-            return Err(error);
-        }
+    /// Fails if a read has failed since the last call. [`get`](Self::get) returned `None` for that key.
+    #[inline]
+    pub(crate) fn check(&self) -> Result<(), StoreError> {
+        self.failure.take().map_or(Ok(()), Err)
+    }
+
+    /// Removes and returns all objects, with the hashes of their keys.
+    pub(crate) fn take(&mut self) -> Vec<(u64, Object)> {
         let mut nodes: Vec<Box<Node>> = self.root.take().into_iter().collect();
         let mut objects = Vec::new();
         while let Some(node) = nodes.pop() {
             nodes.extend(node.next.into_iter().filter_map(OnceCell::into_inner));
             objects.extend(node.object.map(|object| (node.hash, object)));
         }
-        Ok(objects)
+        objects
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failed_read_is_reported_and_not_cached() {
+        let cold = ColdObjects::default();
+        for _ in 0..2 {
+            assert!(cold.get(1, b"key", || Err(StoreError::NotWriter)).is_none());
+            assert!(matches!(cold.check(), Err(StoreError::NotWriter)));
+        }
+        assert!(
+            cold.get(1, b"key", || Ok(Some(Object::new(b"key"))))
+                .is_some()
+        );
+        assert!(cold.check().is_ok());
+    }
 
     #[test]
     fn each_key_is_read_once() {

@@ -1,6 +1,6 @@
 //! Key counts of a database, for memory and tree together.
 
-use tandem_merge::{Object, Summary};
+use tandem_merge::{NEVER, Object, Summary};
 
 /// Keys with content, and those of them that have an end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -12,11 +12,24 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Returns the counts of one object.
+    /// Returns the counts of one object. Unlike [`Object::summary`], this never reads a page.
     #[inline]
     pub fn of(object: &Object) -> Self {
-        object.summary().into()
+        let has_content = object.has_content();
+        let expires = !matches!(object.deadline(), 0 | NEVER) || object.has_field_expiry();
+        Self {
+            keys: i64::from(has_content),
+            expires: i64::from(has_content && expires),
+        }
     }
+}
+
+/// What is known about a tree without reading it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TreeContents {
+    pub(crate) counts: Counts,
+    /// Whether the tree may hold counters.
+    pub(crate) has_counters: bool,
 }
 
 impl From<Summary> for Counts {

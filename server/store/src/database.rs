@@ -12,44 +12,47 @@ mod empty;
 mod forget;
 mod key;
 mod keyspace;
+mod locked;
 mod open;
 mod purge;
 mod remove_in_batches;
 mod sending;
 mod survey;
+#[cfg(test)]
+mod tests;
 mod upgrade;
+mod upkeep;
+mod view;
 mod waiting;
 
 pub use apply::{Applied, OriginMap};
-pub(crate) use apply::{context_of, is_at_writer_state, lock_effects};
+pub(crate) use apply::{is_at_writer_state, lock_effects};
 pub use begin::Repair;
-pub(crate) use checkpoint::Upkeep;
 pub use forget::{Dropped, Ended, Found};
-pub use key::LockedKey;
+pub use key::{KeyView, LockedKey};
 pub use keyspace::CURSOR_SHIFT;
+pub use locked::Locked;
 pub use open::OpenReport;
 pub use purge::Retention;
 pub use sending::Sending;
+pub(crate) use upkeep::Upkeep;
+pub use view::LockedView;
 
-use crate::cells::{Cells, Guards};
-use crate::cold::ColdObjects;
+use crate::cells::Cells;
 use crate::disk::Disk;
 use crate::error::StoreError;
-use crate::hash::{hash_key, slice_of};
 use crate::log::{Frame, Log, Position, Tail};
+use crate::record_info::RecordInfo;
 use crate::sync_point::{SyncFile, SyncPoint};
-use crate::tree::{Engine, Tree, check_read};
+use crate::tree::{Engine, Tree};
 use crate::unsaved::Unsaved;
 use parking_lot::{Mutex, MutexGuard};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use tandem_merge::effect::has_copies;
+
 use tandem_merge::record::{RECORD_BYTES_MAX, encode_plain};
-use tandem_merge::{
-    Clock, Context, Dot, EffectWriter, History, Object, Objects, Origin, OriginIndex, Origins,
-    RecordHeader, Stamp,
-};
+use tandem_merge::{Clock, Context, Dot, History, Origin, OriginIndex, RecordHeader, Stamp};
 
 /// Sizes and bounds of a database.
 #[derive(Debug, Clone)]
@@ -78,7 +81,12 @@ impl Default for Options {
     }
 }
 
-/// State under the commit lock: the end of the log and everything that a record's place depends on.
+/// State under the commit lock: the end of the log, and everything that determines the next record.
+///
+/// ```text
+/// own_sequence = history.vv.high(own)     the next local record gets own_sequence + 1
+/// log.written() ≤ head()                  the bytes in between are in `frame`
+/// ```
 #[derive(Debug)]
 pub struct Commit {
     frame: Frame,
@@ -125,6 +133,18 @@ pub struct Receipt {
     pub stamp: Stamp,
 }
 
+impl Receipt {
+    /// Describes the record for applying it. A local writer has seen everything that the database holds.
+    #[inline]
+    fn record(&self) -> RecordInfo<'static> {
+        RecordInfo {
+            dot: self.dot,
+            stamp: self.stamp,
+            context: Context::Everything,
+        }
+    }
+}
+
 /// One database of an instance.
 pub struct Database {
     /// Number as in SELECT.
@@ -139,11 +159,13 @@ pub struct Database {
     engine: Engine,
     pub(crate) options: Options,
     pub(crate) holes: AtomicBool,
+    /// Whether the objects lack the effects of a record that the history counts as held.
+    pub(crate) lacks_record: AtomicBool,
     /// Most of what it should hold is missing: nothing is served until it is there.
     pub(crate) hollow: AtomicBool,
     /// The file that tells how far the log is durable.
     synced: Mutex<SyncFile>,
-    pub(crate) upkeep: Mutex<checkpoint::Upkeep>,
+    pub(crate) upkeep: Mutex<Upkeep>,
     pub(crate) retired: Mutex<Vec<Arc<Tree>>>,
     pub(crate) replay_from: AtomicU64,
     /// Lsn before which the log belongs to a state that was given up: it is never served.
@@ -279,61 +301,6 @@ impl Database {
         (index != u32::MAX).then_some(OriginIndex(index))
     }
 
-    /// Locks one key for a command.
-    #[inline]
-    pub fn lock_one<'d>(&'d self, key: &[u8], now: Stamp) -> Result<Locked<'d>, StoreError> {
-        let hash = hash_key(key);
-        let guards = self.cells.lock_one(hash, key)?;
-        Ok(self.locked(guards, now))
-    }
-
-    /// Locks one key, whose hash is known, for a command that reads and writes nothing else.
-    #[inline]
-    pub fn lock_key<'d, 'k>(
-        &'d self,
-        hash: u64,
-        key: &'k [u8],
-        now: Stamp,
-    ) -> Result<LockedKey<'d, 'k>, StoreError> {
-        let (shard, place, has_waited) = self.cells.lock_key(hash, key)?;
-        Ok(LockedKey {
-            database: self,
-            shard,
-            hash,
-            key,
-            place,
-            has_waited,
-            own: self.own(),
-            now,
-        })
-    }
-
-    /// Locks several keys for a command or transaction.
-    pub fn lock_keys<'d, 'k>(
-        &'d self,
-        keys: impl Iterator<Item = &'k [u8]>,
-        now: Stamp,
-    ) -> Result<Locked<'d>, StoreError> {
-        let guards = self.cells.lock_keys(keys)?;
-        Ok(self.locked(guards, now))
-    }
-
-    /// Locks the whole database; keys are then loaded by [`Locked::load`].
-    pub fn lock_all(&self, now: Stamp) -> Locked<'_> {
-        self.locked(self.cells.lock_all(), now)
-    }
-
-    #[inline]
-    fn locked<'d>(&'d self, guards: Guards<'d>, now: Stamp) -> Locked<'d> {
-        Locked {
-            database: self,
-            guards,
-            own: self.own(),
-            now,
-            cold: ColdObjects::default(),
-        }
-    }
-
     /// Gives the log up to this lsn to the kernel; the reply to a write waits for it.
     #[inline]
     pub fn flush(&self, lsn: u64) -> Result<(), StoreError> {
@@ -383,11 +350,12 @@ impl Database {
         Ok(())
     }
 
-    /// To be called when effects were applied: a leaf that could not be read lacks its change. The log has it, and a restart
-    /// applies it once more.
-    #[inline]
-    fn check_applied(&self) -> Result<(), StoreError> {
-        Ok(check_read().inspect_err(|error| self.log.give_up(error))?)
+    /// Refuses writes and full resyncs until a restart, because a record in the log could not be applied. Recovery
+    /// replays that record. The caller still holds the locks of its shards.
+    #[cold]
+    fn poison(&self, error: &StoreError) {
+        self.lacks_record.store(true, Ordering::Release);
+        self.log.give_up(error);
     }
 
     /// A new, empty tree for this database.
@@ -435,6 +403,11 @@ impl Database {
             self.check_open()?;
         }
         let stamp = commit.clock.tick(now);
+        debug_assert_eq!(
+            commit.own_sequence,
+            commit.history.vv.high(own),
+            "local records are numbered without gaps"
+        );
         let sequence = commit.own_sequence + 1;
         let (gains, whole) = commit.history.own_gains(own);
         commit.header.clear();
@@ -462,137 +435,5 @@ impl Database {
             lsn,
             stamp,
         })
-    }
-}
-
-static EMPTY_ORIGINS: std::sync::LazyLock<Origins> = std::sync::LazyLock::new(Origins::default);
-
-/// Keys locked for one command or transaction.
-#[derive(Debug)]
-pub struct Locked<'d> {
-    database: &'d Database,
-    guards: Guards<'d>,
-    own: Option<OriginIndex>,
-    now: Stamp,
-    /// Objects that were read from disk under the lock.
-    cold: ColdObjects,
-}
-
-impl Objects for Locked<'_> {
-    /// Returns an object. Where everything is locked, it is read if it is not in memory.
-    #[inline]
-    fn object(&self, key: &[u8]) -> Option<&Object> {
-        let hash = hash_key(key);
-        let shard = self.guards.shard(hash)?;
-        let found = shard.find(hash, key);
-        if found.is_some() || !self.guards.is_whole() || shard.is_whole(slice_of(hash)) {
-            return found;
-        }
-        let read = || self.database.cells.read(hash, key);
-        self.cold.get(hash, key, read)
-    }
-
-    /// Whether it is large, and a reference would neither cause a full resync nor interrupt one.
-    fn may_refer_to(&self, object: &Object) -> bool {
-        let database = self.database;
-        let is_sent = self.guards.shards().any(|shard| shard.unsent.is_none());
-        let is_scanned = database.scans.load(Ordering::Acquire) > 0;
-        object.is_large(database.options.large_bytes)
-            && !(is_sent || is_scanned || database.is_resyncing() || database.has_holes())
-    }
-}
-
-impl Locked<'_> {
-    /// Number of the database.
-    pub fn number(&self) -> u32 {
-        self.database.number
-    }
-
-    /// The time that this command sees.
-    #[inline]
-    pub fn now(&self) -> Stamp {
-        self.now
-    }
-
-    /// The same without counting a reference.
-    #[inline]
-    pub fn origins_ref(&self) -> &Origins {
-        self.guards
-            .origins()
-            .map_or(&EMPTY_ORIGINS, |origins| origins)
-    }
-
-    /// The origin table as of now.
-    #[inline]
-    pub fn origins(&self) -> Arc<Origins> {
-        self.guards.origins().cloned().unwrap_or_default()
-    }
-
-    /// Own origin, while this instance is a writer.
-    pub fn own(&self) -> Option<OriginIndex> {
-        self.own
-    }
-
-    /// Loads a key whose shard is locked.
-    pub fn load(&mut self, key: &[u8]) -> Result<(), StoreError> {
-        self.database.cells.load_into(&mut self.guards, key)
-    }
-
-    /// Keeps in memory what was read while everything is locked. To be called before a commit.
-    ///
-    /// # Errors
-    /// Something could not be read, and was taken for absent.
-    pub fn keep_read(&mut self) -> Result<(), StoreError> {
-        for (hash, object) in self.cold.take()? {
-            if let Some(shard) = self.guards.shard_mut(hash) {
-                shard.admit(hash, object);
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether [`commit`](Self::commit) would take these effects, as far as that is known before: for
-    /// a transaction over several databases, all of which write or none.
-    pub fn admits(&self, effects: &EffectWriter) -> Result<(), StoreError> {
-        check_read()?;
-        let bytes = effects.bytes().len();
-        if bytes > RECORD_BYTES_MAX {
-            return Err(StoreError::TooLarge { bytes });
-        }
-        if bytes > 0 {
-            self.database.log.check()?;
-            self.database.check_open()?;
-            if self.own.is_none() || self.own != self.database.own() {
-                return Err(StoreError::NotWriter);
-            }
-        }
-        Ok(())
-    }
-
-    /// Writes the effects as one record and applies them. Without effects nothing is written. An error also says that
-    /// what was read under this lock is wrong.
-    #[inline]
-    pub fn commit(&mut self, effects: &EffectWriter) -> Result<Option<Receipt>, StoreError> {
-        check_read()?;
-        if effects.is_empty() {
-            return Ok(None);
-        }
-        let database = self.database;
-        let seen = has_copies(effects.bytes()).then(|| database.commit().history.vv.clone());
-        let receipt = database.append_own(self.own, effects.bytes(), self.now, false, &[])?;
-        let old = database.cells.apply(
-            &mut self.guards,
-            effects.bytes(),
-            (receipt.dot, receipt.stamp),
-            Context::Everything,
-            seen.as_ref(),
-            &mut || database.fresh_tree(),
-        );
-        let old = old.inspect_err(|error| database.log.give_up(error))?;
-        if let Some(old) = old {
-            database.retire(old);
-        }
-        database.check_applied()?;
-        Ok(Some(receipt))
     }
 }

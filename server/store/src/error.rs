@@ -1,6 +1,6 @@
 //! Errors of the store.
 
-use crate::log::LogError;
+use crate::log::{LogError, ReadError};
 use crate::tree::TreeError;
 use tandem_merge::codec::DecodeError;
 use tandem_merge::history::Refused;
@@ -58,8 +58,72 @@ pub enum StoreError {
         damage: String,
     },
     /// A full resync was refused or could not go on.
+    #[error(transparent)]
+    Resync(#[from] ResyncError),
+    /// The instance has no database with this number.
+    #[error("database {0} does not exist")]
+    NoDatabase(u32),
+}
+
+/// The reason why a full resync was refused or could not continue. The receiver keeps its old state.
+#[derive(Debug, thiserror::Error)]
+pub enum ResyncError {
+    /// The source lacks records itself.
+    #[error("refused: hole; an instance with holes is never the source of a state")]
+    SourceHasHoles,
+    /// The receiver has holes, and merging this state would not fill them safely.
+    #[error(
+        "refused: hole; a state is taken only from a source without holes that fills the own ones and holds all else"
+    )]
+    HolesNotFilled,
+    /// A database receives one full resync at a time.
+    #[error("another full resync of this database is being received")]
+    InProgress,
+    /// The disk has no room for a second tree.
+    #[error(
+        "no room for a full resync: the new state needs about {needed} bytes beside the old one and \
+         {spare} to spare, {free} are free; make room and ask again"
+    )]
+    NoSpace {
+        /// Estimated size of the new tree in bytes.
+        needed: u64,
+        /// Bytes reserved for the log.
+        spare: u64,
+        /// Free bytes on the disk.
+        free: u64,
+    },
+    /// Replacing the state would drop acknowledged local writes.
+    #[error("a writer's state is not replaced while it writes")]
+    ReceiverWrites,
+    /// The source replaced its own state during the scan.
+    #[error("the source discarded its data during the scan, which has to start again")]
+    SourceDiscarded,
+    /// A record refers to a collection whose scanned state may be newer (MODEL.md, rule 19).
+    #[error("a large collection was renamed or copied during the full resync, which starts again")]
+    CopiedDuringScan,
+    /// The receiver could not replay its local log.
+    #[error("failed to read the own log: {0}")]
+    ReadLog(ReadError),
+    /// The source could not start the thread that scans.
+    #[error("failed to start the scan: {0}")]
+    StartScan(std::io::Error),
+    /// The thread that merges chunks panicked.
+    #[error("the resync thread failed")]
+    ThreadFailed,
+    /// The scan stopped before it had covered all hashes.
+    #[error("the scan ended early")]
+    EndedEarly,
+    /// A chunk does not continue the previous one, or spans shards.
+    #[error("chunk {first:x}..{last:x} out of order")]
+    ChunkOutOfOrder {
+        /// First hash of the chunk.
+        first: u64,
+        /// Last hash of the chunk.
+        last: u64,
+    },
+    /// The source violated the protocol in another way, which the text names.
     #[error("{0}")]
-    Resync(String),
+    Protocol(&'static str),
 }
 
 impl StoreError {

@@ -44,10 +44,47 @@ pub fn table_hash(hash: u64) -> u64 {
     hash.rotate_left(32)
 }
 
-/// First and last hash of a slice.
-pub fn slice_range(shard: usize, slice: usize) -> (u64, u64) {
-    let first = ((shard * SLICES + slice) as u64) << 52;
-    (first, first | ((1 << 52) - 1))
+/// One of the `SHARDS * SLICES` slices of a database. Slices are ordered like their hashes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SliceId {
+    pub(crate) shard: usize,
+    /// Number within the shard.
+    pub(crate) slice: usize,
+}
+
+impl SliceId {
+    /// Returns the slice that contains a hash.
+    pub(crate) fn of(hash: u64) -> Self {
+        Self::nth((hash >> 52) as usize)
+    }
+
+    /// Returns the slice with this index among all slices of a database.
+    pub(crate) fn nth(index: usize) -> Self {
+        Self {
+            shard: index / SLICES,
+            slice: index % SLICES,
+        }
+    }
+
+    /// Iterates over all slices in order.
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        Self::nth(0).onwards()
+    }
+
+    /// Iterates over this slice and all later ones.
+    pub(crate) fn onwards(self) -> impl Iterator<Item = Self> {
+        (self.shard * SLICES + self.slice..SHARDS * SLICES).map(Self::nth)
+    }
+
+    /// Returns the lowest hash of the slice.
+    pub(crate) fn first(self) -> u64 {
+        ((self.shard * SLICES + self.slice) as u64) << 52
+    }
+
+    /// Returns the highest hash of the slice.
+    pub(crate) fn last(self) -> u64 {
+        self.first() | ((1 << 52) - 1)
+    }
 }
 
 /// Iterates over a set of slices that has one bit for each.

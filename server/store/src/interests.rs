@@ -73,11 +73,11 @@ impl Interests {
     }
 
     /// Has a client wait for a key, at this place in the queue.
-    pub(crate) fn wait(&mut self, key: &[u8], place: u64, client: u64) {
+    pub(crate) fn wait(&mut self, key: &[u8], turn: u64, client: u64) {
         self.waits
             .entry(key.to_vec())
             .or_default()
-            .insert(place, client);
+            .insert(turn, client);
     }
 
     /// Makes removals from a key wake its waiting clients.
@@ -92,9 +92,9 @@ impl Interests {
     }
 
     /// Ends the wait at this place in the queue of a key.
-    pub(crate) fn end_wait(&mut self, key: &[u8], place: u64) {
+    pub(crate) fn end_wait(&mut self, key: &[u8], turn: u64) {
         if let Some(clients) = self.waits.get_mut(key) {
-            clients.remove(&place);
+            clients.remove(&turn);
             if clients.is_empty() {
                 self.waits.remove(key);
                 self.woken_by_removal.remove(key);
@@ -104,8 +104,8 @@ impl Interests {
 
     /// Returns the first place from this one on in the queue of a key, and its client.
     pub(crate) fn waiter(&self, key: &[u8], from: u64) -> Option<(u64, u64)> {
-        let (place, client) = self.waits.get(key)?.range(from..).next()?;
-        Some((*place, *client))
+        let (turn, client) = self.waits.get(key)?.range(from..).next()?;
+        Some((*turn, *client))
     }
 
     /// A key was changed: it got content that clients can wait for, or at least they see the difference.
@@ -245,8 +245,8 @@ mod tests {
     #[test]
     fn clients_wait_in_line_until_a_key_has_content() {
         let mut interests = Interests::default();
-        for (place, client) in [(1, 7), (4, 3), (4, 3), (6, 5)] {
-            interests.wait(b"k", place, client);
+        for (turn, client) in [(1, 7), (4, 3), (4, 3), (6, 5)] {
+            interests.wait(b"k", turn, client);
         }
         let waiting = [0, 2, 6, 7].map(|from| interests.waiter(b"k", from));
         assert_eq!(waiting, [Some((1, 7)), Some((4, 3)), Some((6, 5)), None]);
@@ -259,8 +259,8 @@ mod tests {
         interests.changed((1, b"k"), true, true);
         assert_eq!(in_order([interests.take_ready()].into_iter()), [b"k"]);
         assert!(!interests.has_ready());
-        for place in [4, 1, 6] {
-            interests.end_wait(b"k", place);
+        for turn in [4, 1, 6] {
+            interests.end_wait(b"k", turn);
         }
         assert!(interests.is_empty());
     }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use tandem_merge::History;
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 
-use crate::counts::Counts;
+use crate::counts::{Counts, TreeContents};
 use crate::disk::Disk;
 
 const MAGIC: &[u8; 8] = b"TNDMMAN\n";
@@ -15,7 +15,16 @@ const FORMAT: u64 = 3;
 const FORMAT_UNORDERED: u8 = 2;
 const CRC_BYTES: usize = 4;
 
-/// The state a checkpoint leaves.
+/// The result of a checkpoint: a tree, and the LSN from which the log completes it.
+///
+/// ```text
+/// log    ▕ oldest segment ─────────── replay_from ─────────── durable ─── head
+/// tree   every record before replay_from ─┘└─ maybe later ones ─┘ none
+///
+/// base of the oldest segment ≤ replay_from ≤ durable
+/// ```
+///
+/// `Database::store_manifest` asserts this chain, and that the tree is not marked for deletion.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Manifest {
     /// Directory of the tree, inside the database's.
@@ -40,6 +49,13 @@ pub struct Manifest {
 pub const FILE: &str = "MANIFEST";
 
 impl Manifest {
+    pub(crate) fn contents(&self) -> TreeContents {
+        TreeContents {
+            counts: self.counts,
+            has_counters: self.counted,
+        }
+    }
+
     /// Encoded form, with a checksum at the end.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = MAGIC.to_vec();

@@ -84,7 +84,7 @@ pub(crate) fn prefetch_address(address: usize) {
 
 /// Asks for the cache lines of `bytes` bytes at an address, the first few of them.
 #[inline]
-pub fn prefetch<T>(at: *const T, bytes: usize) {
+pub(crate) fn prefetch<T>(at: *const T, bytes: usize) {
     lines(at.cast(), bytes, 0..LINES_MAX);
 }
 

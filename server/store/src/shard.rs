@@ -3,18 +3,22 @@
 //! It is memtable and cache in one. An object is in the table when it was touched and not evicted;
 //! a dirty one differs from the tree; a void one that the tree still knows stays as a tombstone.
 
+mod header;
 mod large;
 mod slices;
+mod sweep;
 
+pub(crate) use header::Header;
 pub(crate) use slices::ColdDue;
 
-use crate::agenda::Agenda;
 use crate::background::free;
 use crate::counts::Counts;
 use crate::flags;
 use crate::hash::{hash_key, slice_of, table_hash};
 use crate::interests::{Interests, may_end_wait};
-use crate::prefetch::{TableHint, prefetch};
+use crate::prefetch::{TableHint, prefetch, prefetch_leaf};
+use crate::record_info::RecordInfo;
+use crate::tree::ReadScope;
 use crate::unsaved::Unsaved;
 use hashbrown::HashTable;
 use slices::{Slice, Slices};
@@ -22,21 +26,21 @@ use smallvec::SmallVec;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use tandem_merge::{
-    CellId, Context, DecodeError, Dot, Effect, NEVER, Object, OriginIndex, Origins, Stamp, Summary,
+    CellId, DecodeError, Dot, Effect, NEVER, Object, OriginIndex, Origins, Stamp, Summary, Wanted,
 };
 
 /// Where an object lies in its slice's table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Place(usize);
+pub(crate) struct Bucket(usize);
 
 /// One shard.
 #[derive(Debug)]
-pub struct Shard {
+pub(crate) struct Shard {
     slices: Slices,
     /// The origin table as of now; the same in all shards of a database.
-    pub origins: Arc<Origins>,
+    pub(crate) origins: Arc<Origins>,
     /// Keys with content, and those of them with an end, in memory or tree.
-    pub counts: Counts,
+    pub(crate) counts: Counts,
     /// By slice: no key that only the tree holds ends, or leaves something behind, before this; [`NEVER`] for none.
     pub(crate) cold_due: ColdDue,
     /// Hashes of keys that were found past their end and are still there: they are not counted.
@@ -53,9 +57,9 @@ pub struct Shard {
     /// One bit per slice: whether memory has every key that the tree holds, so that the tree need not be asked.
     whole: u64,
     /// Heap bytes of the objects in the tables.
-    pub bytes: usize,
+    pub(crate) bytes: usize,
     /// Those that have to stay.
-    pub unsaved: Unsaved,
+    pub(crate) unsaved: Unsaved,
 }
 
 /// Returns the flags that the tree stores with an object.
@@ -103,6 +107,12 @@ fn next_look(summary: Summary) -> Stamp {
     }
 }
 
+/// Returns [`next_look`] of an object. If that takes an unreadable page, the object is due now: the sweeper then
+/// reports the page.
+fn next_look_at(object: &Object) -> Stamp {
+    ReadScope::run(|_| next_look(object.summary())).unwrap_or(0)
+}
+
 /// The same for an object that an effect of this stamp has just changed; [`NEVER`] when an entry for
 /// its former end, which still lies ahead, leads there.
 #[inline]
@@ -129,14 +139,14 @@ fn rehash(object: &Object) -> u64 {
 
 /// Adds an object whose key is not in the slice.
 #[inline]
-fn insert_new(slice: &mut HashTable<Object>, hash: u64, object: Object) -> Place {
+fn insert_new(slice: &mut HashTable<Object>, hash: u64, object: Object) -> Bucket {
     if slice.len() == slice.capacity() {
         // Growing hashes every key again. This lets the cache misses overlap.
         for object in &*slice {
             prefetch(object.memory().0, KEY_PREFETCH_BYTES);
         }
     }
-    Place(
+    Bucket(
         slice
             .insert_unique(table_hash(hash), object, rehash)
             .bucket_index(),
@@ -152,9 +162,6 @@ const HINTED_MIN: usize = 8;
 /// Objects that are brought near at a time, while the shard is locked.
 pub(crate) const WARMED: usize = 128;
 
-/// Entries that an agenda may have beside two for each object in memory.
-const SPARE_ENTRIES: usize = 64;
-
 /// Whether another group may know of an object, when it was sent nothing newer than this.
 #[inline]
 fn is_known(object: &Object, unsent: Option<(OriginIndex, u64)>) -> bool {
@@ -169,7 +176,7 @@ const FREED_HERE_MAX: usize = 256 << 10;
 
 impl Shard {
     /// An empty shard; `whole`: over an empty tree.
-    pub fn new(origins: Arc<Origins>, whole: bool) -> Self {
+    pub(crate) fn new(origins: Arc<Origins>, whole: bool) -> Self {
         Self {
             slices: Slices::default(),
             origins,
@@ -194,69 +201,94 @@ impl Shard {
 
     /// The object of a key, if it is in memory.
     #[inline]
-    pub fn find(&self, hash: u64, key: &[u8]) -> Option<&Object> {
+    pub(crate) fn find<'s>(
+        &'s self,
+        _: &'s ReadScope,
+        hash: u64,
+        key: &[u8],
+    ) -> Option<&'s Object> {
+        self.get(hash, key)
+    }
+
+    #[inline]
+    fn get(&self, hash: u64, key: &[u8]) -> Option<&Object> {
         self.table(hash)?
             .find(table_hash(hash), |object| object.key() == key)
     }
 
     /// The same for changing its flags.
     #[inline]
-    pub fn find_mut(&mut self, hash: u64, key: &[u8]) -> Option<&mut Object> {
+    fn get_mut(&mut self, hash: u64, key: &[u8]) -> Option<&mut Object> {
         let table = &mut self.slices.get_mut(slice_of(hash))?.table;
         table.find_mut(table_hash(hash), |object| object.key() == key)
     }
 
     /// Where a key's object is, if it is in memory. Good until the next change of the shard.
     #[inline]
-    pub fn place(&self, hash: u64, key: &[u8]) -> Option<Place> {
+    pub(crate) fn bucket(&self, hash: u64, key: &[u8]) -> Option<Bucket> {
         self.table(hash)?
             .find_bucket_index(table_hash(hash), |object| object.key() == key)
-            .map(Place)
+            .map(Bucket)
     }
 
-    /// The object at a place that [`Shard::place`] or [`Shard::apply`] gave for this hash.
+    /// The object at a place that [`Shard::bucket`] or [`Shard::apply`] gave for this hash.
     #[inline]
-    pub fn at(&self, hash: u64, place: Place) -> Option<&Object> {
-        self.table(hash)?.get_bucket(place.0)
+    pub(crate) fn at<'s>(
+        &'s self,
+        _: &'s ReadScope,
+        hash: u64,
+        bucket: Bucket,
+    ) -> Option<&'s Object> {
+        self.table(hash)?.get_bucket(bucket.0)
     }
 
-    /// Returns an object that probably has a key with this hash, without touching it. `hint` is
-    /// asked for only if the table is too large to stay in the processor's cache anyway.
+    /// Prefetches the `wanted` elements of the object that probably has this hash, and returns its address and size.
+    /// Calls `hint` only if the table is too large to stay in the CPU cache.
     #[inline]
-    pub(crate) fn candidate<'h>(
+    pub(crate) fn prefetch<'h, 'w>(
         &self,
         hash: u64,
+        wanted: impl Iterator<Item = Wanted<'w>>,
         hint: impl FnOnce() -> &'h TableHint,
-    ) -> Option<&Object> {
+    ) -> Option<(*const u8, usize)> {
         let table = self.table(hash)?;
-        if table.len() < HINTED_MIN {
-            return table.iter_hash(table_hash(hash)).next();
+        let object = if table.len() < HINTED_MIN {
+            table.iter_hash(table_hash(hash)).next()?
+        } else {
+            hint().look(table, table_hash(hash))?
+        };
+        for (before, wanted) in wanted.enumerate() {
+            prefetch_leaf(object.element_memory(wanted, before));
         }
-        hint().look(table, table_hash(hash))
+        Some(object.memory())
     }
 
     /// Applies one effect to its key's object and keeps the books: key count, bytes, dirtiness. A
-    /// void object stays only as a tombstone for the tree. `place` is where the object is, and the
+    /// void object stays only as a tombstone for the tree. `bucket` is where the object is, and the
     /// result where it is then.
     #[inline]
-    pub fn apply(
+    pub(crate) fn apply(
         &mut self,
+        scope: &ReadScope,
         (hash, key): (u64, &[u8]),
-        place: Option<Place>,
+        bucket: Option<Bucket>,
         effect: &Effect<'_>,
-        (dot, stamp): (Dot, Stamp),
-        context: Context<'_>,
-    ) -> Result<Option<Place>, DecodeError> {
+        RecordInfo {
+            dot,
+            stamp,
+            context,
+        }: RecordInfo<'_>,
+    ) -> Result<Option<Bucket>, DecodeError> {
         if !self.interests.is_empty() {
-            let is_seen = effect.writes_content() || self.is_shown(hash, key, stamp);
+            let is_seen = effect.writes_content() || self.is_shown(scope, hash, key, stamp);
             self.interests
                 .changed((hash, key), may_end_wait(effect), is_seen);
         }
         let at = slice_of(hash);
         let origins = &self.origins;
-        if let Some(place) = place
+        if let Some(bucket) = bucket
             && let Some(Slice { table: slice, .. }) = self.slices.get_mut(at)
-            && let Some(object) = slice.get_bucket_mut(place.0)
+            && let Some(object) = slice.get_bucket_mut(bucket.0)
         {
             let (had, before, flags) = (object.summary(), object.heap_bytes(), object.flags());
             let is_known = is_known(object, self.unsent);
@@ -281,7 +313,7 @@ impl Shard {
             if is_gone {
                 self.bytes -= after;
                 self.unsaved.drop_dirty(after);
-                if let Ok(slot) = slice.get_bucket_entry(place.0) {
+                if let Ok(slot) = slice.get_bucket_entry(bucket.0) {
                     slot.remove();
                 }
             }
@@ -293,7 +325,7 @@ impl Shard {
                 return Ok(None);
             }
             self.enter(next, hash);
-            return Ok(Some(place));
+            return Ok(Some(bucket));
         }
         let mut object = Object::create(key, effect, dot, stamp, context, origins)?;
         if object.is_void() {
@@ -305,100 +337,15 @@ impl Shard {
         self.bytes += bytes;
         self.unsaved.change(0, 0, bytes);
         let next = next_look_after(has, effect, 0, stamp);
-        let place = insert_new(self.slices.table_for(at), hash, object);
+        let bucket = insert_new(self.slices.table_for(at), hash, object);
         self.enter(next, hash);
-        Ok(Some(place))
+        Ok(Some(bucket))
     }
 
     /// Whether clients see anything of a key that is in memory.
-    pub(crate) fn is_shown(&self, hash: u64, key: &[u8], now: Stamp) -> bool {
-        let object = self.find(hash, key);
+    pub(crate) fn is_shown(&self, scope: &ReadScope, hash: u64, key: &[u8], now: Stamp) -> bool {
+        let object = self.find(scope, hash, key);
         object.is_some_and(|object| object.kind(now, &self.origins).is_some())
-    }
-
-    /// Enters a key into its slice's agenda; [`NEVER`] enters nothing.
-    #[inline]
-    pub(crate) fn enter(&mut self, at: Stamp, hash: u64) {
-        if at != NEVER {
-            self.enter_soon(at, hash);
-        }
-    }
-
-    fn enter_soon(&mut self, at: Stamp, hash: u64) {
-        let Some(Slice { table, agenda, .. }) = self.slices.get_mut(slice_of(hash)) else {
-            return;
-        };
-        agenda.push(at, hash);
-        // Entries of keys that are gone are dropped when they have become the most.
-        if agenda.len() > 2 * table.len() + SPARE_ENTRIES {
-            agenda.clear();
-            for object in &*table {
-                let at = next_look(object.summary());
-                if at != NEVER {
-                    agenda.push(at, hash_key(object.key()));
-                }
-            }
-        }
-    }
-
-    /// The next entry of a slice's agenda that is due.
-    pub(crate) fn pop_due(&mut self, place: (usize, usize), now: Stamp) -> Option<u64> {
-        self.slices.get_mut(place.1)?.agenda.pop_due(now, place)
-    }
-
-    /// The objects in memory that an entry may speak of.
-    pub(crate) fn led_to(&self, entry: u64) -> impl Iterator<Item = (u64, &Object)> {
-        let tables = self.table(entry).into_iter();
-        let near = tables.flat_map(move |table| table.iter_hash(table_hash(entry)));
-        near.map(|object| (hash_key(object.key()), object))
-            .filter(move |(hash, _)| Agenda::leads_to(entry, *hash))
-    }
-
-    /// Notes that a key is past its end, so that it is not counted any more.
-    pub(crate) fn note_ended(&mut self, hash: u64) {
-        self.ended.insert(hash);
-    }
-
-    /// Whether the expiry of a key was noted.
-    pub(crate) fn has_ended(&self, hash: u64) -> bool {
-        self.ended.contains(&hash)
-    }
-
-    /// Notes that a key's leftovers have to stay until others were heard.
-    pub(crate) fn note_leftovers(&mut self, hash: u64) {
-        self.leftovers.push(hash);
-    }
-
-    /// Enters again what had to stay, as far as it is in memory. Returns how much that is.
-    pub(crate) fn recall(&mut self) -> usize {
-        let mut stayed = std::mem::take(&mut self.leftovers);
-        stayed.extend(&self.ended);
-        for hash in &stayed {
-            if self.led_to(*hash).next().is_some() {
-                self.enter(0, *hash);
-            }
-        }
-        stayed.len()
-    }
-
-    /// Forgets a key that the tree holds as it is; its slice is walked through by then.
-    pub(crate) fn put_away(&mut self, hash: u64, key: &[u8], by: Stamp) {
-        let at = slice_of(hash);
-        let Some(slice) = self.slices.get_mut(at) else {
-            return;
-        };
-        let found = slice
-            .table
-            .find_entry(table_hash(hash), |object| object.key() == key);
-        let Ok(slot) = found else { return };
-        let flags = slot.get().flags();
-        if flags & (flags::IN_TREE | flags::DIRTY | flags::FLUSHING) != flags::IN_TREE {
-            return;
-        }
-        let (object, _) = slot.remove();
-        self.bytes -= object.heap_bytes();
-        self.whole &= !(1 << at);
-        self.cold_due.lower(at, by);
     }
 
     /// Keys as clients count them: what is known to be past its end is not there.
@@ -412,7 +359,7 @@ impl Shard {
 
     /// Whether a key is among those.
     pub(crate) fn shows(&self, hash: u64, key: &[u8]) -> bool {
-        let object = self.find(hash, key);
+        let object = self.get(hash, key);
         object.is_some_and(Object::has_content) && !self.ended.contains(&hash)
     }
 
@@ -425,8 +372,9 @@ impl Shard {
 
     /// Drops dead contributions of a key in memory, as far as `gone` says so of each one's origin and
     /// last removal. Returns whether any went.
-    pub fn drop_dead(
+    pub(crate) fn drop_dead(
         &mut self,
+        _: &ReadScope,
         hash: u64,
         key: &[u8],
         gone: &dyn Fn(OriginIndex, Dot) -> bool,
@@ -462,7 +410,7 @@ impl Shard {
     }
 
     /// Puts in a whole object whose key is not in memory, as a change that the tree lacks.
-    pub fn insert(&mut self, hash: u64, mut object: Object) {
+    pub(crate) fn insert(&mut self, hash: u64, mut object: Object) {
         let bytes = object.heap_bytes();
         object.set_flags(flags::DIRTY | flags::TOUCHED);
         self.counts += Counts::of(&object);
@@ -472,7 +420,7 @@ impl Shard {
     }
 
     /// Puts in what the tree holds of a key that is not in memory. Counts nothing: it was counted.
-    pub fn admit(&mut self, hash: u64, mut object: Object) -> Place {
+    pub(crate) fn admit(&mut self, hash: u64, mut object: Object) -> Bucket {
         let flags = flags::IN_TREE | flags::LOADED | flags::TOUCHED | flags::KNOWN;
         object.set_flags(flags | tree_flags(&object));
         if object.is_large(usize::MAX) {
@@ -482,16 +430,16 @@ impl Shard {
         self.add(hash, object)
     }
 
-    fn add(&mut self, hash: u64, object: Object) -> Place {
-        let next = next_look(object.summary());
-        let place = insert_new(self.slices.table_for(slice_of(hash)), hash, object);
+    fn add(&mut self, hash: u64, object: Object) -> Bucket {
+        let next = next_look_at(&object);
+        let bucket = insert_new(self.slices.table_for(slice_of(hash)), hash, object);
         self.enter(next, hash);
-        place
+        bucket
     }
 
     /// Whether memory has every key of a slice that the tree holds.
     #[inline]
-    pub fn is_whole(&self, slice: usize) -> bool {
+    pub(crate) fn is_whole(&self, slice: usize) -> bool {
         self.whole & (1 << slice) != 0
     }
 
@@ -506,7 +454,7 @@ impl Shard {
     /// more.
     pub(crate) fn warm(&self, slice: usize, from: usize, count: usize) -> bool {
         let objects: SmallVec<[&Object; WARMED]> =
-            self.slice(slice).skip(from).take(count).collect();
+            self.objects(slice).skip(from).take(count).collect();
         for object in &objects {
             let (address, bytes) = object.memory();
             prefetch(address, bytes);
@@ -522,33 +470,58 @@ impl Shard {
             + (self.leftovers.capacity() + 2 * self.ended.len()) * size_of::<u64>()
     }
 
-    /// The objects of one slice.
-    pub fn slice(&self, slice: usize) -> impl Iterator<Item = &Object> {
+    /// Iterates over the objects of one slice that are in memory.
+    pub(crate) fn slice<'s>(
+        &'s self,
+        _: &'s ReadScope,
+        slice: usize,
+    ) -> impl Iterator<Item = &'s Object> {
+        self.objects(slice)
+    }
+
+    fn objects(&self, slice: usize) -> impl Iterator<Item = &Object> {
         self.slices
             .get(slice)
             .into_iter()
             .flat_map(|one| &one.table)
     }
 
-    /// The same for changing flags; state must be changed through [`Shard::apply`].
-    pub fn slice_mut(&mut self, slice: usize) -> impl Iterator<Item = &mut Object> {
+    /// Like [`slice`](Self::slice), but mutable. The caller keeps the counts and sizes of the shard up to date.
+    pub(crate) fn slice_mut<'s>(
+        &'s mut self,
+        _: &'s ReadScope,
+        slice: usize,
+    ) -> impl Iterator<Item = &'s mut Object> {
+        self.objects_mut(slice)
+    }
+
+    fn objects_mut(&mut self, slice: usize) -> impl Iterator<Item = &mut Object> {
         self.slices
             .get_mut(slice)
             .into_iter()
             .flat_map(|one| &mut one.table)
     }
 
-    /// Forgets the objects of a slice that `keep` does not want; they must be clean or void.
-    pub fn evict(&mut self, slice: usize, mut keep: impl FnMut(&mut Object) -> bool) {
+    /// Iterates over the headers of the objects of one slice.
+    pub(crate) fn headers(&mut self, slice: usize) -> impl Iterator<Item = Header<'_>> {
+        self.objects_mut(slice).map(Header::new)
+    }
+
+    /// Evicts the objects of a slice for which `keep` returns false. They must not be dirty.
+    pub(crate) fn evict(&mut self, slice: usize, mut keep: impl FnMut(Header<'_>) -> bool) {
         let Some(Slice { table, .. }) = self.slices.get_mut(slice) else {
             return;
         };
         let (bytes, mut is_whole, mut due) = (&mut self.bytes, true, NEVER);
         table.retain(|object| {
-            let kept = keep(object);
+            let kept = keep(Header::new(object));
             if !kept {
+                assert!(
+                    object.flags() & flags::DIRTY == 0,
+                    "a dirty object is never evicted"
+                );
                 is_whole &= object.is_void();
-                due = due.min(next_look(object.summary()));
+                due = due.min(next_look_at(object));
                 let size = object.heap_bytes();
                 *bytes -= size;
                 if size > FREED_HERE_MAX {
@@ -569,7 +542,7 @@ impl Shard {
 
     /// Forgets everything, tree included: after a flush of the whole database. What was there is
     /// handed over, to be freed.
-    pub fn clear(&mut self, emptied: &mut Vec<HashTable<Object>>) {
+    pub(crate) fn clear(&mut self, emptied: &mut Vec<HashTable<Object>>) {
         self.whole = u64::MAX;
         self.interests.flushed();
         emptied.extend(std::mem::take(&mut self.slices).into_tables());

@@ -12,12 +12,13 @@ mod error;
 mod memory;
 mod pages;
 mod rows;
+mod scope;
 mod summary;
 mod turnover;
 mod writeback;
 
 pub use error::TreeError;
-pub(crate) use pages::check_read;
+pub(crate) use scope::ReadScope;
 pub(crate) use summary::Summary;
 
 use crate::background::give_way;
@@ -42,10 +43,10 @@ use writeback::Writeback;
 
 /// Resources that all trees of a process share: block cache and open files.
 #[derive(Clone)]
-pub struct Engine(Place);
+pub struct Engine(Backend);
 
 #[derive(Clone)]
-enum Place {
+enum Backend {
     Files {
         cache: Arc<Cache>,
         descriptors: Arc<DescriptorTable>,
@@ -62,7 +63,7 @@ impl std::fmt::Debug for Engine {
 impl Engine {
     /// A block cache of this many bytes, and at most `files` open tables.
     pub fn new(cache_bytes: u64, files: usize) -> Self {
-        Self(Place::Files {
+        Self(Backend::Files {
             cache: Arc::new(Cache::with_capacity_bytes(cache_bytes)),
             descriptors: Arc::new(DescriptorTable::new(files)),
         })
@@ -70,22 +71,22 @@ impl Engine {
 
     /// Trees in memory, for simulations: they live as long as a clone of this engine does.
     pub fn memory() -> Self {
-        Self(Place::Memory(MemoryTrees::default()))
+        Self(Backend::Memory(MemoryTrees::default()))
     }
 
     /// Lists the directory of a database, including trees.
     pub(crate) fn list(&self, disk: &dyn Disk, directory: &Path) -> io::Result<Vec<PathBuf>> {
         match &self.0 {
-            Place::Files { .. } => disk.list(directory),
-            Place::Memory(trees) => Ok(trees.list(directory)),
+            Backend::Files { .. } => disk.list(directory),
+            Backend::Memory(trees) => Ok(trees.list(directory)),
         }
     }
 
     /// Removes a tree that is not open.
     pub(crate) fn remove(&self, directory: &Path) -> io::Result<()> {
         match &self.0 {
-            Place::Files { .. } => std::fs::remove_dir_all(directory),
-            Place::Memory(trees) => {
+            Backend::Files { .. } => std::fs::remove_dir_all(directory),
+            Backend::Memory(trees) => {
                 trees.remove(directory);
                 Ok(())
             }
@@ -121,7 +122,7 @@ impl std::fmt::Debug for Tree {
 
 impl Drop for Tree {
     fn drop(&mut self) {
-        if self.is_to_be_deleted.load(Ordering::Acquire)
+        if self.is_to_be_deleted()
             && let Err(error) = self.engine.remove(&self.directory)
             && error.kind() != io::ErrorKind::NotFound
         {
@@ -178,7 +179,7 @@ impl Stored {
 impl Tree {
     /// Opens the tree that is known to be in `directory`.
     pub fn open(engine: &Engine, directory: &Path) -> Result<Self, TreeError> {
-        if matches!(engine.0, Place::Files { .. }) {
+        if matches!(engine.0, Backend::Files { .. }) {
             check_version(directory).map_err(|source| TreeError {
                 verb: "open",
                 directory: directory.to_path_buf(),
@@ -201,7 +202,7 @@ impl Tree {
     pub fn fresh(engine: &Engine, directory: &Path) -> Self {
         let rows = Arc::new(OnceLock::new());
         Self {
-            pages: pages::of(&rows, directory),
+            pages: pages::loader(&rows, directory),
             rows,
             last_page: OnceLock::new(),
             engine: engine.clone(),
@@ -256,6 +257,11 @@ impl Tree {
         self.is_to_be_deleted.store(true, Ordering::Release);
     }
 
+    /// Whether the directory is marked for removal.
+    pub(crate) fn is_to_be_deleted(&self) -> bool {
+        self.is_to_be_deleted.load(Ordering::Acquire)
+    }
+
     /// The stored state of a key.
     pub fn get(&self, hash: u64, key: &[u8]) -> Result<Option<Slice>, TreeError> {
         if self.is_empty() {
@@ -267,7 +273,12 @@ impl Tree {
     }
 
     /// The object of a state that this tree holds.
-    pub fn load(&self, key: &[u8], state: &[u8]) -> Result<Object, DecodeError> {
+    pub(crate) fn load(
+        &self,
+        _: &ReadScope,
+        key: &[u8],
+        state: &[u8],
+    ) -> Result<Object, DecodeError> {
         Object::load(key, state, &self.pages)
     }
 
@@ -330,11 +341,11 @@ impl Tree {
         Box::new(pairs)
     }
 
-    /// Ingests a sorted run: `fill` is given a sink for (hash, key, state or tombstone) in ascending
-    /// order. Nothing is visible unless all of it is.
-    pub fn ingest<E: From<TreeError>>(
+    /// Ingests a sorted run, which `fill` writes to the sink in ascending order of (hash, key). The run becomes visible
+    /// atomically, and only if `fill` succeeds without a failed page read.
+    pub(crate) fn ingest<E: From<TreeError>>(
         &self,
-        fill: impl FnOnce(&mut Sink<'_>) -> Result<(), E>,
+        fill: impl FnOnce(&ReadScope, &mut Sink<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         let rows = self.created()?;
         let _writeback =
@@ -342,9 +353,9 @@ impl Tree {
         let into = match rows {
             Rows::Files { tree, .. } => {
                 let run = tree.ingestion();
-                Run::Files(Box::new(run.map_err(|e| self.error("begin writing", e))?))
+                Ingestion::Files(Box::new(run.map_err(|e| self.error("begin writing", e))?))
             }
-            Rows::Memory(_) => Run::Memory(Vec::new()),
+            Rows::Memory(_) => Ingestion::Memory(Vec::new()),
         };
         let mut sink = Sink {
             into,
@@ -353,17 +364,17 @@ impl Tree {
             directory: &self.directory,
             turnover: Turnover::default(),
         };
-        fill(&mut sink)?;
+        ReadScope::try_run(|scope| fill(scope, &mut sink))?;
         if sink.count == 0 {
             return Ok(());
         }
         match (sink.into, rows) {
-            (Run::Files(run), _) => {
+            (Ingestion::Files(run), _) => {
                 run.finish()
                     .map_err(|e| self.error("register tables of", e))?;
             }
-            (Run::Memory(run), Rows::Memory(tree)) => tree.ingest(run),
-            (Run::Memory(_), Rows::Files { .. }) => {}
+            (Ingestion::Memory(run), Rows::Memory(tree)) => tree.ingest(run),
+            (Ingestion::Memory(_), Rows::Files { .. }) => {}
         }
         rows.renew();
         self.turnover.lock().add(sink.turnover);
@@ -422,12 +433,12 @@ fn check_version(directory: &Path) -> io::Result<()> {
 
 fn open_rows(engine: &Engine, directory: &Path) -> Result<(Rows, bool), TreeError> {
     match &engine.0 {
-        Place::Memory(trees) => {
+        Backend::Memory(trees) => {
             let tree = trees.open(directory);
             let empty = tree.is_empty();
             Ok((Rows::Memory(tree), empty))
         }
-        Place::Files { cache, descriptors } => open_files(cache, descriptors, directory),
+        Backend::Files { cache, descriptors } => open_files(cache, descriptors, directory),
     }
 }
 
@@ -465,14 +476,14 @@ fn open_files(
     Ok((Rows::files(tree, visible), empty))
 }
 
-enum Run<'t> {
+enum Ingestion<'t> {
     Files(Box<lsm_tree::AnyIngestion<'t>>),
     Memory(Vec<(Vec<u8>, Option<Slice>)>),
 }
 
 /// Takes a sorted run.
-pub struct Sink<'t> {
-    into: Run<'t>,
+pub(crate) struct Sink<'t> {
+    into: Ingestion<'t>,
     count: usize,
     /// Memory of a key with its hash.
     key: Vec<u8>,
@@ -512,8 +523,8 @@ impl Sink<'_> {
         self.key.extend_from_slice(key);
         self.count += 1;
         let run = match &mut self.into {
-            Run::Files(run) => run,
-            Run::Memory(run) => {
+            Ingestion::Files(run) => run,
+            Ingestion::Memory(run) => {
                 run.push((self.key.clone(), state.map(Into::into)));
                 return Ok(());
             }

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_acl::{DEFAULT_USER, User};
 use tandem_config::{Config, acl_file};
-use tandem_merge::{Draft, EffectWriter, Kind, Stamp};
+use tandem_merge::{Kind, Stamp};
 use tandem_store::{Locked, SYSTEM, Store, StoreError};
 
 /// Key of the hash in the system database.
@@ -211,18 +211,16 @@ impl Users {
             return Ok(());
         }
         let is_outdated = Some(locked.watch(KEY));
-        let draft = Draft::new(&*locked, locked.origins_ref(), locked.own(), locked.now());
         let mut stored = Accounts::new();
-        for (name, value) in draft.elements(KEY, Kind::Hash) {
-            let name = String::from_utf8_lossy(name).into_owned();
-            let known = table.stored.get(&name).filter(|one| one.encoded == *value);
-            let account = known.map_or_else(|| Account::decode(&name, &value), Arc::clone);
-            stored.insert(name, account);
-        }
+        locked.read(|view| {
+            for (name, value) in view.draft().elements(KEY, Kind::Hash) {
+                let name = String::from_utf8_lossy(name).into_owned();
+                let known = table.stored.get(&name).filter(|one| one.encoded == *value);
+                let account = known.map_or_else(|| Account::decode(&name, &value), Arc::clone);
+                stored.insert(name, account);
+            }
+        })?;
         drop(table);
-        drop(draft);
-        // Writes nothing, but fails if a part of the hash could not be read.
-        locked.commit(&EffectWriter::default())?;
         self.update(|table| (table.stored, table.is_outdated) = (stored, is_outdated));
         Ok(())
     }

@@ -98,13 +98,12 @@ fn change(
     let users = &server.frontend.users;
     let mut locked = database(server, SYSTEM)?.lock_one(KEY, turn.now)?;
     users.load_locked(&mut locked)?;
-    let mut draft = Draft::new(&locked, locked.origins_ref(), locked.own(), locked.now());
-    if let Err(refusal) = edit(&mut draft, reply) {
+    let (edited, effects) = locked.draft(|draft| edit(draft, reply))?;
+    if let Err(refusal) = edited {
         reply.error(&refusal);
         return Ok(());
     }
-    turn.effects.clear();
-    draft.finish(&mut turn.effects);
+    turn.effects = effects;
     commit(&mut locked, session, turn)?;
     users.load_locked(&mut locked)
 }

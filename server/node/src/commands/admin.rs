@@ -248,16 +248,18 @@ fn debug(
         }
         (b"object", [key]) => {
             let locked = data::database(server, session.database)?.lock_one(key, turn.now)?;
-            let held = tandem_merge::Objects::object(&locked, key);
-            match held.filter(|object| !object.is_void()) {
-                Some(object) => reply.simple(&format!(
-                    "bytes:{} deadline:{} contributions:{}",
-                    object.heap_bytes(),
-                    object.deadline(),
-                    object.has_contributions()
-                )),
-                None => reply.error("ERR no such key"),
-            }
+            locked.read(|view| {
+                let held = tandem_merge::Objects::object(view, key);
+                match held.filter(|object| !object.is_void()) {
+                    Some(object) => reply.simple(&format!(
+                        "bytes:{} deadline:{} contributions:{}",
+                        object.heap_bytes(),
+                        object.deadline(),
+                        object.has_contributions()
+                    )),
+                    None => reply.error("ERR no such key"),
+                }
+            })?;
         }
         (b"sleep", [seconds]) => {
             let seconds: Option<f64> = std::str::from_utf8(seconds)

@@ -35,7 +35,7 @@ use tandem_merge::record::TooLarge;
 use tandem_merge::{Draft, EffectWriter};
 use tandem_proto::command::{CommandId, Named};
 use tandem_proto::reply::{Protocol, Reply};
-use tandem_store::{Locked, StoreError};
+use tandem_store::{Locked, LockedView, StoreError};
 
 /// How the commands ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -106,42 +106,36 @@ pub(super) fn run(
     let answers = answer_aside(server, session, steps, reply.protocol(), turn)?;
     let start = reply.written().len();
     let (mut locks, written, outbox) = loop {
-        let mut locks = lock(server, &needs, turn)?;
-        if is_changed(watched, &locks) {
-            return Ok(Ended::Changed);
-        }
-        let mut running = Running {
-            server,
-            session,
-            turn,
-            needs: &needs,
-            drafts: drafts(&locks),
-            locks: &locks,
-            outbox: Vec::new(),
-            is_transaction,
-        };
-        let ran = running.run_all(steps, &answers, run_script, reply);
-        let Running { drafts, outbox, .. } = running;
-        match ran {
-            Ok(()) => {}
+        let locks = lock(server, &needs, turn)?;
+        let ran = Locked::read_all(locks.values(), |views| {
+            if is_changed(watched, views) {
+                return Ok(None);
+            }
+            let drafts = views.iter().map(|view| (view.number(), view.draft()));
+            let mut running = Running {
+                server,
+                session,
+                turn,
+                needs: &needs,
+                drafts: drafts.collect(),
+                views,
+                outbox: Vec::new(),
+                is_transaction,
+            };
+            running.run_all(steps, &answers, run_script, reply)?;
+            Ok(Some((finish(running.drafts), running.outbox)))
+        })?;
+        let (written, outbox) = match ran {
+            Ok(Some(output)) => output,
+            Ok(None) => return Ok(Ended::Changed),
             Err(Stop::Failed(error)) => return Err(error),
             Err(Stop::Slow) => return Ok(Ended::Slow),
             Err(Stop::Reach(more)) => {
-                drop(drafts);
                 reply.rewind(start);
                 needs.extend(more);
                 continue;
             }
-        }
-        let written: Vec<(u32, EffectWriter)> = drafts
-            .into_iter()
-            .map(|(number, draft)| {
-                let mut effects = EffectWriter::default();
-                draft.finish(&mut effects);
-                (number, effects)
-            })
-            .collect();
-        locks.values_mut().try_for_each(Locked::keep_read)?;
+        };
         break (locks, written, outbox);
     };
     // All databases take their record, or none does.
@@ -168,10 +162,10 @@ pub(super) fn run(
 }
 
 /// Whether any key was changed since it is watched. One that was flushed or has expired shows by its absence.
-fn is_changed(watched: &Watches, locks: &BTreeMap<u32, Locked<'_>>) -> bool {
+fn is_changed(watched: &Watches, views: &[LockedView<'_, '_>]) -> bool {
     watched.iter().any(|((database, key), watch)| {
-        let differs = |locked: &Locked<'_>| locked.is_shown(key) != watch.was_shown;
-        locks.get(database).is_some_and(differs) || watch.changed.load(Ordering::Relaxed)
+        let differs = |view: &LockedView<'_, '_>| view.is_shown(key) != watch.was_shown;
+        view_of(views, *database).is_some_and(differs) || watch.changed.load(Ordering::Relaxed)
     })
 }
 
@@ -201,15 +195,21 @@ fn lock<'s>(
     Ok(locks)
 }
 
-/// A draft for each database.
-fn drafts<'l>(locks: &'l BTreeMap<u32, Locked<'_>>) -> BTreeMap<u32, Draft<'l>> {
-    let draft = |locked: &'l Locked<'_>| {
-        let (origins, own) = (locked.origins_ref(), locked.own());
-        Draft::new(locked, origins, own, locked.now())
+fn view_of<'a, 'v, 'd>(
+    views: &'a [LockedView<'v, 'd>],
+    database: u32,
+) -> Option<&'a LockedView<'v, 'd>> {
+    views.iter().find(|view| view.number() == database)
+}
+
+/// Returns the effects of the draft of each database.
+fn finish(drafts: BTreeMap<u32, Draft<'_>>) -> Vec<(u32, EffectWriter)> {
+    let finish = |(number, draft): (u32, Draft<'_>)| {
+        let mut effects = EffectWriter::default();
+        draft.finish(&mut effects);
+        (number, effects)
     };
-    let each = locks.iter();
-    each.map(|(number, locked)| (*number, draft(locked)))
-        .collect()
+    drafts.into_iter().map(finish).collect()
 }
 
 /// Answers what asks about the server, before anything is locked.
@@ -263,7 +263,7 @@ pub(super) struct Running<'r, 'q, 'l, 'd> {
     pub(super) session: &'r mut Session,
     pub(super) turn: &'r mut Turn,
     needs: &'r Needs<'q>,
-    locks: &'l BTreeMap<u32, Locked<'d>>,
+    views: &'l [LockedView<'l, 'd>],
     drafts: BTreeMap<u32, Draft<'l>>,
     outbox: Vec<Outgoing>,
     is_transaction: bool,
@@ -367,8 +367,8 @@ impl Running<'_, '_, '_, '_> {
                 }
                 for (number, draft) in &mut self.drafts {
                     let is_whole = id == CommandId::FlushAll || *number == step.database;
-                    if is_whole && let Some(locked) = self.locks.get(number) {
-                        draft.flush(locked.contributors());
+                    if is_whole && let Some(view) = view_of(self.views, *number) {
+                        draft.flush(view.contributors());
                     }
                 }
                 reply.ok();
@@ -414,15 +414,15 @@ impl Running<'_, '_, '_, '_> {
         let found = self
             .drafts
             .get_mut(&step.database)
-            .zip(self.locks.get(&step.database));
-        let Some((draft, locked)) = found else {
+            .zip(view_of(self.views, step.database));
+        let Some((draft, view)) = found else {
             reply.error("ERR database is not open");
             return Ok(());
         };
         let random = &mut self.turn.random;
         let mut draw = || random.u64(..);
         if manner == Some(Manner::AllKeys) {
-            return Overlay { locked, draft }.answer(step.spec.id, step.args, draw(), reply);
+            return Overlay { view, draft }.answer(step.spec.id, step.args, draw(), reply);
         }
         let mut env = Env {
             now: draft.now(),

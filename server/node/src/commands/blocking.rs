@@ -13,7 +13,6 @@ use crate::state::turn::Turn;
 use std::sync::Arc;
 use std::time::Instant;
 use tandem_execute::{may_wait, time_limit, waiting_args};
-use tandem_merge::Draft;
 use tandem_proto::command::{Access, CommandSpec};
 use tandem_proto::reply::Reply;
 use tandem_store::StoreError;
@@ -30,9 +29,12 @@ pub(super) fn run(
     let database = database(server, session.database)?;
     let mut locked = database.lock_keys(spec.keys_in(args), turn.now)?;
     let notifier = &server.frontend.notifier;
-    let before = notifier.look(spec, args, &locked);
     let start = reply.written().len();
-    run_on(&locked, spec, args, reply, turn);
+    let before = locked.read(|view| {
+        let before = notifier.look(spec, args, view);
+        run_on(view, spec, args, reply, turn);
+        before
+    })?;
     if !is_nothing(&reply.written()[start..]) || !may_wait(spec, args) {
         if let Some(receipt) = locked.commit(&turn.effects)? {
             note(locked.number(), &receipt, session, turn);
@@ -43,15 +45,14 @@ pub(super) fn run(
                     args,
                     has_changed: true,
                 };
-                notifier.publish(ran.events(&before, &locked));
+                notifier.publish_if_read(locked.read(|view| ran.events(&before, view)));
             }
         }
         serve_waiting(server, database, locked, turn);
         return Ok(Flow::Next);
     }
     reply.rewind(start);
-    let (origins, own) = (locked.origins_ref(), locked.own());
-    let mut waiting = waiting_args(spec, args, &Draft::new(&locked, origins, own, locked.now()));
+    let mut waiting = locked.read(|view| waiting_args(spec, args, &view.draft()))?;
     if !server.names.is_empty() {
         // The request may be repeated as if the client had sent it.
         waiting[0] = server.names.name_of(spec).into();

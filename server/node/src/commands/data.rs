@@ -9,11 +9,11 @@ use crate::state::turn::Turn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tandem_execute::{CopyRequest, Env, copy_across, execute, fast, keys_by_content};
-use tandem_merge::{Draft, EffectWriter, Stamp};
+use tandem_merge::{EffectWriter, Stamp};
 use tandem_proto::command::{CommandId, CommandSpec};
 use tandem_proto::reply::Reply;
 use tandem_store::hash::{KEY_BYTES_MAX, hash_key};
-use tandem_store::{Database, Locked, Receipt, StoreError};
+use tandem_store::{Database, Locked, LockedView, Receipt, StoreError};
 
 /// Number of bytes read or written above which a command does not count as quick.
 const QUICK_BYTES_MAX: usize = 64 << 10;
@@ -23,7 +23,7 @@ const QUICK_ARGS_MAX: usize = 64;
 /// Returns the session's database, which is opened on first use.
 pub(super) fn database(server: &Server, number: u32) -> Result<&Arc<Database>, StoreError> {
     let found = server.instance.store.database(number)?;
-    found.ok_or_else(|| StoreError::Resync(format!("database {number} does not exist")))
+    found.ok_or(StoreError::NoDatabase(number))
 }
 
 /// Runs a command on its keys.
@@ -47,48 +47,44 @@ pub(super) fn run(
     let mut locked = database.lock_key(hash, key, turn.now)?;
     turn.effects.clear();
     let notifier = &server.frontend.notifier;
-    let before = notifier.look(spec, args, &locked);
-    let object = locked.present();
-    if !spec.is_write() {
-        let counter = if object.is_some() {
-            &mut turn.hits
-        } else {
-            &mut turn.misses
+    let (mut before, start) = (None, reply.written().len());
+    let has_run = locked.read(|view| {
+        before = notifier.look(spec, args, view);
+        let object = view.present();
+        if !spec.is_write() {
+            let counter = if object.is_some() {
+                &mut turn.hits
+            } else {
+                &mut turn.misses
+            };
+            *counter += 1;
+        }
+        let random = &mut turn.random;
+        let mut draw = || random.u64(..);
+        let mut env = Env {
+            now: view.now(),
+            wall_ms: turn.wall_ms,
+            life: turn.life,
+            random: &mut draw,
         };
-        *counter += 1;
-    }
-    let (now, own, origins) = (locked.now(), locked.own(), locked.origins());
-    let random = &mut turn.random;
-    let mut draw = || random.u64(..);
-    let mut env = Env {
-        now,
-        wall_ms: turn.wall_ms,
-        life: turn.life,
-        random: &mut draw,
-    };
-    let start = reply.written().len();
-    let is_fast = fast(
-        spec,
-        args,
-        object,
-        own,
-        origins,
-        &mut env,
-        &mut turn.effects,
-        reply,
-    );
-    if is_fast {
-        let bytes = reply.written().len() - start + turn.effects.bytes().len();
-        let is_small = bytes < QUICK_BYTES_MAX && args.len() <= QUICK_ARGS_MAX;
-        turn.is_quick = is_small && !locked.has_waited();
-    } else if spec.id == CommandId::Move {
-        // It also locks a key in another database.
+        let (own, origins, effects) = (view.own(), view.origins(), &mut turn.effects);
+        if fast(spec, args, object, own, origins, &mut env, effects, reply) {
+            let bytes = reply.written().len() - start + effects.bytes().len();
+            let is_small = bytes < QUICK_BYTES_MAX && args.len() <= QUICK_ARGS_MAX;
+            turn.is_quick = is_small && !locked.has_waited();
+        } else if spec.id == CommandId::Move {
+            // It also locks a key in another database.
+            return false;
+        } else {
+            let mut draft = view.draft();
+            execute(spec, args, &mut draft, &mut env, reply);
+            draft.finish(effects);
+        }
+        true
+    })?;
+    if !has_run {
         drop(locked);
         return several(server, session, database, spec, args, reply, turn);
-    } else {
-        let mut draft = Draft::new(&locked, origins, own, now);
-        execute(spec, args, &mut draft, &mut env, reply);
-        draft.finish(&mut turn.effects);
     }
     let receipt = match locked.commit(&turn.effects) {
         // The removal does not fit in one record.
@@ -106,7 +102,7 @@ pub(super) fn run(
             args,
             has_changed: receipt.is_some(),
         };
-        notifier.publish(ran.events(&before, &locked));
+        notifier.publish_if_read(locked.read(|view| ran.events(&before, view)));
     }
     if let Some(receipt) = receipt {
         note(locked.number(), &receipt, session, turn);
@@ -160,9 +156,7 @@ fn lock_by_content<'d>(
     let mut named: Vec<Vec<u8>> = Vec::new();
     loop {
         let now = locked.now();
-        let draft = Draft::new(&locked, locked.origins_ref(), locked.own(), now);
-        let more = keys_by_content(spec, args, &draft);
-        drop(draft);
+        let more = locked.read(|view| keys_by_content(spec, args, &view.draft()))?;
         let Some(more) = more else {
             drop(locked);
             return Ok(database.lock_all(now));
@@ -185,15 +179,14 @@ fn lock_by_content<'d>(
 
 /// Runs a command on locked keys. `turn.effects` contains the changes to be committed.
 pub(super) fn run_on(
-    locked: &Locked<'_>,
+    view: &LockedView<'_, '_>,
     spec: &'static CommandSpec,
     args: &[&[u8]],
     reply: &mut Reply<'_>,
     turn: &mut Turn,
 ) {
     turn.effects.clear();
-    let now = locked.now();
-    let mut draft = Draft::new(locked, locked.origins_ref(), locked.own(), now);
+    let (now, mut draft) = (view.now(), view.draft());
     let random = &mut turn.random;
     let mut draw = || random.u64(..);
     let mut env = Env {
@@ -229,9 +222,11 @@ fn several(
     let locked = database.lock_keys(keys(), turn.now)?;
     let mut locked = lock_by_content(database, locked, spec, args)?;
     let notifier = &server.frontend.notifier;
-    let before = notifier.look(spec, args, &locked);
-    run_on(&locked, spec, args, reply, turn);
-    locked.keep_read()?;
+    let before = locked.read(|view| {
+        let before = notifier.look(spec, args, view);
+        run_on(view, spec, args, reply, turn);
+        before
+    })?;
     let ran = Ran {
         database: locked.number(),
         spec,
@@ -245,7 +240,7 @@ fn several(
         done => done?,
     }
     if let Some(before) = before {
-        notifier.publish(ran.events(&before, &locked));
+        notifier.publish_if_read(locked.read(|view| ran.events(&before, view)));
     }
     serve_waiting(server, database, locked, turn);
     Ok(())
@@ -273,13 +268,7 @@ fn remove_in_parts<'k>(
 ) -> Result<(), StoreError> {
     remove_in_batches(locked, keys.clone(), session, turn)?;
     for key in keys {
-        turn.effects.clear();
-        {
-            let (origins, own) = (locked.origins_ref(), locked.own());
-            let mut draft = Draft::new(&*locked, origins, own, locked.now());
-            draft.sweep(key);
-            draft.finish(&mut turn.effects);
-        }
+        ((), turn.effects) = locked.draft(|draft| draft.sweep(key))?;
         commit(locked, session, turn)?;
     }
     Ok(())
@@ -316,13 +305,12 @@ fn copy_between(
     };
     turn.effects.clear();
     let mut removal = EffectWriter::default();
-    {
-        let mut read = Draft::new(&source, source.origins_ref(), source.own(), source.now());
-        let mut write = Draft::new(&into, into.origins_ref(), into.own(), into.now());
+    Locked::read_all([&source, &into].into_iter(), |views| {
+        let (mut read, mut write) = (views[0].draft(), views[1].draft());
         copy_across(request, &mut read, &mut write, reply);
         write.finish(&mut turn.effects);
         read.finish(&mut removal);
-    }
+    })?;
     let has_changed = !turn.effects.is_empty();
     commit(&mut into, session, turn)?;
     if let Some(receipt) = source.commit(&removal)? {

@@ -16,7 +16,7 @@ use tandem_proto::command::{CommandId, write_help};
 use tandem_proto::glob;
 use tandem_proto::reply::Reply;
 use tandem_script::Library;
-use tandem_store::{Locked, SYSTEM, StoreError};
+use tandem_store::{SYSTEM, StoreError};
 
 /// How long the text of a library may run: it only registers functions. As in Redis.
 const LOAD_TIMEOUT: Duration = Duration::from_millis(500);
@@ -168,7 +168,7 @@ fn apply(
     let present = match interpreter(turn) {
         Ok(interpreter) => {
             interpreter.set_limit(Limit::At(Instant::now() + LOAD_TIMEOUT));
-            server.functions.read(&mut locked, interpreter)
+            server.functions.read(&mut locked, interpreter)?
         }
         Err(refusal) => {
             reply.error(&refusal);
@@ -179,7 +179,7 @@ fn apply(
         reply.error_display(format_args!("ERR {refusal}"));
         return Ok(());
     }
-    write(&locked, change, turn);
+    ((), turn.effects) = locked.draft(|draft| write(change, draft))?;
     commit(&mut locked, session, turn)?;
     match change {
         Change::Load {
@@ -232,10 +232,7 @@ fn check(change: &Change<'_>, present: &Libraries) -> Result<(), String> {
     }
 }
 
-/// Writes a change into `turn.effects`.
-fn write(locked: &Locked<'_>, change: &Change<'_>, turn: &mut Turn) {
-    turn.effects.clear();
-    let mut draft = Draft::new(locked, locked.origins_ref(), locked.own(), locked.now());
+fn write(change: &Change<'_>, draft: &mut Draft<'_>) {
     match change {
         Change::Flush => {
             draft.delete(KEY);
@@ -254,7 +251,6 @@ fn write(locked: &Locked<'_>, change: &Change<'_>, turn: &mut Turn) {
             }
         }
     }
-    draft.finish(&mut turn.effects);
 }
 
 fn dump(libraries: &Libraries) -> Vec<u8> {

@@ -8,6 +8,7 @@ use super::eval::{reached_by, run_script, set_limit};
 use crate::state::server::Server;
 use crate::state::session::{Login, Session, Transaction, Watched};
 use crate::state::turn::Turn;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use tandem_proto::command::{CommandId, CommandSpec, Flags, Named, lookup};
 use tandem_proto::reply::Reply;
@@ -92,11 +93,14 @@ pub(super) fn run(
         CommandId::Watch => {
             for key in &args[1..] {
                 let mut locked = database(server, session.database)?.lock_one(key, turn.now)?;
-                let entry = session.watched.entry((session.database, key.to_vec()));
-                entry.or_insert_with(|| Watched {
-                    was_shown: locked.is_shown(key),
-                    changed: locked.watch(key),
-                });
+                if let Entry::Vacant(entry) =
+                    session.watched.entry((session.database, key.to_vec()))
+                {
+                    entry.insert(Watched {
+                        was_shown: locked.is_shown(key)?,
+                        changed: locked.watch(key),
+                    });
+                }
             }
             reply.ok();
         }

@@ -207,14 +207,17 @@ fn transfer(
     if from > to {
         std::mem::swap(&mut source, &mut target);
     }
-    let mut removal = draft(&source);
-    writer.write(target, |copy, _| {
-        let name = if request.moves { "move" } else { "copy" };
-        checked(name, |reply| {
-            copy_across(request, &mut removal, copy, reply);
-        })
+    let name = if request.moves { "move" } else { "copy" };
+    let (copy, effects) = source.read(|view| {
+        let mut removal = draft(view);
+        let copy = writer.prepare(&target, |copy, _| {
+            checked(name, |reply| {
+                copy_across(request, &mut removal, copy, reply);
+            })
+        });
+        (copy, finish(removal))
     })?;
-    let effects = finish(removal);
+    writer.commit_and_serve(target, &copy?)?;
     Ok(writer.commit(&mut source, &effects)?)
 }
 

@@ -11,11 +11,11 @@ use std::sync::Arc;
 use tandem_execute::Env;
 use tandem_merge::{Draft, EffectWriter, NEVER, Stamp};
 use tandem_store::hash::KEY_BYTES_MAX;
-use tandem_store::{Database, Locked, SYSTEM, StoreError};
+use tandem_store::{Database, Locked, LockedView, SYSTEM, StoreError};
 
 /// Returns a draft for which nothing has expired.
-pub(super) fn draft<'l>(locked: &'l Locked<'_>) -> Draft<'l> {
-    Draft::new(locked, locked.origins_ref(), locked.own(), 0)
+pub(super) fn draft<'l>(view: &'l LockedView<'_, '_>) -> Draft<'l> {
+    Draft::new(view, view.origins(), view.own(), 0)
 }
 
 /// Returns the effects of a draft.
@@ -76,9 +76,19 @@ impl<'s> Writer<'s> {
     /// Writes the changes to locked keys as one record, or nothing if `change` fails.
     pub(super) fn write(
         &mut self,
-        mut locked: Locked<'s>,
+        locked: Locked<'s>,
         change: impl FnOnce(&mut Draft<'_>, &mut Env<'_>) -> Result<(), ImportError>,
     ) -> Result<(), ImportError> {
+        let effects = self.prepare(&locked, change)?;
+        self.commit_and_serve(locked, &effects)
+    }
+
+    /// Returns the effects of `change` on locked keys.
+    pub(super) fn prepare(
+        &self,
+        locked: &Locked<'_>,
+        change: impl FnOnce(&mut Draft<'_>, &mut Env<'_>) -> Result<(), ImportError>,
+    ) -> Result<EffectWriter, ImportError> {
         let present = self.server.instance.clock.present();
         let mut env = Env {
             now: present.now,
@@ -86,10 +96,20 @@ impl<'s> Writer<'s> {
             life: self.server.instance.life(),
             random: &mut || fastrand::u64(..),
         };
-        let mut draft = draft(&locked);
-        change(&mut draft, &mut env)?;
-        let effects = finish(draft);
-        self.commit(&mut locked, &effects)?;
+        locked.read(|view| {
+            let mut draft = draft(view);
+            change(&mut draft, &mut env)?;
+            Ok(finish(draft))
+        })?
+    }
+
+    /// Commits effects, and serves the clients that are blocked on their keys.
+    pub(super) fn commit_and_serve(
+        &mut self,
+        mut locked: Locked<'s>,
+        effects: &EffectWriter,
+    ) -> Result<(), ImportError> {
+        self.commit(&mut locked, effects)?;
         // Only clients that read are served, and they are answered at once.
         let (database, ready) = (self.database(locked.number())?, locked.take_ready());
         serve(
@@ -107,7 +127,6 @@ impl<'s> Writer<'s> {
         locked: &mut Locked<'_>,
         effects: &EffectWriter,
     ) -> Result<(), StoreError> {
-        locked.keep_read()?;
         locked.commit(effects)?;
         self.unflushed += effects.bytes().len();
         Ok(())
@@ -118,14 +137,14 @@ impl<'s> Writer<'s> {
         let mut locked = self.lock_all(number)?;
         locked.load_contributors()?;
         // The watermarks of all counters may not fit in one record.
-        let counters: Vec<Vec<u8>> = locked
-            .contributors()
-            .map(|one| one.key().to_vec())
-            .collect();
+        let counters: Vec<Vec<u8>> =
+            locked.read(|view| view.contributors().map(|one| one.key().to_vec()).collect())?;
         locked.remove_in_batches(counters.iter().map(|key| (key.as_slice(), Stamp::MAX)))?;
-        let mut draft = draft(&locked);
-        draft.flush(locked.contributors());
-        let effects = finish(draft);
+        let effects = locked.read(|view| {
+            let mut draft = draft(view);
+            draft.flush(view.contributors());
+            finish(draft)
+        })?;
         Ok(self.commit(&mut locked, &effects)?)
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_link::Place;
 use tandem_link::duplication::Catalog;
-use tandem_merge::{Draft, EffectWriter, Kind, Stamp, VersionVector};
+use tandem_merge::{Kind, Stamp, VersionVector};
 use tandem_store::{Database, Locked, SYSTEM, Store, StoreError};
 use tokio::sync::Notify;
 
@@ -37,7 +37,7 @@ impl StoredCatalog {
     /// Returns the current catalog. The databases that it closes accept no write after this call.
     pub(crate) fn refresh(&self, store: &Store, now: Stamp) -> Result<Arc<Catalog>, StoreError> {
         match store.get(SYSTEM) {
-            Some(system) => self.enforce(store, system, &mut system.lock_one(KEY, now)?),
+            Some(system) => self.enforce(store, system, &system.lock_one(KEY, now)?),
             None => Ok(self.known()),
         }
     }
@@ -51,25 +51,25 @@ impl StoredCatalog {
     ) -> Result<Result<T, E>, StoreError> {
         let system = store.database(SYSTEM)?.ok_or(StoreError::NotWriter)?;
         let mut locked = system.lock_one(KEY, now)?;
-        let before = self.enforce(store, system, &mut locked)?;
+        let before = self.enforce(store, system, &locked)?;
         let mut after = Catalog::clone(&before);
         let result = change(&mut after);
         if result.is_err() || after == *before {
             return Ok(result);
         }
-        let own = locked.own().ok_or(StoreError::NotWriter)?;
-        let (changes, mut effects) = (after.changes_since(&before), EffectWriter::default());
-        let mut draft = Draft::new(&locked, locked.origins_ref(), Some(own), now);
-        for (field, value) in &changes {
-            if let Some(value) = value {
-                draft.put(KEY, Kind::Hash, field.as_bytes(), value);
-            } else {
-                draft.remove(KEY, Kind::Hash, field.as_bytes());
+        locked.own().ok_or(StoreError::NotWriter)?;
+        let changes = after.changes_since(&before);
+        let ((), effects) = locked.draft(|draft| {
+            for (field, value) in &changes {
+                if let Some(value) = value {
+                    draft.put(KEY, Kind::Hash, field.as_bytes(), value);
+                } else {
+                    draft.remove(KEY, Kind::Hash, field.as_bytes());
+                }
             }
-        }
-        draft.finish(&mut effects);
+        })?;
         locked.commit(&effects)?;
-        self.enforce(store, system, &mut locked)?;
+        self.enforce(store, system, &locked)?;
         drop(locked);
         system.flush_all()?;
         Ok(result)
@@ -80,16 +80,17 @@ impl StoredCatalog {
         &self,
         store: &Store,
         system: &Database,
-        locked: &mut Locked<'_>,
+        locked: &Locked<'_>,
     ) -> Result<Arc<Catalog>, StoreError> {
         let vv = system.commit().history.vv.clone();
         if self.cached.lock().0 != vv {
-            let catalog = {
-                let draft = Draft::new(&*locked, locked.origins_ref(), locked.own(), locked.now());
-                Catalog::decode(draft.elements(KEY, Kind::Hash).map(|(_, value)| value))
-            };
-            // An empty commit reports fields that could not be read from the disk.
-            locked.commit(&EffectWriter::default())?;
+            let catalog = locked.read(|view| {
+                Catalog::decode(
+                    view.draft()
+                        .elements(KEY, Kind::Hash)
+                        .map(|(_, value)| value),
+                )
+            })?;
             let is_in_use = !catalog.databases().is_empty();
             self.is_in_use.store(is_in_use, Ordering::Relaxed);
             *self.cached.lock() = (vv, Arc::new(catalog));

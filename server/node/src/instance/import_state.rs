@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::thread::JoinHandle;
 use std::time::Instant;
 use tandem_config::Secret;
-use tandem_merge::Draft;
 use tandem_store::{SYSTEM, Store, StoreError};
 use tokio_util::sync::CancellationToken;
 
@@ -135,9 +134,8 @@ impl Import {
             return Ok(());
         };
         let locked = database.lock_one(MARKER_KEY, 0)?;
-        let draft = Draft::new(&locked, locked.origins_ref(), None, 0);
-        let text = draft.string(MARKER_KEY);
-        let marker: Option<Marker> = text.and_then(|text| serde_json::from_slice(&text).ok());
+        let marker: Option<Marker> =
+            locked.read(|view| serde_json::from_slice(&view.draft().string(MARKER_KEY)?).ok())?;
         self.set(HAS_MARKER, marker.is_some());
         *self.marker.lock() = marker;
         Ok(())

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use tandem_merge::draft::direct;
 use tandem_merge::history::Sweep;
 use tandem_merge::stamp::ms_of;
-use tandem_merge::{Draft, EffectWriter, Objects, Origin, Stamp};
+use tandem_merge::{EffectWriter, Objects, Origin, Stamp};
 use tandem_store::database::{Commit, Ended, Found};
 use tandem_store::hash::SHARDS;
 use tandem_store::{Database, StoreError};
@@ -174,11 +174,11 @@ impl Judge<'_> {
         let mut due = self.database.cold_due(self.now);
         let begin = hand % due.len().max(1);
         due.rotate_left(begin);
-        for place in due {
+        for slice in due {
             if Instant::now() >= end {
                 break;
             }
-            let found = self.database.walk(place, self.now)?;
+            let found = self.database.walk(slice, self.now)?;
             self.settle(&found, swept)?;
         }
         Ok(())
@@ -278,19 +278,16 @@ impl Judge<'_> {
     /// Removes expired fields of a hash with one record. If more are left, the key is found again.
     fn remove_fields(&self, key: &[u8], swept: &mut Swept) -> Result<(), StoreError> {
         let mut locked = self.database.lock_one(key, self.now)?;
-        let mut draft = Draft::new(&locked, locked.origins_ref(), locked.own(), self.now);
-        let has_expired = draft.sweep_fields(key);
-        let mut effects = EffectWriter::default();
-        draft.finish(&mut effects);
+        let (has_expired, effects) = locked.draft(|draft| draft.sweep_fields(key))?;
         let receipt = match locked.commit(&effects) {
-            Err(StoreError::TooLarge { .. }) if !locked.is_shown(key) => {
+            Err(StoreError::TooLarge { .. }) if !locked.is_shown(key)? => {
                 locked.remove_in_batches([(key, Stamp::MAX)])?
             }
             receipt => receipt?,
         };
         swept.wrote |= receipt.is_some();
         if has_expired {
-            let deleted = (!locked.is_shown(key)).then_some(Event::DEL);
+            let deleted = (!locked.is_shown(key)?).then_some(Event::DEL);
             let events = [Event::FIELDS_EXPIRED].into_iter().chain(deleted);
             let database = self.database.number;
             self.notifier.publish(events.map(|event| Happened {
@@ -307,9 +304,10 @@ impl Judge<'_> {
         for key in keys {
             let shed = {
                 let mut locked = self.database.lock_one(key, self.now)?;
-                let hidden = locked
-                    .object(key)
-                    .map_or(0, |object| object.hidden_upto(locked.now()));
+                let hidden = locked.read(|view| {
+                    view.object(key)
+                        .map_or(0, |object| object.hidden_upto(view.now()))
+                })?;
                 locked.remove_in_batches([(*key, hidden)])?
             };
             swept.wrote |= shed.is_some();
@@ -324,18 +322,20 @@ impl Judge<'_> {
         let now = locked.now();
         let mut effects = EffectWriter::default();
         let mut expired = Vec::new();
-        for key in keys {
-            let Some(object) = locked.object(key).filter(|object| !object.is_void()) else {
-                continue;
-            };
-            let is_past = object.hidden_upto(now) > 0;
-            if is_past || !object.holds_content() {
-                if is_past && object.has_content() {
-                    expired.push(*key);
+        locked.read(|view| {
+            for key in keys {
+                let Some(object) = view.object(key).filter(|object| !object.is_void()) else {
+                    continue;
+                };
+                let is_past = object.hidden_upto(now) > 0;
+                if is_past || !object.holds_content() {
+                    if is_past && object.has_content() {
+                        expired.push(*key);
+                    }
+                    direct::sweep(object, now, view.origins(), &mut effects);
                 }
-                direct::sweep(object, now, locked.origins_ref(), &mut effects);
             }
-        }
+        })?;
         if locked.commit(&effects)?.is_some() {
             swept.wrote = true;
             swept.expired += expired.len() as u64;

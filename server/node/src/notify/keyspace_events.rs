@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use tandem_config::EventClasses;
 use tandem_proto::command::CommandSpec;
+use tandem_store::StoreError;
 
 /// Publisher of keyspace events.
 #[derive(Debug)]
@@ -63,6 +64,21 @@ impl Notifier {
                 .map(|key| view.state(spec.id, args, key))
                 .collect()
         })
+    }
+
+    /// Publishes the events of a command that has been committed. If its keys could not be read afterwards, the command
+    /// still succeeds and only its events are lost.
+    pub fn publish_if_read(&self, events: Result<Vec<Happened<'_>>, StoreError>) {
+        match events {
+            Ok(events) => self.publish(events),
+            Err(error) => {
+                let error = &error as &dyn std::error::Error;
+                tracing::error!(
+                    error,
+                    "failed to read the keys of a command, dropping its keyspace events"
+                );
+            }
+        }
     }
 
     /// Publishes the events whose class is enabled.

@@ -12,10 +12,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_execute::{Env, execute};
-use tandem_merge::{Draft, EffectWriter, Kind};
+use tandem_merge::{EffectWriter, Kind};
 use tandem_proto::command::{CommandId, CommandSpec, Group, Place};
 use tandem_proto::reply::Reply;
-use tandem_store::{Database, Locked, Receipt, StoreError};
+use tandem_store::{Database, Locked, LockedView, Receipt, StoreError};
 
 /// Reply to a blocked client. It can be sent when the log contains the record.
 #[derive(Debug)]
@@ -152,11 +152,11 @@ fn serve_key(
     (key, from): (&[u8], &mut u64),
     answers: &mut Vec<Answer>,
 ) -> Result<Next, StoreError> {
-    let was_shown = locked.is_shown(key);
+    let was_shown = locked.is_shown(key)?;
     while let Some((place, client)) = locked.waiter(key, *from) {
         *from = place + 1;
         // Clients for which no content is left are skipped without cost.
-        if was_shown && !locked.is_shown(key) {
+        if was_shown && !locked.is_shown(key)? {
             break;
         }
         let Some(request) = frontend.blocked.get(client) else {
@@ -165,7 +165,9 @@ fn serve_key(
         let is_refused = (request.is_rw && !instance.routing.serves())
             || (request.spec.is_write()
                 && (!instance.is_writable() || instance.import.is_active()));
-        if is_refused || !(has_content(locked, key, request.spec) || fails_on_removal(request.spec))
+        if is_refused
+            || !(locked.read(|view| has_content(view, key, request.spec))?
+                || fails_on_removal(request.spec))
         {
             continue;
         }
@@ -190,16 +192,22 @@ fn serve_key(
             }
         }
         let notifier = &frontend.notifier;
-        let before = notifier.look(request.spec, &args, locked);
         let begun = Instant::now();
-        let Some((reply, effects)) = attempt(instance, locked, &request, &args) else {
+        let attempted = locked.read(|view| {
+            let before = notifier.look(request.spec, &args, view);
+            attempt(instance, view, &request, &args)
+                .map(|(reply, effects)| (before, reply, effects))
+        });
+        let Some(attempted) = attempted.transpose() else {
             continue;
         };
         if frontend.blocked.take(client).is_none() {
             continue;
         }
-        match locked.commit(&effects) {
-            Ok(Some(receipt)) => {
+        let committed = attempted
+            .and_then(|(before, reply, effects)| Ok((before, reply, locked.commit(&effects)?)));
+        match committed {
+            Ok((before, reply, Some(receipt))) => {
                 if let Some(before) = before {
                     let ran = Ran {
                         database: locked.number(),
@@ -207,7 +215,7 @@ fn serve_key(
                         args: &args,
                         has_changed: true,
                     };
-                    notifier.publish(ran.events(&before, locked));
+                    notifier.publish_if_read(locked.read(|view| ran.events(&before, view)));
                 }
                 answers.push(Answer {
                     request: Arc::clone(&request),
@@ -217,7 +225,7 @@ fn serve_key(
                 });
             }
             // An error, such as a target of the wrong type.
-            Ok(None) => request.answer(reply, None),
+            Ok((_, reply, None)) => request.answer(reply, None),
             Err(error @ StoreError::Closed(_)) => {
                 request.answer(format!("-READONLY {error}\r\n").into_bytes(), None);
             }
@@ -236,8 +244,8 @@ fn is_in_doubt(instance: &Instance, request: &Request) -> bool {
 }
 
 /// Whether a key has content for a command.
-fn has_content(locked: &Locked<'_>, key: &[u8], spec: &CommandSpec) -> bool {
-    let draft = Draft::new(locked, locked.origins_ref(), locked.own(), locked.now());
+fn has_content(view: &LockedView<'_, '_>, key: &[u8], spec: &CommandSpec) -> bool {
+    let draft = view.draft();
     matches!(
         (spec.group, draft.kind(key)),
         (Group::Zset, Some(Kind::Zset))
@@ -249,20 +257,20 @@ fn has_content(locked: &Locked<'_>, key: &[u8], spec: &CommandSpec) -> bool {
 /// Runs a blocked command. Returns `None` if there is no content.
 fn attempt(
     instance: &Instance,
-    locked: &Locked<'_>,
+    view: &LockedView<'_, '_>,
     request: &Request,
     args: &[&[u8]],
 ) -> Option<(Vec<u8>, EffectWriter)> {
     let mut draw = random_u64;
     let mut env = Env {
-        now: locked.now(),
+        now: view.now(),
         wall_ms: instance.clock.present().wall_ms,
         life: instance.life(),
         random: &mut draw,
     };
     let (mut bytes, mut effects) = (Vec::new(), EffectWriter::default());
     let mut reply = Reply::new(&mut bytes, request.protocol);
-    let mut draft = Draft::new(locked, locked.origins_ref(), locked.own(), locked.now());
+    let mut draft = view.draft();
     execute(request.spec, args, &mut draft, &mut env, &mut reply);
     draft.finish(&mut effects);
     (!is_nothing(&bytes)).then_some((bytes, effects))

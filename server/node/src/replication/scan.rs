@@ -5,9 +5,9 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, s
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tandem_link::source::{Scan, Scanned};
-use tandem_store::StoreError;
 use tandem_store::background::step_back;
 use tandem_store::resync::{Chunk, Source};
+use tandem_store::{ResyncError, StoreError};
 
 /// Largest number of prepared chunks.
 const WAITING_CHUNKS: usize = 2;
@@ -40,7 +40,7 @@ pub(super) fn begin(
             step_back();
             scan(source, chunk_bytes, &give, &reused);
         })
-        .map_err(|error| StoreError::Resync(format!("failed to start the scan: {error}")))?;
+        .map_err(ResyncError::StartScan)?;
     Ok(Box::new(Scanning {
         found: Some(found),
         spare,
@@ -51,7 +51,7 @@ pub(super) fn begin(
 impl Scan for Scanning {
     /// Waits briefly for the next chunk.
     fn next(&mut self) -> Result<Scanned, StoreError> {
-        let gone = || StoreError::Resync("the scan ended early".to_owned());
+        let gone = || StoreError::from(ResyncError::EndedEarly);
         let found = self.found.as_ref().ok_or_else(gone)?;
         match found.recv_timeout(CHUNK_TIMEOUT) {
             Ok(Ok(Some((chunk, packed)))) => Ok(Scanned::Chunk(chunk, packed)),

@@ -13,7 +13,7 @@ use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tandem_merge::{Draft, Kind, Stamp};
+use tandem_merge::{Kind, Stamp};
 use tandem_script::{Function, Library, digest};
 use tandem_store::{Locked, SYSTEM, Store, StoreError};
 
@@ -129,19 +129,25 @@ impl Functions {
                 return Ok(Arc::clone(&state.libraries));
             }
         }
-        Ok(self.read(&mut database.lock_one(KEY, now)?, interpreter))
+        self.read(&mut database.lock_one(KEY, now)?, interpreter)
     }
 
     /// The same for one who has the key locked.
-    pub fn read(&self, locked: &mut Locked<'_>, interpreter: &mut Interpreter) -> Arc<Libraries> {
+    pub fn read(
+        &self,
+        locked: &mut Locked<'_>,
+        interpreter: &mut Interpreter,
+    ) -> Result<Arc<Libraries>, StoreError> {
         let is_changed = locked.watch(KEY);
         let before = self.known();
         let mut libraries = Libraries::default();
-        let draft = Draft::new(&*locked, locked.origins_ref(), locked.own(), locked.now());
-        let mut codes: Vec<(Vec<u8>, Vec<u8>)> = draft
-            .elements(KEY, Kind::Hash)
-            .map(|(name, code)| (name.to_vec(), code.into_owned()))
-            .collect();
+        let mut codes: Vec<(Vec<u8>, Vec<u8>)> = locked.read(|view| {
+            let draft = view.draft();
+            let codes = draft.elements(KEY, Kind::Hash);
+            codes
+                .map(|(name, code)| (name.to_vec(), code.into_owned()))
+                .collect()
+        })?;
         codes.sort();
         for (name, code) in codes {
             let name = String::from_utf8_lossy(&name);
@@ -165,6 +171,6 @@ impl Functions {
             is_changed: Some(is_changed),
             libraries: Arc::clone(&libraries),
         };
-        libraries
+        Ok(libraries)
     }
 }

@@ -9,7 +9,7 @@ use tandem_config::{Config, LINK_PORT_OFFSET};
 use tandem_link::Message;
 use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, frame_length};
 use tandem_link::proof::Challenge;
-use tandem_merge::{Dot, Draft, Effect, EffectWriter, NEVER, Objects, Origin, Watermarks};
+use tandem_merge::{Dot, Effect, EffectWriter, NEVER, Objects, Origin, Watermarks};
 use tandem_node::base::machine::Machine;
 use tandem_node::instance::Instance;
 use tandem_node::instance::identity::{Peer, StoredRole, Target};
@@ -189,15 +189,12 @@ impl Node {
     /// DEL; written to the log and announced to links.
     pub(crate) fn delete(&self, number: u32, key: &str) {
         let database = self.database(number);
-        let mut effects = EffectWriter::default();
         let wall = self.instance.clock.now();
         let mut locked = database.lock_one(key.as_bytes(), wall).expect("locks");
-        {
-            let origins = locked.origins();
-            let mut draft = Draft::new(&locked, &origins, locked.own(), locked.now());
-            assert!(draft.delete(key.as_bytes()), "{key} is there");
-            draft.finish(&mut effects);
-        }
+        let (existed, effects) = locked
+            .draft(|draft| draft.delete(key.as_bytes()))
+            .expect("reads");
+        assert!(existed, "{key} is there");
         let receipt = locked.commit(&effects).expect("commits");
         drop(locked);
         database
@@ -241,9 +238,13 @@ impl Node {
         let database = self.instance.store.get(number)?;
         let wall = self.instance.clock.now();
         let locked = database.lock_one(key.as_bytes(), wall).expect("locks");
-        let object = locked.object(key.as_bytes())?;
-        let value = object.string(locked.now(), &locked.origins())?;
-        Some(String::from_utf8_lossy(&value).into_owned())
+        let value = locked.read(|view| {
+            let value = view
+                .object(key.as_bytes())?
+                .string(view.now(), view.origins())?;
+            Some(String::from_utf8_lossy(&value).into_owned())
+        });
+        value.expect("reads")
     }
 
     /// Every visible string of a database.

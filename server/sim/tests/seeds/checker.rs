@@ -211,12 +211,11 @@ fn check_order(name: &str, database: &Arc<Database>) -> Result<(), Failure> {
 pub(crate) fn elements(database: &Arc<Database>, life: Origin) -> Result<BTreeSet<u64>, Failure> {
     let key = key_of(life);
     let locked = database.lock_one(&key, 0)?;
-    let Some(object) = locked.object(&key) else {
-        return Ok(BTreeSet::new());
-    };
-    let origins = locked.origins();
-    let names = object.elements(Kind::Set, NEVER - 1, &origins);
-    Ok(names
-        .filter_map(|(name, _)| std::str::from_utf8(name).ok()?.parse().ok())
-        .collect())
+    Ok(locked.read(|view| {
+        let object = view.object(&key).into_iter();
+        let names = object.flat_map(|object| object.elements(Kind::Set, NEVER - 1, view.origins()));
+        names
+            .filter_map(|(name, _)| std::str::from_utf8(name).ok()?.parse().ok())
+            .collect()
+    })?)
 }

@@ -179,10 +179,12 @@ impl World {
         };
         let key = name(key).into_bytes();
         let locked = database.lock_one(&key, 0)?;
-        let origins = locked.origins();
-        Ok(locked.object(&key).and_then(|object| {
-            let (_, value) = object.elements(Kind::String, moment, &origins).next()?;
+        Ok(locked.read(|view| {
+            let object = view.object(&key)?;
+            let (_, value) = object
+                .elements(Kind::String, moment, view.origins())
+                .next()?;
             std::str::from_utf8(&value).ok()?.parse().ok()
-        }))
+        })?)
     }
 }

@@ -18,8 +18,8 @@ impl World {
         let (identity, now) = (&instance.identity, instance.now(self.now_ms));
         database.recall();
         let mut found: Vec<_> = (0..SHARDS).map(|shard| database.look(shard, now)).collect();
-        for place in database.cold_due(now) {
-            found.push(database.walk(place, now)?);
+        for slice in database.cold_due(now) {
+            found.push(database.walk(slice, now)?);
         }
         for key in found.iter().flat_map(|one| &one.dead) {
             database.drop_dead(key, &identity.members)?;
@@ -93,9 +93,11 @@ impl World {
 fn remove(database: &Database, key: &[u8], now: Stamp) -> Result<bool, Failure> {
     let mut locked = database.lock_one(key, now)?;
     let (mut effects, now) = (EffectWriter::default(), locked.now());
-    let object = locked.object(key);
-    if let Some(object) = object.filter(|one| !one.is_void() && one.hidden_upto(now) > 0) {
-        direct::sweep(object, now, locked.origins_ref(), &mut effects);
-    }
+    locked.read(|view| {
+        let object = view.object(key);
+        if let Some(object) = object.filter(|one| !one.is_void() && one.hidden_upto(now) > 0) {
+            direct::sweep(object, now, view.origins(), &mut effects);
+        }
+    })?;
     Ok(answered(locked.commit(&effects))?.is_some())
 }

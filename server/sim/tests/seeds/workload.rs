@@ -7,7 +7,7 @@ use crate::ledger::{Ledger, key_of};
 use std::sync::Arc;
 use tandem_execute::{Env, execute, fast};
 use tandem_merge::stamp::ms_of;
-use tandem_merge::{Draft, EffectWriter, Objects, Origin, Stamp};
+use tandem_merge::{EffectWriter, Objects, Origin, Stamp};
 use tandem_proto::{Protocol, Reply, command};
 use tandem_sim::random::Random;
 use tandem_store::{Database, Receipt, StoreError};
@@ -48,26 +48,28 @@ fn commit(
         life: (life.incarnation as u32).max(1),
         random: &mut || random.bits(),
     };
-    let (origins, own) = (locked.origins_ref(), locked.own());
-    let is_done = match &calls[..] {
-        [(spec, args)] => spec.only_key(args.len()).is_some_and(|at| {
-            let object = locked.object(args[at]);
-            fast(spec, args, object, own, origins, env, &mut effects, reply)
-        }),
-        _ => false,
-    };
-    if !is_done {
-        let mut draft = Draft::new(&locked, origins, own, env.now);
-        for (spec, args) in &calls {
-            if (env.random)().is_multiple_of(4)
-                && let Some(key) = spec.keys_in(args).next()
-            {
-                draft.sweep_fields(key);
+    locked.read(|view| {
+        let (origins, own) = (view.origins(), view.own());
+        let is_done = match &calls[..] {
+            [(spec, args)] => spec.only_key(args.len()).is_some_and(|at| {
+                let object = view.object(args[at]);
+                fast(spec, args, object, own, origins, env, &mut effects, reply)
+            }),
+            _ => false,
+        };
+        if !is_done {
+            let mut draft = view.draft();
+            for (spec, args) in &calls {
+                if (env.random)().is_multiple_of(4)
+                    && let Some(key) = spec.keys_in(args).next()
+                {
+                    draft.sweep_fields(key);
+                }
+                execute(spec, args, &mut draft, env, reply);
             }
-            execute(spec, args, &mut draft, env, reply);
+            draft.finish(&mut effects);
         }
-        draft.finish(&mut effects);
-    }
+    })?;
     Ok((output, locked.commit(&effects)))
 }
 

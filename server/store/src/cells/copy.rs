@@ -8,23 +8,26 @@
 //! applied during the run         the run first takes sources and targets as they were, and a replay copies again
 //! ```
 
-use super::run::{Early, Run};
+use super::run::{EarlyKey, Run};
 use super::{Cells, Guards};
 use crate::counts::Counts;
 use crate::error::StoreError;
-use crate::hash::{hash_key, shard_of, slice_of};
-use tandem_merge::{Context, Dot, Effect, EffectReader, Object, Stamp, VersionVector};
+use crate::hash::{SliceId, hash_key};
+use crate::record_info::RecordInfo;
+use crate::tree::ReadScope;
+use tandem_merge::{Dot, Effect, EffectReader, Object, VersionVector};
 
 impl Cells {
     /// Applies the copies with which a record begins. Their sources are as the record's writer had them, who held `seen`.
     pub(super) fn copy(
         &self,
+        scope: &ReadScope,
         guards: &mut Guards<'_>,
         effects: &[u8],
-        written: (Dot, Stamp),
-        (context, seen): (Context<'_>, &VersionVector),
+        record: RecordInfo<'_>,
+        seen: &VersionVector,
     ) -> Result<(), StoreError> {
-        let is_new = self.register(guards, effects, written.0)?;
+        let is_new = self.register(scope, guards, effects, record.dot)?;
         let mut reader = EffectReader::new(effects);
         while let Some(Effect::Copy {
             key,
@@ -37,28 +40,22 @@ impl Cells {
             let (from, hash) = (hash_key(source), hash_key(key));
             let source = guards
                 .shard(from)
-                .and_then(|shard| shard.find(from, source));
+                .and_then(|shard| shard.find(scope, from, source));
             let copy = source
                 .filter(|_| is_new)
-                .and_then(|source| source.copied(key, kind, written, seen));
+                .and_then(|source| source.copied(key, kind, (record.dot, record.stamp), seen));
             let Some(shard) = guards.shard_mut(hash) else {
                 continue;
             };
             let clear = Effect::Clear { key, watermarks };
-            self.note(&clear, written.0.origin);
-            shard.apply(
-                (hash, key),
-                shard.place(hash, key),
-                &clear,
-                written,
-                context,
-            )?;
+            self.note(&clear, record.dot.origin);
+            shard.apply(scope, (hash, key), shard.bucket(hash, key), &clear, record)?;
             if let Some(mut copy) = copy {
                 if !moves {
                     // A page belongs to one key.
                     copy.detach();
                 }
-                shard.join(hash, copy, Object::adopt);
+                shard.join(scope, hash, copy, Object::adopt);
                 shard.paged.entry(hash).or_default();
             }
         }
@@ -68,6 +65,7 @@ impl Cells {
     /// Keeps a record with copies out of the run in progress. False when the tree has its copies already.
     fn register(
         &self,
+        scope: &ReadScope,
         guards: &mut Guards<'_>,
         effects: &[u8],
         dot: Dot,
@@ -79,8 +77,8 @@ impl Cells {
         if let Some(run) = &mut copies.run {
             let mut reader = EffectReader::new(effects);
             while let Some(Effect::Copy { key, source, .. }) = reader.next_effect()? {
-                run.take_early(guards, source);
-                run.take_early(guards, key);
+                run.take_early(scope, guards, source);
+                run.take_early(scope, guards, key);
             }
         }
         Ok(true)
@@ -93,6 +91,7 @@ impl Cells {
             drop(shard.lock());
         }
         let mut copies = self.copies.lock();
+        assert!(copies.run.is_none(), "only one run is written at a time");
         copies.run = Some(Run::default());
         copies.applied.iter().copied().collect()
     }
@@ -104,13 +103,14 @@ impl Cells {
     }
 
     /// Notes that the run takes a slice, whose shard is locked. Returns its keys that were taken early.
-    pub(super) fn pass(&self, place: (usize, usize)) -> Vec<Early> {
+    pub(super) fn pass(&self, id: SliceId) -> Vec<EarlyKey> {
         let mut copies = self.copies.lock();
         let Some(run) = &mut copies.run else {
             return Vec::new();
         };
-        run.passed = Some(place);
-        let is_here = |one: &mut Early| (shard_of(one.hash), slice_of(one.hash)) == place;
+        debug_assert!(run.passed < Some(id), "a run takes the slices in order");
+        run.passed = Some(id);
+        let is_here = |one: &mut EarlyKey| SliceId::of(one.hash) == id;
         run.early.extract_if(.., is_here).collect()
     }
 

@@ -4,11 +4,10 @@ use super::Cells;
 use crate::background::give_way;
 use crate::flags;
 use crate::hash::hash_key;
-use crate::shard::LARGE_BYTES;
+use crate::shard::{Header, LARGE_BYTES};
 use crate::unsaved::Unsaved;
 use smallvec::SmallVec;
 use std::time::{Duration, Instant};
-use tandem_merge::Object;
 
 /// How long the last large object that was touched is kept.
 const LARGE_KEPT: Duration = Duration::from_secs(10);
@@ -47,14 +46,15 @@ impl Cells {
         give_way();
         let mut shard = self.shards[at].lock();
         let before = shard.bytes;
-        shard.evict(slice, |object| {
+        shard.evict(slice, |mut object| {
             let flags = object.flags();
             if flags & (flags::DIRTY | flags::FLUSHING) != 0 {
                 return true;
             }
             let is_touched = flags & flags::TOUCHED != 0;
             object.set_flags(flags & !flags::TOUCHED);
-            let is_kept = object.heap_bytes() > LARGE_BYTES && self.keeps_large(object, is_touched);
+            let is_kept =
+                object.heap_bytes() > LARGE_BYTES && self.keeps_large(&object, is_touched);
             is_touched || is_kept
         });
         let mut gained = before - shard.bytes;
@@ -80,7 +80,7 @@ impl Cells {
 
     /// Whether a large object stays although it was not used since the last pass. One that does not fit would
     /// otherwise be read and written whole for each change.
-    fn keeps_large(&self, object: &Object, is_touched: bool) -> bool {
+    fn keeps_large(&self, object: &Header<'_>, is_touched: bool) -> bool {
         let (hash, now) = (hash_key(object.key()), Instant::now());
         let mut last = self.last_large.lock();
         if is_touched {

@@ -6,7 +6,8 @@ use super::{Cells, Guards};
 use crate::background::free;
 use crate::error::StoreError;
 use crate::hash::{SLICES, hash_key};
-use crate::tree::{Tree, check_read};
+use crate::record_info::RecordInfo;
+use crate::tree::{ReadScope, Tree};
 use hashbrown::HashTable;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -37,10 +38,12 @@ impl Flush<'_> {
             return Ok(false);
         }
         let effect = Effect::Flush { watermarks };
-        object.apply(&effect, self.dot, self.stamp, self.context, origins)?;
-        object.detach();
-        check_read()?;
-        Ok(!object.is_void())
+        // A scope for each object ends the flush at the first unreadable page.
+        ReadScope::try_run(|_| {
+            object.apply(&effect, self.dot, self.stamp, self.context, origins)?;
+            object.detach();
+            Ok(!object.is_void())
+        })
     }
 }
 
@@ -51,8 +54,11 @@ impl Cells {
         &self,
         guards: &mut Guards<'_>,
         watermarks: Watermarks<'_>,
-        (dot, stamp): (Dot, Stamp),
-        context: Context<'_>,
+        RecordInfo {
+            dot,
+            stamp,
+            context,
+        }: RecordInfo<'_>,
         fresh: Arc<Tree>,
     ) -> Result<Arc<Tree>, StoreError> {
         assert!(guards.is_whole(), "a flush holds every shard");
@@ -64,14 +70,15 @@ impl Cells {
         };
         let origins = guards.origins().cloned().unwrap_or_default();
         let owes = self.contributors().meets(origins.growing());
-        let survivors = match (flush.context, guards.surveyed.take()) {
-            (Context::Everything, _) if !owes => Vec::new(),
-            (_, Some(keys)) => self.survivors_among(&keys, guards, flush, &origins)?,
-            (Context::Everything, None) if !self.remembers() => {
-                self.survivors_among(&[], guards, flush, &origins)?
-            }
-            (_, None) => self.survivors(guards, flush, &origins)?,
-        };
+        let survivors =
+            ReadScope::try_run(|scope| match (flush.context, guards.surveyed.take()) {
+                (Context::Everything, _) if !owes => Ok(Vec::new()),
+                (_, Some(keys)) => self.survivors_among(scope, &keys, guards, flush, &origins),
+                (Context::Everything, None) if !self.remembers() => {
+                    self.survivors_among(scope, &[], guards, flush, &origins)
+                }
+                (_, None) => self.survivors(scope, guards, flush, &origins),
+            })?;
         let mut emptied = Vec::new();
         for shard in guards.shards_mut() {
             shard.clear(&mut emptied);
@@ -97,6 +104,7 @@ impl Cells {
     /// of those with watermarks for lives that may still grow.
     fn survivors_among(
         &self,
+        scope: &ReadScope,
         keys: &[Vec<u8>],
         guards: &Guards<'_>,
         flush: &Flush<'_>,
@@ -105,9 +113,12 @@ impl Cells {
         let mut left = Vec::new();
         let mut look = |key: &[u8], watermarks: Watermarks<'_>| {
             let hash = hash_key(key);
-            let object = match guards.shard(hash).and_then(|shard| shard.find(hash, key)) {
+            let object = match guards
+                .shard(hash)
+                .and_then(|shard| shard.find(scope, hash, key))
+            {
                 Some(resident) => Some(resident.clone()),
-                None => self.read(hash, key)?,
+                None => self.read(scope, hash, key)?,
             };
             if let Some(mut object) = object
                 && flush.apply(&mut object, watermarks, origins)?
@@ -119,11 +130,11 @@ impl Cells {
         let mut is_done = vec![false; keys.len()];
         for part in flush.watermarks.by_key() {
             let (key, watermarks) = part?;
-            let place = keys.binary_search_by(|other| other.as_slice().cmp(key));
-            if let Ok(place) = place {
-                is_done[place] = true;
+            let index = keys.binary_search_by(|other| other.as_slice().cmp(key));
+            if let Ok(index) = index {
+                is_done[index] = true;
             }
-            if place.is_ok() || watermarks.names_incomplete_origin(origins)? {
+            if index.is_ok() || watermarks.names_incomplete_origin(origins)? {
                 look(key, watermarks)?;
             }
         }
@@ -136,6 +147,7 @@ impl Cells {
     /// Returns the parts of all objects that survive the flush.
     fn survivors(
         &self,
+        scope: &ReadScope,
         guards: &mut Guards<'_>,
         flush: &Flush<'_>,
         origins: &Origins,
@@ -152,10 +164,10 @@ impl Cells {
             let key = stored.key();
             let resident = guards
                 .shard(stored.hash)
-                .is_some_and(|shard| shard.find(stored.hash, key).is_some());
+                .is_some_and(|shard| shard.bucket(stored.hash, key).is_some());
             let may_stay = !has_seen_all || Object::may_be_counted(stored.state());
             if may_stay && !resident {
-                let mut object = tree.load(key, stored.state())?;
+                let mut object = tree.load(scope, key, stored.state())?;
                 if flush.apply(&mut object, watermarks(key), origins)? {
                     left.push(object);
                 }
@@ -163,7 +175,7 @@ impl Cells {
         }
         for shard in guards.shards_mut() {
             for slice in 0..SLICES {
-                for object in shard.slice_mut(slice) {
+                for object in shard.slice_mut(scope, slice) {
                     let watermarks = watermarks(object.key());
                     if flush.apply(object, watermarks, origins)? {
                         left.push(std::mem::take(object));

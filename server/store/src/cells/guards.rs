@@ -9,7 +9,7 @@ use tandem_merge::Origins;
 
 /// The locks of the shards that a command or record touches, taken in order.
 #[derive(Debug)]
-pub struct Guards<'c> {
+pub(crate) struct Guards<'c> {
     pub(super) list: SmallVec<[(usize, MutexGuard<'c, Shard>); 2]>,
     /// All keys of which a flush may leave something, in order, if they were found in advance.
     pub(crate) surveyed: Option<Box<[Vec<u8>]>>,
@@ -17,7 +17,7 @@ pub struct Guards<'c> {
 
 impl<'c> Guards<'c> {
     /// One locked shard, which is the one of this hash.
-    pub fn one(hash: u64, guard: MutexGuard<'c, Shard>) -> Self {
+    pub(crate) fn one(hash: u64, guard: MutexGuard<'c, Shard>) -> Self {
         let mut list = SmallVec::new();
         list.push((shard_of(hash), guard));
         Self {
@@ -30,7 +30,7 @@ impl<'c> Guards<'c> {
 impl Guards<'_> {
     /// The locked shard of a hash.
     #[inline]
-    pub fn shard(&self, hash: u64) -> Option<&Shard> {
+    pub(crate) fn shard(&self, hash: u64) -> Option<&Shard> {
         let wanted = shard_of(hash);
         if self.list.len() == SHARDS {
             return self.list.get(wanted).map(|(_, guard)| &**guard);
@@ -43,7 +43,7 @@ impl Guards<'_> {
 
     /// The same for changing it.
     #[inline]
-    pub fn shard_mut(&mut self, hash: u64) -> Option<&mut Shard> {
+    pub(crate) fn shard_mut(&mut self, hash: u64) -> Option<&mut Shard> {
         let wanted = shard_of(hash);
         if self.list.len() == SHARDS {
             return self.list.get_mut(wanted).map(|(_, guard)| &mut **guard);
@@ -56,22 +56,22 @@ impl Guards<'_> {
 
     /// The origin table as of now.
     #[inline]
-    pub fn origins(&self) -> Option<&Arc<Origins>> {
+    pub(crate) fn origins(&self) -> Option<&Arc<Origins>> {
         self.list.first().map(|(_, guard)| &guard.origins)
     }
 
     /// Whether all shards are locked.
-    pub fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         self.list.len() == SHARDS
     }
 
     /// All locked shards.
-    pub fn shards(&self) -> impl Iterator<Item = &Shard> {
+    pub(crate) fn shards(&self) -> impl Iterator<Item = &Shard> {
         self.list.iter().map(|(_, guard)| &**guard)
     }
 
     /// All locked shards, for changing them.
-    pub fn shards_mut(&mut self) -> impl Iterator<Item = &mut Shard> {
+    pub(crate) fn shards_mut(&mut self) -> impl Iterator<Item = &mut Shard> {
         self.list.iter_mut().map(|(_, guard)| &mut **guard)
     }
 }

@@ -3,31 +3,42 @@
 use super::Cells;
 use crate::error::StoreError;
 use crate::hash::{SHARDS, SLICES, shard_of, slice_of, table_hash};
-use crate::prefetch::{TableHint, prefetch_address, prefetch_leaf, prefetch_objects};
-use crate::shard::{Place, Shard};
+use crate::prefetch::{TableHint, prefetch_address, prefetch_objects};
+use crate::record_info::RecordInfo;
+use crate::shard::{Bucket, Shard};
+use crate::tree::ReadScope;
 use parking_lot::MutexGuard;
 use smallvec::SmallVec;
-use tandem_merge::{Context, Dot, EffectReader, Object, Stamp, Wanted};
+use tandem_merge::{EffectReader, Object, Wanted};
+
+/// The locked shard of one key.
+#[derive(Debug)]
+pub(crate) struct KeyGuard<'c> {
+    pub(crate) shard: MutexGuard<'c, Shard>,
+    /// The bucket of the key's object; `None` if the key does not exist.
+    pub(crate) bucket: Option<Bucket>,
+    /// Whether locking had to wait for another thread or to read the tree.
+    pub(crate) has_waited: bool,
+}
 
 impl Cells {
-    /// Locks the shard of one key and tells where its object is, which is in memory then, and
-    /// whether it took a wait for another thread or a look into the tree.
+    /// Locks the shard of one key, and loads its object if it is not in memory.
     #[inline]
-    pub fn lock_key(
-        &self,
-        hash: u64,
-        key: &[u8],
-    ) -> Result<(MutexGuard<'_, Shard>, Option<Place>, bool), StoreError> {
-        let shard = &self.shards[shard_of(hash)];
-        let (mut guard, has_waited) = match shard.try_lock() {
-            Some(guard) => (guard, false),
-            None => (shard.lock(), true),
+    pub(crate) fn lock_key(&self, hash: u64, key: &[u8]) -> Result<KeyGuard<'_>, StoreError> {
+        let mutex = &self.shards[shard_of(hash)];
+        let (mut shard, has_waited) = match mutex.try_lock() {
+            Some(shard) => (shard, false),
+            None => (mutex.lock(), true),
         };
-        if let Some(place) = guard.place(hash, key) {
-            return Ok((guard, Some(place), has_waited));
-        }
-        let (place, is_read) = self.load_alone(&mut guard, hash, key)?;
-        Ok((guard, place, has_waited || is_read))
+        let (bucket, is_read) = match shard.bucket(hash, key) {
+            None => self.load_alone(&mut shard, hash, key)?,
+            resident => (resident, false),
+        };
+        Ok(KeyGuard {
+            shard,
+            bucket,
+            has_waited: has_waited || is_read,
+        })
     }
 
     #[inline]
@@ -56,40 +67,38 @@ impl Cells {
         let mut objects: SmallVec<[_; 16]> = SmallVec::new();
         for same in keys.chunk_by(|one, other| one.0 == other.0) {
             let hash = same[0].0;
-            let shard = self.shards[shard_of(hash)].try_lock();
-            let Some(object) = shard
-                .as_ref()
-                .and_then(|one| one.candidate(hash, || self.hint(hash)))
-            else {
-                continue;
-            };
-            objects.push(object.memory());
-            for (before, wanted) in same.iter().filter_map(|one| one.1).enumerate() {
-                prefetch_leaf(object.element_memory(wanted, before));
+            let wanted = same.iter().filter_map(|one| one.1);
+            if let Some(shard) = self.shards[shard_of(hash)].try_lock()
+                && let Some(memory) = shard.prefetch(hash, wanted, || self.hint(hash))
+            {
+                objects.push(memory);
             }
         }
         // After all locks, each of which would wait for the prefetches before it.
         prefetch_objects(&objects);
     }
 
-    /// Applies effects on one key, whose shard is locked and whose object is at `place`.
+    /// Applies effects that are all on the locked key.
     #[inline]
-    pub fn apply_key(
+    pub(crate) fn apply_key(
         &self,
-        shard: &mut Shard,
+        KeyGuard { shard, bucket, .. }: &mut KeyGuard<'_>,
         (hash, key): (u64, &[u8]),
-        mut place: Option<Place>,
         effects: &[u8],
-        (dot, stamp): (Dot, Stamp),
-        context: Context<'_>,
-    ) -> Result<Option<Place>, StoreError> {
-        let mut reader = EffectReader::new(effects);
-        while let Some(effect) = reader.next_effect()? {
-            debug_assert!(effect.key() == Some(key), "effects of a command on one key");
-            self.note(&effect, dot.origin);
-            self.announce(shard, (hash, key), &effect);
-            place = shard.apply((hash, key), place, &effect, (dot, stamp), context)?;
-        }
-        Ok(place)
+        record: RecordInfo<'_>,
+    ) -> Result<(), StoreError> {
+        ReadScope::try_run(|scope| {
+            let mut reader = EffectReader::new(effects);
+            while let Some(effect) = reader.next_effect()? {
+                debug_assert!(
+                    effect.key() == Some(key),
+                    "an effect on a key that is not locked"
+                );
+                self.note(&effect, record.dot.origin);
+                self.announce(shard, (hash, key), &effect);
+                *bucket = shard.apply(scope, (hash, key), *bucket, &effect, record)?;
+            }
+            Ok(())
+        })
     }
 }

@@ -2,7 +2,8 @@
 
 use super::guards::Guards;
 use crate::counts::Counts;
-use crate::hash::{hash_key, shard_of, slice_of};
+use crate::hash::{SliceId, hash_key};
+use crate::tree::ReadScope;
 use std::collections::BTreeSet;
 use tandem_merge::{Dot, Object};
 
@@ -19,16 +20,16 @@ pub(super) struct Copies {
 #[derive(Debug, Default)]
 pub(super) struct Run {
     /// The last shard and slice that it has taken.
-    pub(super) passed: Option<(usize, usize)>,
+    pub(super) passed: Option<SliceId>,
     /// Keys behind that which were taken ahead of their turn.
-    pub(super) early: Vec<Early>,
+    pub(super) early: Vec<EarlyKey>,
     /// Keys that the tree gains by them.
     pub(super) grown: Counts,
 }
 
 /// A key as it was before a copy.
 #[derive(Debug)]
-pub(super) struct Early {
+pub(super) struct EarlyKey {
     pub(super) hash: u64,
     pub(super) key: Vec<u8>,
     /// `None`: it was as the tree has it.
@@ -37,15 +38,15 @@ pub(super) struct Early {
 
 impl Run {
     /// Takes a key as it is now, unless the run has it already.
-    pub(super) fn take_early(&mut self, guards: &mut Guards<'_>, key: &[u8]) {
+    pub(super) fn take_early(&mut self, scope: &ReadScope, guards: &mut Guards<'_>, key: &[u8]) {
         let hash = hash_key(key);
-        let is_passed = self.passed >= Some((shard_of(hash), slice_of(hash)));
+        let is_passed = self.passed >= Some(SliceId::of(hash));
         if is_passed || self.early.iter().any(|one| one.key == key) {
             return;
         }
         let shard = guards.shard_mut(hash);
-        let object = shard.and_then(|shard| shard.take_if_dirty(hash, key, &mut self.grown));
-        self.early.push(Early {
+        let object = shard.and_then(|shard| shard.take_if_dirty(scope, hash, key, &mut self.grown));
+        self.early.push(EarlyKey {
             hash,
             key: key.to_vec(),
             object,

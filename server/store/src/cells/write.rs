@@ -13,10 +13,10 @@ use crate::background::give_way;
 use crate::counts::Counts;
 use crate::error::StoreError;
 use crate::flags;
-use crate::hash::{SHARDS, SLICES, hash_key, shard_of};
+use crate::hash::{SHARDS, SLICES, SliceId, hash_key, shard_of};
 use crate::shard::{LARGE_BYTES, Shard, begin_flush};
 use crate::span::Span;
-use crate::tree::{Sink, Summary, Tree, TreeError, check_read};
+use crate::tree::{ReadScope, Sink, Summary, Tree, TreeError};
 use lsm_tree::Slice;
 use std::sync::Arc;
 use tandem_merge::{NewPage, Object, Origins, PageId, is_paged};
@@ -52,16 +52,22 @@ impl Leaves {
             give_way();
             new_page()
         });
-        check_read()?;
+
         self.kept.append(&mut object.pages());
         self.written.push((hash, key.clone(), written));
         Ok(state.into())
     }
 
     /// Notes the leaves of the state that the tree has of a key.
-    fn replace(&mut self, tree: &Tree, (hash, key): (u64, &Slice)) -> Result<(), StoreError> {
+    fn replace(
+        &mut self,
+        scope: &ReadScope,
+        tree: &Tree,
+        (hash, key): (u64, &Slice),
+    ) -> Result<(), StoreError> {
         if let Some(state) = tree.get(hash, key)?.filter(|state| is_paged(state)) {
-            self.replaced.append(&mut tree.load(key, &state)?.pages());
+            self.replaced
+                .append(&mut tree.load(scope, key, &state)?.pages());
         }
         Ok(())
     }
@@ -97,7 +103,7 @@ impl Cells {
     /// keys that it gains (also on failure: their flags say so already, and they stay dirty).
     /// Objects stay marked [`flags::FLUSHING`] until [`Cells::flushed`]. `seal` runs when all is
     /// written and before any of it counts: a tree in force must never be ahead of the log.
-    pub fn ingest_dirty(
+    pub(crate) fn ingest_dirty(
         &self,
         tree: &Arc<Tree>,
         counts: &mut Counts,
@@ -106,13 +112,12 @@ impl Cells {
         let mut leaves = Leaves::default();
         tree.pages().reset_changed();
         let copies = self.begin_run();
-        let result = tree.ingest(|sink| {
+        let result = tree.ingest(|scope, sink| {
             let mut arena = Vec::new();
             let mut spans: Vec<Span> = Vec::new();
-            for (at, slice) in (0..SHARDS).flat_map(|at| (0..SLICES).map(move |slice| (at, slice)))
-            {
-                self.warm(at, slice);
-                *counts += self.take_dirty((at, slice), &mut arena, &mut spans);
+            for id in SliceId::all() {
+                self.warm(id);
+                *counts += self.take_dirty(scope, id, &mut arena, &mut spans);
                 spans
                     .sort_unstable_by(|a, b| (a.hash, a.key(&arena)).cmp(&(b.hash, b.key(&arena))));
                 let run: Vec<_> = spans.drain(..).map(|span| span.apart(&arena)).collect();
@@ -122,12 +127,11 @@ impl Cells {
                     arena = Vec::new();
                 }
                 for (span, key, mut state) in run {
-                    let place = (span.hash, &key);
                     if span.was_paged {
-                        leaves.replace(tree, place)?;
+                        leaves.replace(scope, tree, (span.hash, &key))?;
                     }
                     if let Some(object) = &span.large {
-                        state = Some(leaves.encode(tree, place, object)?);
+                        state = Some(leaves.encode(tree, (span.hash, &key), object)?);
                     }
                     sink.put(span.hash, &key, state)?;
                 }
@@ -160,15 +164,16 @@ impl Cells {
     /// Takes what is dirty in a slice. Returns what the tree gains by it.
     fn take_dirty(
         &self,
-        (at, slice): (usize, usize),
+        scope: &ReadScope,
+        id: SliceId,
         arena: &mut Vec<u8>,
         spans: &mut Vec<Span>,
     ) -> Counts {
-        let mut guard = self.shards[at].lock();
+        let mut guard = self.shards[id.shard].lock();
         let shard: &mut Shard = &mut guard;
         let (mut grown, mut cleaned) = (Counts::default(), 0);
-        let early = self.pass((at, slice));
-        for object in shard.slice_mut(slice) {
+        let early = self.pass(id);
+        for object in shard.slice_mut(scope, id.slice) {
             if object.flags() & flags::DIRTY == 0 || early.iter().any(|one| one.key == object.key())
             {
                 continue;
@@ -189,7 +194,7 @@ impl Cells {
                 shard.paged.entry(span.hash).or_default();
             }
         }
-        if slice == 0 {
+        if id.slice == 0 {
             shard.unsaved.read = 0;
         }
         shard.unsaved.drop_dirty(cleaned);
@@ -213,13 +218,13 @@ impl Cells {
     }
 
     /// The run that [`Cells::ingest_dirty`] wrote is in force.
-    pub fn flushed(&self) {
+    pub(crate) fn flushed(&self) {
         self.settle(|flags| flags);
     }
 
     /// The run went to a tree that has been replaced meanwhile. The tree in force is empty, so nothing
     /// of what is here lies in it: all has to be written once more.
-    pub fn flushed_in_vain(&self) {
+    pub(crate) fn flushed_in_vain(&self) {
         let in_tree = flags::IN_TREE | flags::TREE_PRESENT | flags::TREE_EXPIRES;
         self.settle(|flags| (flags & !in_tree) | flags::DIRTY);
     }
@@ -228,10 +233,10 @@ impl Cells {
     fn settle(&self, change: impl Fn(u8) -> u8) {
         for at in 0..SHARDS {
             for slice in 0..SLICES {
-                self.warm(at, slice);
+                self.warm(SliceId { shard: at, slice });
                 let mut shard = self.shards[at].lock();
                 let (mut void, mut again) = (false, 0);
-                for object in shard.slice_mut(slice) {
+                for mut object in shard.headers(slice) {
                     let flags = object.flags();
                     if flags & flags::FLUSHING != 0 {
                         let changed = change(flags & !flags::FLUSHING);

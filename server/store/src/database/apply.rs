@@ -5,6 +5,7 @@ use super::survey::Survey;
 use crate::cells::Guards;
 use crate::error::StoreError;
 use crate::hash::hash_key;
+use crate::record_info::RecordInfo;
 use std::sync::atomic::Ordering;
 use tandem_merge::codec::DecodeError;
 use tandem_merge::effect::{has_copies, is_flush};
@@ -145,17 +146,28 @@ impl Database {
             Context::Of { vector, .. } => Some(vector.clone()),
         };
         commit.history.note(&header);
+        debug_assert!(
+            commit.history.vv.covers(dot),
+            "a logged record counts as held"
+        );
         drop(guard);
         if vector.is_some() && !effects.is_empty() {
             self.concurrent.fetch_add(1, Ordering::Relaxed);
         }
-        self.apply_effects(
-            &mut guards,
-            effects,
-            &header,
-            vector.as_ref(),
-            seen.as_ref(),
-        )?;
+        let record = RecordInfo::new(&header, vector.as_ref());
+        let fresh = &mut || self.fresh_tree();
+        let applied = self
+            .cells
+            .apply(&mut guards, effects, record, seen.as_ref(), fresh);
+        let old = applied.inspect_err(|error| {
+            // An invalid record is the sender's fault and has changed nothing.
+            if matches!(error, StoreError::Tree(_)) {
+                self.poison(error);
+            }
+        })?;
+        if let Some(old) = old {
+            self.retire(old);
+        }
         if guards.shards().any(|shard| shard.interests.has_ready()) {
             self.cells.has_ready.store(true, Ordering::Release);
         }
@@ -164,41 +176,6 @@ impl Database {
             self.owes_sign.store(true, Ordering::Release);
         }
         Ok(Applied::Applied(dot, lsn))
-    }
-
-    pub(super) fn apply_effects(
-        &self,
-        guards: &mut Guards<'_>,
-        effects: &[u8],
-        header: &RecordHeader,
-        vector: Option<&VersionVector>,
-        seen: Option<&VersionVector>,
-    ) -> Result<(), StoreError> {
-        let dot = Dot {
-            origin: header.origin,
-            sequence: header.sequence,
-        };
-        let context = context_of(vector, header);
-        let old = self
-            .cells
-            .apply(
-                guards,
-                effects,
-                (dot, header.stamp),
-                context,
-                seen,
-                &mut || self.fresh_tree(),
-            )
-            .inspect_err(|error| {
-                // An invalid record is the sender's fault and has changed nothing.
-                if matches!(error, StoreError::Tree(_)) {
-                    self.log.give_up(error);
-                }
-            })?;
-        if let Some(old) = old {
-            self.retire(old);
-        }
-        self.check_applied()
     }
 
     /// Whether a record came since the last call that removed contributions to counters: its writer
@@ -211,21 +188,6 @@ impl Database {
 /// Whether exactly the records are held that the writer of an admitted record held, so that the data is the same.
 pub(crate) fn is_at_writer_state(history: &History, header: &RecordHeader) -> bool {
     !history.vv.has_holes() && matches!(history.context(header), Context::Everything)
-}
-
-/// The context of a record: everything, or this vector with the origin's own past.
-pub(crate) fn context_of<'v>(
-    vector: Option<&'v VersionVector>,
-    header: &RecordHeader,
-) -> Context<'v> {
-    match vector {
-        None => Context::Everything,
-        Some(vector) => Context::Of {
-            vector,
-            origin: header.origin,
-            before: header.sequence,
-        },
-    }
 }
 
 /// Locks and loads what these effects touch, and tells whether any has watermarks. A bad effect is

@@ -30,7 +30,7 @@ pub enum Repair {
 }
 
 /// From where replay begins.
-pub(super) struct Begun {
+pub(super) struct ReplayStart {
     pub(super) manifest: Manifest,
     pub(super) tree: Arc<Tree>,
     /// Records whose copies the tree has.
@@ -46,17 +46,17 @@ pub(super) fn begin(
     engine: &Engine,
     trees: &[(u64, PathBuf)],
     point: &SyncPoint,
-) -> Result<Begun, StoreError> {
+) -> Result<ReplayStart, StoreError> {
     let manifest = Manifest::load(disk, directory).map_err(StoreError::io("read the manifest"))?;
     let mut from = point.serve_from;
     let damage = match manifest {
         Ok(Some((manifest, is_old))) => match resume(manifest.clone(), engine, directory, is_old) {
-            Ok(begun) => {
+            Ok(start) => {
                 if is_old {
-                    let stored = begun.manifest.store(disk, directory);
+                    let stored = start.manifest.store(disk, directory);
                     stored.map_err(StoreError::io("write the manifest"))?;
                 }
-                return Ok(begun);
+                return Ok(start);
             }
             // A file that is inaccessible now may be intact.
             Err(error) if is_out_of_reach(&error) => return Err(error.into()),
@@ -66,11 +66,11 @@ pub(super) fn begin(
             }
         },
         Ok(None) if is_fresh(disk, directory, point)? => {
-            let begun = empty("tree-1".to_owned(), 0, engine, directory, None)?;
+            let start = empty("tree-1".to_owned(), 0, engine, directory, None)?;
             // Its absence means from now on that it was lost.
-            let stored = begun.manifest.store(disk, directory);
+            let stored = start.manifest.store(disk, directory);
             stored.map_err(StoreError::io("write the manifest"))?;
-            return Ok(begun);
+            return Ok(start);
         }
         Ok(None) => format!("`{}` is missing", Manifest::path(directory).display()),
         Err(damage) => damage,
@@ -86,7 +86,7 @@ fn resume(
     engine: &Engine,
     directory: &Path,
     is_old: bool,
-) -> Result<Begun, TreeError> {
+) -> Result<ReplayStart, TreeError> {
     let tree = Arc::new(Tree::open(engine, &directory.join(&manifest.tree))?);
     if is_old {
         tracing::info!(directory = %directory.display(), "converting the data of an earlier version");
@@ -100,7 +100,7 @@ fn resume(
             manifest.history.origins.intern(origin);
         }
     }
-    Ok(Begun {
+    Ok(ReplayStart {
         manifest,
         tree,
         copies,
@@ -135,7 +135,7 @@ fn empty(
     engine: &Engine,
     directory: &Path,
     damage: Option<String>,
-) -> Result<Begun, StoreError> {
+) -> Result<ReplayStart, StoreError> {
     let opened = Tree::create(engine, &directory.join(&tree))?;
     let manifest = Manifest {
         tree,
@@ -147,7 +147,7 @@ fn empty(
         serve_from: from,
         hollow: false,
     };
-    Ok(Begun {
+    Ok(ReplayStart {
         manifest,
         tree: Arc::new(opened),
         copies: Vec::new(),

@@ -11,25 +11,13 @@
 //! Replay from P over newer cells is harmless because effects are absolute (rule 2).
 
 use super::Database;
+use super::upkeep::Upkeep;
 use crate::counts::Counts;
 use crate::error::StoreError;
 use crate::manifest::Manifest;
 use crate::tree::Tree;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-
-/// State of the maintenance work, which one thread at a time may do.
-#[derive(Debug, Default)]
-pub(crate) struct Upkeep {
-    /// Keys with content in the tree.
-    pub(crate) tree_counts: Counts,
-    /// Lsn of the manifest in force.
-    pub(crate) replay_from: u64,
-    /// Trees that the manifest in force may still name.
-    pub(crate) retired: Vec<Arc<Tree>>,
-    /// Whether the tree in force is not the manifest's.
-    pub(crate) tree_changed: bool,
-}
 
 /// Sorted runs from which on writers should slow down, so that compactions keep up.
 const RUNS_SLOW: usize = 16;
@@ -42,12 +30,43 @@ impl Database {
         self.retired.lock().push(old);
     }
 
-    /// A manifest is stored, and with it the tree in force: nothing names an older one any more.
-    pub(crate) fn manifest_in_force(&self, upkeep: &mut Upkeep, replay_from: u64) {
+    /// Replaces the manifest on disk with one that names `tree`. See [`Manifest`] for the invariants.
+    pub(crate) fn store_manifest(
+        &self,
+        manifest: &Manifest,
+        tree: &Tree,
+    ) -> Result<(), StoreError> {
+        assert!(
+            manifest.replay_from <= self.log.durable(),
+            "a manifest is never ahead of the durable log"
+        );
+        assert!(
+            self.log.oldest_lsn() <= manifest.replay_from,
+            "the log that a manifest needs is never purged"
+        );
+        assert!(
+            !tree.is_to_be_deleted(),
+            "a manifest never names a deleted tree"
+        );
+        let stored = manifest.store(&*self.disk, &self.directory);
+        stored.map_err(StoreError::io("write the manifest"))
+    }
+
+    /// Records that a stored manifest names `tree`, and releases the retired trees.
+    pub(crate) fn manifest_in_force(
+        &self,
+        upkeep: &mut Upkeep,
+        tree: &Arc<Tree>,
+        replay_from: u64,
+    ) {
         upkeep.replay_from = replay_from;
         upkeep.tree_changed = false;
         self.replay_from.store(replay_from, Ordering::Release);
         for old in upkeep.retired.drain(..) {
+            assert!(
+                !Arc::ptr_eq(&old, tree),
+                "the tree of the manifest is never deleted"
+            );
             old.delete_when_unused();
         }
     }
@@ -128,6 +147,10 @@ impl Database {
             let positions = (commit.head(), self.serve_from());
             (positions, history, stamp, self.cells.tree(), retired)
         };
+        assert!(
+            upkeep.replay_from <= replay_from,
+            "checkpoints never move backwards"
+        );
         if !retired.is_empty() {
             upkeep.tree_counts = Counts::default();
             upkeep.tree_changed = true;
@@ -157,12 +180,10 @@ impl Database {
             serve_from,
             hollow: self.is_hollow(),
         };
-        manifest
-            .store(&*self.disk, &self.directory)
-            .map_err(StoreError::io("write the manifest"))?;
+        self.store_manifest(&manifest, &tree)?;
         self.cells.flushed();
         self.cells.forget_copies(&manifest.history.vv);
-        self.manifest_in_force(upkeep, replay_from);
+        self.manifest_in_force(upkeep, &tree, replay_from);
         Ok(true)
     }
 }

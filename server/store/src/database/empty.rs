@@ -5,8 +5,8 @@
 use super::survey::Survey;
 use super::{Database, Locked, Receipt};
 use crate::error::StoreError;
-use crate::hash::SLICES;
-use tandem_merge::{Draft, Effect, EffectWriter, Object, Objects, Observed, Stamp, Watermarks};
+use crate::hash::SliceId;
+use tandem_merge::{Effect, EffectWriter, Object, Objects, Observed, Stamp, Watermarks};
 
 /// Memory that a flush takes for each counter.
 const COUNTER_BYTES: usize = 256;
@@ -62,8 +62,7 @@ impl Database {
             keys.push(object.key().to_vec());
             true
         };
-        self.cells
-            .visit_slice((slice / SLICES, slice % SLICES), 0, |_| {}, collect)?;
+        self.cells.visit_slice(SliceId::nth(slice), 0, collect)?;
         let mut last = None;
         for step in keys.chunks(STEP_KEYS) {
             let mut locked = self.lock_keys(step.iter().map(Vec::as_slice), now)?;
@@ -86,23 +85,27 @@ impl Locked<'_> {
     /// [contributors](Self::load_contributors) loaded.
     pub fn flush(&mut self) -> Result<Option<Receipt>, StoreError> {
         let mut effects = EffectWriter::default();
-        let mut draft = Draft::new(&*self, self.origins_ref(), self.own(), self.now());
-        draft.flush(self.contributors());
-        draft.finish(&mut effects);
+        self.read(|view| {
+            let mut draft = view.draft();
+            draft.flush(view.contributors());
+            draft.finish(&mut effects);
+        })?;
         self.commit(&effects)
     }
 
     /// Removes all that is held of these keys, expired or not, with one record.
     fn clear(&mut self, keys: &[Vec<u8>]) -> Result<Option<Receipt>, StoreError> {
         let (mut effects, mut watermarks) = (EffectWriter::default(), Vec::new());
-        for object in keys.iter().filter_map(|key| self.object(key)) {
-            watermarks.clear();
-            object.observed_watermarks(Observed::All, false, self.origins_ref(), &mut watermarks);
-            effects.push(&Effect::Clear {
-                key: object.key(),
-                watermarks: Watermarks(&watermarks),
-            });
-        }
+        self.read(|view| {
+            for object in keys.iter().filter_map(|key| view.object(key)) {
+                watermarks.clear();
+                object.observed_watermarks(Observed::All, false, view.origins(), &mut watermarks);
+                effects.push(&Effect::Clear {
+                    key: object.key(),
+                    watermarks: Watermarks(&watermarks),
+                });
+            }
+        })?;
         self.commit(&effects)
     }
 }

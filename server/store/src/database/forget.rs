@@ -7,9 +7,9 @@
 use super::Database;
 use crate::cells::Cells;
 use crate::error::StoreError;
-use crate::hash::{SHARDS, hash_key, shard_of, slice_range, slices_in};
+use crate::hash::{SHARDS, SliceId, hash_key, shard_of, slices_in};
 use crate::shard::Shard;
-use crate::tree::check_read;
+use crate::tree::{ReadScope, TreeError};
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -73,7 +73,33 @@ impl Found {
             && self.fields.is_empty()
     }
 
-    /// Takes up what is to be done about an object; gives its end when that lies ahead.
+    /// Classifies one object. Also returns the time at which it is due again.
+    fn of(object: &Object, now: Stamp, is_only_here: bool) -> (Self, Stamp) {
+        let mut found = Self::default();
+        let next = found.examine(object, now, is_only_here);
+        (found, next)
+    }
+
+    /// Adds the result of [`of`](Self::of), and returns when the key is due again. A key with an unreadable page is
+    /// postponed, so that it does not hold up the others.
+    fn add(&mut self, examined: Result<(Self, Stamp), TreeError>, now: Stamp) -> Stamp {
+        match examined {
+            Ok((one, next)) => {
+                self.ended.extend(one.ended);
+                self.hollow.extend(one.hollow);
+                self.dead.extend(one.dead);
+                self.fields.extend(one.fields);
+                next
+            }
+            Err(error) => {
+                let error = &error as &dyn std::error::Error;
+                tracing::error!(error, "failed to check a key for expiry, retrying later");
+                now + stamp_of_ms(STAYED_MS)
+            }
+        }
+    }
+
+    /// Lists an object if it needs cleaning up. Returns its next expiry in the future, or [`NEVER`].
     fn examine(&mut self, object: &Object, now: Stamp, is_only_here: bool) -> Stamp {
         let end = match object.deadline() {
             0 => NEVER,
@@ -141,12 +167,12 @@ impl Database {
         let mut left = LOOKED_MAX;
         for slice in slices_in(shard.occupied()) {
             while left > 0
-                && let Some(entry) = shard.pop_due((at, slice), now)
+                && let Some(entry) = shard.pop_due(SliceId { shard: at, slice }, now)
             {
                 left -= 1;
-                for (hash, object) in shard.led_to(entry) {
-                    let end = found.examine(object, now, shard.is_only_here(object));
-                    ahead.push((end, hash));
+                let examine = |object: &Object| Found::of(object, now, shard.is_only_here(object));
+                for (hash, examined) in shard.read_due(entry, examine) {
+                    ahead.push((found.add(examined, now), hash));
                 }
             }
         }
@@ -158,27 +184,38 @@ impl Database {
     }
 
     /// The slices that have to be walked through, as (shard, slice).
-    pub fn cold_due(&self, now: Stamp) -> Vec<(usize, usize)> {
+    pub fn cold_due(&self, now: Stamp) -> Vec<SliceId> {
         let mut due = Vec::new();
         for at in 0..SHARDS {
             let shard = self.cells.lock_shard(at);
-            due.extend(shard.cold_due.before(now).map(|slice| (at, slice)));
+            due.extend(
+                shard
+                    .cold_due
+                    .before(now)
+                    .map(|slice| SliceId { shard: at, slice }),
+            );
         }
         due
     }
 
     /// Looks at the keys of a slice that only the tree holds.
-    pub fn walk(&self, (at, slice): (usize, usize), now: Stamp) -> Result<Found, StoreError> {
+    pub fn walk(&self, id: SliceId, now: Stamp) -> Result<Found, StoreError> {
         let (mut found, mut next, mut count) = (Found::default(), NEVER, 0);
-        let mut shard = self.cells.lock_shard(at);
-        if !shard.is_whole(slice) {
-            let (first, last) = slice_range(at, slice);
+        let mut shard = self.cells.lock_shard(id.shard);
+        if !shard.is_whole(id.slice) {
             let tree = self.cells.tree();
-            for stored in tree.scan(first, last) {
+            for stored in tree.scan(id.first(), id.last()) {
                 let stored = stored?;
-                if shard.find(stored.hash, stored.key()).is_none() {
-                    let object = tree.load(stored.key(), stored.state())?;
-                    next = next.min(found.examine(&object, now, false));
+                if shard.bucket(stored.hash, stored.key()).is_none() {
+                    let examined = ReadScope::run(|scope| {
+                        let object = tree.load(scope, stored.key(), stored.state());
+                        object.map(|object| Found::of(&object, now, false))
+                    });
+                    let examined = match examined {
+                        Ok(decoded) => Ok(decoded?),
+                        Err(error) => Err(error),
+                    };
+                    next = next.min(found.add(examined, now));
                     count += 1;
                 }
             }
@@ -189,7 +226,7 @@ impl Database {
         if next != NEVER {
             next = next.max(now + stamp_of_ms(WALK_MS * count));
         }
-        shard.cold_due.set(slice, next);
+        shard.cold_due.set(id.slice, next);
         found.note(&mut shard, &self.cells);
         Ok(found)
     }
@@ -236,7 +273,7 @@ impl Database {
         let (history, own) = (&commit.history, commit.own);
         let left = std::cell::Cell::new(false);
         let awaited = std::cell::Cell::new(false);
-        shard.drop_dead(hash, key, &|origin, remover| {
+        let may_drop = |origin, remover| {
             let seen = history
                 .last_context(origin)
                 .is_some_and(|context| context.covers(remover));
@@ -244,8 +281,8 @@ impl Database {
             let goes = history.may_drop(origin, remover, own, members);
             left.set(left.get() || !goes);
             goes
-        });
-        check_read()?;
+        };
+        ReadScope::run(|scope| shard.drop_dead(scope, hash, key, &may_drop))?;
         Ok(Dropped {
             is_left: left.get(),
             is_awaited: awaited.get(),

@@ -1,124 +1,165 @@
-//! One locked key: what nearly every command works on, looked up once.
+//! The fast path for commands on a single key, whose object is looked up only once.
 
 use super::{Database, Locked, Receipt};
-use crate::cells::Guards;
+use crate::cells::{Guards, KeyGuard};
 use crate::cold::ColdObjects;
 use crate::error::StoreError;
 use crate::hash::hash_key;
-use crate::shard::{Place, Shard};
-use crate::tree::check_read;
-use parking_lot::MutexGuard;
-use tandem_merge::{Context, EffectWriter, Object, Objects, OriginIndex, Origins, Stamp};
+use crate::shard::Shard;
+use crate::tree::ReadScope;
+use tandem_merge::{Draft, EffectWriter, Object, Objects, OriginIndex, Origins, Stamp};
 
-/// One key locked for one command.
+/// One key locked for one command. Its object is only accessible within [`read`](Self::read).
 #[derive(Debug)]
 pub struct LockedKey<'d, 'k> {
-    pub(super) database: &'d Database,
-    pub(super) shard: MutexGuard<'d, Shard>,
-    pub(super) hash: u64,
-    pub(super) key: &'k [u8],
-    /// Where the key's object is; `None`: it has none.
-    pub(super) place: Option<Place>,
-    pub(super) has_waited: bool,
-    pub(super) own: Option<OriginIndex>,
-    pub(super) now: Stamp,
+    database: &'d Database,
+    guard: KeyGuard<'d>,
+    hash: u64,
+    key: &'k [u8],
+    own: Option<OriginIndex>,
+    now: Stamp,
 }
 
-impl Objects for LockedKey<'_, '_> {
-    fn object(&self, key: &[u8]) -> Option<&Object> {
-        if key == self.key {
-            return self.present();
-        }
-        debug_assert!(false, "a command on one key asks for another");
-        self.shard.find(hash_key(key), key)
+/// The object of a locked key. An unreadable leaf appears to be empty, and fails [`LockedKey::read`].
+#[derive(Debug)]
+pub struct KeyView<'v> {
+    scope: &'v ReadScope,
+    shard: &'v Shard,
+    key: &'v [u8],
+    object: Option<&'v Object>,
+    own: Option<OriginIndex>,
+    now: Stamp,
+}
+
+impl Database {
+    /// Locks one key, whose hash is known, for a command that accesses no other key.
+    #[inline]
+    pub fn lock_key<'d, 'k>(
+        &'d self,
+        hash: u64,
+        key: &'k [u8],
+        now: Stamp,
+    ) -> Result<LockedKey<'d, 'k>, StoreError> {
+        let guard = self.cells.lock_key(hash, key)?;
+        Ok(LockedKey {
+            database: self,
+            guard,
+            hash,
+            key,
+            own: self.own(),
+            now,
+        })
     }
 }
 
 impl<'d> LockedKey<'d, '_> {
-    /// Goes on with the same lock as one that can hold more keys.
+    /// Converts this into a [`Locked`] without releasing the lock.
     pub fn widen(self) -> Locked<'d> {
         Locked {
             database: self.database,
-            guards: Guards::one(self.hash, self.shard),
+            guards: Guards::one(self.hash, self.guard.shard),
             own: self.own,
             now: self.now,
             cold: ColdObjects::default(),
         }
     }
-}
 
-impl LockedKey<'_, '_> {
-    /// Number of the database.
+    /// Returns the number of the database.
     #[inline]
     pub fn number(&self) -> u32 {
         self.database.number
     }
 
-    /// The time that this command sees.
+    /// Whether locking had to wait for another thread or to read the tree.
+    #[inline]
+    pub fn has_waited(&self) -> bool {
+        self.guard.has_waited
+    }
+
+    /// Whether a key that blocked clients wait for was written under this lock.
+    #[inline]
+    pub fn has_ready(&self) -> bool {
+        self.guard.shard.interests.has_ready()
+    }
+
+    /// Runs `read` on the key and returns its result.
+    ///
+    /// # Errors
+    /// A leaf of the object could not be read. The caller must discard all output of `read`.
+    #[inline]
+    pub fn read<T>(&self, read: impl FnOnce(&KeyView<'_>) -> T) -> Result<T, StoreError> {
+        let KeyGuard { shard, bucket, .. } = &self.guard;
+        let result = ReadScope::run(|scope| {
+            read(&KeyView {
+                scope,
+                shard,
+                key: self.key,
+                object: bucket.and_then(|bucket| shard.at(scope, self.hash, bucket)),
+                own: self.own,
+                now: self.now,
+            })
+        });
+        Ok(result?)
+    }
+
+    /// Logs the effects, which must all be on this key, as one record and applies them. Returns `None` if there are
+    /// no effects.
+    #[inline]
+    pub fn commit(&mut self, effects: &EffectWriter) -> Result<Option<Receipt>, StoreError> {
+        if effects.is_empty() {
+            return Ok(None);
+        }
+        let (database, effects) = (self.database, effects.bytes());
+        let receipt = database.append_own(self.own, effects, self.now, false, &[])?;
+        let applied = database.cells.apply_key(
+            &mut self.guard,
+            (self.hash, self.key),
+            effects,
+            receipt.record(),
+        );
+        applied.inspect_err(|error| database.poison(error))?;
+        Ok(Some(receipt))
+    }
+}
+
+impl Objects for KeyView<'_> {
+    fn object(&self, key: &[u8]) -> Option<&Object> {
+        if key == self.key {
+            return self.object;
+        }
+        debug_assert!(false, "a command on one key asks for another");
+        self.shard.find(self.scope, hash_key(key), key)
+    }
+}
+
+impl KeyView<'_> {
+    /// Returns the object of the key, if it has one.
+    #[inline]
+    pub fn present(&self) -> Option<&Object> {
+        self.object
+    }
+
+    /// Returns the time that the command sees.
     #[inline]
     pub fn now(&self) -> Stamp {
         self.now
     }
 
-    /// The origin table as of now.
+    /// Returns the origin table.
     #[inline]
     pub fn origins(&self) -> &Origins {
         &self.shard.origins
     }
 
-    /// Own origin, while this instance is a writer.
+    /// Returns the local origin, or `None` if this instance is not a writer.
     #[inline]
     pub fn own(&self) -> Option<OriginIndex> {
         self.own
     }
 
-    /// The key's object.
+    /// Starts a draft on top of the key.
     #[inline]
-    pub fn present(&self) -> Option<&Object> {
-        self.shard.at(self.hash, self.place?)
-    }
-
-    /// Whether clients see anything of the key.
-    pub fn is_shown(&self) -> bool {
-        let kind = self
-            .present()
-            .and_then(|one| one.kind(self.now, self.origins()));
-        kind.is_some()
-    }
-
-    /// Whether it took a wait for another thread or a look into the tree to get here.
-    #[inline]
-    pub fn has_waited(&self) -> bool {
-        self.has_waited
-    }
-
-    /// Whether content was written under this lock that clients wait for.
-    #[inline]
-    pub fn has_ready(&self) -> bool {
-        self.shard.interests.has_ready()
-    }
-
-    /// Writes the effects, all of them on this key, as one record and applies them. Without effects
-    /// nothing is written. An error also says that what was read under this lock is wrong.
-    #[inline]
-    pub fn commit(&mut self, effects: &EffectWriter) -> Result<Option<Receipt>, StoreError> {
-        check_read()?;
-        if effects.is_empty() {
-            return Ok(None);
-        }
-        let effects = effects.bytes();
-        let receipt = self
-            .database
-            .append_own(self.own, effects, self.now, false, &[])?;
-        self.place = self.database.cells.apply_key(
-            &mut self.shard,
-            (self.hash, self.key),
-            self.place,
-            effects,
-            (receipt.dot, receipt.stamp),
-            Context::Everything,
-        )?;
-        self.database.check_applied()?;
-        Ok(Some(receipt))
+    pub fn draft(&self) -> Draft<'_> {
+        Draft::new(self, self.origins(), self.own, self.now)
     }
 }

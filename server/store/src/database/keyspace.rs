@@ -1,10 +1,10 @@
 //! Questions about all keys of a database: SCAN, RANDOMKEY, digests, watermarks of a flush.
 
 use super::{Database, Locked};
-use crate::cells::place_of;
-use crate::counts::Counts;
+
 use crate::error::StoreError;
-use crate::hash::{SHARDS, SLICES, hash_key};
+use crate::hash::SliceId;
+use crate::tree::ReadScope;
 use siphasher::sip128::{Hasher128, SipHasher13};
 use std::hash::Hasher;
 use tandem_merge::{Kind, Object, Origins, Stamp};
@@ -30,28 +30,23 @@ impl Database {
         mut each: impl FnMut(&Object) -> bool,
     ) -> Result<u64, StoreError> {
         let from = cursor.checked_shl(CURSOR_SHIFT).unwrap_or(u64::MAX);
-        let (shard, slice) = place_of(from);
+
         let (mut seen, mut unseen, mut last, mut next) = (0, 0, 0u64, None);
-        for place in shard * SLICES + slice..SHARDS * SLICES {
-            self.cells.visit_slice(
-                (place / SLICES, place % SLICES),
-                from,
-                |_| {},
-                |hash, object| {
-                    let here = hash >> CURSOR_SHIFT;
-                    if (seen >= count || unseen >= UNSEEN_MAX) && here != last {
-                        next = Some(here);
-                        return false;
-                    }
-                    if each(object) {
-                        seen += 1;
-                    } else {
-                        unseen += 1;
-                    }
-                    last = here;
-                    true
-                },
-            )?;
+        for id in SliceId::of(from).onwards() {
+            self.cells.visit_slice(id, from, |hash, object| {
+                let here = hash >> CURSOR_SHIFT;
+                if (seen >= count || unseen >= UNSEEN_MAX) && here != last {
+                    next = Some(here);
+                    return false;
+                }
+                if each(object) {
+                    seen += 1;
+                } else {
+                    unseen += 1;
+                }
+                last = here;
+                true
+            })?;
             if let Some(next) = next {
                 return Ok(next);
             }
@@ -87,7 +82,7 @@ impl Database {
             // Nearly all have ended; those that are in use are in memory.
             let from = draw() as usize;
             self.cells
-                .visit_resident(from, |object| take(object, &mut found));
+                .visit_resident(from, |object| take(object, &mut found))?;
         }
         let mut cursor = 0;
         while found.is_empty() {
@@ -130,8 +125,7 @@ impl Database {
             }
             true
         };
-        self.cells
-            .visit_slice((slice / SLICES, slice % SLICES), 0, |_| {}, visit)?;
+        self.cells.visit_slice(SliceId::nth(slice), 0, visit)?;
         Ok(())
     }
 }
@@ -165,52 +159,11 @@ fn digest_object(object: &Object, now: Stamp, origins: &Origins) -> Option<u128>
 }
 
 impl Locked<'_> {
-    /// Calls `each` with the objects from hash `from` on, in order of (hash, key), until it says
-    /// false. The whole database must be locked.
-    pub fn visit_from(
-        &self,
-        from: u64,
-        mut each: impl FnMut(u64, &Object) -> bool,
-    ) -> Result<(), StoreError> {
-        let (first, slice) = place_of(from);
-        let start = first * SLICES + slice;
-        for (at, shard) in self.guards.shards().enumerate().skip(first) {
-            for slice in 0..SLICES {
-                let place = (at, slice);
-                if at * SLICES + slice >= start
-                    && !self
-                        .database
-                        .cells
-                        .visit_locked(shard, place, from, &mut each)?
-                {
-                    return Ok(());
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Counts of the locked shards: of the whole database when all are.
-    pub fn counts(&self) -> Counts {
-        let mut counts = Counts::default();
-        for shard in self.guards.shards() {
-            counts += shard.shown();
-        }
-        counts
-    }
-
-    /// Whether a key that is in memory is among those.
-    pub fn is_counted(&self, key: &[u8]) -> bool {
-        let hash = hash_key(key);
-        let shard = self.guards.shard(hash);
-        shard.is_some_and(|shard| shard.shows(hash, key))
-    }
-
     /// Brings every counter into memory whose watermarks a flush has to carry: those that other lives
     /// may still add to unseen. The whole database must be locked. Free when there are none.
     pub fn load_contributors(&mut self) -> Result<(), StoreError> {
         let cells = &self.database.cells;
-        let growing = self.origins_ref().growing();
+        let growing = self.origins().growing();
         if !cells.contributors().meets(growing) {
             return Ok(());
         }
@@ -226,38 +179,15 @@ impl Locked<'_> {
                 continue;
             };
             if Object::may_be_counted(stored.state())
-                && shard.find(stored.hash, stored.key()).is_none()
+                && shard.bucket(stored.hash, stored.key()).is_none()
             {
-                let object = tree.load(stored.key(), stored.state())?;
+                let object =
+                    ReadScope::run(|scope| tree.load(scope, stored.key(), stored.state()))??;
                 if object.is_counted_by(growing) {
                     shard.admit(stored.hash, object);
                 }
             }
         }
         Ok(())
-    }
-
-    /// Those objects, as far as they are in memory.
-    pub fn contributors(&self) -> impl Iterator<Item = &Object> {
-        let growing = self.origins_ref().growing();
-        let owes = self.database.cells.contributors().meets(growing);
-        let surveyed = self.guards.surveyed.as_deref();
-        let named = surveyed.into_iter().flatten().filter_map(|key| {
-            let hash = hash_key(key);
-            self.guards.shard(hash)?.find(hash, key)
-        });
-        self.guards
-            .shards()
-            .filter(move |_| owes && surveyed.is_none())
-            .flat_map(|shard| (0..SLICES).flat_map(move |slice| shard.slice(slice)))
-            .chain(named)
-            .filter(move |object| object.is_counted_by(growing))
-    }
-
-    /// Whether clients see anything of a key now. The key must be locked.
-    pub fn is_shown(&self, key: &[u8]) -> bool {
-        let hash = hash_key(key);
-        let shard = self.guards.shard(hash);
-        shard.is_some_and(|shard| shard.is_shown(hash, key, self.now))
     }
 }

@@ -1,17 +1,19 @@
 //! Opening a database: the manifest's tree, and one unbroken run of the log on top of it.
 
+use super::apply::lock_effects;
 use super::begin::{Repair, begin};
-use super::checkpoint::Upkeep;
+use super::upkeep::Upkeep;
 use super::{Commit, Database, Options};
 use crate::cells::Cells;
-use crate::database::apply::{context_of, lock_effects};
+
 use crate::disk::Disk;
 use crate::error::StoreError;
 use crate::log::{
     Class, Corruption, Entry, Frame, Known, Log, LogOptions, Recovered, SegmentHead, scan,
 };
+use crate::record_info::RecordInfo;
 use crate::sync_point::{SyncFile, SyncPoint};
-use crate::tree::{Engine, Tree, check_read};
+use crate::tree::{Engine, Tree};
 use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,9 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
 use tandem_merge::effect::{has_copies, is_flush};
 use tandem_merge::history::{Admission, Refused};
-use tandem_merge::{
-    Clock, Context, Dot, History, OriginIndex, Origins, RecordHeader, VersionVector,
-};
+use tandem_merge::{Clock, Context, History, OriginIndex, Origins, RecordHeader, VersionVector};
 
 /// Summary of a recovery.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -83,25 +83,11 @@ impl Replay {
             return Ok(());
         }
         let (mut guards, _) = lock_effects(&self.cells, effects)?;
-        let dot = Dot {
-            origin: header.origin,
-            sequence: header.sequence,
-        };
-        let context = if is_flush(effects) && has_seen_all {
-            Context::Everything
-        } else {
-            context_of(Some(&vector), &header)
-        };
-        let fresh = &mut self.fresh;
-        let old = self.cells.apply(
-            &mut guards,
-            effects,
-            (dot, header.stamp),
-            context,
-            seen,
-            fresh,
-        )?;
-        check_read()?;
+        let is_complete_flush = is_flush(effects) && has_seen_all;
+        let record = RecordInfo::new(&header, (!is_complete_flush).then_some(&vector));
+        let old = self
+            .cells
+            .apply(&mut guards, effects, record, seen, &mut self.fresh)?;
         self.retired.extend(old);
         self.replayed += 1;
         Ok(())
@@ -135,9 +121,7 @@ impl Replay {
             add_hole(&mut self.history.vv, index, first, last);
         }
     }
-}
 
-impl Replay {
     /// Names what is missing now that the log has been replayed, and does about it what `repair` says.
     fn settle(
         &mut self,
@@ -236,15 +220,15 @@ impl Database {
             SyncPoint::load(&**disk, directory).map_err(StoreError::io("read the sync point"))?;
         let listed = engine.list(&**disk, directory);
         let trees = tree_numbers(listed.map_err(StoreError::io("list trees"))?);
-        let begun = begin(&**disk, directory, engine, &trees, &point)?;
-        let (manifest, tree, damage) = (begun.manifest, begun.tree, begun.damage);
+        let start = begin(&**disk, directory, engine, &trees, &point)?;
+        let (manifest, tree, damage) = (start.manifest, start.tree, start.damage);
         let next_tree = Arc::new(AtomicU64::new(next_number(&trees, &manifest.tree)));
         let origins = Arc::new(manifest.history.origins.clone());
         let mut replay = Replay {
             cells: Cells::new(
                 Arc::clone(&tree),
                 &origins,
-                (manifest.counts, manifest.counted),
+                manifest.contents(),
                 options.large_bytes,
             ),
             history: manifest.history,
@@ -253,7 +237,7 @@ impl Database {
             replayed: 0,
             repair: options.repair,
         };
-        replay.cells.restore_copies(begun.copies);
+        replay.cells.restore_copies(start.copies);
         let known = Known {
             from: manifest.replay_from,
             durable: point.lsn,
@@ -295,6 +279,7 @@ impl Database {
             engine: engine.clone(),
             options,
             holes,
+            lacks_record: AtomicBool::new(false),
             hollow: AtomicBool::new(manifest.hollow || report.damage.is_some()),
             synced: Mutex::new(SyncFile::of(disk, directory, &point)),
             upkeep: Mutex::new(upkeep),

@@ -21,28 +21,27 @@ impl Locked<'_> {
         let (mut last, mut part, mut watermarks) = (None, EffectWriter::default(), Vec::new());
         for (key, upto) in keys {
             // Elements are named before the first part changes the object.
-            let origins = self.origins();
-            let elements: Vec<_> = self.object(key).map_or_else(Vec::new, |object| {
-                object
-                    .counters(upto, &origins)
+            let elements = self.read(|view| {
+                let object = view.object(key).into_iter();
+                let counters = object.flat_map(|object| object.counters(upto, view.origins()));
+                counters
                     .map(|(kind, name)| (kind, name.to_vec()))
-                    .collect()
-            });
+                    .collect::<Vec<_>>()
+            })?;
             for (kind, name) in elements {
-                if let Some(object) = self.object(key) {
+                self.read(|view| {
+                    let Some(object) = view.object(key) else {
+                        return;
+                    };
                     watermarks.clear();
-                    object.observed_watermarks(
-                        Observed::Element(kind, &name),
-                        false,
-                        &origins,
-                        &mut watermarks,
-                    );
+                    let observed = Observed::Element(kind, &name);
+                    object.observed_watermarks(observed, false, view.origins(), &mut watermarks);
                     part.push(&Effect::Remove {
                         key,
                         cell: CellId::Element(kind, &name),
                         watermarks: Watermarks(&watermarks),
                     });
-                }
+                })?;
                 if part.bytes().len() >= PART_BYTES {
                     last = self.commit(&part)?.or(last);
                     part.clear();

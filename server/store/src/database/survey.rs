@@ -12,9 +12,9 @@ use super::Database;
 use crate::background::give_way;
 use crate::cells::Guards;
 use crate::error::StoreError;
-use crate::hash::{SHARDS, SLICES};
+use crate::hash::SliceId;
 use crate::log::{Class, LogReader};
-use crate::tree::{Tree, check_read};
+use crate::tree::{ReadScope, Tree};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tandem_merge::{Dot, Effect, EffectReader, Object, Origins, RecordHeader, VersionVector};
@@ -93,11 +93,11 @@ impl Survey {
             Some(())
         };
         // Memory first: an object that leaves it meanwhile is in the tree by then.
-        for place in 0..SHARDS * SLICES {
+        for id in SliceId::all() {
             give_way();
-            let shard = database.cells.lock_shard(place / SLICES);
-            let done = shard.slice(place % SLICES).try_for_each(&mut take);
-            check_read()?;
+            let shard = database.cells.lock_shard(id.shard);
+            let done =
+                ReadScope::run(|scope| shard.slice(scope, id.slice).try_for_each(&mut take))?;
             if done.is_none() {
                 return Ok(false);
             }
@@ -105,8 +105,10 @@ impl Survey {
         for stored in self.tree.scan(0, u64::MAX) {
             let stored = stored?;
             if Object::may_be_counted(stored.state()) {
-                let done = take(&self.tree.load(stored.key(), stored.state())?);
-                check_read()?;
+                let done = ReadScope::run(|scope| {
+                    let object = self.tree.load(scope, stored.key(), stored.state());
+                    object.map(|object| take(&object))
+                })??;
                 if done.is_none() {
                     return Ok(false);
                 }

@@ -13,18 +13,28 @@ use tandem_merge::{Object, Origins, is_unordered};
 /// again which write is visible.
 pub(super) fn convert(tree: &Tree, origins: &Origins) -> Result<Counts, TreeError> {
     let (mut counts, mut converted) = (Counts::default(), Vec::new());
-    tree.ingest(|sink| {
+    tree.ingest(|scope, sink| {
         for stored in tree.scan(0, u64::MAX - 1) {
             let stored = stored?;
             let (key, state) = (stored.key(), stored.state());
             let object = if is_unordered(state) {
                 Object::decode_unordered(key, state, &Some, origins)
             } else {
-                tree.load(key, state)
+                tree.load(scope, key, state)
             };
-            // A damaged key stays as it is, and gives an error when it is read.
-            let Ok(object) = object else { continue };
-            counts += Counts::of(&object);
+            let object = match object {
+                Ok(object) => object,
+                Err(error) => {
+                    tracing::error!(
+                        error = &error as &dyn std::error::Error,
+                        key = %key.escape_ascii(),
+                        tree = tree.name(),
+                        "failed to convert a damaged key; it is not counted, and commands on it will fail"
+                    );
+                    continue;
+                }
+            };
+counts += Counts::of(&object);
             if is_unordered(state) {
                 converted.clear();
                 object.encode(&mut converted);

@@ -19,16 +19,16 @@ impl Locked<'_> {
     /// Has a client wait for content in keys, which must be locked. With `sees_removals`, it also waits for removals.
     /// Returns its place in their queues, which is behind all others.
     pub fn wait(&mut self, keys: &[Vec<u8>], client: u64, sees_removals: bool) -> u64 {
-        let place = next_number();
+        let turn = next_number();
         for key in keys {
             if let Some(shard) = self.guards.shard_mut(hash_key(key)) {
-                shard.interests.wait(key, place, client);
+                shard.interests.wait(key, turn, client);
                 if sees_removals {
                     shard.interests.wake_on_removal(key);
                 }
             }
         }
-        place
+        turn
     }
 
     /// Returns the first place from this one on in the queue of a key, and its client.
@@ -69,11 +69,11 @@ impl Locked<'_> {
 
 impl Database {
     /// Ends the wait at this place in the queues of these keys.
-    pub fn end_wait(&self, keys: &[Vec<u8>], place: u64) {
+    pub fn end_wait(&self, keys: &[Vec<u8>], turn: u64) {
         for key in keys {
             let hash = hash_key(key);
             let mut shard = self.cells.lock_shard(shard_of(hash));
-            shard.interests.end_wait(key, place);
+            shard.interests.end_wait(key, turn);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Walking over the bytes of a segment: entries in order, damage, and the next place to go on.
 
 use super::format::{
-    BLOCK_BYTES, Class, Damage, FRAGMENT_HEADER, Part, SYNC_POINT_BYTES, block_padding,
+    BLOCK_BYTES, Class, Damage, FRAGMENT_HEADER, FragmentKind, SYNC_POINT_BYTES, block_padding,
     read_fragment, read_sync_point,
 };
 use crate::disk::DiskFile;
@@ -24,9 +24,14 @@ pub(super) struct Cursor<'f> {
     whole: Vec<u8>,
 }
 
-/// An entry under the cursor: class, offset of its first byte, and where its payload stands (empty:
-/// it was put together from fragments).
-pub(super) type Found = (Class, u64, Range<usize>);
+/// The location of an entry in its segment.
+pub(super) struct EntryAt {
+    pub(super) class: Class,
+    /// Offset of its first byte.
+    pub(super) offset: u64,
+    /// Range of the payload in the cursor's window; empty if the payload was assembled from fragments.
+    pub(super) range: Range<usize>,
+}
 
 impl<'f> Cursor<'f> {
     /// At the beginning of a segment.
@@ -73,7 +78,7 @@ impl<'f> Cursor<'f> {
     }
 
     /// The next entry; `None` at the end.
-    pub(super) fn next(&mut self) -> io::Result<Result<Option<Found>, Damage>> {
+    pub(super) fn next(&mut self) -> io::Result<Result<Option<EntryAt>, Damage>> {
         let (start, mut offset, mut class) = (self.offset, self.offset, None);
         self.whole.clear();
         if offset >= self.len {
@@ -90,22 +95,26 @@ impl<'f> Cursor<'f> {
                 Ok(fragment) => fragment,
                 Err(damage) => return Ok(Err(damage)),
             };
-            let opens = matches!(fragment.part, Part::Full | Part::First);
+            let opens = matches!(fragment.part, FragmentKind::Full | FragmentKind::First);
             if opens != class.is_none() || class.is_some_and(|begun| begun != fragment.class) {
                 return Ok(Err(Damage::Order));
             }
             class = Some(fragment.class);
             offset += fragment.advance as u64;
             let end = at + fragment.advance;
-            let range = if fragment.part == Part::Full {
+            let range = if fragment.part == FragmentKind::Full {
                 end - fragment.payload.len()..end
             } else {
                 self.whole.extend_from_slice(fragment.payload);
                 0..0
             };
-            if matches!(fragment.part, Part::Full | Part::Last) {
+            if matches!(fragment.part, FragmentKind::Full | FragmentKind::Last) {
                 self.offset = offset;
-                return Ok(Ok(Some((fragment.class, start, range))));
+                return Ok(Ok(Some(EntryAt {
+                    class: fragment.class,
+                    offset: start,
+                    range,
+                })));
             }
         }
     }
@@ -113,7 +122,7 @@ impl<'f> Cursor<'f> {
     /// Goes to the next entry behind the damage; false at the end. A damaged fragment's length is
     /// believed when a whole fragment stands behind it; else the next block is the place to go on.
     /// Nothing in between is looked at: a value may hold bytes that look like an entry.
-    pub(super) fn resync(&mut self) -> io::Result<bool> {
+    pub(super) fn skip_damage(&mut self) -> io::Result<bool> {
         let (start, mut offset) = (self.offset, self.offset);
         loop {
             offset += block_padding(offset) as u64;
@@ -122,7 +131,7 @@ impl<'f> Cursor<'f> {
                 return Ok(false);
             }
             if let Ok(fragment) = read_fragment(bytes, offset) {
-                let opens = matches!(fragment.part, Part::Full | Part::First);
+                let opens = matches!(fragment.part, FragmentKind::Full | FragmentKind::First);
                 if opens && offset > start {
                     self.offset = offset;
                     return Ok(true);
@@ -130,7 +139,7 @@ impl<'f> Cursor<'f> {
                 offset += fragment.advance as u64;
             } else {
                 let next_block = (offset / BLOCK_BYTES as u64 + 1) * BLOCK_BYTES as u64;
-                offset = behind(bytes, offset).unwrap_or(next_block);
+                offset = end_by_length(bytes, offset).unwrap_or(next_block);
             }
         }
     }
@@ -142,8 +151,8 @@ impl<'f> Cursor<'f> {
         let mut from = self.offset + 1;
         // A sync point never crosses a block.
         while let bytes @ [_, ..] = self.bytes(from)? {
-            let mut places = (from..).zip(bytes.windows(SYNC_POINT_BYTES));
-            if places.any(|(at, window)| {
+            let mut candidates = (from..).zip(bytes.windows(SYNC_POINT_BYTES));
+            if candidates.any(|(at, window)| {
                 read_sync_point(window).is_some_and(|point| point > lsn && point <= base + at)
             }) {
                 return Ok(true);
@@ -155,7 +164,7 @@ impl<'f> Cursor<'f> {
 }
 
 /// Where the damaged fragment at the start of `bytes` ends by its own word, if a whole one begins there.
-fn behind(bytes: &[u8], offset: u64) -> Option<u64> {
+fn end_by_length(bytes: &[u8], offset: u64) -> Option<u64> {
     let head = bytes.first_chunk::<FRAGMENT_HEADER>()?;
     let size = FRAGMENT_HEADER + usize::from(u16::from_le_bytes([head[4], head[5]]));
     let end = offset + size as u64;

@@ -64,7 +64,7 @@ pub struct Entry<'a> {
 
 /// Position of a fragment within its entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum FragmentKind {
     /// The whole entry.
     Full,
     /// Its beginning.
@@ -75,7 +75,7 @@ pub(super) enum Part {
     Last,
 }
 
-impl Part {
+impl FragmentKind {
     fn from_bits(bits: u8) -> Option<Self> {
         match bits & 0x0f {
             1 => Some(Self::Full),
@@ -135,7 +135,7 @@ pub(super) struct Fragment<'a> {
     /// Class of its entry.
     pub(super) class: Class,
     /// Position within the entry.
-    pub(super) part: Part,
+    pub(super) part: FragmentKind,
     /// Its bytes.
     pub(super) payload: &'a [u8],
     /// Bytes to go on by, from where the fragment began.
@@ -216,7 +216,7 @@ pub(super) fn read_fragment(bytes: &[u8], offset: u64) -> Result<Fragment<'_>, D
         return Err(Damage::Short);
     }
     let room = BLOCK_BYTES - (offset as usize % BLOCK_BYTES);
-    let (Some(class), Some(part)) = (Class::from_bits(kind), Part::from_bits(kind)) else {
+    let (Some(class), Some(part)) = (Class::from_bits(kind), FragmentKind::from_bits(kind)) else {
         return Err(Damage::Header);
     };
     if FRAGMENT_HEADER + length > room {

@@ -13,7 +13,12 @@ pub struct LogOptions {
     pub segment_bytes: u64,
 }
 
-/// The in-memory end of the log: framing happens here, under the commit lock.
+/// The in-memory end of the log, where entries are framed under the commit lock.
+///
+/// ```text
+/// sync_point ≤ durable ≤ head = base + offset
+/// `pending` holds the last bytes before the head, which the writer has not taken yet
+/// ```
 #[derive(Debug)]
 pub struct Frame {
     pending: Vec<u8>,
@@ -48,7 +53,7 @@ impl Frame {
             base: recovered.base,
             offset: recovered.position.offset,
             segment_bytes: options.segment_bytes,
-            roll_from: if recovered.is_spoilt {
+            roll_from: if recovered.is_damaged {
                 0
             } else {
                 options.segment_bytes
@@ -137,6 +142,10 @@ impl Frame {
     }
 
     fn append_sync_point(&mut self, durable: u64) {
+        assert!(
+            durable <= self.head(),
+            "a sync point never claims bytes beyond the head"
+        );
         self.sync_point = durable;
         let sync_point = durable.to_le_bytes();
         self.offset = append_entry(

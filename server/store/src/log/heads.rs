@@ -1,6 +1,6 @@
 //! The files of a log as a start finds them: their heads, in order, and what later ones record about earlier ones.
 
-use super::cursor::Cursor;
+use super::cursor::{Cursor, EntryAt};
 use super::format::Class;
 use super::segment::{SegmentHead, number_of, path_of};
 use crate::disk::Disk;
@@ -49,7 +49,7 @@ impl Files<'_> {
     }
 
     /// Removes the segments behind `number` and gives their bytes.
-    pub(super) fn remove_behind(&self, number: u64) -> io::Result<u64> {
+    pub(super) fn remove_after(&self, number: u64) -> io::Result<u64> {
         let mut bytes = 0;
         for later in self
             .heads
@@ -99,10 +99,10 @@ pub(super) fn read_heads(
             Head::Whole(head) => format!("it is that of segment {}", head.number),
             Head::Foreign(error) => error,
             Head::Torn(damage) => {
-                let behind: Vec<&PathBuf> = paths.range(number..).map(|(_, path)| path).collect();
+                let later: Vec<&PathBuf> = paths.range(number..).map(|(_, path)| path).collect();
                 let end = end_before(disk, directory, &heads, *number)?;
-                if end >= known.durable && !hold_anything(disk, &behind, end)? {
-                    for path in behind.iter().rev() {
+                if end >= known.durable && !has_durable_data(disk, &later, end)? {
+                    for path in later.iter().rev() {
                         remove_durably(disk, directory, path)?;
                     }
                     break;
@@ -161,7 +161,11 @@ fn read_head(disk: &Arc<dyn Disk>, path: &Path) -> io::Result<Head> {
     let file = disk.open(path)?;
     let mut cursor = Cursor::new(&*file)?;
     Ok(match cursor.next()? {
-        Ok(Some((Class::Head, _, range))) => SegmentHead::decode(cursor.payload(&range))
+        Ok(Some(EntryAt {
+            class: Class::Head,
+            range,
+            ..
+        })) => SegmentHead::decode(cursor.payload(&range))
             .map_or_else(|error| Head::Foreign(error.to_string()), Head::Whole),
         Ok(Some(_)) => Head::Foreign("it does not begin with a head".to_owned()),
         Ok(None) => Head::Torn("it is empty".to_owned()),
@@ -186,7 +190,7 @@ fn end_before(
 
 /// Whether one of these files, the first without a whole head, has a sync point that says that more than
 /// `lsn` was durable.
-fn hold_anything(disk: &Arc<dyn Disk>, paths: &[&PathBuf], lsn: u64) -> io::Result<bool> {
+fn has_durable_data(disk: &Arc<dyn Disk>, paths: &[&PathBuf], lsn: u64) -> io::Result<bool> {
     for path in paths {
         let file = disk.open(path)?;
         let mut cursor = Cursor::new(&*file)?;

@@ -5,7 +5,9 @@
 
 use super::buffers;
 use super::cursor::Cursor;
-use super::format::{BLOCK_BYTES, Class, Damage, Entry, Part, block_padding, read_fragment};
+use super::format::{
+    BLOCK_BYTES, Class, Damage, Entry, FragmentKind, block_padding, read_fragment,
+};
 use super::segment::Position;
 use super::writer::Log;
 use crate::disk::DiskFile;
@@ -155,7 +157,7 @@ impl LogReader {
         let failed = |source| ReadError::Io { segment, source };
         let mut cursor = Cursor::new(&*self.file).map_err(failed)?;
         cursor.offset = self.offset;
-        if cursor.resync().map_err(failed)? {
+        if cursor.skip_damage().map_err(failed)? {
             self.offset = cursor.offset;
         } else if let Some((_, base)) = self.next {
             self.offset = base - self.base;
@@ -178,7 +180,8 @@ impl LogReader {
             let damaged = |damage| ReadError::Damaged { position, damage };
             let fragment = read_fragment(&self.chunk[at..self.held], offset).map_err(damaged)?;
             let (advance, part, length) = (fragment.advance, fragment.part, fragment.payload.len());
-            let in_order = class.is_none() == matches!(part, Part::Full | Part::First)
+            let in_order = class.is_none()
+                == matches!(part, FragmentKind::Full | FragmentKind::First)
                 && class.is_none_or(|begun| begun == fragment.class);
             if !in_order {
                 return Err(damaged(Damage::Order));
@@ -187,11 +190,11 @@ impl LogReader {
             class = Some(begun);
             self.offset += advance as u64;
             let range = at + advance - length..at + advance;
-            if part == Part::Full {
+            if part == FragmentKind::Full {
                 return Ok((begun, Some(range)));
             }
             self.whole.extend_from_slice(&self.chunk[range]);
-            if part == Part::Last {
+            if part == FragmentKind::Last {
                 return Ok((begun, None));
             }
         }

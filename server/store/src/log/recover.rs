@@ -12,7 +12,7 @@
 //!            synced once more: ███▕█████████▕
 //! ```
 
-use super::cursor::Cursor;
+use super::cursor::{Cursor, EntryAt};
 use super::format::{Class, Damage, Entry, append_entry};
 use super::heads::{Files, Known, read_heads};
 use super::segment::{Position, SegmentHead, SegmentInfo, path_of};
@@ -49,7 +49,7 @@ pub struct Recovered {
     /// Origins announced in the newest segment, its head included.
     pub announced: Origins,
     /// Whether the newest segment is damaged: appending goes on in a new one.
-    pub is_spoilt: bool,
+    pub is_damaged: bool,
     /// Damaged places that are not a torn tail.
     pub corruptions: Vec<Corruption>,
     /// Bytes of torn tail that were cut.
@@ -126,7 +126,7 @@ pub fn scan(
         return Err(io::Error::other("log segment vanished during recovery"));
     };
     // The newest goes first, and durably: what a crash here leaves is cut at the same place again.
-    pass.torn_bytes += pass.files.remove_behind(last.number)?;
+    pass.torn_bytes += pass.files.remove_after(last.number)?;
     if last.is_cut {
         last.file.truncate(last.offset)?;
     }
@@ -140,11 +140,11 @@ pub fn scan(
         pass.missing(&last, newest + 1, known.saved());
         last.offset = known.saved() - last.base;
     }
-    let spoilt = |one: &Corruption| one.position.segment >= newest;
+    let is_in_newest = |one: &Corruption| one.position.segment >= newest;
     let kept = heads.range(..=newest);
     Ok(Recovered {
         segments: kept.map(|(n, head)| (*n, head.info())).collect(),
-        is_spoilt: pass.corruptions.iter().any(spoilt),
+        is_damaged: pass.corruptions.iter().any(is_in_newest),
         file: last.file,
         position: Position {
             segment: last.number,
@@ -289,7 +289,11 @@ impl Pass<'_> {
         loop {
             match cursor.next()? {
                 Ok(None) => break,
-                Ok(Some((class, at, range))) => {
+                Ok(Some(EntryAt {
+                    class,
+                    offset: at,
+                    range,
+                })) => {
                     let payload = cursor.payload(&range);
                     let (start, end) = (head.base + at, head.base + cursor.offset);
                     let entry = Entry {
@@ -326,28 +330,28 @@ impl Pass<'_> {
                     }
                 }
                 Err(damage) => {
-                    let place = cursor.offset;
-                    let lsn = head.base + place;
+                    let offset = cursor.offset;
+                    let lsn = head.base + offset;
                     let was_saved = lsn < self.known.saved()
                         || self.unconfirmed.is_some()
                         || cursor.was_durable(head.base, lsn)?
                         || self.files.has_sync_point_above(number, lsn)?;
                     if !was_saved {
-                        self.torn_bytes += cursor.len - place;
+                        self.torn_bytes += cursor.len - offset;
                         is_cut = true;
                         break;
                     }
                     damaged = true;
                     self.unconfirmed = Some(lsn).filter(|lsn| *lsn >= self.known.saved());
                     self.complete(&mut origins, number, head.base + cursor.len);
-                    if !cursor.resync()? {
+                    if !cursor.skip_damage()? {
                         cursor.offset = cursor.len;
                     }
                     let end = head.base + cursor.offset;
                     if self.known.is_alone || end > self.known.from {
                         unknown_from.get_or_insert(lsn + 1);
                     }
-                    self.report(number, place, damage, cursor.offset - place);
+                    self.report(number, offset, damage, cursor.offset - offset);
                 }
             }
         }
@@ -415,7 +419,7 @@ fn begin(
         base: head.base,
         announced: head.origins,
         // The next entry starts a segment, whose head gives its position.
-        is_spoilt: lost > 0,
+        is_damaged: lost > 0,
         corruptions,
         torn_bytes: 0,
         unannounced: Vec::new(),

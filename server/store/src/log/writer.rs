@@ -46,7 +46,7 @@ pub enum LogError {
 
 impl LogError {
     /// Classifies a transient write error; returns `None` for other errors.
-    fn passing(error: &io::Error) -> Option<Self> {
+    fn transient(error: &io::Error) -> Option<Self> {
         let errno = Errno::from_io_error(error);
         if is_want_of_space(error) {
             Some(Self::Full)
@@ -73,6 +73,9 @@ pub fn is_want_of_space(error: &io::Error) -> bool {
 
 struct Writer {
     file: Arc<dyn DiskFile>,
+    /// LSN of the first byte of `file`.
+    base: u64,
+    /// Bytes written to `file`.
     offset: u64,
     /// Files that ended and are not durable yet, oldest first.
     ended: Vec<Arc<dyn DiskFile>>,
@@ -87,7 +90,18 @@ const ENDED_MAX: usize = 8;
 /// A segment's number and its file.
 type Numbered = (u64, Arc<dyn DiskFile>);
 
-/// The files of one log. Locks are taken in this order: `syncing`, `writer`, `ahead`.
+/// The files of one log.
+///
+/// ```text
+///  purged ▕ segment n      ▕ n + 1      ▕ newest
+///  ░░░░░░░▕████████████████▕████████▒▒▒▒▕▒▒▒▒▒▒▒▒▒▒··········     █ on disk  ▒ in the page cache  · in the frame
+///         oldest_lsn     ≤   durable    ≤   written  ≤   head
+/// ```
+///
+/// All four positions only grow. A new segment has the next number, and begins at the LSN at which the previous one
+/// ends. Only recovery from damage leaves gaps.
+///
+/// Lock order: `syncing`, `writer`, `ahead`.
 pub struct Log {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
@@ -132,6 +146,7 @@ impl Log {
             open: Mutex::new((recovered.position.segment, Arc::clone(&recovered.file))),
             writer: Mutex::new(Writer {
                 file: recovered.file,
+                base: recovered.base,
                 offset: recovered.position.offset,
                 ended: Vec::new(),
                 batch: Batch::default(),
@@ -233,17 +248,16 @@ impl Log {
             tail.lock().frame().take(self.durable(), &mut writer.batch);
         }
         self.write_batch(writer)?;
-        if self.written() >= upto {
-            Ok(())
-        } else {
-            self.flush_again(writer, tail)
+        if self.written() < upto {
+            // That was the retry of a stuck batch, and more has been appended since.
+            tail.lock().frame().take(self.durable(), &mut writer.batch);
+            self.write_batch(writer)?;
         }
-    }
-
-    /// After a stuck batch went through there may be more behind it.
-    fn flush_again<T: Tail>(&self, writer: &mut Writer, tail: &Mutex<T>) -> Result<(), LogError> {
-        tail.lock().frame().take(self.durable(), &mut writer.batch);
-        self.write_batch(writer)
+        debug_assert!(
+            self.written() >= upto,
+            "a flush never asks for bytes beyond the head"
+        );
+        Ok(())
     }
 
     fn write_batch(&self, writer: &mut Writer) -> Result<(), LogError> {
@@ -253,14 +267,19 @@ impl Log {
             Ok(()) => {
                 writer.stuck = false;
                 self.full.store(false, Ordering::Release);
-                debug_assert!(self.written() <= writer.batch.end, "the log only grows");
+                assert!(self.written() <= writer.batch.end, "the log only grows");
+                assert_eq!(
+                    writer.base + writer.offset,
+                    writer.batch.end,
+                    "a batch ends at the LSN at which it was framed"
+                );
                 self.written.store(writer.batch.end, Ordering::Release);
                 buffers::WRITTEN.give(std::mem::take(&mut writer.batch.bytes));
                 Ok(())
             }
             Err(error) => {
-                if let Some(passing) = LogError::passing(&error) {
-                    return Err(self.hold_up(writer, passing));
+                if let Some(transient) = LogError::transient(&error) {
+                    return Err(self.hold_up(writer, transient));
                 }
                 tracing::error!(
                     error = &error as &dyn std::error::Error,
@@ -305,7 +324,18 @@ impl Log {
             let Some((_, info)) = writer.batch.rolls.first() else {
                 break;
             };
+            assert_eq!(
+                info.number,
+                self.newest() + 1,
+                "segments are numbered without gaps"
+            );
+            assert_eq!(
+                info.base,
+                writer.base + writer.offset,
+                "a segment begins where the previous one ends"
+            );
             let file = self.begin_segment(info)?;
+            writer.base = info.base;
             let ended = std::mem::replace(&mut writer.file, file);
             if waits {
                 writer.ended.push(ended);
@@ -356,9 +386,9 @@ impl Log {
         }
         self.syncs.fetch_add(1, Ordering::Relaxed);
         self.durable.fetch_max(upto, Ordering::AcqRel);
-        debug_assert!(
+        assert!(
             self.durable() <= self.written(),
-            "durable before it was written"
+            "only written bytes become durable"
         );
         self.create_ahead();
         Ok(self.durable())

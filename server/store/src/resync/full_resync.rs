@@ -5,8 +5,8 @@ use super::side::Side;
 use super::source::Chunk;
 use super::{Mode, room};
 use crate::database::{Database, OriginMap};
-use crate::error::StoreError;
-use crate::log::{Class, LogReader, ReadError};
+use crate::error::{ResyncError, StoreError};
+use crate::log::{Class, LogReader};
 use crate::tree::Tree;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -62,10 +62,6 @@ impl Drop for FullResync {
     }
 }
 
-fn read_error(error: &ReadError) -> StoreError {
-    StoreError::Resync(format!("failed to read the own log: {error}"))
-}
-
 impl FullResync {
     /// Begins. `theirs` is the source's history at the start of its scan, whose origins `map` knows
     /// by the source's numbers; `bytes` is the rough size of its state.
@@ -83,8 +79,7 @@ impl FullResync {
         let needed = bytes.saturating_add(own_bytes);
         room::check(&*database.disk, &database.directory, needed)?;
         if database.resyncing.swap(true, Ordering::AcqRel) {
-            let text = "another full resync of this database is being received";
-            return Err(StoreError::Resync(text.to_owned()));
+            return Err(ResyncError::InProgress.into());
         }
         database.pin.store(0, Ordering::Release);
         let begun = Self::prepare(database, mode, theirs, map);
@@ -105,21 +100,17 @@ impl FullResync {
             let commit = database.commit();
             let mut floor = commit.history.clone();
             if floor.origins.len() < map.len() {
-                return Err(StoreError::Resync("unannounced origins".to_owned()));
+                return Err(ResyncError::Protocol("unannounced origins").into());
             }
             let known = floor.origins.len();
             floor.check_own_life(commit.own(), |life| theirs.ends.contains_key(life))?;
             let adopted = floor.adopt(theirs);
             if floor.origins.len() > known {
-                return Err(StoreError::Resync(
-                    "a history with unannounced origins".to_owned(),
-                ));
+                return Err(ResyncError::Protocol("a history with unannounced origins").into());
             }
             match mode {
                 Mode::Merge if !floor.may_take(&adopted.vv) => {
-                    let text = "refused: hole; a state is taken only from a source without holes \
-                                that fills the own ones and holds all else";
-                    return Err(StoreError::Resync(text.to_owned()));
+                    return Err(ResyncError::HolesNotFilled.into());
                 }
                 Mode::Merge => floor.join_state(theirs),
                 Mode::Replace => floor = adopted,
@@ -128,8 +119,7 @@ impl FullResync {
         };
         database.pin.store(lsn, Ordering::Release);
         database.flush(lsn)?;
-        let own =
-            LogReader::open(Arc::clone(&database.log), lsn).map_err(|error| read_error(&error))?;
+        let own = LogReader::open(Arc::clone(&database.log), lsn).map_err(ResyncError::ReadLog)?;
         let tree = database.fresh_tree();
         let ingest = Ingest::begin(database, &tree, mode)?;
         Ok(Self {
@@ -162,7 +152,7 @@ impl FullResync {
     /// Takes the next chunk, with the source's numbers. Waits while earlier ones are merged.
     pub fn chunk(&mut self, chunk: Chunk, packed: Vec<u8>) -> Result<(), StoreError> {
         let Stage::Scan(ingest, _) = &self.stage else {
-            return Err(StoreError::Resync("a chunk after the scan".to_owned()));
+            return Err(ResyncError::Protocol("a chunk after the scan").into());
         };
         self.scanned.join(&self.map.vector(chunk.vv.rows())?);
         if ingest.chunk(chunk, packed, Arc::clone(&self.map)) {
@@ -182,7 +172,7 @@ impl FullResync {
     /// The source's scan is complete: its records follow.
     pub fn end_scan(&mut self) -> Result<(), StoreError> {
         let Stage::Scan(ingest, floor) = std::mem::replace(&mut self.stage, Stage::Ended) else {
-            return Err(StoreError::Resync("the scan ended twice".to_owned()));
+            return Err(ResyncError::Protocol("the scan ended twice").into());
         };
         let mut side = ingest.end()?;
         if self.mode == Mode::Merge {
@@ -202,18 +192,14 @@ impl FullResync {
     pub(super) fn side(&mut self) -> Result<&mut Side, StoreError> {
         match &mut self.stage {
             Stage::Records(side) => Ok(side),
-            _ => Err(StoreError::Resync(
-                "records before the scan is complete".to_owned(),
-            )),
+            _ => Err(ResyncError::Protocol("records before the scan is complete").into()),
         }
     }
 
     pub(super) fn take_side(&mut self) -> Result<Box<Side>, StoreError> {
         match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::Records(side) => Ok(side),
-            _ => Err(StoreError::Resync(
-                "switch before the scan is complete".to_owned(),
-            )),
+            _ => Err(ResyncError::Protocol("switch before the scan is complete").into()),
         }
     }
 
@@ -252,7 +238,7 @@ impl FullResync {
     /// Replays the own log up to `limit`, an lsn that is written. Returns the bytes replayed.
     pub(super) fn replay_own(&mut self, side: &mut Side, limit: u64) -> Result<u64, StoreError> {
         let from = self.own.lsn();
-        while let Some(entry) = self.own.next(limit).map_err(|error| read_error(&error))? {
+        while let Some(entry) = self.own.next(limit).map_err(ResyncError::ReadLog)? {
             if entry.class != Class::Record {
                 continue;
             }

@@ -6,10 +6,10 @@
 
 use crate::database::Database;
 use crate::error::StoreError;
-use crate::hash::{SLICES, hash_key, shard_of, slice_of, slice_range};
+use crate::hash::{SLICES, SliceId, hash_key, shard_of, slice_of};
 use crate::prefetch::prefetch;
 use crate::span::Span;
-use crate::tree::{Stored, TreeError};
+use crate::tree::{ReadScope, Stored, TreeError};
 use tandem_merge::{Object, VersionVector, is_paged};
 
 /// A slice is copied at once when it has up to this many times the bytes that are wanted.
@@ -40,9 +40,9 @@ pub(super) struct Image {
 
 /// The end of the range that begins at `first`: this many slices of its shard.
 pub(super) fn range_end(first: u64, slices: usize) -> u64 {
-    let (shard, slice) = (shard_of(first), slice_of(first));
-    let (_, last) = slice_range(shard, (slice + slices.max(1) - 1).min(SLICES - 1));
-    last
+    let mut id = SliceId::of(first);
+    id.slice = (id.slice + slices.max(1) - 1).min(SLICES - 1);
+    id.last()
 }
 
 impl Image {
@@ -53,7 +53,7 @@ impl Image {
         (first, last): (u64, u64),
         bytes_max: usize,
         mut buffers: Buffers,
-    ) -> Self {
+    ) -> Result<Self, TreeError> {
         buffers.arena.clear();
         buffers.spans.clear();
         let at = shard_of(first);
@@ -65,25 +65,28 @@ impl Image {
             copied: 0,
             stored: None,
         };
-        database.cells.warm(at, slice_of(first));
+        database.cells.warm(SliceId::of(first));
         let shard = database.cells.lock_shard(at);
         image.vv = database.commit().history.vv.clone();
-        for slice in slice_of(first)..=slice_of(last) {
-            let (begin, end) = slice_range(at, slice);
-            let objects: Vec<&Object> = shard.slice(slice).collect();
-            let bytes: usize = objects.iter().map(|object| object.heap_bytes()).sum();
-            if begin < first || last < end || bytes > SLICE_PARTS * bytes_max {
-                if !image.copy_part(&objects, (first, last), bytes_max) {
+        ReadScope::run(|scope| {
+            for slice in slice_of(first)..=slice_of(last) {
+                let id = SliceId { shard: at, slice };
+                let (begin, end) = (id.first(), id.last());
+                let objects: Vec<&Object> = shard.slice(scope, slice).collect();
+                let bytes: usize = objects.iter().map(|object| object.heap_bytes()).sum();
+                if begin < first || last < end || bytes > SLICE_PARTS * bytes_max {
+                    if !image.copy_part(&objects, (first, last), bytes_max) {
+                        break;
+                    }
+                    continue;
+                }
+                image.copy_all(&objects);
+                if image.copied >= bytes_max {
+                    image.last = end;
                     break;
                 }
-                continue;
             }
-            image.copy_all(&objects);
-            if image.copied >= bytes_max {
-                image.last = end;
-                break;
-            }
-        }
+        })?;
         let tree = database.cells.tree();
         let last = slice_of(image.last);
         let is_resident = (slice_of(first)..=last).all(|slice| shard.is_whole(slice));
@@ -97,7 +100,7 @@ impl Image {
                 .cmp(&b.hash)
                 .then_with(|| a.key(arena).cmp(b.key(arena)))
         });
-        image
+        Ok(image)
     }
 
     /// Bytes of the objects that were in memory.

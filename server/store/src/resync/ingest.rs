@@ -8,9 +8,9 @@ use super::packed::{PackedObjects, is_later};
 use super::side::Side;
 use super::source::Chunk;
 use crate::background::step_back;
-use crate::counts::Counts;
+use crate::counts::{Counts, TreeContents};
 use crate::database::{Database, OriginMap};
-use crate::error::StoreError;
+use crate::error::{ResyncError, StoreError};
 use crate::hash::{hash_key, shard_of};
 use crate::tree::{Sink, Tree};
 use std::cmp::Ordering;
@@ -79,12 +79,10 @@ impl Ingest {
         // When the thread has ended already, its result says why.
         drop(self.jobs.send(Job::End));
         drop(self.jobs);
-        let gone = || StoreError::Resync("the resync thread failed".to_owned());
-        self.thread.join().map_err(|_| gone())?
-    }
-}
 
-impl Ingest {
+        self.thread.join().map_err(|_| ResyncError::ThreadFailed)?
+    }
+
     /// Ends the thread and waits for that; what it wrote is of no use.
     pub(super) fn abandon(self) {
         drop(self.jobs);
@@ -93,17 +91,29 @@ impl Ingest {
 }
 
 /// An own object; of a large one only the key.
-struct Mine {
+struct LocalObject {
     hash: u64,
     object: Object,
     is_large: bool,
 }
 
-/// Own objects, what was held when they were taken, and the last hash they reach.
-type Own = (Vec<Mine>, VersionVector, u64);
+/// A snapshot of the local objects in a range of hashes.
+#[derive(Default)]
+struct LocalRange {
+    objects: Vec<LocalObject>,
+    /// The version vector of the snapshot.
+    vv: VersionVector,
+    /// Last hash of the range, inclusive.
+    end: u64,
+}
 
-/// A large own object, what the source has under its key, and what it held at that moment.
-type Postponed = (Object, Option<Object>, VersionVector);
+/// A key whose local object is large. It is merged part by part after the run.
+struct Postponed {
+    key: Vec<u8>,
+    theirs: Option<Object>,
+    /// The version vector of the source's chunk.
+    vv: VersionVector,
+}
 
 struct Merging<'d> {
     database: &'d Database,
@@ -131,8 +141,8 @@ fn run(
         state: Vec::new(),
         large: Vec::new(),
     };
-    let early = || StoreError::Resync("the scan ended early".to_owned());
-    tree.ingest(|sink| {
+    let early = || StoreError::from(ResyncError::EndedEarly);
+    tree.ingest(|_, sink| {
         while merging.next.is_some() {
             match waiting.recv() {
                 Ok(Job::Chunk { chunk, packed, map }) => {
@@ -144,11 +154,14 @@ fn run(
         }
         Ok(())
     })?;
-    let counts = (merging.counts, merging.counted);
-    let side = Side::new(Arc::clone(tree), counts, database.options.large_bytes);
+    let contents = TreeContents {
+        counts: merging.counts,
+        has_counters: merging.counted,
+    };
+    let side = Side::new(Arc::clone(tree), contents, database.options.large_bytes);
     let mut large = LargeObjects::new(database, mode, side);
-    for (mine, theirs, vv) in merging.large {
-        large.merge(mine.key(), (None, None), theirs.as_ref(), &vv)?;
+    for Postponed { key, theirs, vv } in merging.large {
+        large.merge(&key, (None, None), theirs.as_ref(), &vv)?;
     }
     loop {
         match waiting.recv() {
@@ -170,9 +183,7 @@ impl Merging<'_> {
     ) -> Result<(), StoreError> {
         let (first, last) = (chunk.first, chunk.last);
         if self.next != Some(first) || last < first || shard_of(first) != shard_of(last) {
-            return Err(StoreError::Resync(format!(
-                "chunk {first:x}..{last:x} out of order"
-            )));
+            return Err(ResyncError::ChunkOutOfOrder { first, last }.into());
         }
         self.next = last.checked_add(1);
         let vv = map.vector(chunk.vv.rows())?;
@@ -181,7 +192,7 @@ impl Merging<'_> {
             .all(|index| map.get(index) == Some(index));
         // Knows every origin that either side names: the map was made with it.
         let origins = self.database.commit().history.origins.clone();
-        let mut theirs = Theirs {
+        let mut theirs = SourceObjects {
             packed: PackedObjects::new(packed),
             map,
             origins: &origins,
@@ -191,7 +202,11 @@ impl Merging<'_> {
         let mut their = theirs.next()?;
         let mut from = Some(first);
         while let Some(part) = from.filter(|from| *from <= last) {
-            let (own, own_vv, end) = self.own(part, last)?;
+            let LocalRange {
+                objects: own,
+                vv: own_vv,
+                end,
+            } = self.own(part, last)?;
             let is_nothing = own_vv.rows().all(|(_, row)| row.high == 0);
             let mut own = own.into_iter().peekable();
             loop {
@@ -215,8 +230,11 @@ impl Merging<'_> {
                     continue;
                 }
                 if let Some(mine) = mine.as_ref().filter(|mine| mine.is_large) {
-                    let other = other.map(|other| other.object);
-                    self.large.push((mine.object.clone(), other, vv.clone()));
+                    self.large.push(Postponed {
+                        key: mine.object.key().to_vec(),
+                        theirs: other.map(|other| other.object),
+                        vv: vv.clone(),
+                    });
                     continue;
                 }
                 // Where nothing is held here there is nothing to merge with.
@@ -241,13 +259,16 @@ impl Merging<'_> {
 
     /// Own objects from `first` on, up to `last` at most, with what was held at that moment and the
     /// last hash that they reach.
-    fn own(&self, first: u64, last: u64) -> Result<Own, StoreError> {
+    fn own(&self, first: u64, last: u64) -> Result<LocalRange, StoreError> {
         if self.mode == Mode::Replace {
-            return Ok((Vec::new(), VersionVector::new(), last));
+            return Ok(LocalRange {
+                end: last,
+                ..LocalRange::default()
+            });
         }
-        let mut image = Image::take(self.database, (first, last), OWN_BYTES, Buffers::default());
+        let mut image = Image::take(self.database, (first, last), OWN_BYTES, Buffers::default())?;
         let (vv, mut end) = (std::mem::take(&mut image.vv), image.last);
-        let (mut objects, mut bytes) = (Vec::<Mine>::new(), 0);
+        let (mut objects, mut bytes) = (Vec::<LocalObject>::new(), 0);
         let full = 2 * OWN_BYTES + image.copied();
         image.visit(|hash, key, state| {
             if bytes >= full && objects.last().is_some_and(|last| last.hash != hash) {
@@ -259,14 +280,14 @@ impl Merging<'_> {
                 None => Object::new(key),
             };
             bytes += key.len() + state.map_or(0, <[u8]>::len);
-            objects.push(Mine {
+            objects.push(LocalObject {
                 hash,
                 object,
                 is_large: state.is_none(),
             });
             Ok(true)
         })?;
-        Ok((objects, vv, end))
+        Ok(LocalRange { objects, vv, end })
     }
 
     /// Writes an object with this hash, whose encoded `state` is known, or not.
@@ -291,14 +312,14 @@ impl Merging<'_> {
 }
 
 /// One of the source's objects, with its state as it came.
-struct Their<'c> {
+struct SourceObject<'c> {
     hash: u64,
     object: Object,
     state: &'c [u8],
 }
 
 /// The source's objects of a chunk, in order.
-struct Theirs<'c> {
+struct SourceObjects<'c> {
     packed: PackedObjects<'c>,
     map: &'c OriginMap,
     origins: &'c Origins,
@@ -306,17 +327,17 @@ struct Theirs<'c> {
     before: Option<(u64, &'c [u8])>,
 }
 
-impl<'c> Theirs<'c> {
-    fn next(&mut self) -> Result<Option<Their<'c>>, StoreError> {
+impl<'c> SourceObjects<'c> {
+    fn next(&mut self) -> Result<Option<SourceObject<'c>>, StoreError> {
         let Some((key, state)) = self.packed.next_object()? else {
             return Ok(None);
         };
-        let place = (hash_key(key), key);
+        let hash = hash_key(key);
         let (first, last) = self.range;
-        if place.0 < first || place.0 > last || self.before.is_some_and(|b| b >= place) {
-            return Err(StoreError::Resync("objects out of order".to_owned()));
+        if hash < first || hash > last || self.before.is_some_and(|before| before >= (hash, key)) {
+            return Err(ResyncError::Protocol("objects out of order").into());
         }
-        self.before = Some(place);
+        self.before = Some((hash, key));
         let map = |index| self.map.get(index);
         let object = if is_later(state) {
             Object::new(key)
@@ -325,8 +346,8 @@ impl<'c> Theirs<'c> {
         } else {
             Object::decode(key, state, &map)?
         };
-        let hash = place.0;
-        Ok(Some(Their {
+
+        Ok(Some(SourceObject {
             hash,
             object,
             state,

@@ -7,7 +7,7 @@ use super::part::{Part, copy_part};
 use super::side::Side;
 use super::source::Chunk;
 use crate::database::{Database, OriginMap};
-use crate::error::StoreError;
+use crate::error::{ResyncError, StoreError};
 use crate::hash::hash_key;
 use tandem_merge::{Object, PartEnd, VersionVector, merge_objects};
 
@@ -38,9 +38,7 @@ impl<'d> LargeObjects<'d> {
     pub(super) fn end(self) -> Result<Side, StoreError> {
         match self.open {
             None => Ok(self.side),
-            Some(_) => Err(StoreError::Resync(
-                "the scan ended within an object".to_owned(),
-            )),
+            Some(_) => Err(ResyncError::Protocol("the scan ended within an object").into()),
         }
     }
 
@@ -52,11 +50,11 @@ impl<'d> LargeObjects<'d> {
         map: &OriginMap,
     ) -> Result<(), StoreError> {
         let Some((key, state)) = PackedObjects::new(packed).next_object()? else {
-            return Err(StoreError::Resync("a part without an object".to_owned()));
+            return Err(ResyncError::Protocol("a part without an object").into());
         };
         let from = match self.open.take() {
             Some((open, from)) if open == key => Some(from),
-            Some(_) => return Err(StoreError::Resync("parts out of order".to_owned())),
+            Some(_) => return Err(ResyncError::Protocol("parts out of order").into()),
             None => None,
         };
         let map_one = |index| map.get(index);

@@ -3,11 +3,11 @@
 use crate::database::Database;
 use crate::error::StoreError;
 use crate::hash::hash_key;
-use crate::tree::check_read;
+use crate::tree::ReadScope;
 use tandem_merge::{Object, PartEnd, VersionVector};
 
 /// From behind one end up to another.
-type Range<'a> = (Option<&'a PartEnd>, Option<&'a PartEnd>);
+type PartRange<'a> = (Option<&'a PartEnd>, Option<&'a PartEnd>);
 
 /// A part as of one moment.
 pub(super) struct Part {
@@ -23,16 +23,17 @@ pub(super) struct Part {
 pub(super) fn copy_part(
     database: &Database,
     key: &[u8],
-    range: Range<'_>,
+    range: PartRange<'_>,
     bytes_max: usize,
 ) -> Result<Part, StoreError> {
     let hash = hash_key(key);
-    let (shard, place, _) = database.cells.lock_key(hash, key)?;
+    let guard = database.cells.lock_key(hash, key)?;
     let vv = database.commit().history.vv.clone();
-    let object = place.and_then(|place| shard.at(hash, place));
-    let part = object.map(|object| object.part(range, bytes_max, &shard.origins));
-    drop(shard);
-    check_read()?;
+    let part = ReadScope::run(|scope| {
+        let object = guard.shard.at(scope, hash, guard.bucket?)?;
+        Some(object.part(range, bytes_max, &guard.shard.origins))
+    })?;
+    drop(guard);
     let (object, end) = match part {
         Some((part, end)) => (Some(part), end),
         None => (None, range.1.cloned()),

@@ -1,7 +1,7 @@
 //! Whether the disk has room for a second tree.
 
 use crate::disk::Disk;
-use crate::error::StoreError;
+use crate::error::{ResyncError, StoreError};
 use std::path::Path;
 
 /// Room that is left for the log and everything else, in bytes.
@@ -19,10 +19,12 @@ fn compare(free: u64, needed: u64) -> Result<(), StoreError> {
     if free >= needed.saturating_add(SPARE_BYTES) {
         return Ok(());
     }
-    Err(StoreError::Resync(format!(
-        "no room for a full resync: the new state needs about {needed} bytes beside the old one and \
-         {SPARE_BYTES} to spare, {free} are free; make room and ask again"
-    )))
+    Err(ResyncError::NoSpace {
+        needed,
+        spare: SPARE_BYTES,
+        free,
+    }
+    .into())
 }
 
 #[cfg(test)]

@@ -1,19 +1,22 @@
 //! The state that is being built beside the one that serves.
 
 use crate::cells::Cells;
-use crate::counts::Counts;
-use crate::database::{Database, context_of, is_at_writer_state, lock_effects};
-use crate::error::StoreError;
+use crate::counts::{Counts, TreeContents};
+use crate::database::{Database, is_at_writer_state, lock_effects};
+use crate::error::{ResyncError, StoreError};
 use crate::hash::{SHARDS, SLICES};
-use crate::tree::{Tree, check_read};
+use crate::record_info::RecordInfo;
+use crate::tree::Tree;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tandem_merge::effect::has_copies;
 use tandem_merge::history::Admission;
-use tandem_merge::{Dot, History, Origins, RecordHeader, VersionVector};
+use tandem_merge::{History, Origins, RecordHeader, VersionVector};
 
-/// Records after which its memory is looked at, or bytes of them.
-const LOOK_EVERY: (usize, usize) = (16, 64 << 10);
+/// Number of records after which memory use is checked.
+const CHECK_RECORDS: usize = 16;
+/// Bytes of records after which memory use is checked.
+const CHECK_BYTES: usize = 64 << 10;
 
 /// Cells and history that are not visible to clients yet.
 pub(super) struct Side {
@@ -25,8 +28,10 @@ pub(super) struct Side {
     pub(super) tree_counts: Counts,
     /// Trees that a flush of the whole database has replaced.
     pub(super) retired: Vec<Arc<Tree>>,
-    /// Records and their bytes since its memory was looked at.
-    unseen: (usize, usize),
+    /// Records applied since memory use was last checked.
+    unchecked_records: usize,
+    /// Size of those records.
+    unchecked_bytes: usize,
     /// Bytes of records since its objects were written last.
     logged: u64,
 }
@@ -34,16 +39,17 @@ pub(super) struct Side {
 impl Side {
     /// Takes over what the scan gave: `counts` keys in `tree`, maybe with counters. Its history follows when the scan is
     /// complete.
-    pub(super) fn new(tree: Arc<Tree>, counts: (Counts, bool), large_bytes: usize) -> Self {
+    pub(super) fn new(tree: Arc<Tree>, contents: TreeContents, large_bytes: usize) -> Self {
         let history = History::default();
         let origins = Arc::new(history.origins.clone());
         Self {
-            cells: Cells::new(tree, &origins, counts, large_bytes),
+            cells: Cells::new(tree, &origins, contents, large_bytes),
             history,
             scanned: VersionVector::new(),
-            tree_counts: counts.0,
+            tree_counts: contents.counts,
             retired: Vec::new(),
-            unseen: (0, 0),
+            unchecked_records: 0,
+            unchecked_bytes: 0,
             logged: 0,
         }
     }
@@ -94,26 +100,15 @@ impl Side {
         if seen.is_some()
             && !(self.scanned.within(&self.history.vv) && is_at_writer_state(&self.history, header))
         {
-            let text = "a large collection was renamed or copied during the full resync, which starts again";
-            return Err(StoreError::Resync(text.to_owned()));
+            return Err(ResyncError::CopiedDuringScan.into());
         }
         self.history.note(header);
         let (mut guards, _) = lock_effects(&self.cells, effects)?;
-        let dot = Dot {
-            origin: header.origin,
-            sequence: header.sequence,
-        };
-        let context = context_of(Some(&vector), header);
-        let mut fresh = || database.fresh_tree();
-        let old = self.cells.apply(
-            &mut guards,
-            effects,
-            (dot, header.stamp),
-            context,
-            seen,
-            &mut fresh,
-        )?;
-        check_read()?;
+        let record = RecordInfo::new(header, Some(&vector));
+        let fresh = &mut || database.fresh_tree();
+        let old = self
+            .cells
+            .apply(&mut guards, effects, record, seen, fresh)?;
         drop(guards);
         if old.is_some() {
             self.tree_counts = Counts::default();
@@ -130,11 +125,12 @@ impl Side {
         record: usize,
     ) -> Result<(), StoreError> {
         self.logged += record as u64;
-        self.unseen = (self.unseen.0 + 1, self.unseen.1 + record);
-        if self.unseen.0 < LOOK_EVERY.0 && self.unseen.1 < LOOK_EVERY.1 {
+        self.unchecked_records += 1;
+        self.unchecked_bytes += record;
+        if self.unchecked_records < CHECK_RECORDS && self.unchecked_bytes < CHECK_BYTES {
             return Ok(());
         }
-        self.unseen = (0, 0);
+        (self.unchecked_records, self.unchecked_bytes) = (0, 0);
         let max = database.options.side_bytes;
         let (mut bytes, mut unsaved) = self.cells.memory();
         if unsaved.is_worth_writing(max, self.logged) {

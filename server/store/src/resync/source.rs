@@ -5,8 +5,9 @@ use super::image::{Buffers, Image, range_end};
 use super::packed::{pack_later, pack_object, pack_part};
 use super::part::copy_part;
 use crate::database::Database;
-use crate::error::StoreError;
+use crate::error::{ResyncError, StoreError};
 use crate::hash::{SHARDS, SLICES, hash_key};
+use crate::log::LogError;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -51,6 +52,14 @@ impl Drop for Source {
     }
 }
 
+/// Fails if the objects lack a record that the version vector covers: the receiver would never ask for that record.
+fn check_complete(database: &Database) -> Result<(), LogError> {
+    if database.lacks_record.load(Ordering::Acquire) {
+        return Err(LogError::Poisoned);
+    }
+    Ok(())
+}
+
 impl Source {
     /// Begins a scan. The log has to be sent from [`lsn`](Self::lsn) on afterwards.
     pub fn begin(database: &Arc<Database>) -> Result<Self, StoreError> {
@@ -58,9 +67,9 @@ impl Source {
             let commit = database.commit();
             (commit.history.clone(), commit.head())
         };
+        check_complete(database)?;
         if history.vv.has_holes() {
-            let text = "refused: hole; an instance with holes is never the source of a state";
-            return Err(StoreError::Resync(text.to_owned()));
+            return Err(ResyncError::SourceHasHoles.into());
         }
         database.flush(lsn)?;
         database.scans.fetch_add(1, Ordering::AcqRel);
@@ -106,7 +115,7 @@ impl Source {
         let slices = (bytes_max as u64 / slice_bytes.max(1)).clamp(1, SLICES as u64);
         let end = range_end(first, slices as usize);
         let buffers = std::mem::take(&mut self.buffers);
-        let image = Image::take(&self.database, (first, end), bytes_max, buffers);
+        let image = Image::take(&self.database, (first, end), bytes_max, buffers)?;
         let (vv, mut last) = (self.vector(&image.vv)?, image.last);
         let (begun, mut packed, large) = (out.len(), None, &mut self.large);
         let full = 2 * bytes_max + image.copied();
@@ -131,9 +140,9 @@ impl Source {
     /// Returns the vector of a chunk. Fails if the database has discarded records since the scan
     /// began: the receiver would count them as held without getting their data.
     fn vector(&self, held: &VersionVector) -> Result<SparseVector, StoreError> {
+        check_complete(&self.database)?;
         if !self.history.vv.within(held) {
-            let text = "the source discarded its data during the scan, which has to start again";
-            return Err(StoreError::Resync(text.to_owned()));
+            return Err(ResyncError::SourceDiscarded.into());
         }
         Ok(held.into())
     }

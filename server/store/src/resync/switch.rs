@@ -12,7 +12,7 @@ use super::side::Side;
 use crate::background::free;
 use crate::cells::Guards;
 use crate::database::{Commit, Database, Upkeep};
-use crate::error::StoreError;
+use crate::error::{ResyncError, StoreError};
 use crate::manifest::Manifest;
 use parking_lot::MutexGuard;
 use std::sync::Arc;
@@ -69,9 +69,7 @@ impl FullResync {
         // From here on the new tree may be named, even if storing fails.
         self.is_named = true;
         upkeep.tree_changed = true;
-        manifest
-            .store(&*database.disk, &database.directory)
-            .map_err(StoreError::io("write the manifest"))?;
+        database.store_manifest(&manifest, &tree)?;
         self.follow_own(side)?;
         let guards = database.cells.lock_all();
         let mut commit = loop {
@@ -90,7 +88,7 @@ impl FullResync {
         let flushed_after = std::mem::take(&mut side.retired);
         exchange(&database, side, guards, commit, &mut upkeep);
         database.renew_unsent();
-        database.manifest_in_force(&mut upkeep, manifest.replay_from);
+        database.manifest_in_force(&mut upkeep, &tree, manifest.replay_from);
         // A flush behind P has replaced the tree that the manifest names; the next checkpoint names the new one.
         upkeep.tree_changed = !flushed_after.is_empty();
         upkeep.retired.extend(flushed_after);
@@ -139,16 +137,16 @@ impl FullResync {
             }
         };
         if commit.own().is_some() {
-            let text = "a writer's state is not replaced while it writes";
-            return Err(StoreError::Resync(text.to_owned()));
+            return Err(ResyncError::ReceiverWrites.into());
         }
         let mut history = std::mem::take(&mut side.history);
         history.origins = commit.history.origins.clone();
         history.seen = history.seen.max(commit.history.seen);
         // Nothing of the old log is served any more, so that a receiver without all this needs a state.
         history.base = history.vv.clone();
+        let tree = side.cells.tree();
         let manifest = Manifest {
-            tree: side.cells.tree().name(),
+            tree: tree.name(),
             replay_from: commit.head(),
             history,
             counts: side.tree_counts,
@@ -159,16 +157,14 @@ impl FullResync {
         };
         self.is_named = true;
         upkeep.tree_changed = true;
-        manifest
-            .store(&*database.disk, &database.directory)
-            .map_err(StoreError::io("write the manifest"))?;
+        database.store_manifest(&manifest, &tree)?;
         commit.history = manifest.history;
         database
             .serve_from
             .store(manifest.serve_from, Ordering::Release);
         exchange(&database, side, guards, commit, &mut upkeep);
         database.renew_unsent();
-        database.manifest_in_force(&mut upkeep, manifest.replay_from);
+        database.manifest_in_force(&mut upkeep, &tree, manifest.replay_from);
         Ok(())
     }
 }

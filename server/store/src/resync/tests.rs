@@ -4,7 +4,7 @@ mod large;
 pub(crate) mod world;
 
 use super::{Mode, Source};
-use crate::error::StoreError;
+use crate::error::{ResyncError, StoreError};
 use crate::log::LogReader;
 use fastrand::Rng;
 use std::sync::atomic::Ordering;
@@ -292,8 +292,8 @@ fn counters_add_up_and_the_longer_life_wins() {
     resync.receiver.switch().expect("switches");
     assert_eq!(b.string("n").as_deref(), Some("115"));
     let locked = b.database.lock_one(b"ttl", 0).expect("locks");
-    let object = tandem_merge::Objects::object(&locked, b"ttl").expect("is there");
-    assert_eq!(object.deadline(), stamp_of_ms(1_700_000));
+    let deadline = locked.read(|view| view.draft().deadline(b"ttl"));
+    assert_eq!(deadline.expect("reads"), Some(stamp_of_ms(1_700_000)));
 }
 
 #[test]
@@ -340,7 +340,10 @@ fn a_scan_fails_when_its_source_discards_records_meanwhile() {
     overwrite.receiver.switch().expect("switches");
     // The scan's history has the record, and none of its chunks would have the key.
     let chunk = scan.next_chunk(1 << 16, &mut Vec::new());
-    assert!(matches!(chunk, Err(StoreError::Resync(_))), "{chunk:?}");
+    assert!(
+        matches!(chunk, Err(StoreError::Resync(ResyncError::SourceDiscarded))),
+        "{chunk:?}"
+    );
 }
 
 #[test]
@@ -419,7 +422,7 @@ fn an_instance_with_holes_gives_no_state_and_takes_one_that_fills_them() {
     }
     let refused = Source::begin(&b.database).expect_err("refused");
     assert!(
-        matches!(&refused, StoreError::Resync(text) if text.contains("hole")),
+        matches!(&refused, StoreError::Resync(ResyncError::SourceHasHoles)),
         "{refused}"
     );
     let mut resync = Resync::begin(&a, &b, Mode::Merge);

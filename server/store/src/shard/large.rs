@@ -4,6 +4,7 @@ use super::{Shard, begin_flush};
 use crate::counts::Counts;
 use crate::flags;
 use crate::hash::{hash_key, slice_of, table_hash};
+use crate::tree::ReadScope;
 use std::sync::Arc;
 use tandem_merge::{NewPage, Object, Origins, Pages};
 
@@ -40,7 +41,7 @@ impl Shard {
         pages: &Arc<Pages>,
     ) {
         let origins = Arc::clone(&self.origins);
-        let Some(object) = self.find_mut(hash, key) else {
+        let Some(object) = self.get_mut(hash, key) else {
             return;
         };
         let (before, flags) = (object.heap_bytes(), object.flags());
@@ -57,12 +58,13 @@ impl Shard {
     /// Hands an object to a checkpoint if it is dirty, and returns a copy of it.
     pub(crate) fn take_if_dirty(
         &mut self,
+        _: &ReadScope,
         hash: u64,
         key: &[u8],
         grown: &mut Counts,
     ) -> Option<Object> {
         let object = self
-            .find_mut(hash, key)
+            .get_mut(hash, key)
             .filter(|object| object.flags() & flags::DIRTY != 0)?;
         *grown += begin_flush(object);
         let copy = object.clone();
@@ -74,12 +76,13 @@ impl Shard {
     /// Takes in a part of an object; `join` adds it to what is here.
     pub(crate) fn join(
         &mut self,
+        _: &ReadScope,
         hash: u64,
         part: Object,
         join: fn(&mut Object, Object, &Origins),
     ) {
         let origins = Arc::clone(&self.origins);
-        let Some(object) = self.find_mut(hash, part.key()) else {
+        let Some(object) = self.get_mut(hash, part.key()) else {
             self.insert(hash, part);
             return;
         };

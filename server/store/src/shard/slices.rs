@@ -24,14 +24,14 @@ pub(super) struct Slice {
 #[derive(Debug)]
 pub(super) struct Slices {
     /// By number of the slice: its place in `held`.
-    places: [u8; SLICES],
+    indexes: [u8; SLICES],
     held: Vec<Slice>,
 }
 
 impl Default for Slices {
     fn default() -> Self {
         Self {
-            places: [ABSENT; SLICES],
+            indexes: [ABSENT; SLICES],
             held: Vec::new(),
         }
     }
@@ -40,26 +40,26 @@ impl Default for Slices {
 impl Slices {
     #[inline]
     pub(super) fn get(&self, number: usize) -> Option<&Slice> {
-        self.held.get(usize::from(self.places[number]))
+        self.held.get(usize::from(self.indexes[number]))
     }
 
     #[inline]
     pub(super) fn get_mut(&mut self, number: usize) -> Option<&mut Slice> {
-        self.held.get_mut(usize::from(self.places[number]))
+        self.held.get_mut(usize::from(self.indexes[number]))
     }
 
     /// Returns the table of a slice, which is created if necessary.
     #[inline]
     pub(super) fn table_for(&mut self, number: usize) -> &mut HashTable<Object> {
-        if self.places[number] == ABSENT {
+        if self.indexes[number] == ABSENT {
             self.add(number);
         }
-        &mut self.held[usize::from(self.places[number])].table
+        &mut self.held[usize::from(self.indexes[number])].table
     }
 
     #[cold]
     fn add(&mut self, number: usize) {
-        self.places[number] = self.held.len() as u8;
+        self.indexes[number] = self.held.len() as u8;
         self.held.reserve_exact(1);
         self.held.push(Slice {
             number,
@@ -71,10 +71,10 @@ impl Slices {
     /// Frees a slice if it holds nothing.
     pub(super) fn release(&mut self, number: usize) {
         if self.get(number).is_some_and(|slice| slice.table.is_empty()) {
-            let place = std::mem::replace(&mut self.places[number], ABSENT);
-            self.held.swap_remove(usize::from(place));
-            if let Some(moved) = self.held.get(usize::from(place)) {
-                self.places[moved.number] = place;
+            let index = std::mem::replace(&mut self.indexes[number], ABSENT);
+            self.held.swap_remove(usize::from(index));
+            if let Some(moved) = self.held.get(usize::from(index)) {
+                self.indexes[moved.number] = index;
             }
             self.held.shrink_to_fit();
         }

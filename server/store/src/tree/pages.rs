@@ -1,11 +1,8 @@
-//! Leaves of large collections: rows behind those of all keys, under a number.
-//!
-//! A command reads them in the middle of its work, where nothing can fail. An error is kept for the thread instead,
-//! and the caller checks for it before using the result.
+//! Pages: the leaves of large collections, stored by number after the rows of all keys.
 
 use super::error::TreeError;
 use super::rows::{Result, Rows};
-use std::cell::Cell;
+use super::scope::report;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -14,25 +11,15 @@ use tandem_merge::{PageId, Pages, is_leaf};
 /// Takes the place of the key hash in rows of pages. No key has this one.
 pub(super) const HASH: u64 = u64::MAX;
 
-thread_local! {
-    /// Why this thread could not read a leaf.
-    static UNREAD: Cell<Option<Box<TreeError>>> = const { Cell::new(None) };
-}
-
-/// The leaves of a tree with these rows.
-pub(super) fn of(rows: &Arc<OnceLock<Rows>>, directory: &Path) -> Arc<Pages> {
+/// Returns the page loader of a tree. It reports failures to the current [`ReadScope`](super::ReadScope).
+pub(super) fn loader(rows: &Arc<OnceLock<Rows>>, directory: &Path) -> Arc<Pages> {
     let (rows, directory) = (Arc::clone(rows), directory.to_path_buf());
     Pages::new(move |page| {
-        let read = read(&rows, page);
-        let fail = |source| {
-            let (verb, directory) = ("read a collection from", directory.clone());
-            UNREAD.set(Some(Box::new(TreeError {
-                verb,
-                directory,
-                source,
-            })));
-        };
-        read.map_err(fail).ok()
+        report(read(&rows, page).map_err(|source| TreeError {
+            verb: "read a collection from",
+            directory: directory.clone(),
+            source,
+        }))
     })
 }
 
@@ -58,10 +45,4 @@ pub(super) fn number_of(key: &[u8]) -> u64 {
         }
         _ => 0,
     }
-}
-
-/// Fails when this thread could not read a leaf since the last call. What was made of the object is wrong then.
-#[inline]
-pub(crate) fn check_read() -> std::result::Result<(), TreeError> {
-    UNREAD.take().map_or(Ok(()), |error| Err(*error))
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tandem_merge::stamp::stamp_of_ms;
-use tandem_merge::{Draft, EffectWriter, NEVER, Origin};
+use tandem_merge::{NEVER, Origin};
 use tandem_store::database::Retention;
 use tandem_store::disk::{Disk, RealDisk};
 use tandem_store::tree::Engine;
@@ -32,13 +32,8 @@ fn with_segments(count: usize) -> (TempDir, Arc<Database>) {
     database.begin_life(life);
     while database.log.segments().len() < count {
         let mut locked = database.lock_one(b"key", stamp_of_ms(1_000)).unwrap();
-        let mut effects = EffectWriter::default();
-        {
-            let origins = locked.origins();
-            let mut draft = Draft::new(&locked, &origins, locked.own(), locked.now());
-            draft.set(b"key", b"value", NEVER);
-            draft.finish(&mut effects);
-        }
+        let set = locked.draft(|draft| draft.set(b"key", b"value", NEVER));
+        let ((), effects) = set.unwrap();
         locked.commit(&effects).unwrap();
         drop(locked);
         database.flush_all().unwrap();

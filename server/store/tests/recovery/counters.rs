@@ -114,9 +114,9 @@ fn two_masters(counters: u32) -> (Site, Site) {
     assert!(one.write("c0", |draft| assert!(draft.delete(b"c0"))));
     for site in [&one, &two] {
         site.database.checkpoint().unwrap();
-        for place in (0..SHARDS * SLICES).step_by(2) {
+        for index in (0..SHARDS * SLICES).step_by(2) {
             let cells = &site.database.cells;
-            cells.evict_slice(place / SLICES, place % SLICES, usize::MAX);
+            cells.evict_slice(index / SLICES, index % SLICES, usize::MAX);
         }
     }
     (one, two)
@@ -147,7 +147,10 @@ fn a_flush_names_the_counters_that_arrive_while_it_searches_for_them() {
         stamp_of_ms(one.now_ms())
     };
     let mut locked = one.database.lock_for_flush(now).unwrap().unwrap();
-    assert_eq!(locked.contributors().count(), 101);
+    assert_eq!(
+        locked.read(|view| view.contributors().count()).unwrap(),
+        101
+    );
     locked.flush().unwrap();
     drop(locked);
     assert_eq!(held(&one), 101);

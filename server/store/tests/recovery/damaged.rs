@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_merge::stamp::stamp_of_ms;
-use tandem_merge::{Draft, EffectWriter, NEVER, Objects, Origin};
+use tandem_merge::{NEVER, Objects, Origin};
 use tandem_store::database::{OpenReport, Repair, Retention};
 use tandem_store::disk::{Disk, RealDisk};
 use tandem_store::tree::Engine;
@@ -37,20 +37,17 @@ fn set(database: &Database, number: u64) {
     let mut locked = database
         .lock_one(key.as_bytes(), stamp_of_ms(1_000 + number))
         .unwrap();
-    let mut effects = EffectWriter::default();
-    {
-        let origins = locked.origins();
-        let mut draft = Draft::new(&locked, &origins, locked.own(), locked.now());
-        draft.set(key.as_bytes(), key.as_bytes(), NEVER);
-        draft.finish(&mut effects);
-    }
+    let set = locked.draft(|draft| draft.set(key.as_bytes(), key.as_bytes(), NEVER));
+    let ((), effects) = set.unwrap();
     locked.commit(&effects).unwrap();
 }
 
 fn holds(database: &Database, number: u64) -> bool {
     let key = format!("key-{number}");
     let locked = database.lock_one(key.as_bytes(), 0).unwrap();
-    locked.object(key.as_bytes()).is_some()
+    locked
+        .read(|view| view.object(key.as_bytes()).is_some())
+        .unwrap()
 }
 
 fn digest(database: &Database) -> (u128, u64) {

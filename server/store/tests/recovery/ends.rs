@@ -77,7 +77,7 @@ fn keys_on_the_disk_alone_are_found_by_a_walk() {
     assert!(ended(&site, 200_000).is_empty(), "memory holds nothing");
     let now = stamp_of_ms(200_000);
     let due = site.database.cold_due(now);
-    let found = due.iter().map(|place| site.database.walk(*place, now));
+    let found = due.iter().map(|slice| site.database.walk(*slice, now));
     let count: usize = found.map(|found| found.unwrap().ended.len()).sum();
     assert_eq!(count, 500);
     assert_eq!(site.database.cells.keys(), 500);

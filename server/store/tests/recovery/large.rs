@@ -27,11 +27,7 @@ fn set_of(bytes: usize) -> EffectWriter {
 
 /// Returns the result of a draft under these locks.
 fn draft(locked: &Locked<'_>, write: impl FnOnce(&mut Draft<'_>)) -> EffectWriter {
-    let mut effects = EffectWriter::default();
-    let mut draft = Draft::new(locked, locked.origins_ref(), locked.own(), locked.now());
-    write(&mut draft);
-    draft.finish(&mut effects);
-    effects
+    locked.draft(write).unwrap().1
 }
 
 #[test]
@@ -118,8 +114,13 @@ fn counters_that_one_record_cannot_remove_go_in_parts() {
     let before = site.database.commit().history.vv.clone();
     locked.remove_in_batches([(&b"hash"[..], late)]).unwrap();
     let counted = |locked: &Locked<'_>, upto: Stamp| {
-        let object = locked.object(b"hash").unwrap();
-        object.counters(upto, locked.origins_ref()).count()
+        let count = locked.read(|view| {
+            view.object(b"hash")
+                .unwrap()
+                .counters(upto, view.origins())
+                .count()
+        });
+        count.unwrap()
     };
     assert_eq!(counted(&locked, late), 0);
     assert_eq!(counted(&locked, NEVER), 1, "what was written later stays");

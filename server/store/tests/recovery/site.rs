@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_merge::stamp::stamp_of_ms;
-use tandem_merge::{Draft, EffectWriter, NEVER, Objects, Origin, Row};
+use tandem_merge::{Draft, NEVER, Objects, Origin, Row};
 use tandem_sim::disk::{Crash, SimDisk};
 use tandem_store::database::OpenReport;
 use tandem_store::disk::Disk;
@@ -107,13 +107,7 @@ impl Site {
         self.clock_ms += 3;
         let wall = stamp_of_ms(self.clock_ms);
         let mut locked = self.database.lock_one(key.as_bytes(), wall).unwrap();
-        let mut effects = EffectWriter::default();
-        {
-            let origins = locked.origins();
-            let mut draft = Draft::new(&locked, &origins, locked.own(), locked.now());
-            command(&mut draft);
-            draft.finish(&mut effects);
-        }
+        let ((), effects) = locked.draft(command).unwrap();
         locked.commit(&effects).is_ok()
     }
 
@@ -126,23 +120,18 @@ impl Site {
     pub(crate) fn flush_database(&mut self) {
         self.clock_ms += 3;
         let mut locked = self.database.lock_all(stamp_of_ms(self.clock_ms));
-        let mut effects = EffectWriter::default();
-        {
-            let origins = locked.origins();
-            let mut draft = Draft::new(&locked, &origins, locked.own(), locked.now());
-            draft.flush(locked.contributors());
-            draft.finish(&mut effects);
-        }
-        locked.commit(&effects).unwrap();
+        locked.flush().unwrap();
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<String> {
         let locked = self.database.lock_one(key.as_bytes(), 0).unwrap();
-        let object = locked.object(key.as_bytes())?;
-        let origins = locked.origins();
-        let kind = object.kind(NEVER - 1, &origins)?;
-        let (_, value) = object.elements(kind, NEVER - 1, &origins).next()?;
-        Some(String::from_utf8_lossy(&value).into_owned())
+        let value = locked.read(|view| {
+            let object = view.object(key.as_bytes())?;
+            let kind = object.kind(NEVER - 1, view.origins())?;
+            let (_, value) = object.elements(kind, NEVER - 1, view.origins()).next()?;
+            Some(String::from_utf8_lossy(&value).into_owned())
+        });
+        value.unwrap()
     }
 
     pub(crate) fn sync(&self) {

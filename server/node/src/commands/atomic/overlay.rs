@@ -9,14 +9,14 @@ use tandem_proto::glob;
 use tandem_proto::reply::Reply;
 use tandem_store::database::CURSOR_SHIFT;
 use tandem_store::hash::hash_key;
-use tandem_store::{Locked, StoreError};
+use tandem_store::{LockedView, StoreError};
 
 /// Number of candidates of `RANDOMKEY`.
 const DRAWN_MAX: usize = 64;
 
 /// A locked database and the draft of a transaction.
 pub(super) struct Overlay<'a, 'd> {
-    pub(super) locked: &'a Locked<'d>,
+    pub(super) view: &'a LockedView<'a, 'd>,
     pub(super) draft: &'a Draft<'a>,
 }
 
@@ -72,8 +72,8 @@ impl Overlay<'_, '_> {
                     .is_none_or(|kind| each(*hash, key, kind))
             };
         if !self.draft.is_flushed() {
-            let (now, origins) = (self.draft.now(), self.locked.origins_ref());
-            self.locked.visit_from(from, |hash, object| {
+            let (now, origins) = (self.draft.now(), self.view.origins());
+            self.view.visit_from(from, |hash, object| {
                 let place = (hash, object.key());
                 while let Some(before) = waiting.next_if(|one| **one < place) {
                     wants_more = wants_more && show_touched(before, &mut each);
@@ -99,10 +99,10 @@ impl Overlay<'_, '_> {
         let base = if is_flushed {
             0
         } else {
-            self.locked.counts().keys
+            self.view.counts().keys
         };
         let changed = self.draft.touched().map(|key| {
-            let had = !is_flushed && self.locked.is_counted(key);
+            let had = !is_flushed && self.view.is_counted(key);
             i64::from(self.draft.kind(key).is_some()) - i64::from(had)
         });
         base + changed.sum::<i64>()

@@ -4,7 +4,7 @@ use smallvec::SmallVec;
 use tandem_execute::has_consumer;
 use tandem_merge::Draft;
 use tandem_proto::command::CommandId;
-use tandem_store::{Locked, LockedKey};
+use tandem_store::{KeyView, LockedView};
 
 /// State of one key.
 #[derive(Debug, Clone, Copy)]
@@ -31,14 +31,14 @@ impl View for Draft<'_> {
     }
 }
 
-impl View for Locked<'_> {
+impl View for LockedView<'_, '_> {
     fn state(&self, id: CommandId, args: &[&[u8]], key: &[u8]) -> KeyState {
-        Draft::new(self, self.origins_ref(), self.own(), self.now()).state(id, args, key)
+        self.draft().state(id, args, key)
     }
 }
 
-impl View for LockedKey<'_, '_> {
+impl View for KeyView<'_> {
     fn state(&self, id: CommandId, args: &[&[u8]], key: &[u8]) -> KeyState {
-        Draft::new(self, self.origins(), self.own(), self.now()).state(id, args, key)
+        self.draft().state(id, args, key)
     }
 }

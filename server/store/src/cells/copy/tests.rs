@@ -3,16 +3,19 @@
 
 use crate::database::Database;
 use crate::error::StoreError;
-use crate::hash::{SHARDS, SLICES, hash_key, shard_of};
+use crate::hash::{SHARDS, SliceId, hash_key, shard_of};
 use crate::resync::Mode;
-use crate::resync::tests::world::{LATE_MS, Link, Resync, Site, copy_directory, name, open};
+use crate::resync::tests::world::{
+    LATE_MS, Link, Resync, Site, copy_directory, evict_all, name, open,
+};
+use crate::tree::ReadScope;
 use fastrand::Rng;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tandem_merge::stamp::stamp_of_ms;
-use tandem_merge::{Draft, EffectWriter, Kind, Number, Side};
+use tandem_merge::{Draft, Kind, Number, Side};
 
 const KEYS: u64 = 4;
 
@@ -61,19 +64,12 @@ fn checkpoint(database: &Database) {
     let mut listed = Vec::new();
     for stored in tree.scan(0, u64::MAX) {
         let stored = stored.expect("reads");
-        let object = tree.load(stored.key(), stored.state()).expect("loads");
+        let object = ReadScope::run(|scope| tree.load(scope, stored.key(), stored.state()));
+        let object = object.expect("reads").expect("loads");
         listed.extend(object.pages().into_iter().map(u64::from));
     }
     listed.sort_unstable();
     assert_eq!(tree.page_numbers(), listed, "each page has one key");
-}
-
-fn forget(database: &Database) {
-    for place in (0..3).flat_map(|_| 0..SHARDS * SLICES) {
-        database
-            .cells
-            .evict_slice(place / SLICES, place % SLICES, usize::MAX);
-    }
 }
 
 /// A process that starts on a copy of this directory has the data of the site.
@@ -110,10 +106,8 @@ fn on_keys(site: &Site, keys: [&str; 2], command: impl FnOnce(&mut Draft<'_>) ->
         .database
         .lock_keys(keys, stamp_of_ms(site.clock))
         .expect("locks");
-    let mut effects = EffectWriter::default();
-    let mut draft = Draft::new(&locked, locked.origins_ref(), locked.own(), locked.now());
-    assert!(command(&mut draft));
-    draft.finish(&mut effects);
+    let (is_done, effects) = locked.draft(command).expect("reads");
+    assert!(is_done);
     assert!(effects.bytes().len() < 100);
     locked.commit(&effects).expect("commits");
 }
@@ -146,10 +140,10 @@ fn references_give_what_listed_elements_give() {
                     }
                 }
                 3 => assert_recovers(site.directory.path(), &twin),
-                4 | 5 => forget(&site.database),
+                4 | 5 => evict_all(&site.database),
                 6 => {
                     checkpoint(&replica.database);
-                    forget(&replica.database);
+                    evict_all(&replica.database);
                 }
                 7 => {
                     merge(&site, &merged);
@@ -202,15 +196,21 @@ fn a_run_has_both_keys_of_a_rename_or_neither() {
             };
             std::thread::scope(|scope| {
                 let run = scope.spawn(|| checkpoint(&database));
-                while passed() < Some((shard(&low) + 1, 0)) && !run.is_finished() {
+                while passed()
+                    < Some(SliceId {
+                        shard: shard(&low) + 1,
+                        slice: 0,
+                    })
+                    && !run.is_finished()
+                {
                     std::hint::spin_loop();
                 }
                 let _stop = database.cells.lock_shard(MIDDLE);
-                was_between = passed().is_some_and(|(at, _)| at < MIDDLE);
+                was_between = passed().is_some_and(|id| id.shard < MIDDLE);
                 rename(&site, from, to);
             });
         }
-        forget(&database);
+        evict_all(&database);
         assert_recovers(site.directory.path(), &site);
         checkpoint(&database);
         assert_recovers(site.directory.path(), &site);

@@ -4,11 +4,12 @@
 use crate::counts::Counts;
 use crate::database::Database;
 use crate::error::StoreError;
-use crate::hash::{SHARDS, SLICES, hash_key};
-use crate::resync::tests::world::{LATE_MS, Site, copy_directory, name, open};
+use crate::hash::hash_key;
+use crate::resync::tests::world::{LATE_MS, Site, copy_directory, evict_all, name, open};
+use crate::tree::ReadScope;
 use std::sync::Arc;
 use tandem_merge::stamp::stamp_of_ms;
-use tandem_merge::{Kind, Number, Objects, Side, is_paged};
+use tandem_merge::{Kind, Number, Side, is_paged};
 
 const FIELDS: u64 = 2_000;
 
@@ -37,22 +38,14 @@ fn checkpoint(database: &Database) {
     while !database.checkpoint().expect("checkpoints") {}
 }
 
-/// Forgets all that memory need not hold.
-fn forget(database: &Database) {
-    for _ in 0..3 {
-        for place in 0..SHARDS * SLICES {
-            let (at, slice) = (place / SLICES, place % SLICES);
-            database.cells.evict_slice(at, slice, usize::MAX);
-        }
-    }
-}
-
 fn field(database: &Database, field: u64) -> Option<String> {
     let (key, field) = (name(1), format!("field-{field}"));
     let locked = database.lock_one(key.as_bytes(), 0).expect("locks");
-    let object = locked.object(key.as_bytes())?;
-    let value = object.element(Kind::Hash, field.as_bytes(), 0, &locked.origins())?;
-    Some(String::from_utf8_lossy(&value).into_owned())
+    let value = locked.draft(|draft| {
+        let value = draft.element(key.as_bytes(), Kind::Hash, field.as_bytes())?;
+        Some(String::from_utf8_lossy(&value).into_owned())
+    });
+    value.expect("reads").0
 }
 
 /// The pages that the state of the hash lists.
@@ -62,7 +55,8 @@ fn listed(database: &Database) -> Vec<u64> {
     let Some(state) = state.expect("reads").filter(|state| is_paged(state)) else {
         return Vec::new();
     };
-    let object = tree.load(key.as_bytes(), &state).expect("loads");
+    let object = ReadScope::run(|scope| tree.load(scope, key.as_bytes(), &state));
+    let object = object.expect("reads").expect("loads");
     let mut pages: Vec<u64> = object.pages().into_iter().map(u64::from).collect();
     pages.sort_unstable();
     pages
@@ -124,7 +118,7 @@ fn a_leaf_that_changes_while_it_is_written_is_not_forgotten() {
         Ok(())
     });
     written.expect("writes");
-    forget(&database);
+    evict_all(&database);
     assert_eq!(field(&database, 7).as_deref(), Some("new"));
     assert_eq!(field(&database, 8).as_deref(), Some("old"));
     checkpoint(&database);
@@ -157,10 +151,10 @@ fn a_run_that_fails_leaves_the_leaves_that_were_there() {
     checkpoint(&site.database);
     let before = listed(&site.database);
     put(&mut site, 0..FIELDS / 2, "new");
-    let full = || Err(StoreError::Resync("full".to_owned()));
+    let full = || Err(crate::log::LogError::Full.into());
     write(&site.database, full).expect_err("fails");
     assert_eq!(listed(&site.database), before);
-    forget(&site.database);
+    evict_all(&site.database);
     assert_eq!(field(&site.database, 7).as_deref(), Some("new"));
     assert_eq!(field(&site.database, FIELDS - 1).as_deref(), Some("old"));
     checkpoint(&site.database);
@@ -178,7 +172,7 @@ fn a_crash_between_the_run_and_the_manifest_loses_and_leaves_nothing() {
     assert_eq!(again.digest(late).expect("digests"), site.digest());
     checkpoint(&again);
     assert_no_leaf_is_lost_or_left(&again);
-    forget(&again);
+    evict_all(&again);
     assert_eq!(again.digest(late).expect("digests"), site.digest());
 }
 
@@ -218,41 +212,12 @@ fn a_flush_that_overtakes_a_run_leaves_what_follows_it_in_memory() {
     });
     written.expect("writes");
     database.cells.flushed_in_vain();
-    forget(&database);
+    evict_all(&database);
     assert_eq!(field(&database, 7).as_deref(), Some("new"));
     checkpoint(&database);
-    forget(&database);
+    evict_all(&database);
     assert_eq!(field(&database, 7).as_deref(), Some("new"));
     assert_no_leaf_is_lost_or_left(&database);
-}
-
-#[test]
-fn a_leaf_that_cannot_be_read_fails_the_command_and_changes_nothing() {
-    let mut site = site();
-    checkpoint(&site.database);
-    forget(&site.database);
-    let (key, tree) = (name(1), site.database.cells.tree());
-    let page = std::num::NonZeroU64::new(listed(&site.database)[0]).expect("a number");
-    let removed = tree.ingest(|sink| sink.put_page(page, None));
-    removed.expect("removes a page");
-    let head = site.database.commit().head();
-    let mut failed = 0;
-    for field in 0..FIELDS {
-        let locked = site
-            .database
-            .lock_one(key.as_bytes(), stamp_of_ms(site.clock));
-        let mut locked = locked.expect("locks");
-        let object = locked.object(key.as_bytes()).expect("is there");
-        let field = format!("field-{field}");
-        let value = object.element(Kind::Hash, field.as_bytes(), 0, &locked.origins());
-        let is_there = value.is_some();
-        let done = locked.commit(&tandem_merge::EffectWriter::default());
-        assert_eq!(done.is_ok(), is_there, "{field}");
-        failed += u64::from(!is_there);
-    }
-    assert!((1..100).contains(&failed), "{failed} fields are missing");
-    assert_eq!(site.database.commit().head(), head);
-    site.clock += 1;
 }
 
 #[test]
@@ -304,7 +269,7 @@ fn a_small_stream_is_read_back_from_the_tree() {
     });
     let before = site.digest();
     checkpoint(&site.database);
-    forget(&site.database);
+    evict_all(&site.database);
     assert_eq!(site.digest(), before);
 }
 
@@ -357,9 +322,9 @@ fn scans_and_the_cleanup_of_a_counter_leave_the_leaves_on_disk() {
     assert!(again.drop_dead(key, &[1, 2]).expect("reads").is_left);
     again.digest(0).expect("digests");
     let locked = again.lock_one(key, 0).expect("locks");
-    let draft = tandem_merge::Draft::new(&locked, locked.origins_ref(), None, 0);
-    let bytes = draft.shown_bytes(key);
-    assert!((bytes..4 * bytes).contains(&draft.memory_bytes(key).expect("exists")));
+    let sizes = locked.draft(|draft| (draft.shown_bytes(key), draft.memory_bytes(key)));
+    let ((bytes, memory), _) = sizes.expect("reads");
+    assert!((bytes..4 * bytes).contains(&memory.expect("exists")));
     let held = again.cells.tree().pages().held_bytes();
     assert!(held < bytes / 4, "{held} of {bytes} bytes");
 }

@@ -24,14 +24,18 @@ impl Log {
         start.map_or(0, |info| info.base)
     }
 
-    /// Bytes of log on disk.
-    pub fn bytes(&self) -> u64 {
-        let oldest = self
-            .segments
+    /// Returns the base of the oldest segment. Everything before it has been purged.
+    pub(crate) fn oldest_lsn(&self) -> u64 {
+        self.segments
             .lock()
             .values()
             .next()
-            .map_or(0, |info| info.base);
+            .map_or(0, |info| info.base)
+    }
+
+    /// Returns the size of the log on disk in bytes.
+    pub fn bytes(&self) -> u64 {
+        let oldest = self.oldest_lsn();
         self.written().saturating_sub(oldest)
     }
 
@@ -67,9 +71,11 @@ impl Log {
     pub fn remove_oldest(&self, number: u64) -> io::Result<()> {
         let mut segments = self.segments.lock();
         let oldest = segments.keys().next().copied();
+        assert_eq!(oldest, Some(number), "only the oldest segment is purged");
+        let next = segments.values().nth(1);
         assert!(
-            oldest == Some(number) && segments.len() > 1,
-            "only the oldest segment is purged"
+            next.is_some_and(|next| next.base < self.durable()),
+            "a segment is purged only when its successor is durable"
         );
         self.disk.remove(&path_of(&self.directory, number))?;
         segments.remove(&number);

@@ -2,6 +2,8 @@
 
 use crate::database::{Applied, Database, Options, OriginMap};
 use crate::disk::{Disk, DiskFile, RealDisk};
+use crate::error::StoreError;
+use crate::hash::SliceId;
 use crate::log::{Class, LogReader};
 use crate::resync::{FullResync, Source};
 use crate::tree::Engine;
@@ -13,7 +15,7 @@ use std::sync::{Arc, Barrier};
 use tandem_merge::patch::LONG_BYTES;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{
-    Draft, EffectWriter, History, Kind, NEVER, Number, Objects, Origin, Patch, Side, VersionVector,
+    Draft, History, Kind, NEVER, Number, Objects, Origin, Patch, Side, VersionVector,
 };
 
 /// A real disk that keeps a copy of the directory from right before and right after each manifest.
@@ -85,10 +87,14 @@ impl Disk for Images {
 
 /// Opens a database on the real disk.
 pub(crate) fn open(directory: &Path) -> Arc<Database> {
+    try_open(directory).expect("opens")
+}
+
+pub(crate) fn try_open(directory: &Path) -> Result<Arc<Database>, StoreError> {
     open_on(directory, &(Arc::new(RealDisk) as Arc<dyn Disk>))
 }
 
-pub(crate) fn open_on(directory: &Path, disk: &Arc<dyn Disk>) -> Arc<Database> {
+fn open_on(directory: &Path, disk: &Arc<dyn Disk>) -> Result<Arc<Database>, StoreError> {
     let options = Options {
         segment_bytes: 64 << 10,
         side_bytes: 4 << 10,
@@ -96,8 +102,7 @@ pub(crate) fn open_on(directory: &Path, disk: &Arc<dyn Disk>) -> Arc<Database> {
         ..Options::default()
     };
     let engine = Engine::new(4 << 20, 64);
-    let opened = Database::open(0, directory, disk, &engine, options);
-    opened.expect("opens").0
+    Ok(Database::open(0, directory, disk, &engine, options)?.0)
 }
 
 /// A database with its directory and what it draws by.
@@ -122,7 +127,7 @@ impl Site {
         let directory = tempfile::tempdir().expect("a directory");
         let images = Arc::new(Images::default());
         let disk: Arc<dyn Disk> = Arc::<Images>::clone(&images);
-        let database = open_on(directory.path(), &disk);
+        let database = open_on(directory.path(), &disk).expect("opens");
         let life = Origin {
             server_id,
             epoch: 1,
@@ -153,13 +158,7 @@ impl Site {
             locked.load(name(key).as_bytes()).expect("loads");
         }
         locked.load_contributors().expect("loads");
-        let mut effects = EffectWriter::default();
-        {
-            let origins = locked.origins();
-            let mut draft = Draft::new(&locked, &origins, locked.own(), locked.now());
-            change(&mut draft);
-            draft.finish(&mut effects);
-        }
+        let ((), effects) = locked.draft(change).expect("reads");
         locked.commit(&effects).expect("commits");
     }
 
@@ -168,14 +167,7 @@ impl Site {
         let wall = stamp_of_ms(self.clock);
         let mut locked = self.database.lock_all(wall);
         locked.load_contributors().expect("loads");
-        let mut effects = EffectWriter::default();
-        {
-            let origins = locked.origins();
-            let mut draft = Draft::new(&locked, &origins, locked.own(), locked.now());
-            draft.flush(locked.contributors());
-            draft.finish(&mut effects);
-        }
-        locked.commit(&effects).expect("commits");
+        locked.flush().expect("commits");
     }
 
     /// A random command, or a step of upkeep.
@@ -234,10 +226,10 @@ impl Site {
             92 if draw % 8 == 0 => self.flush(),
             93 => drop(self.database.checkpoint().expect("checkpoints")),
             94 => {
-                for place in 0..4096 {
+                for id in SliceId::all() {
                     self.database
                         .cells
-                        .evict_slice(place / 64, place % 64, usize::MAX);
+                        .evict_slice(id.shard, id.slice, usize::MAX);
                 }
             }
             95..100 => self.command(|draft| change_collection(&mut random, draft)),
@@ -262,9 +254,13 @@ impl Site {
 
     pub(crate) fn string(&self, key: &str) -> Option<String> {
         let locked = self.database.lock_one(key.as_bytes(), 0).expect("locks");
-        let object = locked.object(key.as_bytes())?;
-        let value = object.string(locked.now(), &locked.origins())?;
-        Some(String::from_utf8_lossy(&value).into_owned())
+        let value = locked.read(|view| {
+            let value = view
+                .object(key.as_bytes())?
+                .string(view.now(), view.origins())?;
+            Some(String::from_utf8_lossy(&value).into_owned())
+        });
+        value.expect("reads")
     }
 }
 
@@ -315,6 +311,13 @@ fn change_collection(random: &mut Rng, draft: &mut Draft<'_>) {
                 draft.remove(key, kind, text);
             }
         }
+    }
+}
+
+/// Evicts all clean objects and leaves. A recently used one takes more than one pass.
+pub(crate) fn evict_all(database: &Database) {
+    for id in (0..3).flat_map(|_| SliceId::all()) {
+        database.cells.evict_slice(id.shard, id.slice, usize::MAX);
     }
 }
 

@@ -1,0 +1,147 @@
+//! Keys that are locked for a command or transaction: read them through a view, then commit.
+//!
+//! ```text
+//! lock ─▶ read(|view| reply and effects) ─▶ Ok ─▶ commit(effects)
+//!                                           Err: an object was unreadable; discard reply and effects
+//! ```
+
+use super::{Database, Receipt};
+use crate::cells::Guards;
+use crate::cold::ColdObjects;
+use crate::error::StoreError;
+use crate::hash::hash_key;
+use std::sync::LazyLock;
+use tandem_merge::effect::has_copies;
+use tandem_merge::record::RECORD_BYTES_MAX;
+use tandem_merge::{EffectWriter, OriginIndex, Origins, Stamp};
+
+static EMPTY_ORIGINS: LazyLock<Origins> = LazyLock::new(Origins::default);
+
+/// Keys locked for one command or transaction. Their objects are only accessible within [`read`](Self::read).
+#[derive(Debug)]
+pub struct Locked<'d> {
+    pub(super) database: &'d Database,
+    pub(super) guards: Guards<'d>,
+    pub(super) own: Option<OriginIndex>,
+    pub(super) now: Stamp,
+    /// Objects that a view has read from the tree. The next commit moves them into their shards.
+    pub(super) cold: ColdObjects,
+}
+
+impl Database {
+    /// Locks one key for a command.
+    #[inline]
+    pub fn lock_one<'d>(&'d self, key: &[u8], now: Stamp) -> Result<Locked<'d>, StoreError> {
+        let guards = self.cells.lock_one(hash_key(key), key)?;
+        Ok(self.locked(guards, now))
+    }
+
+    /// Locks several keys for a command or transaction.
+    pub fn lock_keys<'d, 'k>(
+        &'d self,
+        keys: impl Iterator<Item = &'k [u8]>,
+        now: Stamp,
+    ) -> Result<Locked<'d>, StoreError> {
+        let guards = self.cells.lock_keys(keys)?;
+        Ok(self.locked(guards, now))
+    }
+
+    /// Locks the whole database. Keys are loaded on first use, or by [`Locked::load`].
+    pub fn lock_all(&self, now: Stamp) -> Locked<'_> {
+        self.locked(self.cells.lock_all(), now)
+    }
+
+    #[inline]
+    fn locked<'d>(&'d self, guards: Guards<'d>, now: Stamp) -> Locked<'d> {
+        Locked {
+            database: self,
+            guards,
+            own: self.own(),
+            now,
+            cold: ColdObjects::default(),
+        }
+    }
+}
+
+impl Locked<'_> {
+    /// Returns the number of the database.
+    pub fn number(&self) -> u32 {
+        self.database.number
+    }
+
+    /// Returns the time that the command sees.
+    #[inline]
+    pub fn now(&self) -> Stamp {
+        self.now
+    }
+
+    /// Returns the origin table, which does not change while the lock is held.
+    #[inline]
+    pub fn origins(&self) -> &Origins {
+        self.guards
+            .origins()
+            .map_or(&EMPTY_ORIGINS, |origins| origins)
+    }
+
+    /// Returns the local origin, or `None` if this instance is not a writer.
+    pub fn own(&self) -> Option<OriginIndex> {
+        self.own
+    }
+
+    /// Loads a key whose shard is locked.
+    pub fn load(&mut self, key: &[u8]) -> Result<(), StoreError> {
+        self.database.cells.load_into(&mut self.guards, key)
+    }
+
+    /// Checks in advance that [`commit`](Self::commit) would accept these effects. A transaction over several
+    /// databases uses this to write to all of them or to none.
+    pub fn admits(&self, effects: &EffectWriter) -> Result<(), StoreError> {
+        let bytes = effects.bytes().len();
+        if bytes > RECORD_BYTES_MAX {
+            return Err(StoreError::TooLarge { bytes });
+        }
+        if bytes > 0 {
+            self.database.log.check()?;
+            self.database.check_open()?;
+            if self.own.is_none() || self.own != self.database.own() {
+                return Err(StoreError::NotWriter);
+            }
+        }
+        Ok(())
+    }
+
+    /// Logs the effects as one record and applies them. Returns `None` if there are no effects.
+    #[inline]
+    pub fn commit(&mut self, effects: &EffectWriter) -> Result<Option<Receipt>, StoreError> {
+        self.admit_cold();
+        if effects.is_empty() {
+            return Ok(None);
+        }
+        let (database, effects) = (self.database, effects.bytes());
+        let seen = has_copies(effects).then(|| database.commit().history.vv.clone());
+        let receipt = database.append_own(self.own, effects, self.now, false, &[])?;
+        let fresh = &mut || database.fresh_tree();
+        let applied = database.cells.apply(
+            &mut self.guards,
+            effects,
+            receipt.record(),
+            seen.as_ref(),
+            fresh,
+        );
+        if let Some(old) = applied.inspect_err(|error| database.poison(error))? {
+            database.retire(old);
+        }
+        Ok(Some(receipt))
+    }
+
+    /// Moves the objects that views have read from the tree into their shards, where effects find them.
+    fn admit_cold(&mut self) {
+        for (hash, object) in self.cold.take() {
+            if let Some(shard) = self.guards.shard_mut(hash)
+                && shard.bucket(hash, object.key()).is_none()
+            {
+                shard.admit(hash, object);
+            }
+        }
+    }
+}

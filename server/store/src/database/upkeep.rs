@@ -1,0 +1,24 @@
+//! The state that checkpoints and the switch of a full resync share.
+
+use crate::counts::Counts;
+use crate::tree::Tree;
+use std::sync::Arc;
+
+/// State under the checkpoint lock, which serialises all writers of the manifest.
+///
+/// ```text
+/// replay_from ≤ LSN of the next checkpoint
+///
+/// current tree ─ flush or full resync ─▶ retired ─ a manifest names another tree ─▶ deleted
+/// ```
+#[derive(Debug, Default)]
+pub(crate) struct Upkeep {
+    /// Key counts of the current tree.
+    pub(crate) tree_counts: Counts,
+    /// `replay_from` of the current manifest.
+    pub(crate) replay_from: u64,
+    /// Replaced trees that the current manifest may still name.
+    pub(crate) retired: Vec<Arc<Tree>>,
+    /// Whether the manifest names a tree other than the current one.
+    pub(crate) tree_changed: bool,
+}

@@ -1,0 +1,213 @@
+//! Read access to locked keys. A view exists only within [`Locked::read`], which reports unreadable objects.
+
+use super::locked::Locked;
+use crate::counts::Counts;
+use crate::error::StoreError;
+use crate::hash::{SLICES, SliceId, hash_key, slice_of};
+use crate::tree::ReadScope;
+use smallvec::SmallVec;
+use std::sync::atomic::Ordering;
+use tandem_merge::{Draft, EffectWriter, Object, Objects, OriginIndex, Origins, Stamp};
+
+/// The objects of locked keys. An unreadable object or leaf appears to be absent, and fails [`Locked::read`].
+#[derive(Debug)]
+pub struct LockedView<'v, 'd> {
+    locked: &'v Locked<'d>,
+    scope: &'v ReadScope,
+}
+
+impl<'d> Locked<'d> {
+    /// Runs `read` on the locked keys and returns its result.
+    ///
+    /// ```
+    /// # use {tandem_merge::Objects, tandem_store::{Locked, StoreError}};
+    /// fn exists(locked: &Locked<'_>) -> Result<bool, StoreError> {
+    ///     locked.read(|view| view.object(b"key").is_some())
+    /// }
+    /// ```
+    ///
+    /// An object cannot leave the closure:
+    ///
+    /// ```compile_fail
+    /// # use {tandem_merge::Objects, tandem_store::{Locked, StoreError}};
+    /// fn exists(locked: &Locked<'_>) -> Result<bool, StoreError> {
+    ///     Ok(locked.read(|view| view.object(b"key"))?.is_some())
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// An object or one of its leaves could not be read. The caller must discard all output of `read`.
+    #[inline]
+    pub fn read<T>(&self, read: impl FnOnce(&LockedView<'_, 'd>) -> T) -> Result<T, StoreError> {
+        let result = ReadScope::run(|scope| {
+            read(&LockedView {
+                locked: self,
+                scope,
+            })
+        });
+        self.cold.check()?;
+        Ok(result?)
+    }
+
+    /// Like [`read`](Self::read), for locks on several databases. The views are in the order of the locks.
+    pub fn read_all<'l, T>(
+        locks: impl Iterator<Item = &'l Self> + Clone,
+        read: impl FnOnce(&[LockedView<'_, 'd>]) -> T,
+    ) -> Result<T, StoreError>
+    where
+        'd: 'l,
+    {
+        let result = ReadScope::run(|scope| {
+            let views = locks.clone().map(|locked| LockedView { locked, scope });
+            read(&views.collect::<SmallVec<[_; 2]>>())
+        });
+        for locked in locks {
+            locked.cold.check()?;
+        }
+        Ok(result?)
+    }
+
+    /// Runs `change` on a draft of the locked keys, and returns its result with the effects to commit.
+    pub fn draft<T>(
+        &self,
+        change: impl FnOnce(&mut Draft<'_>) -> T,
+    ) -> Result<(T, EffectWriter), StoreError> {
+        self.read(|view| {
+            let (mut draft, mut effects) = (view.draft(), EffectWriter::default());
+            let result = change(&mut draft);
+            draft.finish(&mut effects);
+            (result, effects)
+        })
+    }
+
+    /// Whether a locked key is visible to clients.
+    pub fn is_shown(&self, key: &[u8]) -> Result<bool, StoreError> {
+        self.read(|view| view.is_shown(key))
+    }
+}
+
+impl Objects for LockedView<'_, '_> {
+    /// Returns the object of a locked key. If the whole database is locked, reads it from the tree when necessary.
+    #[inline]
+    fn object(&self, key: &[u8]) -> Option<&Object> {
+        let Locked {
+            database,
+            guards,
+            cold,
+            ..
+        } = self.locked;
+        let hash = hash_key(key);
+        let shard = guards.shard(hash)?;
+        let found = shard.find(self.scope, hash, key);
+        if found.is_some() || !guards.is_whole() || shard.is_whole(slice_of(hash)) {
+            return found;
+        }
+        cold.get(hash, key, || database.cells.read(self.scope, hash, key))
+    }
+
+    /// Whether the object is large, and a reference to it would neither cause a full resync nor interrupt one.
+    fn may_refer_to(&self, object: &Object) -> bool {
+        let Locked {
+            database, guards, ..
+        } = self.locked;
+        let is_sent = guards.shards().any(|shard| shard.unsent.is_none());
+        let is_scanned = database.scans.load(Ordering::Acquire) > 0;
+        object.is_large(database.options.large_bytes)
+            && !(is_sent || is_scanned || database.is_resyncing() || database.has_holes())
+    }
+}
+
+impl LockedView<'_, '_> {
+    /// Returns the number of the database.
+    pub fn number(&self) -> u32 {
+        self.locked.number()
+    }
+
+    /// Returns the time that the command sees.
+    #[inline]
+    pub fn now(&self) -> Stamp {
+        self.locked.now
+    }
+
+    /// Returns the origin table.
+    #[inline]
+    pub fn origins(&self) -> &Origins {
+        self.locked.origins()
+    }
+
+    /// Returns the local origin, or `None` if this instance is not a writer.
+    #[inline]
+    pub fn own(&self) -> Option<OriginIndex> {
+        self.locked.own
+    }
+
+    /// Starts a draft on top of the locked keys.
+    #[inline]
+    pub fn draft(&self) -> Draft<'_> {
+        Draft::new(self, self.origins(), self.own(), self.now())
+    }
+
+    /// Whether a key that is in memory is visible to clients.
+    pub fn is_shown(&self, key: &[u8]) -> bool {
+        let hash = hash_key(key);
+        let shard = self.locked.guards.shard(hash);
+        shard.is_some_and(|shard| shard.is_shown(self.scope, hash, key, self.now()))
+    }
+
+    /// Returns the key counts of the locked shards.
+    pub fn counts(&self) -> Counts {
+        let mut counts = Counts::default();
+        for shard in self.locked.guards.shards() {
+            counts += shard.shown();
+        }
+        counts
+    }
+
+    /// Whether [`counts`](Self::counts) includes a key that is in memory.
+    pub fn is_counted(&self, key: &[u8]) -> bool {
+        let hash = hash_key(key);
+        let shard = self.locked.guards.shard(hash);
+        shard.is_some_and(|shard| shard.shows(hash, key))
+    }
+
+    /// Calls `each` with the objects from hash `from` on, in order of (hash, key), until it returns false. The whole
+    /// database must be locked.
+    pub fn visit_from(
+        &self,
+        from: u64,
+        mut each: impl FnMut(u64, &Object) -> bool,
+    ) -> Result<(), StoreError> {
+        let Locked {
+            database, guards, ..
+        } = self.locked;
+        debug_assert!(guards.is_whole(), "a scan holds every shard");
+        for id in SliceId::of(from).onwards() {
+            if let Some(shard) = guards.shard(id.first())
+                && !database
+                    .cells
+                    .visit_locked(self.scope, shard, id, from, &mut each)?
+            {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Iterates over the counters that [`Locked::load_contributors`] has loaded.
+    pub fn contributors(&self) -> impl Iterator<Item = &Object> {
+        let (guards, scope) = (&self.locked.guards, self.scope);
+        let growing = self.origins().growing();
+        let owes = self.locked.database.cells.contributors().meets(growing);
+        let surveyed = guards.surveyed.as_deref();
+        let named = surveyed.into_iter().flatten().filter_map(move |key| {
+            let hash = hash_key(key);
+            guards.shard(hash)?.find(scope, hash, key)
+        });
+        guards
+            .shards()
+            .filter(move |_| owes && surveyed.is_none())
+            .flat_map(move |shard| (0..SLICES).flat_map(move |slice| shard.slice(scope, slice)))
+            .chain(named)
+            .filter(move |object| object.is_counted_by(growing))
+    }
+}

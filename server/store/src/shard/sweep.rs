@@ -1,0 +1,110 @@
+//! The bookkeeping of a shard for the sweeper: which keys are due, which have expired, and which must wait.
+
+use super::slices::Slice;
+use super::{Shard, next_look_at};
+use crate::agenda::Agenda;
+use crate::flags;
+use crate::hash::{SliceId, hash_key, slice_of, table_hash};
+use crate::tree::{ReadScope, TreeError};
+use tandem_merge::{NEVER, Object, Stamp};
+
+/// Entries that an agenda may have beside two for each object in memory.
+const SPARE_ENTRIES: usize = 64;
+
+impl Shard {
+    /// Enters a key into its slice's agenda; [`NEVER`] enters nothing.
+    #[inline]
+    pub(crate) fn enter(&mut self, at: Stamp, hash: u64) {
+        if at != NEVER {
+            self.enter_soon(at, hash);
+        }
+    }
+
+    fn enter_soon(&mut self, at: Stamp, hash: u64) {
+        let Some(Slice { table, agenda, .. }) = self.slices.get_mut(slice_of(hash)) else {
+            return;
+        };
+        agenda.push(at, hash);
+        // Entries of keys that are gone are dropped when they have become the most.
+        if agenda.len() > 2 * table.len() + SPARE_ENTRIES {
+            agenda.clear();
+            for object in &*table {
+                let at = next_look_at(object);
+                if at != NEVER {
+                    agenda.push(at, hash_key(object.key()));
+                }
+            }
+        }
+    }
+
+    /// The next entry of a slice's agenda that is due.
+    pub(crate) fn pop_due(&mut self, id: SliceId, now: Stamp) -> Option<u64> {
+        self.slices.get_mut(id.slice)?.agenda.pop_due(now, id)
+    }
+
+    /// Calls `read` with each object that an agenda entry may refer to, in a scope of its own. Yields the hash of its
+    /// key with the result.
+    pub(crate) fn read_due<T>(
+        &self,
+        entry: u64,
+        read: impl Fn(&Object) -> T,
+    ) -> impl Iterator<Item = (u64, Result<T, TreeError>)> {
+        let objects = self.led_to(entry);
+        objects.map(move |(hash, object)| (hash, ReadScope::run(|_| read(object))))
+    }
+
+    /// Iterates over the objects in memory that an agenda entry may refer to.
+    fn led_to(&self, entry: u64) -> impl Iterator<Item = (u64, &Object)> {
+        let tables = self.table(entry).into_iter();
+        let near = tables.flat_map(move |table| table.iter_hash(table_hash(entry)));
+        near.map(|object| (hash_key(object.key()), object))
+            .filter(move |(hash, _)| Agenda::leads_to(entry, *hash))
+    }
+
+    /// Notes that a key is past its end, so that it is not counted any more.
+    pub(crate) fn note_ended(&mut self, hash: u64) {
+        self.ended.insert(hash);
+    }
+
+    /// Whether the expiry of a key was noted.
+    pub(crate) fn has_ended(&self, hash: u64) -> bool {
+        self.ended.contains(&hash)
+    }
+
+    /// Notes that a key's leftovers have to stay until others were heard.
+    pub(crate) fn note_leftovers(&mut self, hash: u64) {
+        self.leftovers.push(hash);
+    }
+
+    /// Enters again what had to stay, as far as it is in memory. Returns how much that is.
+    pub(crate) fn recall(&mut self) -> usize {
+        let mut stayed = std::mem::take(&mut self.leftovers);
+        stayed.extend(&self.ended);
+        for hash in &stayed {
+            if self.led_to(*hash).next().is_some() {
+                self.enter(0, *hash);
+            }
+        }
+        stayed.len()
+    }
+
+    /// Forgets a key that the tree holds as it is; its slice is walked through by then.
+    pub(crate) fn put_away(&mut self, hash: u64, key: &[u8], by: Stamp) {
+        let at = slice_of(hash);
+        let Some(slice) = self.slices.get_mut(at) else {
+            return;
+        };
+        let found = slice
+            .table
+            .find_entry(table_hash(hash), |object| object.key() == key);
+        let Ok(slot) = found else { return };
+        let flags = slot.get().flags();
+        if flags & (flags::IN_TREE | flags::DIRTY | flags::FLUSHING) != flags::IN_TREE {
+            return;
+        }
+        let (object, _) = slot.remove();
+        self.bytes -= object.heap_bytes();
+        self.whole &= !(1 << at);
+        self.cold_due.lower(at, by);
+    }
+}
