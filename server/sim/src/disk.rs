@@ -1,14 +1,13 @@
-//! A disk in memory: what was synced survives a crash, what was not survives in part or not at all.
+//! An in-memory disk. Synced data survives a crash, and unsynced data survives in part or not at all.
 //!
 //! ```text
 //! file = durable bytes ─ then writes since the last sync, each (offset, bytes)
 //!         survive          a crash keeps none, all, a beginning, or single sectors of these
 //! ```
 //!
-//! A full disk takes the beginning of a write and refuses the rest. A failed sync drops what it
-//! should have saved, as a kernel does that marks failed pages clean. Names made by `create` and
-//! `replace` are durable at once; a removal becomes so with the next of these, or when the directory
-//! is synced.
+//! A full disk accepts the beginning of a write and refuses the rest. A failed sync drops its data, like a kernel that
+//! marks failed pages clean. `create` and `replace` are durable at once. A removal becomes durable with the next of
+//! these, or when the directory is synced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,10 +19,10 @@ use tandem_store::disk::{Disk, DiskFile};
 /// The unit that a crash keeps or loses.
 const SECTOR_BYTES: usize = 512;
 
-/// How a crash treats what was not synced.
+/// The kind of a crash, which decides the fate of unsynced data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Crash {
-    /// The process died, the kernel lives: everything written is there.
+    /// Only the process died, so all written data survives.
     Process,
     /// Power was lost: any of the unsynced sectors may be gone.
     Power,
@@ -49,18 +48,18 @@ struct State {
     files: BTreeMap<PathBuf, Arc<Mutex<Body>>>,
     /// Removed, but not durably yet.
     removed: BTreeMap<PathBuf, Arc<Mutex<Body>>>,
-    /// Bytes that all files together may take; `None`: no bound.
+    /// Limit on the total size of all files.
     capacity_bytes: Option<usize>,
     /// No new file can be opened.
     lacks_descriptors: bool,
     failing_syncs: u32,
     /// Whether failing syncs say that the disk is full.
     full_at_sync: bool,
-    /// Whether syncs say that they have, and have not.
+    /// Whether syncs succeed without saving anything.
     lies: bool,
-    /// Writes until the process dies; `None`: it does not.
+    /// Number of writes until the process dies, if it is going to.
     writes_left: Option<u32>,
-    /// Where the next sync says that it was reached, and what it waits for.
+    /// Channels on which the next sync reports its start, and waits for its release.
     held_sync: Option<(Sender<()>, Receiver<()>)>,
     /// Whether anything was refused since the last check.
     failed: bool,
@@ -97,7 +96,7 @@ impl State {
     }
 }
 
-/// The disk.
+/// A simulated disk. Clones share their files.
 #[derive(Debug, Clone, Default)]
 pub struct SimDisk(Arc<Mutex<State>>);
 
@@ -134,35 +133,35 @@ impl SimDisk {
         self.state().files.get(path).cloned()
     }
 
-    /// Lets creating a file fail for want of a file descriptor, or not.
+    /// Sets whether file descriptors are available for creating files.
     pub fn set_descriptors(&self, are_free: bool) {
         self.state().lacks_descriptors = !are_free;
     }
 
-    /// Bounds what all files together may take; `None` lifts the bound.
+    /// Limits the total size of all files; `None` removes the limit.
     pub fn set_capacity(&self, bytes: Option<usize>) {
         self.state().capacity_bytes = bytes;
     }
 
-    /// Bytes that all files take.
+    /// Returns the total size of all files.
     pub fn used_bytes(&self) -> usize {
         self.state().used()
     }
 
-    /// Lets the next `count` syncs fail.
+    /// Makes the next `count` syncs fail.
     pub fn fail_syncs(&self, count: u32) {
         let mut state = self.state();
         (state.failing_syncs, state.full_at_sync) = (count, false);
     }
 
-    /// Lets the next `count` syncs fail for want of space, as with delayed allocation.
+    /// Makes the next `count` syncs fail for lack of space, as with delayed allocation.
     pub fn fill_at_sync(&self, count: u32) {
         let mut state = self.state();
         (state.failing_syncs, state.full_at_sync) = (count, true);
     }
 
-    /// Lets the process die after this many more writes: all later ones fail until [`crash`](Self::crash) is called.
-    /// `None`: it lives on.
+    /// Kills the process after this many more writes: all later ones fail until [`crash`](Self::crash) is called.
+    /// `None` cancels that.
     pub fn die_after(&self, writes: Option<u32>) {
         self.state().writes_left = writes;
     }
@@ -172,13 +171,13 @@ impl SimDisk {
         self.state().writes_left == Some(0)
     }
 
-    /// Lets syncs do nothing and say that they did.
+    /// Makes syncs succeed without saving anything.
     pub fn lie(&self, lies: bool) {
         self.state().lies = lies;
     }
 
-    /// Holds the next sync: the receiver hears that it was reached, and it goes on once the sender
-    /// has sent or is dropped.
+    /// Blocks the next sync. The receiver gets a message when it starts, and it continues when the sender sends or is
+    /// dropped.
     pub fn hold_sync(&self) -> (Receiver<()>, Sender<()>) {
         let (reached, is_reached) = channel();
         let (release, is_released) = channel();
@@ -191,7 +190,7 @@ impl SimDisk {
         std::mem::take(&mut self.state().failed)
     }
 
-    /// The files right inside a directory.
+    /// Lists the files directly inside a directory.
     pub fn files_in(&self, directory: &Path) -> Vec<PathBuf> {
         let state = self.state();
         let inside = state.files.keys();
@@ -201,22 +200,22 @@ impl SimDisk {
             .collect()
     }
 
-    /// Syncs that succeeded so far.
+    /// Returns the number of successful syncs.
     pub fn syncs(&self) -> u64 {
         self.state().syncs
     }
 
-    /// Files created so far.
+    /// Returns the number of files created.
     pub fn creates(&self) -> u64 {
         self.state().creates
     }
 
-    /// The bytes of a file as readers see them.
+    /// Returns the contents of a file as readers see them.
     pub fn bytes(&self, path: &Path) -> Option<Vec<u8>> {
         Some(lock(&*self.body(path)?).cached.clone())
     }
 
-    /// Puts these bytes in place of a file's, durable: damage, or a copy.
+    /// Sets the durable contents of a file.
     pub fn put(&self, path: &Path, bytes: Vec<u8>) {
         let body = Body {
             durable: bytes.clone(),
@@ -240,13 +239,13 @@ impl SimDisk {
         let waiting = unsynced
             .iter_mut()
             .filter_map(|(begin, bytes)| bytes.get_mut(offset.checked_sub(*begin)?));
-        let places = [cached.get_mut(offset), durable.get_mut(offset)];
-        for byte in places.into_iter().flatten().chain(waiting) {
+        let copies = [cached.get_mut(offset), durable.get_mut(offset)];
+        for byte in copies.into_iter().flatten().chain(waiting) {
             *byte ^= bits;
         }
     }
 
-    /// A copy that shares nothing with this disk; what was written is durable there.
+    /// Returns an independent copy of the disk, on which all written data is durable.
     #[must_use]
     pub fn copy(&self) -> Self {
         let copy = Self::default();
@@ -256,7 +255,7 @@ impl SimDisk {
         copy
     }
 
-    /// Ends all that was not durable. `below` draws a number from 0 up to its argument, exclusive.
+    /// Simulates a crash. `below(n)` must return a random number in `0..n`.
     pub fn crash(&self, how: Crash, below: &mut dyn FnMut(usize) -> usize) {
         let mut state = self.state();
         state.writes_left = None;
@@ -279,7 +278,7 @@ impl SimDisk {
     }
 }
 
-/// Keeps some of what was written since the last sync.
+/// Applies a random part of the unsynced writes.
 fn lose(
     left: &mut Vec<u8>,
     unsynced: Vec<(usize, Vec<u8>)>,
@@ -288,7 +287,7 @@ fn lose(
     let total: usize = unsynced.iter().map(|(_, bytes)| bytes.len()).sum();
     match below(4) {
         0 => {}
-        // A beginning, to the byte.
+        // A prefix of any length.
         1 | 2 => {
             let mut budget = below(total + 1);
             for (offset, bytes) in unsynced {
@@ -299,7 +298,7 @@ fn lose(
                 }
             }
         }
-        // Single sectors, in whatever order the device liked.
+        // Any subset of the sectors, because the device may reorder them.
         _ => {
             for (offset, bytes) in unsynced {
                 let mut at = 0;
@@ -323,7 +322,7 @@ impl DiskFile for SimFile {
         let length = lock(&self.body).cached.len();
         assert!(
             offset <= length,
-            "a write behind the end of the file leaves a gap"
+            "a write beyond the end of the file leaves a gap"
         );
         let growth = (offset + bytes.len()).saturating_sub(length);
         let room = state.room();
@@ -341,7 +340,7 @@ impl DiskFile for SimFile {
     fn sync(&self) -> io::Result<()> {
         let held = self.disk.state().held_sync.take();
         if let Some((reached, is_released)) = held {
-            // Either end may be gone: then the test no longer waits.
+            // If either channel is closed, the test is no longer waiting.
             let _ = reached.send(());
             let _ = is_released.recv();
         }

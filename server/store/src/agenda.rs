@@ -1,11 +1,11 @@
-//! When the keys of a slice have to be looked at: one word a key, soonest first.
+//! A priority queue of the times at which the keys of a slice need sweeping. Each entry is one `u64`:
 //!
 //! ```text
 //! time in units of 32 ms, 37 bits | 27 bits of the key's hash
 //! ```
 //!
-//! An entry is a hint. It leads to a key's end when it is not later than that: the sweeper looks at what is there
-//! then, and enters the key again if need be. So a deadline that moves further away costs nothing here.
+//! An entry is only a hint, and may be earlier than the key's expiry: the sweeper then checks the key and schedules it
+//! again. Extending a TTL therefore costs nothing here.
 
 use crate::hash::SliceId;
 use std::cmp::Reverse;
@@ -14,26 +14,27 @@ use tandem_merge::Stamp;
 
 /// Bits of the hash in an entry.
 const HASH_BITS: u32 = 27;
-/// Hash bits below them. A slice's table does not use these: see [`table_hash`](crate::hash::table_hash).
+/// Number of low hash bits that an entry omits. A slice's table does not use them: see
+/// [`table_hash`](crate::hash::table_hash).
 const SKIPPED_BITS: u32 = 25;
-/// Bits of a stamp below an entry's time: its counter, and 32 ms.
+/// Number of low stamp bits that an entry omits: the counter, and 32 ms.
 const TIME_SHIFT: u32 = 16 + 5;
 /// The last time that fits, in the year 2109.
 const TIME_MAX: u64 = (1 << (64 - HASH_BITS)) - 1;
 
-/// The keys of one slice that have to be looked at.
+/// The keys of one slice that need sweeping, earliest first.
 #[derive(Debug, Default)]
 pub(crate) struct Agenda(BinaryHeap<Reverse<u64>>);
 
 impl Agenda {
-    /// Enters a key, to be looked at from this time on.
+    /// Schedules a key for the time `at`.
     pub(crate) fn push(&mut self, at: Stamp, hash: u64) {
         let time = (at >> TIME_SHIFT).min(TIME_MAX);
         let part = (hash >> SKIPPED_BITS) & ((1 << HASH_BITS) - 1);
         self.0.push(Reverse(time << HASH_BITS | part));
     }
 
-    /// Takes out the next key that is due: its hash without the lowest bits, within this slice.
+    /// Removes the next due entry, and returns its hash without the omitted bits.
     pub(crate) fn pop_due(&mut self, now: Stamp, slice: SliceId) -> Option<u64> {
         let Reverse(first) = *self.0.peek()?;
         if first >> HASH_BITS > now >> TIME_SHIFT {
@@ -44,22 +45,20 @@ impl Agenda {
         Some(slice.first() | part << SKIPPED_BITS)
     }
 
-    /// Whether this hash is one of those that an entry speaks of.
-    pub(crate) fn leads_to(entry: u64, hash: u64) -> bool {
+    /// Whether an entry may refer to the key with this hash.
+    pub(crate) fn may_refer_to(entry: u64, hash: u64) -> bool {
         entry >> SKIPPED_BITS == hash >> SKIPPED_BITS
     }
 
-    /// How many entries there are; keys that are gone may still have some.
+    /// Returns the number of entries, including those of removed keys.
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Bytes on the heap.
     pub(crate) fn heap_bytes(&self) -> usize {
         self.0.capacity() * size_of::<u64>()
     }
 
-    /// Forgets everything.
     pub(crate) fn clear(&mut self) {
         self.0 = BinaryHeap::new();
     }
@@ -73,7 +72,7 @@ mod tests {
     use tandem_merge::stamp::{deadline_of_ms, stamp_of_ms};
 
     #[test]
-    fn keys_come_soonest_first_and_only_when_they_are_due() {
+    fn keys_are_returned_earliest_first_and_only_when_due() {
         let slice = SliceId { shard: 3, slice: 5 };
         let first = slice.first();
         let mut agenda = Agenda::default();
@@ -89,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_too_far_away_to_be_named_stays_the_last() {
+    fn an_expiry_beyond_the_range_of_an_entry_is_clamped() {
         let mut agenda = Agenda::default();
         agenda.push(u64::MAX - 1, 1 << SKIPPED_BITS);
         assert_eq!(agenda.pop_due(stamp_of_ms(1 << 41), SliceId::nth(0)), None);
@@ -113,7 +112,7 @@ mod tests {
         let mut found = 0;
         while let Some(entry) = agenda.pop_due(0, slice) {
             let mut near = table.iter_hash(table_hash(entry));
-            assert!(near.any(|hash| Agenda::leads_to(entry, *hash)));
+            assert!(near.any(|hash| Agenda::may_refer_to(entry, *hash)));
             found += 1;
         }
         assert_eq!(found, table.len());

@@ -1,28 +1,28 @@
-//! Threads that step back behind those that serve clients, and what they free.
+//! Background threads, which run at a lower priority than those that serve clients.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-/// How long a thread in the background keeps its core before it offers it to others.
+/// Time for which a background thread runs before it yields its core.
 const TURN: Duration = Duration::from_millis(1);
 
-/// How much nicer than the process a thread in the background is: all of them alike, since one that
-/// holds a lock must not wait for another. They still get a quarter of a core that is busy with
-/// clients, so that their work ends.
+/// Nice increment of background threads. It is the same for all of them, to avoid priority inversion on locks. They
+/// still get a quarter of a busy core, so they make progress.
 const NICER: i32 = 5;
-/// The nicest there is.
+/// The highest nice value.
 const NICEST: i32 = 19;
 
-/// Makes the calling thread nicer, for as long as it lives: a process without privileges cannot take
-/// that back. Where the system refuses, the thread goes on as it was.
+/// Lowers the priority of the calling thread permanently, since an unprivileged process cannot raise it again. Errors
+/// are ignored.
 pub fn step_back() {
-    // Without a process named, Linux means the calling thread.
+    // On Linux, `None` refers to the calling thread.
     if let Ok(now) = rustix::process::getpriority_process(None) {
         rustix::process::setpriority_process(None, (now + NICER).min(NICEST)).ok();
     }
 }
 
-/// Runs `work` on a thread that has stepped back, and waits for it. For threads of a pool, which must stay as they are.
+/// Runs `work` on a new low-priority thread and waits for it. For callers in a thread pool, whose priority must not
+/// change.
 pub fn behind_clients<T: Send>(work: &(impl Fn() -> T + Sync)) -> T {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("tandem-behind".to_owned());
@@ -39,11 +39,11 @@ pub fn behind_clients<T: Send>(work: &(impl Fn() -> T + Sync)) -> T {
     })
 }
 
-/// Lets waiting threads run, at most once per [`TURN`]. To be called often during long work, and without a lock.
+/// Yields to waiting threads, at most once per [`TURN`]. Call this often during long work, without holding a lock.
 ///
-/// The kernel would leave them waiting until one of its ticks, which are 4 to 10 ms apart. And a thread that waits for
-/// a lock first yields its core, so it would only ever run while the lock is taken again.
-pub(crate) fn give_way() {
+/// Otherwise they would wait for the next scheduler tick, which takes 4 to 10 ms. And a thread that waits for a lock
+/// yields its core first, so it would only ever run when the lock is held again.
+pub(crate) fn yield_core() {
     thread_local!(static SINCE: Cell<Instant> = Cell::new(Instant::now()));
     if SINCE.get().elapsed() >= TURN {
         std::thread::yield_now();
@@ -51,10 +51,10 @@ pub(crate) fn give_way() {
     }
 }
 
-/// Frees something large while the caller goes on.
+/// Drops a large value on a background thread.
 pub fn free(large: impl Send + 'static) {
     let thread = std::thread::Builder::new().name("tandem-free".to_owned());
-    // Where no thread can be started, the caller frees it here.
+    // If no thread can be started, the value is dropped here.
     drop(thread.spawn(move || {
         step_back();
         drop(large);
@@ -66,15 +66,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_calling_thread_steps_back() {
+    fn only_the_calling_thread_loses_priority() {
         let nice = || rustix::process::getpriority_process(None).expect("own priority");
         let before = nice();
-        let behind = std::thread::spawn(move || {
+        let lowered = std::thread::spawn(move || {
             step_back();
             nice()
         });
-        let behind = behind.join().expect("the thread ends");
-        assert_eq!(behind, (before + NICER).min(NICEST));
+        let lowered = lowered.join().expect("the thread ends");
+        assert_eq!(lowered, (before + NICER).min(NICEST));
         assert_eq!(nice(), before);
     }
 }

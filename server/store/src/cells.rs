@@ -1,6 +1,6 @@
 //! A database's objects: shards in memory over a tree, without log or version vector.
 //!
-//! The main state of a database and the side state of a full resync are both one of these.
+//! Both the main state of a database and the side state of a full resync are `Cells`.
 
 mod copy;
 mod evict;
@@ -14,7 +14,7 @@ mod write;
 pub(crate) use guards::Guards;
 pub(crate) use key::KeyGuard;
 
-use crate::background::give_way;
+use crate::background::yield_core;
 use crate::counts::{Counts, TreeContents};
 use crate::error::StoreError;
 use crate::hash::{SHARDS, SLICES, SliceId, hash_key, shard_of, slice_of};
@@ -36,20 +36,20 @@ use tandem_merge::{
 #[derive(Debug)]
 pub struct Cells {
     shards: Vec<Mutex<Shard>>,
-    /// One for each slice of each shard, as soon as a table is large.
+    /// One prefetch hint per slice, allocated when the first table becomes large.
     hints: OnceLock<Vec<TableHint>>,
     tree: RwLock<Arc<Tree>>,
-    /// The origins that may have contributed to a counter since everything was removed last: an [`OriginSet`].
+    /// The [`OriginSet`] of the origins that may have contributed to a counter since the last complete flush.
     contributors: AtomicU64,
-    /// Whether a removal may have left a contribution to be remembered.
+    /// Whether dead contributions to counters may exist.
     remembers: AtomicBool,
-    /// Whether records of others wrote content that clients wait for.
+    /// Whether records from other instances have written keys that blocked clients wait for.
     pub(crate) has_ready: AtomicBool,
     /// Set when a client first enables tracking.
     pub(crate) listener: OnceLock<Arc<dyn Listener>>,
-    /// Hash of the large object that was found touched last, and when.
+    /// Hash of the most recently used large object, and when the evictor noticed that use.
     last_large: Mutex<Option<(u64, Instant)>>,
-    /// Size from which on collections are written leaf by leaf.
+    /// Minimum size of a collection that is stored leaf by leaf.
     large_bytes: usize,
     snapshots: snapshots::Snapshots,
     /// The counts of the last report.
@@ -61,7 +61,7 @@ pub struct Cells {
 const REPORT_TIMEOUT: Duration = Duration::from_millis(100);
 
 impl Cells {
-    /// Empty shards over `tree`. Collections from a size of `large_bytes` on are written leaf by leaf.
+    /// Creates empty shards over `tree`. Collections of at least `large_bytes` are stored leaf by leaf.
     pub(crate) fn new(
         tree: Arc<Tree>,
         origins: &Arc<Origins>,
@@ -89,7 +89,7 @@ impl Cells {
             reported: Mutex::default(),
             copies: Mutex::default(),
         };
-        // The contents of the tree are not known by slice: all are walked through once, if anything ends.
+        // The counts of the tree are not known per slice, so each slice is walked once if there may be any garbage.
         let due = if counts.expires > 0 || has_counters {
             0
         } else {
@@ -102,12 +102,12 @@ impl Cells {
         cells
     }
 
-    /// The tree in force.
+    /// Returns the current tree.
     pub fn tree(&self) -> Arc<Tree> {
         Arc::clone(&self.tree.read())
     }
 
-    /// Puts another tree in force and returns the old one. All shards must be locked.
+    /// Replaces the tree and returns the old one. All shards must be locked.
     pub(crate) fn replace_tree(&self, tree: Arc<Tree>) -> Arc<Tree> {
         if let Some(listener) = self.listener.get() {
             listener.replaced();
@@ -126,12 +126,12 @@ impl Cells {
         OriginSet(self.contributors.load(Ordering::Acquire))
     }
 
-    /// Whether a removal may have left a contribution to be remembered.
+    /// Whether dead contributions to counters may exist.
     pub(crate) fn remembers(&self) -> bool {
         self.remembers.load(Ordering::Acquire)
     }
 
-    /// Notes what an effect of this writer means for later removals.
+    /// Tracks the contributors and dead contributions that an effect creates.
     #[inline]
     fn note(&self, effect: &Effect<'_>, writer: OriginIndex) {
         if matches!(effect, Effect::Add { .. }) {
@@ -166,7 +166,7 @@ impl Cells {
     pub(crate) fn lock_one(&self, hash: u64, key: &[u8]) -> Result<Guards<'_>, StoreError> {
         let at = shard_of(hash);
         let mut guard = self.shards[at].lock();
-        self.load_alone(&mut guard, hash, key)?;
+        self.load_unlocking(&mut guard, hash, key)?;
         Ok(Guards::one(hash, guard))
     }
 
@@ -196,7 +196,7 @@ impl Cells {
         Ok(guards)
     }
 
-    /// Locks everything.
+    /// Locks all shards.
     pub(crate) fn lock_all(&self) -> Guards<'_> {
         Guards {
             list: self.shards.iter().map(Mutex::lock).enumerate().collect(),
@@ -212,9 +212,9 @@ impl Cells {
         Ok(())
     }
 
-    /// The same where no other shard is locked. What the tree holds is read and decoded while the shard is free for
-    /// others. Tells where the object is, and whether the tree was read.
-    fn load_alone(
+    /// Like `load`, while only this shard is locked. Releases the lock during the tree read. Returns the bucket of the
+    /// object, and whether the tree was read.
+    fn load_unlocking(
         &self,
         shard: &mut MutexGuard<'_, Shard>,
         hash: u64,
@@ -232,7 +232,7 @@ impl Cells {
                 ReadScope::try_run(|scope| read_from(scope, &tree, hash, key))
             })?;
             is_read = true;
-            // Others may have read the key, changed it, and written and forgotten it again.
+            // Meanwhile another thread may have loaded, changed, checkpointed and evicted the key.
             let is_current = Arc::ptr_eq(&tree, &self.tree()) && tree.version() == version;
             if is_current && shard.bucket(hash, key).is_none() {
                 return Ok((stored.map(|object| shard.admit(hash, object)), true));
@@ -240,7 +240,7 @@ impl Cells {
         }
     }
 
-    /// Brings in what the tree holds of a key.
+    /// Loads a key from the tree into its shard.
     fn load_cold(&self, shard: &mut Shard, hash: u64, key: &[u8]) -> Result<(), StoreError> {
         if !shard.is_whole(slice_of(hash))
             && let Some(object) = ReadScope::try_run(|scope| self.read(scope, hash, key))?
@@ -250,7 +250,7 @@ impl Cells {
         Ok(())
     }
 
-    /// Reads what the tree holds of a key that is not in memory.
+    /// Reads the tree's version of a key without caching it.
     pub(crate) fn read(
         &self,
         scope: &ReadScope,
@@ -269,9 +269,9 @@ impl Cells {
         Ok(())
     }
 
-    /// Applies a record's effects to locked shards whose objects are loaded. A flush needs all
-    /// shards and an empty tree to go on with, from `fresh`; it returns the old tree. A record with copies
-    /// needs `seen`, the version vector of its writer.
+    /// Applies the effects of a record to locked shards whose objects are loaded. A flush needs all shards; it takes an
+    /// empty tree from `fresh` and returns the old one. A record with copies needs `seen`, the version vector of its
+    /// writer.
     pub(crate) fn apply(
         &self,
         guards: &mut Guards<'_>,
@@ -389,16 +389,17 @@ impl Cells {
             let found = ReadScope::run(|scope| {
                 shard
                     .slice(scope, id.slice)
-                    .fold(false, |found, object| each(object) || found)
+                    .filter(|object| each(object))
+                    .count()
             });
-            if found? {
+            if found? > 0 {
                 break;
             }
         }
         Ok(())
     }
 
-    /// Takes in another part of an object, none of whose elements is here.
+    /// Adds a part to an object that has none of its elements yet.
     pub(crate) fn absorb(&self, hash: u64, part: Object) -> Result<(), StoreError> {
         if part.has_contributions() {
             self.contributors.store(OriginSet::ALL.0, Ordering::Release);
@@ -406,12 +407,12 @@ impl Cells {
         }
         let mut shard = self.shards[shard_of(hash)].lock();
         self.load(&mut shard, hash, part.key())?;
-        Ok(ReadScope::run(|scope| {
-            shard.join(scope, hash, part, Object::absorb)
-        })?)
+        ReadScope::run(|scope| shard.join(scope, hash, part, Object::absorb))?;
+        Ok(())
     }
 
-    /// Calls `each` with every object, slice by slice; stops when it says false.
+    /// Calls `each` with every object, slice by slice, until it returns false. After an error, `each` may have seen
+    /// incomplete objects.
     pub fn visit_all(&self, mut each: impl FnMut(u64, &Object) -> bool) -> Result<(), StoreError> {
         for id in SliceId::all() {
             if !self.visit_slice(id, 0, &mut each)? {
@@ -421,12 +422,12 @@ impl Cells {
         Ok(())
     }
 
-    /// Keys with content, those aside that are known to be past their end.
+    /// Returns the number of keys, without those that are known to be expired.
     pub fn keys(&self) -> i64 {
         self.counts().keys
     }
 
-    /// The same, and those of them that have an end.
+    /// Returns the counts, without the keys that are known to be expired.
     pub fn counts(&self) -> Counts {
         let mut counts = Counts::default();
         for shard in &self.shards {
@@ -435,14 +436,13 @@ impl Cells {
         counts
     }
 
-    /// Whether any key has an expiry, be it ahead or past.
+    /// Whether any key has an expiry, in the future or in the past.
     pub fn has_expiries(&self) -> bool {
         let shards = self.shards.iter();
         shards.map(|shard| shard.lock().counts.expires).sum::<i64>() > 0
     }
 
-    /// Returns the counts for reports, which must not wait for a script that runs for long: they get what was counted
-    /// before.
+    /// Like [`counts`](Self::counts), for reports. Returns the previous result instead of waiting for a long script.
     pub fn reported_counts(&self) -> Counts {
         let deadline = Instant::now() + REPORT_TIMEOUT;
         let mut reported = self.reported.lock();
@@ -457,14 +457,14 @@ impl Cells {
         counts
     }
 
-    /// Tells every shard a new origin table. Must be called before a dot of a new origin arrives.
+    /// Passes a new origin table to every shard. Must be called before a dot of a new origin arrives.
     pub(crate) fn set_origins(&self, origins: &Arc<Origins>) {
         for shard in &self.shards {
             shard.lock().origins = Arc::clone(origins);
         }
     }
 
-    /// Tells every shard from which record of the own life on no other group was sent anything.
+    /// Sets [`Shard::unsent`] in every shard.
     pub(crate) fn set_unsent(&self, unsent: Option<(OriginIndex, u64)>) {
         for shard in &self.shards {
             shard.lock().unsent = unsent;
@@ -474,7 +474,7 @@ impl Cells {
     /// Prefetches the objects of a slice, a few at a time, so that a scan does not wait for memory under the shard's
     /// lock.
     pub(crate) fn warm(&self, id: SliceId) {
-        give_way();
+        yield_core();
         let mut from = 0;
         while self.shards[id.shard].lock().warm(id.slice, from, WARMED) {
             from += WARMED;
@@ -486,7 +486,7 @@ impl Cells {
         for (mine, theirs) in guards.shards_mut().zip(&other.shards) {
             let mut theirs = theirs.lock();
             std::mem::swap(mine, &mut theirs);
-            // Those who wait and watch do so for the database, whatever state it is in.
+            // Watches and blocked clients belong to the database, not to its state.
             std::mem::swap(&mut mine.interests, &mut theirs.interests);
             mine.interests.replaced();
         }

@@ -4,8 +4,7 @@ use crate::error::StoreError;
 use std::cell::{OnceCell, RefCell};
 use tandem_merge::Object;
 
-/// A slot that is filled at most once, and whose content stays where it is: it can be borrowed while
-/// others are filled.
+/// A slot that is filled at most once. Its content never moves, so it can stay borrowed while other slots are filled.
 type Slot = OnceCell<Box<Node>>;
 
 #[derive(Debug)]
@@ -13,7 +12,7 @@ struct Node {
     hash: u64,
     key: Box<[u8]>,
     object: Option<Object>,
-    /// Others, by the next bit of their hash.
+    /// Children, selected by the next bit of the hash.
     next: [Slot; 2],
 }
 
@@ -25,7 +24,7 @@ pub(crate) struct ColdObjects {
 }
 
 impl ColdObjects {
-    /// Returns the object of a key, which `read` brings the first time.
+    /// Returns the object of a key, calling `read` unless it is cached.
     pub(crate) fn get(
         &self,
         hash: u64,

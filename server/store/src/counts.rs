@@ -2,12 +2,12 @@
 
 use tandem_merge::{NEVER, Object, Summary};
 
-/// Keys with content, and those of them that have an end.
+/// Numbers of keys, and of keys with an expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Counts {
     /// Keys with content, expired ones included.
     pub keys: i64,
-    /// Those of them that have an end, or fields that expire.
+    /// Keys with content that have an expiry or expiring fields.
     pub expires: i64,
 }
 
@@ -24,7 +24,7 @@ impl Counts {
     }
 }
 
-/// What is known about a tree without reading it.
+/// Facts about a tree that are known without reading it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TreeContents {
     pub(crate) counts: Counts,

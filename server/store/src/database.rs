@@ -1,5 +1,4 @@
-//! One database: cells, log and history under one roof, and the commit of local and received
-//! records.
+//! One database: its objects, log and history, and the commit of local and received records.
 //!
 //! Lock order: checkpoint → shards (ascending) → commit. Nothing waits for I/O under the commit
 //! lock; a shard lock may wait for a tree read of a cold key.
@@ -50,7 +49,6 @@ use parking_lot::{Mutex, MutexGuard};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
-
 use tandem_merge::record::{RECORD_BYTES_MAX, encode_plain};
 use tandem_merge::{Clock, Context, Dot, History, Origin, OriginIndex, RecordHeader, Stamp};
 
@@ -63,7 +61,7 @@ pub struct Options {
     pub checkpoint_log_bytes: u64,
     /// Heap bytes of objects that a full resync may change before it writes them to its tree.
     pub side_bytes: usize,
-    /// Size from which on collections are written to disk, and forgotten, leaf by leaf.
+    /// Minimum size of a collection that is stored and evicted leaf by leaf.
     pub large_bytes: usize,
     /// Handling of missing or damaged files.
     pub repair: Repair,
@@ -92,7 +90,7 @@ pub struct Commit {
     frame: Frame,
     /// The records held.
     pub history: History,
-    /// Gives the stamps of own records.
+    /// Issues the timestamps of local records.
     pub clock: Clock,
     own: Option<OriginIndex>,
     own_sequence: u64,
@@ -106,17 +104,17 @@ impl Tail for Commit {
 }
 
 impl Commit {
-    /// The origin this instance writes under, while it is a writer.
+    /// Returns the local origin, or `None` if this instance is not a writer.
     pub fn own(&self) -> Option<OriginIndex> {
         self.own
     }
 
-    /// Lsn behind everything appended.
+    /// Returns the LSN of the end of the log.
     pub fn head(&self) -> u64 {
         self.frame.head()
     }
 
-    /// The head as INFO shows it.
+    /// Returns the head as `INFO` shows it.
     pub fn position(&self) -> Position {
         self.frame.position()
     }
@@ -125,11 +123,11 @@ impl Commit {
 /// Result of a local write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Receipt {
-    /// Names the record.
+    /// Identifies the record.
     pub dot: Dot,
-    /// Lsn behind it: the reply waits until the log is whole up to here.
+    /// End of the record. The reply waits until the log is written up to here.
     pub lsn: u64,
-    /// Its stamp.
+    /// Timestamp of the record.
     pub stamp: Stamp,
 }
 
@@ -147,11 +145,11 @@ impl Receipt {
 
 /// One database of an instance.
 pub struct Database {
-    /// Number as in SELECT.
+    /// The number that `SELECT` uses.
     pub number: u32,
-    /// Its objects.
+    /// The objects, in memory and in the tree.
     pub cells: Cells,
-    /// Its log.
+    /// The log of all writes.
     pub log: Arc<Log>,
     commit: Mutex<Commit>,
     pub(crate) directory: PathBuf,
@@ -161,36 +159,37 @@ pub struct Database {
     pub(crate) holes: AtomicBool,
     /// Whether the objects lack the effects of a record that the history counts as held.
     pub(crate) lacks_record: AtomicBool,
-    /// Most of what it should hold is missing: nothing is served until it is there.
+    /// Whether most of the data is missing, so that clients must not be served.
     pub(crate) hollow: AtomicBool,
-    /// The file that tells how far the log is durable.
+    /// The file that records the durable LSN.
     synced: Mutex<SyncFile>,
     pub(crate) upkeep: Mutex<Upkeep>,
     pub(crate) retired: Mutex<Vec<Arc<Tree>>>,
     pub(crate) replay_from: AtomicU64,
-    /// Lsn before which the log belongs to a state that was given up: it is never served.
+    /// LSN before which the log belongs to a discarded state, and is never sent to receivers.
     pub(crate) serve_from: AtomicU64,
-    /// Records merged whose writer had not seen all that was held.
+    /// Number of received records that were concurrent with others.
     concurrent: AtomicU64,
-    /// Whether others wait to hear that a removal was seen here.
-    owes_sign: AtomicBool,
-    /// Whether others were heard, or lives have come to be over, since the sweeper asked.
+    /// Whether another master waits for a local record which shows that its removal was seen.
+    owes_heartbeat: AtomicBool,
+    /// Whether records have arrived or origins have become complete since the sweeper last asked.
     has_news: AtomicBool,
-    /// Other groups that are being sent this database.
+    /// Number of links that send this database to other groups.
     sendings: Mutex<usize>,
-    /// A checkpoint is wanted since the log turned out to be damaged.
-    pub(crate) distrusts_log: AtomicBool,
-    /// Lsn from which a full resync still needs the log; `u64::MAX` while there is none.
+    /// Whether a checkpoint is needed because the log is damaged.
+    pub(crate) needs_checkpoint: AtomicBool,
+    /// LSN from which a full resync still needs the log; `u64::MAX` while there is none.
     pub(crate) pin: AtomicU64,
     /// Whether a full resync is being received.
     pub(crate) resyncing: AtomicBool,
-    /// Full resyncs for which it is being scanned.
+    /// Number of scans in progress for full resyncs and backups.
     pub(crate) scans: AtomicUsize,
-    /// Heap bytes of the objects of its side tree.
+    /// Heap bytes of the objects of the full resync that is being received.
     pub(crate) side_bytes: AtomicUsize,
     next_tree: Arc<AtomicU64>,
     sharing: Mutex<()>,
-    /// Number of the own origin, for drafting; `u32::MAX` when not a writer. The commit checks it.
+    /// Index of the local origin for drafts, or `u32::MAX` if this is not a writer. The commit checks it again under
+    /// its lock.
     own: AtomicU32,
     /// Whether local records with effects are refused. Changes under the commit lock.
     pub(crate) closed: AtomicBool,
@@ -205,17 +204,17 @@ impl std::fmt::Debug for Database {
 }
 
 impl Database {
-    /// The commit lock, for readers of history and clock.
+    /// Takes the commit lock, which guards history and clock.
     pub fn commit(&self) -> MutexGuard<'_, Commit> {
         self.commit.lock()
     }
 
-    /// Lsn before which the log is never served: it belongs to a state that was given up.
+    /// Returns the LSN before which the log belongs to a discarded state, and is never sent to receivers.
     pub fn serve_from(&self) -> u64 {
         self.serve_from.load(Ordering::Acquire)
     }
 
-    /// Records merged since start whose writer had not seen all that was held here.
+    /// Returns the number of records received since startup whose writer had not seen all records held here.
     pub fn concurrent(&self) -> u64 {
         self.concurrent.load(Ordering::Relaxed)
     }
@@ -225,8 +224,7 @@ impl Database {
         self.resyncing.load(Ordering::Acquire)
     }
 
-    /// Heap bytes of all objects in memory, those of a full resync included, and of those that have to
-    /// stay.
+    /// Returns the heap bytes of all objects, including those of a full resync, and the part that cannot be evicted.
     pub fn memory(&self) -> (usize, Unsaved) {
         let (bytes, unsaved) = self.cells.memory();
         (bytes + self.side_bytes.load(Ordering::Relaxed), unsaved)
@@ -237,13 +235,12 @@ impl Database {
         self.holes.load(Ordering::Acquire)
     }
 
-    /// Whether most of what should be held is missing, after damage: nothing is to be served.
+    /// Whether damage has destroyed most of the data, so that clients must not be served.
     pub fn is_hollow(&self) -> bool {
         self.hollow.load(Ordering::Acquire) && self.has_holes()
     }
 
-    /// Begins a writer's life: from now on local writes are accepted under this origin. The caller
-    /// has put the incarnation on disk before.
+    /// Starts accepting local writes under `origin`. The caller must have stored its incarnation durably.
     pub fn begin_life(&self, origin: Origin) {
         let index = {
             let mut commit = self.commit.lock();
@@ -262,7 +259,7 @@ impl Database {
         self.has_news.store(true, Ordering::Release);
     }
 
-    /// Ends the writer's life: local writes are refused from here on.
+    /// Stops accepting local writes.
     pub fn end_life(&self) {
         let mut commit = self.commit.lock();
         commit.own = None;
@@ -273,8 +270,7 @@ impl Database {
         self.renew_unsent();
     }
 
-    /// Finds out which lives have come to be over: removals need no watermarks for those. To be called
-    /// now and then.
+    /// Marks the origins that have become complete, for which removals need no watermarks. Must be called periodically.
     pub fn review_lives(&self, members: &[u32]) {
         let is_news = self.cells.counted() && {
             let mut commit = self.commit.lock();
@@ -294,27 +290,26 @@ impl Database {
         self.cells.set_origins(&origins);
     }
 
-    /// The own origin, while this instance is a writer.
+    /// Returns the local origin, or `None` if this instance is not a writer.
     #[inline]
     pub fn own(&self) -> Option<OriginIndex> {
         let index = self.own.load(Ordering::Acquire);
         (index != u32::MAX).then_some(OriginIndex(index))
     }
 
-    /// Gives the log up to this lsn to the kernel; the reply to a write waits for it.
+    /// Writes the log to the kernel up to `lsn`. The reply to a write waits for this.
     #[inline]
     pub fn flush(&self, lsn: u64) -> Result<(), StoreError> {
         Ok(self.log.flush(lsn, &self.commit)?)
     }
 
-    /// Gives everything appended to the kernel.
+    /// Writes the whole log to the kernel.
     pub fn flush_all(&self) -> Result<(), StoreError> {
         let head = self.commit.lock().head();
         self.flush(head)
     }
 
-    /// Makes everything appended so far durable, and writes down that it is. Returns the lsn up to
-    /// which the log is durable then.
+    /// Syncs everything appended so far, and updates the `SYNCED` file. Returns the durable LSN.
     pub fn sync(&self) -> Result<u64, StoreError> {
         // Before the commit lock: a write of the sync point must not hold up writers.
         let synced = self.synced.lock().lsn();
@@ -340,7 +335,7 @@ impl Database {
         Ok(durable)
     }
 
-    /// Makes everything durable and says so in the log: the last thing before an orderly end.
+    /// Syncs the log and appends a final sync point. This is the last step of a clean shutdown.
     pub fn seal(&self) -> Result<(), StoreError> {
         self.flush_all()?;
         self.log.sync()?;
@@ -358,16 +353,16 @@ impl Database {
         self.log.give_up(error);
     }
 
-    /// A new, empty tree for this database.
+    /// Returns a new, empty tree for this database.
     pub(crate) fn fresh_tree(&self) -> Arc<Tree> {
         let number = self.next_tree.fetch_add(1, Ordering::Relaxed);
         let directory = self.directory.join(format!("tree-{number}"));
         Arc::new(Tree::fresh(&self.engine, &directory))
     }
 
-    /// Appends a heartbeat: a record without effects, which tells the others that this life goes on.
-    /// `settled` says that the writer holds all that any instance of its group holds; it then closes
-    /// the named earlier lives (rule 10).
+    /// Appends a heartbeat: a record without effects, which shows that the local origin is alive. `settled` means that
+    /// the writer holds everything that any instance of its group holds. The record then closes the earlier origins in
+    /// `closes` (rule 10).
     pub fn append_heartbeat(
         &self,
         now: Stamp,

@@ -1,7 +1,7 @@
 //! The file system interface of the log, and its real implementation.
 //!
-//! The simulator puts its own disk behind [`Disk`], with torn writes and crashes. Nothing else in
-//! the server opens, renames or removes data files.
+//! The simulator implements [`Disk`] with torn writes and crashes. Nothing else in the server opens, renames or removes
+//! data files.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -15,46 +15,46 @@ pub const SYNC_STEP_BYTES: u64 = 4 << 20;
 
 /// An append-only file that can be read at any offset while it grows.
 pub trait DiskFile: Send + Sync {
-    /// Writes all bytes at `offset`: the current end, or below it what stands there already.
+    /// Writes all bytes at `offset`, which is the end of the file, or earlier to rewrite the same bytes.
     fn append(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
     /// Makes everything appended so far survive power loss.
     fn sync(&self) -> io::Result<()>;
     /// Reads up to `buffer.len()` bytes; fewer only at the end of the file.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
-    /// Length in bytes.
+    /// Returns the length in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// Whether nothing is in it.
+    /// Whether the file has no bytes.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// Cuts the file to this length and makes that durable.
+    /// Truncates the file durably.
     fn truncate(&self, length: u64) -> io::Result<()>;
 }
 
 /// Space of a file system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Space {
-    /// Bytes that this process may still fill.
+    /// Bytes available to this process.
     pub free_bytes: u64,
-    /// Bytes in all.
+    /// Capacity in bytes.
     pub total_bytes: u64,
 }
 
 impl Space {
-    /// More than anything needs.
+    /// A file system without a limit.
     pub const UNBOUNDED: Self = Self {
         free_bytes: u64::MAX,
         total_bytes: u64::MAX,
     };
 }
 
-/// A place for files.
+/// A file system.
 pub trait Disk: Send + Sync {
     /// Creates a new, empty file and makes its name durable.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
     /// Opens an existing file for reading and appending.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
-    /// Names in a directory, sorted; none when the directory does not exist.
+    /// Lists a directory in sorted order. A missing directory is empty.
     fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>>;
     /// Removes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
@@ -62,17 +62,17 @@ pub trait Disk: Send + Sync {
     fn sync_directory(&self, directory: &Path) -> io::Result<()>;
     /// Creates a directory and its parents.
     fn create_dir(&self, path: &Path) -> io::Result<()>;
-    /// Reads a whole file; `None` when there is none.
+    /// Reads a whole file. Returns `None` if it does not exist.
     fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>>;
-    /// When a file was last written to; `None` when that is not known.
+    /// Returns the modification time of a file, if it is known.
     fn modified(&self, _path: &Path) -> io::Result<Option<SystemTime>> {
         Ok(None)
     }
-    /// How much fits into the file system of a directory; without bound when none is known.
+    /// Returns the space of the file system under a directory, which is unbounded if unknown.
     fn space(&self, _directory: &Path) -> io::Result<Space> {
         Ok(Space::UNBOUNDED)
     }
-    /// Replaces a file as one step that survives a crash: all old or all new.
+    /// Replaces a file atomically and durably.
     fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()>;
 }
 
@@ -115,8 +115,7 @@ impl DiskFile for RealFile {
 }
 
 impl RealDisk {
-    /// Replaces a file as [`Disk::replace`] does, and leaves it its mode and its owner: a configuration
-    /// that only its owner may read stays so.
+    /// Like [`Disk::replace`], but preserves mode and owner, so that a private configuration file stays private.
     pub fn replace_as_it_was(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let path = path.canonicalize()?;
         let before = fs::metadata(&path)?;
@@ -130,8 +129,7 @@ impl RealDisk {
     }
 }
 
-/// Writes a new file beside the old one, which only its owner can read until `prepare` was run on it,
-/// and puts it in its place.
+/// Writes a temporary file and renames it to `path`. The file has mode 0600 unless `prepare` changes that.
 fn replace_with(
     path: &Path,
     bytes: &[u8],

@@ -12,22 +12,22 @@ pub enum StoreError {
     /// The tree failed.
     #[error(transparent)]
     Tree(#[from] TreeError),
-    /// The log takes nothing.
+    /// The log refuses writes.
     #[error(transparent)]
     Log(#[from] LogError),
     /// Stored or received bytes do not decode.
     #[error(transparent)]
     Decode(#[from] DecodeError),
-    /// The instance is no writer now.
+    /// The instance is not a writer.
     #[error("this instance does not write")]
     NotWriter,
     /// Another cluster accepts the writes to this database.
     #[error("database {0} is written in another cluster; connect to that one (see DUP DETAIL)")]
     Closed(u32),
-    /// A record that is larger than any receiver takes. Nothing was written.
+    /// A record exceeds the size limit of receivers. Nothing was written.
     #[error("{}", TooLarge { bytes: *bytes })]
     TooLarge {
-        /// Of its effects.
+        /// Size of the record's effects.
         bytes: usize,
     },
     /// A record must not be applied; the link stops.
@@ -39,15 +39,15 @@ pub enum StoreError {
         "a large collection was renamed or copied concurrently with other writes; the link continues with a full resync"
     )]
     NeedsState,
-    /// The operating system failed.
+    /// A file operation failed.
     #[error("failed to {verb}")]
     Io {
         /// The operation that failed.
         verb: &'static str,
-        /// Why.
+        /// The error of the operating system.
         source: std::io::Error,
     },
-    /// A file without which nothing can be said of the data.
+    /// An essential file is missing or damaged, and the log cannot replace it.
     #[error(
         "{damage}; restore it from a backup, or have this instance follow one that holds the data \
          (`--replicaof HOST PORT`): it then gets a full resync. To go on with what is left and give up the \
@@ -57,7 +57,7 @@ pub enum StoreError {
         /// The file, and what is wrong with it.
         damage: String,
     },
-    /// A full resync was refused or could not go on.
+    /// A full resync was refused or could not continue.
     #[error(transparent)]
     Resync(#[from] ResyncError),
     /// The instance has no database with this number.

@@ -1,23 +1,22 @@
-//! Where a key lives: the fixed hash that picks shard and slice, orders the tree and the resync
-//! stream, and is SCAN's cursor.
+//! The key hash. It selects shard and slice, orders the tree and the resync stream, and is the cursor of `SCAN`.
 //!
-//! SipHash-1-3 with a fixed key: equal on every instance and for ever, so that a full resync arrives in the
-//! receiver's own order. That the key is public lets an attacker choose keys of one slice, which costs them work and
-//! gains a slower SCAN of that slice; inside a slice all 64 bits tell keys apart.
+//! It is SipHash-1-3 with a fixed key, and must never change, so that a full resync arrives in the receiver's own
+//! order. Because the key is public, an attacker can spend work to put many keys into one slice. That only slows `SCAN`
+//! of that slice, since all 64 bits distinguish keys within it.
 
 use siphasher::sip::SipHasher13;
 use std::hash::Hasher;
 
-/// Shards of a database; each a lock.
+/// Number of shards per database. Each has one lock.
 pub const SHARDS: usize = 64;
-/// Slices of a shard; each a hash table.
+/// Number of slices per shard. Each has one hash table.
 pub const SLICES: usize = 64;
-/// Longest key in bytes: the tree's limit less the hash in front.
+/// Maximum key length in bytes. It leaves room for the hash within the tree's limit.
 pub const KEY_BYTES_MAX: usize = 65_000;
 
 const SEED: (u64, u64) = (0x7461_6e64_656d_0001, 0x6b65_792d_6f72_6472);
 
-/// The hash of a key: never the largest number, which means something else in a tree.
+/// Hashes a key. Never returns `u64::MAX`, which the tree reserves for pages.
 #[inline]
 pub fn hash_key(key: &[u8]) -> u64 {
     let mut hasher = SipHasher13::new_with_keys(SEED.0, SEED.1);
@@ -25,20 +24,20 @@ pub fn hash_key(key: &[u8]) -> u64 {
     hasher.finish().min(u64::MAX - 1)
 }
 
-/// The shard of a hash: its top six bits.
+/// Returns the shard of a hash: its top six bits.
 #[inline]
 pub fn shard_of(hash: u64) -> usize {
     (hash >> 58) as usize
 }
 
-/// The slice inside the shard: the next six bits.
+/// Returns the slice of a hash within its shard: the next six bits.
 #[inline]
 pub fn slice_of(hash: u64) -> usize {
     (hash >> 52) as usize & (SLICES - 1)
 }
 
-/// The hash as the table of a slice uses it. All keys of a slice have the high bits in common, of
-/// which a table makes the tags that spare it looks at other keys: they go to the middle.
+/// Returns the hash for a slice's table. Moves the high bits, which all keys of a slice share, to the middle, because
+/// hashbrown derives its tags from the high bits.
 #[inline]
 pub fn table_hash(hash: u64) -> u64 {
     hash.rotate_left(32)

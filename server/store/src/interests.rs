@@ -15,7 +15,7 @@ pub(crate) fn next_number() -> u64 {
 /// Whether an effect may give a key content of a type that clients can wait for.
 pub(crate) fn may_end_wait(effect: &Effect<'_>) -> bool {
     let kind = match effect {
-        // Another master may have extended the life of content that has expired here.
+        // Another master may have extended the TTL of content that has expired here.
         Effect::Put {
             cell: CellId::Ttl, ..
         } => return true,
@@ -42,18 +42,18 @@ pub(crate) fn may_end_wait(effect: &Effect<'_>) -> bool {
 /// Entries of the table of watches that stay allocated.
 const WATCHES_KEPT: usize = 16;
 
-/// The interests in one shard.
+/// The watches and blocked clients of one shard.
 #[derive(Debug, Default)]
 pub(crate) struct Interests {
     /// Flags of transactions, by the hash of the key. A watch ends when its flag is set or dropped.
     watches: HashMap<u64, Vec<Weak<AtomicBool>>>,
-    /// New watches and changes until ended watches are removed again.
+    /// Number of new watches and changes until ended watches are next removed.
     sweep_in: usize,
-    /// Ids of the clients that wait for a key, by their place in the queue.
+    /// Ids of the clients that wait for a key, by their turn in the queue.
     waits: HashMap<Vec<u8>, BTreeMap<u64, u64>>,
     /// Keys of `waits` that a removal makes ready, too.
     woken_by_removal: HashSet<Vec<u8>>,
-    /// Keys with waiting clients that content was written to, with the order of those writes.
+    /// Keys with waiting clients that have received content, each with the order of that write.
     ready: HashMap<Vec<u8>, u64>,
 }
 
@@ -72,7 +72,7 @@ impl Interests {
         flag
     }
 
-    /// Has a client wait for a key, at this place in the queue.
+    /// Queues a client for a key with this turn.
     pub(crate) fn wait(&mut self, key: &[u8], turn: u64, client: u64) {
         self.waits
             .entry(key.to_vec())
@@ -91,7 +91,7 @@ impl Interests {
             .extend(self.woken_by_removal.iter().map(|key| (key.clone(), 0)));
     }
 
-    /// Ends the wait at this place in the queue of a key.
+    /// Removes the client with this turn from the queue of a key.
     pub(crate) fn end_wait(&mut self, key: &[u8], turn: u64) {
         if let Some(clients) = self.waits.get_mut(key) {
             clients.remove(&turn);
@@ -102,13 +102,14 @@ impl Interests {
         }
     }
 
-    /// Returns the first place from this one on in the queue of a key, and its client.
+    /// Returns the turn and id of the first client in the queue of a key whose turn is at least `from`.
     pub(crate) fn waiter(&self, key: &[u8], from: u64) -> Option<(u64, u64)> {
         let (turn, client) = self.waits.get(key)?.range(from..).next()?;
         Some((*turn, *client))
     }
 
-    /// A key was changed: it got content that clients can wait for, or at least they see the difference.
+    /// Reports a change of a key. `may_serve` means that it may unblock clients, and `is_seen` that it is visible to
+    /// them.
     #[cold]
     pub(crate) fn changed(&mut self, (hash, key): (u64, &[u8]), may_serve: bool, is_seen: bool) {
         if is_seen {
@@ -148,7 +149,7 @@ impl Interests {
             .shrink_to(WATCHES_KEPT.max(2 * self.watches.len()));
     }
 
-    /// The shard holds another state: any key may have content.
+    /// Reports that the whole state was replaced, so that any key may have changed.
     pub(crate) fn replaced(&mut self) {
         self.ready = self.waits.keys().map(|key| (key.clone(), 0)).collect();
         let hashes: Vec<u64> = self.watches.keys().copied().collect();
@@ -162,7 +163,7 @@ impl Interests {
         !self.ready.is_empty()
     }
 
-    /// Takes the keys with waiting clients that content was written to since the last call.
+    /// Takes the keys with waiting clients that have received content since the last call.
     pub(crate) fn take_ready(&mut self) -> HashMap<Vec<u8>, u64> {
         std::mem::take(&mut self.ready)
     }
@@ -180,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn watches_are_told_of_their_key_and_forgotten_when_they_end() {
+    fn a_watch_fires_only_for_its_key_and_is_removed_when_it_ends() {
         let mut interests = Interests::default();
         let (one, other) = (interests.watch(1), interests.watch(2));
         interests.changed((1, b"k"), false, true);
@@ -211,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_of_types_that_nobody_can_wait_for_wake_nobody() {
+    fn only_writes_to_lists_sorted_sets_and_streams_wake_clients() {
         let (key, value, watermarks) = (
             &b"k"[..],
             &[][..],

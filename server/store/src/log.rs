@@ -1,12 +1,13 @@
 //! One database's log: the only durable record of its writes.
 //!
 //! ```text
-//! lsn (bytes since the log began):   purged │ kept ........................ head
-//!   base of oldest segment ≤ checkpoint ≤ durable ≤ written ≤ appended (= head)
+//! LSN (bytes since the log began):   purged │ kept ........................ head
+//!   base of oldest segment ≤ replay_from ≤ durable ≤ written ≤ appended (= head)
 //! ```
 //!
-//! `appended` is in memory, `written` was given to the kernel (survives kill -9, may be shipped and
-//! answered under everysec), `durable` survives power loss (answered under always).
+//! Appended bytes are in memory. Written bytes are in the kernel: they survive `kill -9`, may be shipped, and are
+//! acknowledged with `appendfsync everysec`. Durable bytes survive a power loss, and are acknowledged with `appendfsync
+//! always`.
 
 mod buffers;
 mod cursor;

@@ -1,25 +1,25 @@
-//! The manifest of a database: which tree is in force, and from where the log is replayed. Replaced as one step;
-//! everything else is found from it.
+//! The manifest of a database, which names the current tree and the LSN at which replay starts. It is replaced
+//! atomically, and is the root of recovery.
 
+use crate::counts::{Counts, TreeContents};
+use crate::disk::Disk;
 use std::io;
 use std::path::{Path, PathBuf};
 use tandem_merge::History;
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 
-use crate::counts::{Counts, TreeContents};
-use crate::disk::Disk;
-
 const MAGIC: &[u8; 8] = b"TNDMMAN\n";
 const FORMAT: u64 = 3;
-/// Has the same fields, but its tree has to be converted.
+/// An older format with the same fields, whose tree has to be converted.
 const FORMAT_UNORDERED: u8 = 2;
 const CRC_BYTES: usize = 4;
 
 /// The result of a checkpoint: a tree, and the LSN from which the log completes it.
 ///
 /// ```text
-/// log    ▕ oldest segment ─────────── replay_from ─────────── durable ─── head
-/// tree   every record before replay_from ─┘└─ maybe later ones ─┘ none
+///          oldest segment        replay_from           durable             head
+/// log      ├─────────────────────┼─────────────────────┼───────────────────┤
+/// tree     has all these records │ may have these      │ has none of these
 ///
 /// base of the oldest segment ≤ replay_from ≤ durable
 /// ```
@@ -27,21 +27,21 @@ const CRC_BYTES: usize = 4;
 /// `Database::store_manifest` asserts this chain, and that the tree is not marked for deletion.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Manifest {
-    /// Directory of the tree, inside the database's.
+    /// Name of the tree's directory within the database directory.
     pub tree: String,
-    /// Lsn from which the log is replayed: the tree holds everything before it.
+    /// LSN from which the log is replayed: the tree holds everything before it.
     pub replay_from: u64,
-    /// The history at that lsn.
+    /// The history at that LSN.
     pub history: History,
-    /// Keys with content in the tree.
+    /// Key counts of the tree.
     pub counts: Counts,
-    /// Whether counters were ever written: FLUSHDB has to look for contributions only then.
+    /// Whether there may be counters. Only then must `FLUSHDB` search for contributions.
     pub counted: bool,
-    /// Last own stamp given when this was written.
+    /// The last timestamp that the local clock had issued.
     pub stamp: u64,
-    /// Lsn before which the log belongs to a state that was given up: it is never served.
+    /// LSN before which the log belongs to a discarded state, and is never sent to receivers.
     pub serve_from: u64,
-    /// Whether most of what should be held was lost with a damaged file.
+    /// Whether most of the data was lost with a damaged file.
     pub hollow: bool,
 }
 
@@ -56,7 +56,7 @@ impl Manifest {
         }
     }
 
-    /// Encoded form, with a checksum at the end.
+    /// Encodes the manifest, with a trailing checksum.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
         put_varint(&mut out, FORMAT);
@@ -76,7 +76,7 @@ impl Manifest {
         out
     }
 
-    /// Reads the encoded form.
+    /// Decodes a manifest of the current or the previous format.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let Some((body, crc)) = bytes.split_last_chunk::<CRC_BYTES>() else {
@@ -101,7 +101,7 @@ impl Manifest {
         let serve_from = reader.varint("serve position")?;
         let mut history = Reader::new(reader.prefixed("history")?);
         let history = History::decode(&mut history)?;
-        // The first manifests of this format do not say so.
+        // Older manifests lack this field.
         let hollow = reader.rest().len() > CRC_BYTES && reader.byte("hollow")? != 0;
         Ok(Self {
             tree,
@@ -115,13 +115,13 @@ impl Manifest {
         })
     }
 
-    /// Where the manifest of a database stands.
+    /// Returns the path of a database's manifest.
     pub fn path(directory: &Path) -> PathBuf {
         directory.join(FILE)
     }
 
-    /// Reads the manifest of a database directory; `None` when there is none. The inner error says
-    /// what is wrong with its bytes. The flag says whether its tree has to be converted.
+    /// Reads the manifest of a database, with a flag that is set if its tree has to be converted. Returns `None` if
+    /// there is no manifest. The inner error describes a damaged one.
     pub fn load(
         disk: &dyn Disk,
         directory: &Path,
@@ -135,7 +135,7 @@ impl Manifest {
         Ok(decoded.map_err(|error| format!("`{}` is damaged: {error}", path.display())))
     }
 
-    /// Puts this manifest in force.
+    /// Replaces the manifest on disk atomically and durably.
     pub fn store(&self, disk: &dyn Disk, directory: &Path) -> io::Result<()> {
         disk.replace(&Self::path(directory), &self.encode())
     }

@@ -1,20 +1,20 @@
-//! Tells the processor what memory is needed soon. Commands of one batch are looked at ahead of
-//! their turn, so that their keys' cache misses overlap instead of following each other.
+//! CPU prefetching. The keys of a batch of commands are prefetched before the commands run, so that their cache misses
+//! overlap.
 
 use hashbrown::HashTable;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use tandem_merge::Object;
 
-/// Bytes of a cache line on all that this runs on.
+/// Size of a cache line on all supported processors.
 const LINE_BYTES: usize = 64;
-/// Lines of one object that are asked for; the processor goes on by itself in long runs.
+/// Cache lines prefetched per object. The hardware prefetcher continues from there.
 const LINES_MAX: usize = 4;
-/// Lines of one leaf that are asked for. An insertion moves most of a leaf.
+/// Cache lines prefetched per leaf. An insertion moves most of a leaf.
 const LEAF_LINES_MAX: usize = 48;
 
-/// Where a hash table was last seen, so that its memory can be requested without its lock. A lock makes the processor
-/// wait for the misses before it.
+/// The last known address of a hash table, for prefetching without its lock. Taking a lock would wait for all earlier
+/// cache misses.
 ///
 /// This assumes the layout of `hashbrown`: slots grow downwards from the address at which the tags begin. A hint that
 /// is wrong or out of date only wastes a prefetch.
@@ -27,7 +27,7 @@ pub(crate) struct TableHint {
 }
 
 impl TableHint {
-    /// Bits of the address. Those above hold the logarithm of the number of slots.
+    /// Number of address bits. The bits above hold the logarithm of the number of slots.
     const ADDRESS_BITS: u32 = 58;
 
     /// Updates the hint, and returns the first object that may have this hash.
@@ -56,8 +56,8 @@ impl TableHint {
     }
 }
 
-/// Asks for the cache lines of objects, given by address and size. The first lines of all come before the others, so
-/// that the processor translates several addresses at a time.
+/// Prefetches objects, given by address and size. The first line of each comes before all others, so that their TLB
+/// misses overlap.
 #[inline]
 pub(crate) fn prefetch_objects(objects: &[(*const u8, usize)]) {
     for (at, _) in objects {
@@ -68,7 +68,7 @@ pub(crate) fn prefetch_objects(objects: &[(*const u8, usize)]) {
     }
 }
 
-/// Asks for the cache lines of a leaf.
+/// Prefetches a leaf.
 #[inline]
 pub(crate) fn prefetch_leaf(leaf: &[u8]) {
     if !leaf.is_empty() {
@@ -76,13 +76,13 @@ pub(crate) fn prefetch_leaf(leaf: &[u8]) {
     }
 }
 
-/// Asks for the cache line at an address, which need not be valid.
+/// Prefetches the cache line at an address, which need not be valid.
 #[inline]
 pub(crate) fn prefetch_address(address: usize) {
     line(std::ptr::without_provenance(address));
 }
 
-/// Asks for the cache lines of `bytes` bytes at an address, the first few of them.
+/// Prefetches the first cache lines of `bytes` bytes at an address.
 #[inline]
 pub(crate) fn prefetch<T>(at: *const T, bytes: usize) {
     lines(at.cast(), bytes, 0..LINES_MAX);

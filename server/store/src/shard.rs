@@ -1,7 +1,7 @@
-//! A shard: a lock's worth of decoded objects in hash tables, one per slice of the hash space.
+//! A shard: the decoded objects under one lock, with one hash table per slice of the hash space.
 //!
-//! It is memtable and cache in one. An object is in the table when it was touched and not evicted;
-//! a dirty one differs from the tree; a void one that the tree still knows stays as a tombstone.
+//! A shard is both memtable and cache. An object stays in it from its first use until it is evicted. A dirty object
+//! differs from the tree. A void object stays as a tombstone while the tree has an older version.
 
 mod header;
 mod large;
@@ -29,40 +29,41 @@ use tandem_merge::{
     CellId, DecodeError, Dot, Effect, NEVER, Object, OriginIndex, Origins, Stamp, Summary, Wanted,
 };
 
-/// Where an object lies in its slice's table.
+/// The index of an object in the hash table of its slice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Bucket(usize);
 
-/// One shard.
+/// The objects of one range of hashes, with their counts and sizes.
 #[derive(Debug)]
 pub(crate) struct Shard {
     slices: Slices,
-    /// The origin table as of now; the same in all shards of a database.
+    /// The current origin table, which is the same in all shards of a database.
     pub(crate) origins: Arc<Origins>,
-    /// Keys with content, and those of them with an end, in memory or tree.
+    /// Key counts of memory and tree together.
     pub(crate) counts: Counts,
-    /// By slice: no key that only the tree holds ends, or leaves something behind, before this; [`NEVER`] for none.
+    /// When each slice needs its next walk through the tree; [`NEVER`] if it needs none.
     pub(crate) cold_due: ColdDue,
-    /// Hashes of keys that were found past their end and are still there: they are not counted.
+    /// Hashes of keys that were found expired but are not removed yet. Clients do not count them.
     ended: HashSet<u64>,
-    /// Hashes of keys with leftovers that have to stay until others were heard.
+    /// Hashes of keys whose garbage must stay until other members have confirmed it.
     leftovers: Vec<u64>,
     /// Clients that watch or wait for its keys.
     pub(crate) interests: Interests,
-    /// The own life and a sequence: no other group was sent anything that is newer. `None`: all may
+    /// The local origin, and the sequence after which no record was sent to another group. `None` if all records may
     /// have been sent.
     pub(crate) unsent: Option<(OriginIndex, u64)>,
-    /// Keys in memory whose state in the tree may list leaves: by hash, the element from which on they are forgotten next.
+    /// Hashes of resident keys whose state in the tree may list leaves, each with the element at which eviction
+    /// continues.
     pub(crate) paged: HashMap<u64, usize>,
-    /// One bit per slice: whether memory has every key that the tree holds, so that the tree need not be asked.
+    /// One bit per slice, set if all its keys are in memory, so that a miss need not search the tree.
     whole: u64,
     /// Heap bytes of the objects in the tables.
     pub(crate) bytes: usize,
-    /// Those that have to stay.
+    /// The part of `bytes` that cannot be evicted.
     pub(crate) unsaved: Unsaved,
 }
 
-/// Returns the flags that the tree stores with an object.
+/// Returns the flags that describe an object as the tree's version of its key.
 fn tree_flags(object: &Object) -> u8 {
     let counts = Counts::of(object);
     let present = if counts.keys > 0 {
@@ -78,7 +79,7 @@ fn tree_flags(object: &Object) -> u8 {
     present | expires
 }
 
-/// Marks a dirty object as handed to a checkpoint. Returns what the tree gains by it.
+/// Marks a dirty object as handed to a checkpoint. Returns the change of the tree's counts.
 pub(crate) fn begin_flush(object: &mut Object) -> Counts {
     let flags = object.flags();
     let mut grown = Counts::of(object);
@@ -86,7 +87,7 @@ pub(crate) fn begin_flush(object: &mut Object) -> Counts {
         keys: i64::from(flags & flags::TREE_PRESENT != 0),
         expires: i64::from(flags & flags::TREE_EXPIRES != 0),
     };
-    // A small one that is not touched from here on goes as soon as memory is short.
+    // A small object becomes evictable at once, unless it is used again.
     let cooled = if object.heap_bytes() > LARGE_BYTES {
         0
     } else {
@@ -97,7 +98,7 @@ pub(crate) fn begin_flush(object: &mut Object) -> Counts {
     grown
 }
 
-/// When an object has to be looked at: at once when it has leftovers, else at its end.
+/// Returns when the sweeper must check an object: now if it has garbage, otherwise at its next expiry.
 #[inline]
 fn next_look(summary: Summary) -> Stamp {
     if summary.has_leftovers {
@@ -113,8 +114,8 @@ fn next_look_at(object: &Object) -> Stamp {
     ReadScope::run(|_| next_look(object.summary())).unwrap_or(0)
 }
 
-/// The same for an object that an effect of this stamp has just changed; [`NEVER`] when an entry for
-/// its former end, which still lies ahead, leads there.
+/// Like [`next_look`], after an effect with this stamp. Returns [`NEVER`] if the agenda entry for the `former` expiry
+/// is still pending and early enough.
 #[inline]
 fn next_look_after(summary: Summary, effect: &Effect<'_>, former: Stamp, stamp: Stamp) -> Stamp {
     let creates = matches!(
@@ -156,13 +157,13 @@ fn insert_new(slice: &mut HashTable<Object>, hash: u64, object: Object) -> Bucke
 /// Bytes at the beginning of an object that usually include its key.
 const KEY_PREFETCH_BYTES: usize = 128;
 
-/// Objects in a table from which on its address is noted for prefetching.
+/// Minimum number of objects in a table for which a prefetch hint is kept.
 const HINTED_MIN: usize = 8;
 
-/// Objects that are brought near at a time, while the shard is locked.
+/// Number of objects that are prefetched under one lock of the shard.
 pub(crate) const WARMED: usize = 128;
 
-/// Whether another group may know of an object, when it was sent nothing newer than this.
+/// Whether another group may know of an object, given the value of [`Shard::unsent`].
 #[inline]
 fn is_known(object: &Object, unsent: Option<(OriginIndex, u64)>) -> bool {
     unsent.is_some_and(|(life, sequence)| !object.is_created_after(life, sequence))
@@ -171,11 +172,11 @@ fn is_known(object: &Object, unsent: Option<(OriginIndex, u64)>) -> bool {
 /// Size above which an object is evicted later, since reading and writing it takes long.
 pub(crate) const LARGE_BYTES: usize = if cfg!(test) { 100_000 } else { 1 << 20 };
 
-/// Bytes of an object from which on a removal leaves freeing it to a thread.
-const FREED_HERE_MAX: usize = 256 << 10;
+/// Size of an object above which a background thread frees it.
+const FREED_INLINE_MAX: usize = 256 << 10;
 
 impl Shard {
-    /// An empty shard; `whole`: over an empty tree.
+    /// Creates an empty shard. `whole` means that the tree is empty, too.
     pub(crate) fn new(origins: Arc<Origins>, whole: bool) -> Self {
         Self {
             slices: Slices::default(),
@@ -193,13 +194,13 @@ impl Shard {
         }
     }
 
-    /// The table of a hash, if its slice holds anything.
+    /// Returns the table for a hash, if its slice is allocated.
     #[inline]
     fn table(&self, hash: u64) -> Option<&HashTable<Object>> {
         Some(&self.slices.get(slice_of(hash))?.table)
     }
 
-    /// The object of a key, if it is in memory.
+    /// Returns the object of a key, if it is in memory.
     #[inline]
     pub(crate) fn find<'s>(
         &'s self,
@@ -216,14 +217,13 @@ impl Shard {
             .find(table_hash(hash), |object| object.key() == key)
     }
 
-    /// The same for changing its flags.
     #[inline]
     fn get_mut(&mut self, hash: u64, key: &[u8]) -> Option<&mut Object> {
         let table = &mut self.slices.get_mut(slice_of(hash))?.table;
         table.find_mut(table_hash(hash), |object| object.key() == key)
     }
 
-    /// Where a key's object is, if it is in memory. Good until the next change of the shard.
+    /// Returns the bucket of a key, if it is in memory. Any change of the shard invalidates it.
     #[inline]
     pub(crate) fn bucket(&self, hash: u64, key: &[u8]) -> Option<Bucket> {
         self.table(hash)?
@@ -231,7 +231,7 @@ impl Shard {
             .map(Bucket)
     }
 
-    /// The object at a place that [`Shard::bucket`] or [`Shard::apply`] gave for this hash.
+    /// Returns the object in a bucket that [`Shard::bucket`] or [`Shard::apply`] returned for this hash.
     #[inline]
     pub(crate) fn at<'s>(
         &'s self,
@@ -263,9 +263,8 @@ impl Shard {
         Some(object.memory())
     }
 
-    /// Applies one effect to its key's object and keeps the books: key count, bytes, dirtiness. A
-    /// void object stays only as a tombstone for the tree. `bucket` is where the object is, and the
-    /// result where it is then.
+    /// Applies one effect to the object in `bucket`, or creates the object, and updates counts, sizes and flags. A void
+    /// object is removed unless the tree needs a tombstone. Returns the new bucket.
     #[inline]
     pub(crate) fn apply(
         &mut self,
@@ -292,7 +291,7 @@ impl Shard {
         {
             let (had, before, flags) = (object.summary(), object.heap_bytes(), object.flags());
             let is_known = is_known(object, self.unsent);
-            if before > FREED_HERE_MAX && object.goes_whole(effect, context) {
+            if before > FREED_INLINE_MAX && object.goes_whole(effect, context) {
                 free(std::mem::replace(object, Object::new(key)));
             }
             if flags & flags::FLUSHING != 0 {
@@ -318,7 +317,7 @@ impl Shard {
                 }
             }
             if !self.ended.is_empty() && self.ended.remove(&hash) {
-                // It counts again, if it is still there; whether it has ended is checked again.
+                // The key counts again, until the sweeper has rechecked its expiry.
                 next = 0;
             }
             if is_gone {
@@ -342,13 +341,13 @@ impl Shard {
         Ok(Some(bucket))
     }
 
-    /// Whether clients see anything of a key that is in memory.
+    /// Whether a key that is in memory is visible to clients.
     pub(crate) fn is_shown(&self, scope: &ReadScope, hash: u64, key: &[u8], now: Stamp) -> bool {
         let object = self.find(scope, hash, key);
         object.is_some_and(|object| object.kind(now, &self.origins).is_some())
     }
 
-    /// Keys as clients count them: what is known to be past its end is not there.
+    /// Returns the counts without the keys that are known to be expired.
     pub(crate) fn shown(&self) -> Counts {
         let ended = self.ended.len() as i64;
         Counts {
@@ -357,21 +356,21 @@ impl Shard {
         }
     }
 
-    /// Whether a key is among those.
+    /// Whether [`shown`](Self::shown) includes a key that is in memory.
     pub(crate) fn shows(&self, hash: u64, key: &[u8]) -> bool {
         let object = self.get(hash, key);
         object.is_some_and(Object::has_content) && !self.ended.contains(&hash)
     }
 
-    /// Whether no other group can know anything of an object's key.
+    /// Whether the key of an object was never sent to another group.
     pub(crate) fn is_only_here(&self, object: &Object) -> bool {
         self.unsent.is_some()
             && object.flags() & flags::KNOWN == 0
             && !is_known(object, self.unsent)
     }
 
-    /// Drops dead contributions of a key in memory, as far as `gone` says so of each one's origin and
-    /// last removal. Returns whether any went.
+    /// Drops the dead contributions of a resident key for which `gone(origin, last removal)` is true. Returns whether
+    /// it dropped any.
     pub(crate) fn drop_dead(
         &mut self,
         _: &ReadScope,
@@ -397,7 +396,7 @@ impl Shard {
         self.counts -= had;
         self.bytes = self.bytes + after - before;
         if !object.has_dead() && !object.is_void() {
-            // The last that it held may have gone, or it ends some day.
+            // The object may be empty now, or may have an expiry.
             agenda.push(next_look(object.summary()), hash);
         }
         if object.is_void() && flags & (flags::IN_TREE | flags::FLUSHING) == 0 {
@@ -409,7 +408,7 @@ impl Shard {
         true
     }
 
-    /// Puts in a whole object whose key is not in memory, as a change that the tree lacks.
+    /// Inserts a dirty object whose key is not in memory.
     pub(crate) fn insert(&mut self, hash: u64, mut object: Object) {
         let bytes = object.heap_bytes();
         object.set_flags(flags::DIRTY | flags::TOUCHED);
@@ -419,7 +418,7 @@ impl Shard {
         self.add(hash, object);
     }
 
-    /// Puts in what the tree holds of a key that is not in memory. Counts nothing: it was counted.
+    /// Caches an object from the tree whose key is not in memory. The counts already include it.
     pub(crate) fn admit(&mut self, hash: u64, mut object: Object) -> Bucket {
         let flags = flags::IN_TREE | flags::LOADED | flags::TOUCHED | flags::KNOWN;
         object.set_flags(flags | tree_flags(&object));
@@ -450,8 +449,7 @@ impl Shard {
         numbers.fold(0, |set, number| set | 1 << number)
     }
 
-    /// Brings the memory of some objects of a slice near, from the `from`th on. False: there are no
-    /// more.
+    /// Prefetches `count` objects of a slice, skipping the first `from`. Returns false at the end of the slice.
     pub(crate) fn warm(&self, slice: usize, from: usize, count: usize) -> bool {
         let objects: SmallVec<[&Object; WARMED]> =
             self.objects(slice).skip(from).take(count).collect();
@@ -464,7 +462,7 @@ impl Shard {
         objects.len() == count
     }
 
-    /// Bytes of the tables without the objects, of the agendas, and of the lists of what had to stay.
+    /// Returns the heap size of the tables, agendas and postponed keys, without the objects.
     pub(crate) fn table_bytes(&self) -> usize {
         self.slices.heap_bytes()
             + (self.leftovers.capacity() + 2 * self.ended.len()) * size_of::<u64>()
@@ -524,7 +522,7 @@ impl Shard {
                 due = due.min(next_look_at(object));
                 let size = object.heap_bytes();
                 *bytes -= size;
-                if size > FREED_HERE_MAX {
+                if size > FREED_INLINE_MAX {
                     free(std::mem::take(object));
                 }
             }
@@ -540,8 +538,8 @@ impl Shard {
         }
     }
 
-    /// Forgets everything, tree included: after a flush of the whole database. What was there is
-    /// handed over, to be freed.
+    /// Empties the shard for a flush, which also replaces the tree. Moves the tables to `emptied`, for the caller to
+    /// free.
     pub(crate) fn clear(&mut self, emptied: &mut Vec<HashTable<Object>>) {
         self.whole = u64::MAX;
         self.interests.flushed();

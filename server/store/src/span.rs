@@ -1,10 +1,10 @@
-//! Objects copied out of memory while their shard is locked: keys and encoded states one after the other in an
-//! arena. A large one is copied as it is, which takes constant time.
+//! Snapshots of objects, taken while their shard is locked. Keys and encoded states are appended to an arena. A large
+//! object is cloned instead, which takes constant time.
 
 use lsm_tree::Slice;
 use tandem_merge::Object;
 
-/// Where one object's copy stands in its arena. A void one hides what the tree has.
+/// The location of one object's snapshot in its arena. A void object acts as a tombstone.
 pub(crate) struct Span {
     pub(crate) hash: u64,
     key: usize,
@@ -17,7 +17,7 @@ pub(crate) struct Span {
 }
 
 impl Span {
-    /// Copies an object behind the arena's end; `large_bytes` is the size from which on it is a large one.
+    /// Appends an object to the arena, or clones it if it has at least `large_bytes`.
     pub(crate) fn copy(
         hash: u64,
         object: &Object,
@@ -46,23 +46,22 @@ impl Span {
         }
     }
 
-    /// Bytes that it takes in the arena.
+    /// Returns its size in the arena.
     pub(crate) fn bytes(&self) -> usize {
         self.end - self.key
     }
 
-    /// The key.
     pub(crate) fn key<'a>(&self, arena: &'a [u8]) -> &'a [u8] {
         &arena[self.key..self.state]
     }
 
-    /// Copies of key and encoded state, which outlast the arena.
-    pub(crate) fn apart(self, arena: &[u8]) -> (Self, Slice, Option<Slice>) {
+    /// Copies the key and encoded state out of the arena.
+    pub(crate) fn detach(self, arena: &[u8]) -> (Self, Slice, Option<Slice>) {
         let (key, state) = (self.key(arena).into(), self.state(arena).map(Slice::from));
         (self, key, state)
     }
 
-    /// The encoded state; `None` for a void object, and a large one.
+    /// Returns the encoded state, or `None` for a void or large object.
     pub(crate) fn state<'a>(&self, arena: &'a [u8]) -> Option<&'a [u8]> {
         (!self.is_void && self.large.is_none()).then(|| &arena[self.state..self.end])
     }

@@ -1,4 +1,4 @@
-//! All databases of one instance: opened when they exist or are first used.
+//! All databases of one instance. Existing ones are opened at startup, others on first use.
 
 use crate::database::{Database, OpenReport, Options};
 use crate::disk::{Disk, Space};
@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use tandem_merge::Origin;
 
-/// Number of the database that holds what belongs to the server and is replicated: functions and users.
-/// Clients cannot select it.
+/// Number of the system database, which holds replicated server state such as functions and users. Clients cannot
+/// select it.
 pub const SYSTEM: u32 = 256;
 
 /// The databases of an instance.
@@ -38,8 +38,8 @@ impl std::fmt::Debug for Store {
 }
 
 impl Store {
-    /// Opens every database that has a directory under `root`; `count` is what SELECT may pick.
-    /// `report` is called with what each recovery did.
+    /// Opens every database that has a directory under `root`, and calls `report` with the result of each recovery.
+    /// `count` is the number of selectable databases.
     pub fn open(
         root: &Path,
         count: u32,
@@ -70,7 +70,7 @@ impl Store {
             if !there.is_empty() {
                 let (database, what) = store.open_one(number)?;
                 report(number, what);
-                // A slot is set once; this one is new.
+                // No slot has been set yet.
                 if let Some(slot) = store.slot(number) {
                     drop(slot.set(database));
                 }
@@ -94,12 +94,12 @@ impl Store {
         )
     }
 
-    /// Space of the file system that the databases are on.
+    /// Returns the size and free space of the file system under the databases.
     pub fn space(&self) -> std::io::Result<Space> {
         self.disk.space(&self.root)
     }
 
-    /// How many databases SELECT may pick from.
+    /// Returns the number of selectable databases.
     pub fn count(&self) -> u32 {
         self.slots.len() as u32
     }
@@ -110,13 +110,13 @@ impl Store {
         self.slots.get(number as usize).or_else(system)
     }
 
-    /// The database if it is open.
+    /// Returns a database if it is open.
     #[inline]
     pub fn get(&self, number: u32) -> Option<&Arc<Database>> {
         self.slot(number)?.get()
     }
 
-    /// The database, opened now if it never was. `None`: no such number.
+    /// Returns a database, opening it if necessary. Returns `None` if the number is out of range.
     pub fn database(&self, number: u32) -> Result<Option<&Arc<Database>>, StoreError> {
         let Some(slot) = self.slot(number) else {
             return Ok(None);
@@ -151,17 +151,17 @@ impl Store {
         }
     }
 
-    /// All open databases in order, the one of the server's own last.
+    /// Iterates over the open databases in order, with the system database last.
     pub fn opened(&self) -> impl Iterator<Item = &Arc<Database>> {
         self.selectable().chain(self.system.get())
     }
 
-    /// The open databases that clients can select, in order.
+    /// Iterates over the open databases that clients can select, in order.
     pub fn selectable(&self) -> impl Iterator<Item = &Arc<Database>> {
         self.slots.iter().filter_map(OnceLock::get)
     }
 
-    /// Begins a writer's life in every database, those opened later included.
+    /// Makes all databases accept local writes under `origin`, including those that are opened later.
     pub fn begin_life(&self, origin: Origin) {
         let mut life = self.opening.lock();
         *life = Some(origin);
@@ -179,7 +179,7 @@ impl Store {
         *closed = numbers;
     }
 
-    /// Ends the writer's life everywhere.
+    /// Makes all databases refuse local writes.
     pub fn end_life(&self) {
         let mut life = self.opening.lock();
         *life = None;

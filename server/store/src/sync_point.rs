@@ -1,8 +1,8 @@
-//! How far a log was durable when it was last synced, and what was held then. In a file beside the log,
-//! so that a log whose end was cut off or removed is told from one that a crash has torn.
+//! The `SYNCED` file: the durable LSN and version vector at the last sync. It lets recovery distinguish a log that was
+//! truncated or removed from one that a crash has torn.
 //!
-//! The file is written in place after each sync and never synced itself: after power loss it may be an
-//! older one, or torn, and then it says less. It never says too much.
+//! The file is overwritten in place after each sync, and is never synced itself. After a power loss it may be stale or
+//! torn, so it is only a lower bound.
 
 use crate::disk::Disk;
 use std::path::{Path, PathBuf};
@@ -11,21 +11,20 @@ use tandem_merge::codec::{DecodeError, Reader, put_varint};
 use tandem_merge::{Origins, VersionVector};
 
 const MAGIC: &[u8; 8] = b"TNDMSYN\n";
-/// Name of the file.
 const FILE: &str = "SYNCED";
-/// Bytes in front of the body: magic, its length and its checksum.
+/// Size of the header: magic, body length and body checksum.
 const HEAD_BYTES: usize = 16;
 
 /// The durable state at a sync.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct SyncPoint {
-    /// Lsn up to which the log was durable.
+    /// LSN up to which the log was durable.
     pub(crate) lsn: u64,
-    /// Lsn before which the log belongs to a state that was given up.
+    /// LSN before which the log belongs to a discarded state.
     pub(crate) serve_from: u64,
-    /// The origins that `vv` speaks of.
+    /// The origin table for `vv`.
     pub(crate) origins: Origins,
-    /// The version vector at that lsn.
+    /// The version vector at that LSN.
     pub(crate) vv: VersionVector,
 }
 
@@ -67,7 +66,7 @@ impl SyncPoint {
         })
     }
 
-    /// Reads that of a database; one that says nothing when there is none that can be read.
+    /// Loads the sync point of a database. Returns LSN 0 if the file is missing or damaged.
     pub(crate) fn load(disk: &dyn Disk, directory: &Path) -> std::io::Result<Self> {
         let Some(bytes) = disk.read(&directory.join(FILE))? else {
             return Ok(Self::default());
@@ -83,16 +82,16 @@ impl SyncPoint {
     }
 }
 
-/// The file. It is opened for each sync, which spares a descriptor per database.
+/// The `SYNCED` file. It is reopened for each sync, which saves a file descriptor per database.
 pub(crate) struct SyncFile {
     disk: Arc<dyn Disk>,
     path: PathBuf,
-    /// Lsn that it names.
+    /// The LSN that the file contains.
     lsn: u64,
 }
 
 impl SyncFile {
-    /// Creates the file of a database unless it exists. It says `point` now.
+    /// Creates the file of a database unless it exists. `point` is its current content.
     pub(crate) fn of(disk: &Arc<dyn Disk>, directory: &Path, point: &SyncPoint) -> Self {
         let path = directory.join(FILE);
         if let Err(error) = disk.open(&path).or_else(|_| disk.create(&path)) {
@@ -109,12 +108,11 @@ impl SyncFile {
         }
     }
 
-    /// Lsn that it names.
     pub(crate) fn lsn(&self) -> u64 {
         self.lsn
     }
 
-    /// Writes down a sync. When that fails it goes on saying less.
+    /// Records a sync. Errors are ignored, because the old content is still a lower bound.
     pub(crate) fn put(&mut self, point: &SyncPoint) {
         if let Ok(file) = self.disk.open(&self.path)
             && file.append(0, &point.encode()).is_ok()
@@ -130,7 +128,7 @@ mod tests {
     use tandem_merge::Origin;
 
     #[test]
-    fn a_point_comes_back_also_over_a_longer_one_and_no_part_of_it_does() {
+    fn a_sync_point_decodes_with_trailing_bytes_but_not_when_truncated() {
         let mut origins = Origins::default();
         let mut vv = VersionVector::new();
         let origin = origins.intern(Origin {

@@ -1,5 +1,5 @@
-//! The LSM tree behind a database's tables: keys in order of their hash, written by sorted ingestion
-//! only. It has no log of its own; what it lacks is replayed from ours.
+//! The LSM tree under a database's hash tables. Keys are ordered by hash and written only by sorted ingestion. The tree
+//! has no write-ahead log: recovery replays the database's log on top of it.
 //!
 //! ```text
 //! hash of the key u64 | key                state
@@ -21,7 +21,7 @@ pub use error::TreeError;
 pub(crate) use scope::ReadScope;
 pub(crate) use summary::Summary;
 
-use crate::background::give_way;
+use crate::background::yield_core;
 use crate::disk::{Disk, RealDisk};
 use lsm_tree::checksum::ChecksummedWriter;
 use lsm_tree::config::{CompressionPolicy, PinningPolicy};
@@ -61,7 +61,7 @@ impl std::fmt::Debug for Engine {
 }
 
 impl Engine {
-    /// A block cache of this many bytes, and at most `files` open tables.
+    /// Creates an engine with a block cache of `cache_bytes` and at most `files` open tables.
     pub fn new(cache_bytes: u64, files: usize) -> Self {
         Self(Backend::Files {
             cache: Arc::new(Cache::with_capacity_bytes(cache_bytes)),
@@ -69,7 +69,7 @@ impl Engine {
         })
     }
 
-    /// Trees in memory, for simulations: they live as long as a clone of this engine does.
+    /// Creates an engine for simulations. Its trees are in memory, and live as long as any clone of the engine.
     pub fn memory() -> Self {
         Self(Backend::Memory(MemoryTrees::default()))
     }
@@ -94,21 +94,21 @@ impl Engine {
     }
 }
 
-/// One tree in a directory of its own, which is made when something is written.
+/// An LSM tree in its own directory, which is created by the first write.
 pub struct Tree {
     rows: Arc<OnceLock<Rows>>,
     pages: Arc<Pages>,
-    /// Number of the last page that was named.
+    /// The last allocated page number.
     last_page: OnceLock<AtomicU64>,
     engine: Engine,
     directory: PathBuf,
     empty: AtomicBool,
-    /// Runs that were ingested.
+    /// Number of ingested runs.
     version: AtomicU64,
     /// Held during a compaction.
     compacting: Mutex<()>,
     turnover: Mutex<Turnover>,
-    /// Removes the directory once it has no readers.
+    /// Whether dropping the tree removes its directory.
     is_to_be_deleted: AtomicBool,
 }
 
@@ -135,7 +135,7 @@ impl Drop for Tree {
     }
 }
 
-/// Rows that are written between two looks at the clock.
+/// Number of rows between two calls of [`yield_core`].
 const ROWS_PER_PAUSE: usize = 32;
 
 /// Length of the hash in front of each tree key.
@@ -148,7 +148,7 @@ fn tree_key(hash: u64, key: &[u8]) -> Vec<u8> {
     out
 }
 
-/// One key with its encoded state, as a scan gives it.
+/// A key with its encoded state, as returned by a scan.
 #[derive(Debug, Clone)]
 pub struct Stored {
     /// Hash of the key.
@@ -165,19 +165,19 @@ impl Stored {
         }
     }
 
-    /// The key.
+    /// Returns the key without its hash.
     pub fn key(&self) -> &[u8] {
         self.pair.0.get(HASH_BYTES..).unwrap_or_default()
     }
 
-    /// The encoded state.
+    /// Returns the encoded object.
     pub fn state(&self) -> &[u8] {
         &self.pair.1
     }
 }
 
 impl Tree {
-    /// Opens the tree that is known to be in `directory`.
+    /// Opens an existing tree. Fails if its version files are missing or damaged.
     pub fn open(engine: &Engine, directory: &Path) -> Result<Self, TreeError> {
         if matches!(engine.0, Backend::Files { .. }) {
             check_version(directory).map_err(|source| TreeError {
@@ -189,7 +189,7 @@ impl Tree {
         Self::create(engine, directory)
     }
 
-    /// Creates an empty tree in `directory`; one that was created before may be there.
+    /// Opens the tree in `directory`, creating an empty one if there is none.
     pub fn create(engine: &Engine, directory: &Path) -> Result<Self, TreeError> {
         let tree = Self::fresh(engine, directory);
         let (rows, empty) = open_rows(engine, directory)?;
@@ -198,7 +198,7 @@ impl Tree {
         Ok(tree)
     }
 
-    /// An empty tree. Takes no time: nothing is on the disk before something is written.
+    /// Returns an empty tree without any I/O. The first ingestion creates its directory.
     pub fn fresh(engine: &Engine, directory: &Path) -> Self {
         let rows = Arc::new(OnceLock::new());
         Self {
@@ -234,25 +234,25 @@ impl Tree {
         }
     }
 
-    /// Name of its directory inside the database's.
+    /// Returns the name of the tree's directory within the database directory.
     pub fn name(&self) -> String {
         self.directory
             .file_name()
             .map_or_else(String::new, |n| n.to_string_lossy().into_owned())
     }
 
-    /// A number that changes when what it holds does.
+    /// Returns a counter that increases whenever the contents change.
     pub fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
     }
 
-    /// Whether nothing was ever ingested: lets a miss skip the look-up.
+    /// Whether nothing was ever ingested, so that lookups can be skipped.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.empty.load(Ordering::Acquire)
     }
 
-    /// Marks the directory for removal when the last user lets go.
+    /// Marks the directory for removal when the last reference is dropped.
     pub fn delete_when_unused(&self) {
         self.is_to_be_deleted.store(true, Ordering::Release);
     }
@@ -262,7 +262,7 @@ impl Tree {
         self.is_to_be_deleted.load(Ordering::Acquire)
     }
 
-    /// The stored state of a key.
+    /// Returns the encoded state of a key.
     pub fn get(&self, hash: u64, key: &[u8]) -> Result<Option<Slice>, TreeError> {
         if self.is_empty() {
             return Ok(None);
@@ -272,7 +272,7 @@ impl Tree {
         Ok(found.flatten())
     }
 
-    /// The object of a state that this tree holds.
+    /// Decodes a state from this tree. The leaves of a large object are read on demand.
     pub(crate) fn load(
         &self,
         _: &ReadScope,
@@ -282,12 +282,12 @@ impl Tree {
         Object::load(key, state, &self.pages)
     }
 
-    /// The leaves of its large collections.
+    /// Returns the loader of the leaves of large collections.
     pub(crate) fn pages(&self) -> &Arc<Pages> {
         &self.pages
     }
 
-    /// Numbers of all pages.
+    /// Returns the numbers of all pages, in order.
     #[cfg(test)]
     pub(crate) fn page_numbers(&self) -> Vec<u64> {
         let Some(Rows::Files { tree, .. }) = self.rows.get() else {
@@ -300,7 +300,7 @@ impl Tree {
             .collect()
     }
 
-    /// Names pages that have never been used. To be called by one thread at a time.
+    /// Returns an allocator of unused page numbers. Only one thread may call this at a time.
     pub(crate) fn new_page(&self) -> Result<impl FnMut() -> PageId, TreeError> {
         if self.last_page.get().is_none() {
             let last = self.rows.get().map(Rows::last_key).transpose();
@@ -312,14 +312,14 @@ impl Tree {
         Ok(|| PageId::MIN.saturating_add(last.fetch_add(1, Ordering::Relaxed)))
     }
 
-    /// All keys with a hash from `first` to `last`, as of now, in order of (hash, key).
+    /// Iterates over a snapshot of the keys with a hash in `first..=last`, in order of (hash, key).
     pub fn scan(
         &self,
         first: u64,
         last: u64,
     ) -> Box<dyn Iterator<Item = Result<Stored, TreeError>> + Send> {
         let directory = self.directory.clone();
-        // Pages lie behind the last hash that a key may have.
+        // Pages sort after the highest hash of any key.
         let upper = Bound::Excluded(last.saturating_add(1).to_be_bytes().to_vec());
         let range = (Bound::Included(first.to_be_bytes().to_vec()), upper);
         let tree = match self.rows.get() {
@@ -383,7 +383,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Sorted runs that a read may have to look into.
+    /// Returns the number of sorted runs that a lookup may have to search.
     pub fn run_count(&self) -> usize {
         match self.rows.get() {
             None => 0,
@@ -392,7 +392,7 @@ impl Tree {
         }
     }
 
-    /// Bytes on disk.
+    /// Returns the size of all tables in bytes.
     pub fn disk_bytes(&self) -> u64 {
         match self.rows.get() {
             None => 0,
@@ -402,8 +402,8 @@ impl Tree {
     }
 }
 
-/// Checks the two files that say which tables a tree has. Without them it would begin empty, and a
-/// damaged list would have the tables removed that it does not name.
+/// Checks the two files that list the tables of a tree. Without them the engine would start empty, and with a damaged
+/// list it would delete the tables that are not listed.
 ///
 /// ```text
 /// current = number of the version u64 | checksum of v<number> u128 | 0
@@ -457,9 +457,9 @@ fn open_files(
     let tree = Config::new(directory, sequence.clone(), visible.clone())
         .use_cache(Arc::clone(cache))
         .use_descriptor_table(Some(Arc::clone(descriptors)))
-        // In small parts at all levels. A whole index keeps, while its table is written by a compaction,
-        // every block that was read for it, because the last key of each lies in the block. And a whole
-        // filter of 600 KB per table drives all else out of a small cache.
+        // Partition indexes and filters at all levels. During a compaction, an unpartitioned index pins every block
+        // that was read, because it refers to the last key of each. An unpartitioned filter of 600 KB per table evicts
+        // everything else from a small cache.
         .index_block_partitioning_policy(PinningPolicy::all(true))
         .filter_block_partitioning_policy(PinningPolicy::all(true))
         .data_block_compression_policy(CompressionPolicy::new([
@@ -481,11 +481,11 @@ enum Ingestion<'t> {
     Memory(Vec<(Vec<u8>, Option<Slice>)>),
 }
 
-/// Takes a sorted run.
+/// The writer of a sorted run.
 pub(crate) struct Sink<'t> {
     into: Ingestion<'t>,
     count: usize,
-    /// Memory of a key with its hash.
+    /// Reused buffer for the hash and key of a row.
     key: Vec<u8>,
     directory: &'t Path,
     turnover: Turnover,
@@ -500,18 +500,18 @@ impl std::fmt::Debug for Sink<'_> {
 }
 
 impl Sink<'_> {
-    /// Gives the run up: none of it becomes visible.
+    /// Abandons the run, so that none of it becomes visible.
     pub(crate) fn discard(&mut self) {
         self.count = 0;
     }
 
-    /// Takes the next page; `None` removes it. Pages follow all keys.
+    /// Writes the next page, or removes it for `None`. Pages must follow all keys.
     pub(crate) fn put_page(&mut self, page: PageId, leaf: Option<&[u8]>) -> Result<(), TreeError> {
         self.turnover.note(leaf);
         self.put(pages::HASH, &page.get().to_be_bytes(), leaf)
     }
 
-    /// Takes the next key, its hash and its state; `None` writes a tombstone.
+    /// Writes the next key with its state, or a tombstone for `None`.
     pub(crate) fn put(
         &mut self,
         hash: u64,
@@ -530,7 +530,7 @@ impl Sink<'_> {
             }
         };
         if self.count.is_multiple_of(ROWS_PER_PAUSE) {
-            give_way();
+            yield_core();
         }
         let key = self.key.as_slice();
         match state {

@@ -3,25 +3,25 @@
 use crate::flags;
 use std::ops::AddAssign;
 
-/// Bytes that a checkpoint may write for each byte that was changed, or read to be changed, since the
-/// last one, when it is written only to have memory.
+/// Maximum write amplification of a checkpoint that only serves to free memory: bytes written per byte that was
+/// changed, or read to be changed, since the last checkpoint.
 const WRITTEN_PER_CHANGED: u64 = 8;
 
-/// Heap bytes of objects that cannot be forgotten.
+/// Heap bytes of objects that cannot be evicted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Unsaved {
-    /// Of those that differ from the tree.
+    /// Bytes of objects that differ from the tree.
     pub dirty: usize,
-    /// Of those among them that were read from the tree to be changed since the last checkpoint.
+    /// The part of `dirty` that was read from the tree since the last checkpoint.
     pub read: usize,
-    /// Of those that a checkpoint is writing.
+    /// Bytes of objects that a checkpoint is writing.
     pub flushing: usize,
-    /// Of the leaves among those that were copied to be changed.
+    /// Bytes of leaves that were copied on write while a checkpoint shared them.
     pub copied: usize,
 }
 
 impl Unsaved {
-    /// An object with these flags was changed; it had `before` bytes and has `after`.
+    /// Accounts for a change of an object from `before` to `after` bytes. `flags` are those from before the change.
     #[inline]
     pub(crate) fn change(&mut self, flags: u8, before: usize, after: usize) {
         if flags & flags::DIRTY != 0 {
@@ -43,15 +43,15 @@ impl Unsaved {
         self.dirty = self.dirty.saturating_sub(bytes);
     }
 
-    /// A checkpoint has failed to write this many bytes.
-    pub(crate) fn take_back(&mut self, bytes: usize) {
+    /// Counts bytes as dirty again after a checkpoint failed to write them.
+    pub(crate) fn redirty(&mut self, bytes: usize) {
         self.dirty += bytes;
         self.read += bytes;
     }
 
-    /// Whether memory gains by a checkpoint: more than `max` bytes are dirty, and they are not the same
-    /// ones that the last checkpoint wrote. A large object that is changed all the time, a little each
-    /// time, would be written whole for each change. `logged`: bytes that the log has grown by since then.
+    /// Whether a checkpoint is worth its cost in order to free memory: more than `max` bytes are dirty, and the write
+    /// amplification is acceptable. Otherwise a large object with frequent small changes would be rewritten for each of
+    /// them. `logged` is the growth of the log since the last checkpoint, in bytes.
     pub fn is_worth_writing(&self, max: usize, logged: u64) -> bool {
         let changed = logged.saturating_add(self.read as u64);
         self.dirty > max && self.dirty as u64 <= changed.saturating_mul(WRITTEN_PER_CHANGED)
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_read_to_be_changed_makes_room_at_once() {
+    fn objects_that_were_loaded_and_changed_justify_a_checkpoint() {
         let mut unsaved = Unsaved::default();
         for _ in 0..30 {
             unsaved.change(flags::LOADED, MIB, MIB + 10);
@@ -92,14 +92,14 @@ mod tests {
     }
 
     #[test]
-    fn strings_that_grow_by_their_first_patch_make_room_at_once() {
+    fn strings_that_grow_by_their_first_patch_justify_a_checkpoint() {
         let mut unsaved = Unsaved::default();
         unsaved.change(0, 30 * MIB, 60 * MIB);
         assert!(unsaved.is_worth_writing(20 * MIB, 100));
     }
 
     #[test]
-    fn an_object_counts_with_the_bytes_that_it_has_now() {
+    fn a_dirty_object_counts_with_its_current_size() {
         let mut unsaved = Unsaved::default();
         unsaved.change(0, 0, 100);
         unsaved.change(flags::DIRTY, 100, 5_000);

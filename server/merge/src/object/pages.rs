@@ -1,19 +1,18 @@
-//! Leaves of large collections on disk. A leaf that was written there may be forgotten when memory is short, and is
-//! read again when a command looks at it.
+//! Leaves of large collections on disk. A stored leaf can be evicted from memory, and is loaded again on demand.
 
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// Names a leaf on disk, which never changes.
+/// Identifies a leaf on disk. Stored leaves are immutable.
 pub type PageId = NonZeroU64;
 
 type Read = dyn Fn(PageId) -> Option<Arc<[u8]>> + Send + Sync;
 
-/// The leaves that one tree on disk holds.
+/// The loader of the leaves of one tree on disk, with their memory accounting.
 pub struct Pages {
     read: Box<Read>,
-    /// Bytes of memory that leaves take which are on disk as well.
+    /// Heap bytes of the cached leaves.
     held: AtomicUsize,
     /// Bytes of leaves that were changed after they had been read.
     changed: AtomicUsize,
@@ -28,8 +27,8 @@ impl std::fmt::Debug for Pages {
 }
 
 impl Pages {
-    /// `read` returns the bytes of a leaf. When it cannot, it returns `None` and keeps the error for the caller of the
-    /// command: what a command makes of an object with such a leaf is wrong.
+    /// Creates a loader. If `read` returns `None`, the leaf appears empty and any result computed from its object is
+    /// wrong, so `read` must report the error to the code that would use that result.
     pub fn new(read: impl Fn(PageId) -> Option<Arc<[u8]>> + Send + Sync + 'static) -> Arc<Self> {
         Arc::new(Self {
             read: Box::new(read),
@@ -38,12 +37,12 @@ impl Pages {
         })
     }
 
-    /// Bytes of memory that can be gained by forgetting leaves.
+    /// Returns the heap bytes that evicting all cached leaves would free.
     pub fn held_bytes(&self) -> usize {
         self.held.load(Ordering::Relaxed)
     }
 
-    /// Bytes of leaves that were read to be changed since the last call of [`reset_changed`](Self::reset_changed).
+    /// Returns the bytes of leaves that were loaded and changed since [`reset_changed`](Self::reset_changed).
     pub fn changed_bytes(&self) -> usize {
         self.changed.load(Ordering::Relaxed)
     }
@@ -54,7 +53,7 @@ impl Pages {
     }
 }
 
-/// The bytes of a leaf that is on disk as well.
+/// A cached copy of a stored leaf.
 #[derive(Debug)]
 struct Held {
     leaf: Arc<[u8]>,
@@ -76,7 +75,7 @@ impl Held {
         Arc::new(held)
     }
 
-    /// Bytes of memory that it takes, counts of references included.
+    /// Returns its heap size, including the reference counts.
     fn bytes(&self) -> usize {
         size_of::<Self>() + self.leaf.len() + 32
     }
@@ -102,13 +101,13 @@ impl Page {
         Self { id, held }
     }
 
-    /// Returns its bytes if they are in memory, else none.
+    /// Returns its bytes if they are cached, and an empty slice otherwise.
     #[inline]
     pub(crate) fn held(&self) -> &[u8] {
         self.held.get().map_or(&[], |held| &held.leaf)
     }
 
-    /// A leaf that has been written.
+    /// Creates a page for a leaf that was just stored, and keeps it cached.
     pub(crate) fn written(id: PageId, leaf: &Arc<[u8]>, pages: &Arc<Pages>) -> Self {
         let held = Held::new(Arc::clone(leaf), false, pages);
         Self {
@@ -117,7 +116,7 @@ impl Page {
         }
     }
 
-    /// The leaf's bytes; `None` when they cannot be read.
+    /// Returns the leaf's bytes, loading and caching them if necessary. Returns `None` if they cannot be read.
     #[inline]
     pub(crate) fn leaf(&self, pages: &Arc<Pages>) -> Option<&Arc<[u8]>> {
         if let Some(held) = self.held.get() {
@@ -130,13 +129,13 @@ impl Page {
         Some(&self.held.get_or_init(|| Held::new(leaf, true, pages)).leaf)
     }
 
-    /// The leaf's bytes for a single look: they are not kept.
+    /// Like [`leaf`](Self::leaf), without caching the bytes.
     pub(crate) fn peek(&self, pages: &Arc<Pages>) -> Option<Arc<[u8]>> {
         let held = self.held.get().map(|held| Arc::clone(&held.leaf));
         held.or_else(|| (pages.read)(self.id))
     }
 
-    /// Notes that its bytes are replaced by others.
+    /// Counts the leaf as changed, if it was loaded from disk.
     pub(crate) fn note_changed(&self) {
         if let Some(held) = self.held.get().filter(|held| held.was_read) {
             let changed = &held.pages.changed;

@@ -1,4 +1,4 @@
-//! The work of a person: planned changes, and the repairs that the runbooks leave to one.
+//! The simulated administrator: planned changes, and the manual repairs of the runbooks.
 
 use crate::call::Command;
 use crate::dial::address;
@@ -67,7 +67,7 @@ impl World {
         if let Some(hub) = &mut self.hub {
             let (id, target) = (group as u32 + 1, address(chosen));
             let applied = hub.registry.apply(&Change::Transfer { id, target });
-            applied.expect("a replica of a member can take its place");
+            applied.expect("a replica of a member can become its primary");
             hub.masters.insert(group, chosen);
         }
     }
@@ -139,10 +139,10 @@ impl World {
             return false;
         }
         let all: Vec<Held> = self.instances.iter().map(Instance::held).collect();
-        all[at].iter().any(|(place, row)| {
-            let rows = || all.iter().filter_map(|held| held.get(place));
+        all[at].iter().any(|(key, row)| {
+            let rows = || all.iter().filter_map(|held| held.get(key));
             let is_nowhere = |&(_, last): &(u64, u64)| !rows().any(|row| row.covers(last));
-            place.1.server_id == instance.identity.server_id && row.holes.iter().any(is_nowhere)
+            key.1.server_id == instance.identity.server_id && row.holes.iter().any(is_nowhere)
         })
     }
 

@@ -11,7 +11,7 @@ pub(crate) const OPERATOR: usize = usize::MAX;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Command {
     Status,
-    /// The same from the operator, with its hang timeout.
+    /// `Status` from the operator, with its hang timeout.
     Probe(u64),
     Promote {
         epoch: u64,
@@ -34,7 +34,7 @@ pub(crate) enum Command {
         source: usize,
         mode: FullMode,
     },
-    /// `RESYNC` of all links that have lost their place.
+    /// `RESYNC` of all links whose log position is lost.
     Mend,
     Disconnect,
     SetRw(Route),

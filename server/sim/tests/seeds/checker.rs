@@ -1,4 +1,4 @@
-//! The judgement at the end: everything is everywhere, equal, and what was answered is there.
+//! The final checks: all instances have the same data, which includes every acknowledged write.
 
 use crate::dial::Dial;
 use crate::failure::Failure;
@@ -23,7 +23,7 @@ impl World {
         digests.collect()
     }
 
-    /// Whether everything is up, whole, and holds the same.
+    /// Whether all instances are up, healthy and streaming, and hold the same records.
     pub(crate) fn has_converged(&self) -> bool {
         let first = self.instances[0].held();
         let is_streaming =
@@ -89,7 +89,7 @@ impl World {
 
     fn check_database(&self, number: u32) -> Result<(), Failure> {
         let stores = self.instances.iter().filter_map(|one| one.store.as_ref());
-        // One that was never used is opened now, and empty.
+        // A database that was never used is created here, empty.
         let databases: Vec<&Arc<Database>> = stores
             .filter_map(|store| store.database(number).transpose())
             .collect::<Result<_, _>>()?;
@@ -168,8 +168,8 @@ impl World {
         Ok(())
     }
 
-    /// Each origin's records stand in a log once and in order. A log behind damage, or of a state
-    /// that was given up, may hold some of them again.
+    /// Checks that a log has the records of each origin once and in order. Skips damaged logs and discarded states,
+    /// which may repeat records.
     fn check_log(&self, at: usize) -> Result<(), Failure> {
         let instance = &self.instances[at];
         if instance.is_damaged {
@@ -200,14 +200,14 @@ fn check_order(name: &str, database: &Arc<Database>) -> Result<(), Failure> {
             peek(entry.payload).map_err(|error| Failure::new("decode", error.to_string()))?;
         let high = highs.insert(origin.0, sequence).unwrap_or(0);
         if sequence <= high {
-            let text = format!("{name}: origin {origin:?}, {sequence} behind {high}");
+            let text = format!("{name}: origin {origin:?}, {sequence} after {high}");
             return Err(Failure::new("log order", text));
         }
     }
     Ok(())
 }
 
-/// Returns an instance's elements of the ledger set of a life.
+/// Returns an instance's elements of the ledger set of an origin.
 pub(crate) fn elements(database: &Arc<Database>, life: Origin) -> Result<BTreeSet<u64>, Failure> {
     let key = key_of(life);
     let locked = database.lock_one(&key, 0)?;

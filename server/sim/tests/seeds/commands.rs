@@ -6,7 +6,7 @@
 use tandem_sim::random::Random;
 
 /// A command with its arguments.
-pub(crate) type Command = Vec<Vec<u8>>;
+pub(crate) type CommandLine = Vec<Vec<u8>>;
 
 /// The commands of each family. The first one adds an element.
 const FAMILIES: &[&str] = &[
@@ -71,7 +71,7 @@ impl Choice {
 }
 
 /// Draws the commands of one record: mostly one, sometimes a transaction.
-pub(crate) fn draw(random: &mut Random) -> Vec<Command> {
+pub(crate) fn draw(random: &mut Random) -> Vec<CommandLine> {
     let family = random.below(FAMILIES.len());
     let mut key = || match random.below(12) {
         0 => format!("k{}-0", random.below(FAMILIES.len())),

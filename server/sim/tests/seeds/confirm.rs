@@ -1,4 +1,4 @@
-//! A writer asks its replicas and peers whether it was replaced, as `server/node/src/tasks/confirm.rs` does.
+//! A writer asks its replicas and peers whether it was replaced, as the server does.
 
 use crate::call::Command;
 use crate::front::Check;

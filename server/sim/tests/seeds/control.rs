@@ -211,7 +211,7 @@ impl World {
             return Err(format!("STALE epoch {epoch}"));
         }
         self.report.promotions += u64::from(epoch > 1 && !is_own);
-        let same = self.sabotage == Sabotage::SameLife;
+        let same = self.sabotage == Sabotage::SameOrigin;
         self.instances[at].begin_life(epoch, &mut self.random, same);
         Ok(())
     }
@@ -263,14 +263,14 @@ fn refuse_from_now_on(
     server_id: u32,
     now_ms: u64,
 ) -> Result<(), tandem_store::StoreError> {
-    let mut behind = BTreeMap::new();
+    let mut positions = BTreeMap::new();
     for database in instance.databases() {
         database.sync()?;
         let receipt = database.append_heartbeat(instance.now(now_ms), false, &[])?;
         database.flush(receipt.lsn)?;
-        behind.insert(database.number, Place::of(database));
+        positions.insert(database.number, Place::of(database));
     }
     let reservations = &instance.endpoint.reservations;
-    reservations.remove_member(server_id, behind);
+    reservations.remove_member(server_id, positions);
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Addresses, and the links that an instance has been told to dial.
+//! Addresses, and the links that an instance is configured to dial.
 
 use tandem_link::FullMode;
 use tandem_proto::Address;

@@ -2,7 +2,7 @@
 
 use crate::dial::{Dial, Pull};
 use crate::failure::Failure;
-use crate::handshake::Over;
+use crate::handshake::LinkEnd;
 use crate::identity::Role;
 use crate::link::Link;
 use crate::world::World;
@@ -56,7 +56,7 @@ impl World {
             .retain(|link| is_of_it(link.receiver) == is_of_it(link.source));
     }
 
-    /// Dials the links that an instance should have and has not.
+    /// Opens the links that an instance should have but lacks.
     pub(crate) fn dial(&mut self, at: usize) {
         self.adjust_dials(at);
         let instance = &self.instances[at];
@@ -85,8 +85,8 @@ impl World {
             let key = (at, source, kind == LinkKind::Handover);
             let waits = self.backoff.get(&key).is_some_and(|ms| self.now_ms < *ms);
             if !(is_down || waits || self.is_cut(at, source)) {
-                let (instances, mut around) = self.around();
-                let link = Link::dial(kind, at, source, &instances[at], &mut around);
+                let (instances, mut context) = self.link_context();
+                let link = Link::dial(kind, at, source, &instances[at], &mut context);
                 self.links.extend(link);
             }
         }
@@ -96,18 +96,18 @@ impl World {
         let pair = self.instances.len() == 2;
         let mut links = std::mem::take(&mut self.links);
         let mut left = Vec::with_capacity(links.len());
-        // They hold less than before, and dial all their sources again at once, as the server does.
+        // These instances have lost records, and reconnect to all their sources at once, as the server does.
         let mut overwritten = BTreeSet::new();
         for mut link in links.drain(..) {
             if overwritten.contains(&link.receiver) {
                 link.close();
             }
-            let (instances, mut around) = self.around();
-            let stepped = link.step(instances, &mut around);
-            let brought = std::mem::take(&mut link.brought);
-            self.report.applied += brought.applied;
-            self.report.parts += brought.parts;
-            for Switched { database, mode, .. } in brought.switched {
+            let (instances, mut context) = self.link_context();
+            let stepped = link.step(instances, &mut context);
+            let progress = std::mem::take(&mut link.progress);
+            self.report.applied += progress.applied;
+            self.report.parts += progress.parts;
+            for Switched { database, mode, .. } in progress.switched {
                 self.report.switched += 1;
                 if mode == FullMode::Overwrite {
                     overwritten.insert(link.receiver);
@@ -115,15 +115,15 @@ impl World {
                 let (to, from) = (self.name(link.receiver), self.name(link.source));
                 self.say(|| format!("{to} <- {from} switches database {database}: {mode:?}"));
             }
-            if pair && brought.duplicates > 0 {
-                let text = format!("{} records that were held", brought.duplicates);
+            if pair && progress.duplicates > 0 {
+                let text = format!("{} records that were held", progress.duplicates);
                 self.unless_dead(Err(Failure::new("duplicate", text)))?;
             }
             match stepped {
                 Ok(()) => left.push(link),
-                Err(Over::Passing(_) | Over::Refused(_)) if link.is_closed() => {}
-                Err(over) => {
-                    let ended = self.link_ended(&link, over);
+                Err(LinkEnd::Transient(_) | LinkEnd::Refused(_)) if link.is_closed() => {}
+                Err(end) => {
+                    let ended = self.link_ended(&link, end);
                     self.unless_dead(ended)?;
                 }
             }
@@ -135,14 +135,14 @@ impl World {
     }
 
     /// Shows why a link has ended, and schedules the next attempt.
-    fn link_ended(&mut self, link: &Link, over: Over) -> Result<(), Failure> {
+    fn link_ended(&mut self, link: &Link, end: LinkEnd) -> Result<(), Failure> {
         let (to, from, kind) = (self.name(link.receiver), self.name(link.source), link.kind);
-        self.say(|| format!("{to} <- {from} ({kind:?}) ends: {over:?}"));
-        let (state, reason) = match over {
-            Over::Broken(failure) => return Err(failure),
-            Over::Complete => (LinkState::Streaming, String::new()),
-            Over::Passing(text) => (LinkState::Connecting, text),
-            Over::Refused(refusal) => match refusal.code {
+        self.say(|| format!("{to} <- {from} ({kind:?}) ends: {end:?}"));
+        let (state, reason) = match end {
+            LinkEnd::Broken(failure) => return Err(failure),
+            LinkEnd::Complete => (LinkState::Streaming, String::new()),
+            LinkEnd::Transient(text) => (LinkState::Connecting, text),
+            LinkEnd::Refused(refusal) => match refusal.code {
                 RefuseCode::LostPlace => (LinkState::LostPlace, refusal.reason),
                 RefuseCode::HandoverFirst
                 | RefuseCode::Hole

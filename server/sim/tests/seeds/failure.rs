@@ -3,18 +3,16 @@
 use tandem_store::StoreError;
 use tandem_store::log::{LogError, ReadError};
 
-/// A broken promise: its class, and what is known of it.
+/// A violated guarantee.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{class}: {text}")]
 pub(crate) struct Failure {
     /// The violated guarantee.
     pub(crate) class: &'static str,
-    /// The details.
     pub(crate) text: String,
 }
 
 impl Failure {
-    /// A failure of a class.
     pub(crate) fn new(class: &'static str, text: impl Into<String>) -> Self {
         Self {
             class,

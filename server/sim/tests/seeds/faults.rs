@@ -1,4 +1,4 @@
-//! What goes wrong: crashes, cuts, pauses, full and failing disks, damage, and clocks that jump.
+//! Fault injection: crashes, partitions, pauses, full and failing disks, damage, and clock jumps.
 
 use crate::call::OPERATOR;
 use crate::failure::Failure;
@@ -13,7 +13,7 @@ use tandem_sim::disk::Crash;
 use tandem_store::Database;
 
 impl World {
-    /// What may go wrong in this step.
+    /// Injects the random faults of one step.
     pub(crate) fn fault(&mut self) -> Result<(), Failure> {
         let settings = self.settings.clone();
         let count = self.instances.len();
@@ -67,7 +67,7 @@ impl World {
             self.overwrite();
         }
         if self.random.in_thousand(settings.disk_fault) {
-            self.spoil_disk();
+            self.inject_disk_fault();
         }
         if self.random.in_thousand(settings.damage) {
             let at = self.random.below(count);
@@ -85,7 +85,7 @@ impl World {
         if instance.store.is_none() {
             return Ok(());
         }
-        // What the kernel has must be back after the death of the process alone.
+        // Everything that was written to the kernel must survive a crash of the process alone.
         let is_resyncing = instance.databases().any(|one| one.is_resyncing());
         let is_certain = !is_resyncing && !instance.has_hidden_damage;
         let flushes = how == Crash::Process && is_certain && self.random.below(2) == 0;
@@ -163,7 +163,7 @@ impl World {
         }
     }
 
-    fn spoil_disk(&mut self) {
+    fn inject_disk_fault(&mut self) {
         let at = self.random.below(self.instances.len());
         let disk = self.instances[at].disk.clone();
         let what = self.random.below(4);
@@ -180,8 +180,8 @@ impl World {
         self.say(|| format!("disk fault {what} at {at}"));
     }
 
-    /// Flips a byte in the log of an instance that goes down or serves on, if all it holds is safe
-    /// elsewhere.
+    /// Flips a bit in the log of an instance, if another one has all its records. The instance either stops or keeps
+    /// running.
     fn damage(&mut self, at: usize) {
         let victim = self.instances[at].held();
         let covers = |other: usize| {
@@ -223,8 +223,8 @@ impl World {
         if length == 0 {
             return;
         }
-        let place = self.random.below(length);
-        disk.flip(&path, place, 1 << self.random.below(8));
+        let offset = self.random.below(length);
+        disk.flip(&path, offset, 1 << self.random.below(8));
         let instance = &mut self.instances[at];
         instance.is_damaged = true;
         instance.has_hidden_damage = instance.store.is_some();
@@ -232,7 +232,7 @@ impl World {
             self.ledger.expose((at, number as u32));
         }
         self.report.damages += 1;
-        self.say(|| format!("damage at {at}: {} byte {place}", path.display()));
+        self.say(|| format!("damage at {at}: {} byte {offset}", path.display()));
     }
 
     /// Lets time pass, and ends the faults that are over.

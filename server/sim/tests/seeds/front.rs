@@ -6,7 +6,7 @@ use tandem_link::tenure::Tenure;
 use tandem_merge::Origin;
 use tandem_proto::status::Route;
 
-/// Questions to the replicas and peers whether the instance was replaced.
+/// A round of status requests by which an instance checks whether it was replaced.
 #[derive(Debug)]
 pub(crate) struct Check {
     pub(crate) asked_ms: u64,

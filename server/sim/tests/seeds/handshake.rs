@@ -11,20 +11,20 @@ use tandem_link::{Hello, Local, Refusal, Welcome};
 use tandem_store::StoreError;
 use tandem_store::log::ReadError;
 
-/// Why a link is over.
+/// The reason why a link has ended.
 #[derive(Debug)]
-pub(crate) enum Over {
-    /// A handover has brought everything.
+pub(crate) enum LinkEnd {
+    /// A handover has transferred all records.
     Complete,
-    /// It is dialled again later.
-    Passing(String),
-    /// The source refused it, or no longer has what is missing.
+    /// A transient failure, after which the receiver reconnects.
+    Transient(String),
+    /// The source refused the link, or no longer has the missing records.
     Refused(Refusal),
-    /// A promise was broken.
+    /// A guarantee was violated.
     Broken(Failure),
 }
 
-impl Over {
+impl LinkEnd {
     pub(crate) fn broken(class: &'static str, error: &dyn std::error::Error) -> Self {
         Self::Broken(Failure::new(class, error.to_string()))
     }
@@ -32,7 +32,7 @@ impl Over {
     fn at_store(error: &StoreError) -> Self {
         match error {
             StoreError::Log(_) | StoreError::Resync(_) | StoreError::Io { .. } => {
-                Self::Passing(error.to_string())
+                Self::Transient(error.to_string())
             }
             StoreError::Refused(_) => Self::broken("refused", error),
             _ => Self::broken("store", error),
@@ -40,31 +40,31 @@ impl Over {
     }
 }
 
-impl From<FeedError> for Over {
+impl From<FeedError> for LinkEnd {
     fn from(error: FeedError) -> Self {
         match &error {
             FeedError::Store(cause) => Self::at_store(cause),
             FeedError::LostPlace | FeedError::Replaced | FeedError::Read(ReadError::Io { .. }) => {
-                Self::Passing(error.to_string())
+                Self::Transient(error.to_string())
             }
             FeedError::Read(_) | FeedError::Decode(_) => Self::broken("read", &error),
         }
     }
 }
 
-impl From<ReceiveError> for Over {
+impl From<ReceiveError> for LinkEnd {
     fn from(error: ReceiveError) -> Self {
         match &error {
             ReceiveError::Store(cause) => Self::at_store(cause),
             ReceiveError::Refused(refusal) => Self::Refused(refusal.clone()),
-            ReceiveError::Role(text) => Self::Passing(text.clone()),
+            ReceiveError::Role(text) => Self::Transient(text.clone()),
             ReceiveError::Unexpected(_) => Self::broken("confused", &error),
         }
     }
 }
 
-pub(crate) fn running(instance: &Instance) -> Result<Running<'_>, Over> {
-    let down = || Over::Passing("down".to_owned());
+pub(crate) fn running(instance: &Instance) -> Result<Running<'_>, LinkEnd> {
+    let down = || LinkEnd::Transient("down".to_owned());
     instance.running().ok_or_else(down)
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn answer(
     source: &Instance,
     hello: &Hello,
     sabotage: Sabotage,
-) -> Result<Result<Welcome, Refusal>, Over> {
+) -> Result<Result<Welcome, Refusal>, LinkEnd> {
     let store = running(source)?.store;
     let peers = source.identity.peer_ids();
     let local = Local {
@@ -98,14 +98,15 @@ pub(crate) fn answer(
     if let Err(refusal) = check_server_ids(store, local.server_id, hello) {
         return Ok(Err(refusal));
     }
-    check_lives(store, source.own(), held).map_err(|refusal| Over::broken("cloned", &refusal))?;
+    check_lives(store, source.own(), held)
+        .map_err(|refusal| LinkEnd::broken("cloned", &refusal))?;
     let databases = answer_databases(
         store,
         &source.endpoint.reservations,
         hello,
         decision.same_cluster,
     );
-    let mut databases = databases.map_err(|error| Over::at_store(&error))?;
+    let mut databases = databases.map_err(|error| LinkEnd::at_store(&error))?;
     tampering::answers(&mut databases, sabotage);
     Ok(Ok(Welcome {
         cluster_id: decision.cluster_id,

@@ -1,4 +1,4 @@
-//! What happened to the application's requests, and when each instance could be reached. No instance sees this.
+//! The history of the application's requests, and of the reachability of each instance. Only the checkers see it.
 
 use crate::network::{Arrival, Request};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,11 +21,11 @@ pub(crate) struct Run {
 #[derive(Debug, Clone, Copy, Default)]
 #[expect(clippy::struct_field_names, reason = "the unit comes last")]
 pub(crate) struct Reach {
-    /// Last time at which it was down, paused or cut off from the operator, or that had just started.
+    /// Last time at which the instance was down, paused or cut off from the operator, or at which the operator started.
     pub(crate) troubled_ms: u64,
     /// Last time at which it served clients and had contact with anything that could replace it.
     pub(crate) present_ms: u64,
-    /// Last time at which that was long ago.
+    /// Last time at which `present_ms` was well over the hang timeout ago.
     absent_ms: u64,
 }
 

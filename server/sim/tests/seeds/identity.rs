@@ -20,7 +20,7 @@ pub(crate) struct Identity {
     /// Highest epoch of the group that was seen.
     pub(crate) epoch: u64,
     pub(crate) writer_epoch: u64,
-    /// All lives of this instance, the latest one last.
+    /// All origins of this instance, the latest one last.
     pub(crate) lives: Vec<Origin>,
     pub(crate) role: Role,
     /// Server ids of the peers, by instance.
@@ -44,7 +44,7 @@ impl Identity {
         self.peers.values().copied().collect()
     }
 
-    /// Takes its peers for the members of the data set, unless it has been told the members.
+    /// Assumes that its peers are the members of the data set, unless the members were configured.
     pub(crate) fn assume_members(&mut self, other: u32) {
         if self.members.is_empty() {
             let ids = self.peer_ids().into_iter().chain([self.server_id, other]);

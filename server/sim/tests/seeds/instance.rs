@@ -23,7 +23,7 @@ use tandem_store::{Database, Options, Store};
 /// The records held, by database and origin.
 pub(crate) type Held = BTreeMap<(u32, Origin), Row>;
 
-/// Whether `a` holds something that `b` lacks.
+/// Whether `a` has a record that `b` lacks.
 pub(crate) fn holds_more(a: &Held, b: &Held) -> bool {
     a.iter()
         .any(|(origin, row)| row.high > b.get(origin).map_or(0, |held| held.high))
@@ -43,13 +43,13 @@ pub(crate) enum Pause {
 /// Why an instance must not write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Obstacle {
-    /// It does not run.
+    /// The process is not running.
     Down,
     /// A sync has failed.
     Poisoned,
-    /// A full resync was begun that left it without a whole state.
+    /// An unfinished full resync has left it with an incomplete state.
     Unfinished,
-    /// Its log has lost something.
+    /// Its log has lost records.
     Holes,
 }
 
@@ -62,7 +62,6 @@ pub(crate) struct Layout {
     pub(crate) full_resyncs_max: usize,
 }
 
-/// One instance.
 pub(crate) struct Instance {
     pub(crate) name: String,
     pub(crate) group: usize,
@@ -80,7 +79,7 @@ pub(crate) struct Instance {
     pub(crate) saved_reservations: Vec<u8>,
     /// How far the wall clock is ahead of the true time.
     pub(crate) skew_ms: i64,
-    /// The process's clock; of the former one between two processes, unless the machine went down.
+    /// The clock of the current or last process. A power loss clears it.
     clock: Option<SteadyClock>,
     /// Its links to a primary or to peers, by source.
     pub(crate) dials: BTreeMap<usize, Dial>,
@@ -96,11 +95,11 @@ pub(crate) struct Instance {
     pub(crate) synced_ms: u64,
     /// Whether bytes of its log were flipped.
     pub(crate) is_damaged: bool,
-    /// Whether that happened under the running process, so that a restart finds a hole.
+    /// Whether the running process has not noticed the damage, so that a restart will find a hole.
     pub(crate) has_hidden_damage: bool,
     /// When it starts again, if it is down.
     pub(crate) starts_ms: u64,
-    /// The highest positions of receivers: only for a source that goes on to believe that.
+    /// The highest positions that receivers ever reported. Only `Sabotage::ViewOutlivesRun` uses them.
     pub(crate) believed: BTreeMap<(String, u32), Place>,
 }
 
@@ -149,7 +148,7 @@ impl Instance {
         }
     }
 
-    /// The same for its links.
+    /// Returns the machine's clocks in the form that links use.
     pub(crate) fn clocks(&self, now_ms: u64) -> Now {
         Now {
             uptime_ms: now_ms - self.frozen_ms,
@@ -175,7 +174,7 @@ impl Instance {
         }
     }
 
-    /// Starts the process: recovery, and nothing else.
+    /// Starts the process and recovers its databases, without taking a role.
     pub(crate) fn start(
         &mut self,
         now_ms: u64,
@@ -249,7 +248,7 @@ impl Instance {
         self.disk.crash(how, &mut |count| random.below(count));
     }
 
-    /// A new, empty volume in place of the old one.
+    /// Replaces the volume with an empty one.
     pub(crate) fn replace_volume(&mut self) {
         let name = format!("{}-", self.name);
         *self = Self::new(name, self.group, self.layout, self.skew_ms);
@@ -260,7 +259,7 @@ impl Instance {
         self.store.iter().flat_map(|store| store.opened())
     }
 
-    /// Why it must not write; `None` when it may.
+    /// Returns the reason why the instance must not write, if any.
     pub(crate) fn obstacle(&self) -> Option<Obstacle> {
         let Some(running) = self.running() else {
             return Some(Obstacle::Down);
@@ -281,7 +280,7 @@ impl Instance {
         matches!(self.pause, Some((Pause::Process | Pause::Machine, _)))
     }
 
-    /// Takes the writer role under a new life; `same` is the fault that keeps the old one.
+    /// Becomes a writer under a new origin. `same` injects the bug of reusing the old one.
     pub(crate) fn begin_life(&mut self, epoch: u64, random: &mut Random, same: bool) {
         let identity = &mut self.identity;
         (identity.epoch, identity.writer_epoch) = (epoch, epoch);
@@ -314,7 +313,7 @@ impl Instance {
         }
     }
 
-    /// The life that it writes under now.
+    /// Returns the origin under which the instance currently writes.
     pub(crate) fn own(&self) -> Option<Origin> {
         let latest = self.identity.lives.last().copied();
         latest.filter(|_| self.is_writing.get())

@@ -1,20 +1,20 @@
-//! How far a group is that leaves the data set.
+//! The progress of a group that leaves the data set.
 
 /// A group that leaves or has left. Its clients are gone.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Leaver {
     pub(crate) group: usize,
-    pub(crate) stage: Stage,
+    pub(crate) stage: RemovalStage,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stage {
-    /// Until it can be taken off the list of members.
+pub(crate) enum RemovalStage {
+    /// Waits until the group can be taken off the list of members.
     Draining,
-    /// Until all others have forgotten it.
+    /// Waits until all other members have forgotten the group.
     Leaving,
-    /// Until this time.
+    /// Stays away until this time.
     Removed(u64),
-    /// Until the hub lets it in.
+    /// Waits until the hub accepts the group again.
     Returning,
 }

@@ -1,7 +1,7 @@
-//! Every answered write, kept beside the databases: what must be found in the end.
+//! The ledger of acknowledged writes, which must all be found at the end of a run.
 //!
-//! Each writer's life has a set of its own, to which no other writer writes. An element is answered when the log is
-//! whole up to its record, or durable when the client asked for that.
+//! Each origin adds elements to a set of its own. An element is acknowledged when its record is written, or when it is
+//! durable if the client asked for that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_merge::Origin;
@@ -13,33 +13,32 @@ struct Write {
     number: u64,
 }
 
-/// The ledger.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
-    /// By instance and database: written and not answered.
+    /// Unacknowledged writes, by instance and database.
     waiting: BTreeMap<(usize, u32), Vec<Write>>,
-    /// By instance and database: answered as whole in its log, lost if its power is.
+    /// Writes that are in the log but not durable, by instance and database.
     whole: BTreeMap<(usize, u32), Vec<Write>>,
     /// The acknowledged elements, which must be present.
     due: BTreeMap<Origin, BTreeSet<u64>>,
-    /// All that was ever tried.
+    /// All elements that were ever written.
     tried: BTreeMap<Origin, BTreeSet<u64>>,
-    /// By instance and database: written behind damage that the process has not noticed.
+    /// Writes after damage that the process has not noticed, by instance and database.
     exposed: BTreeMap<(usize, u32), Vec<Write>>,
     /// Elements whose only copy may have been destroyed by damage.
     destroyed: BTreeSet<u64>,
-    /// Groups whose writes a person has given up.
+    /// Groups whose writes the administrator has abandoned.
     excused: BTreeSet<u32>,
     next: u64,
 }
 
-/// The set of a life.
+/// Returns the key of an origin's set.
 pub(crate) fn key_of(life: Origin) -> Vec<u8> {
     format!("life-{}-{:x}", life.server_id, life.incarnation).into_bytes()
 }
 
 impl Ledger {
-    /// The next element to write.
+    /// Returns a new element.
     pub(crate) fn next(&mut self) -> u64 {
         self.next += 1;
         self.next
@@ -54,13 +53,13 @@ impl Ledger {
         }
     }
 
-    /// The log of a database was damaged while its instance keeps writing to it.
+    /// Notes that the log of a database was damaged while its instance keeps writing to it.
     pub(crate) fn expose(&mut self, at: (usize, u32)) {
         self.exposed.entry(at).or_default();
     }
 
-    /// Allows the writes to be missing that were made behind damage and did not survive the start
-    /// of their instance. One flipped bit can make the rest of a block or of a segment unreadable.
+    /// Excuses the writes after damage that did not survive the restart of their instance. One flipped bit can make the
+    /// rest of a block or segment unreadable.
     pub(crate) fn restarted(&mut self, at: usize, has: impl Fn(u32, Origin, u64) -> bool) {
         for ((_, database), writes) in self.exposed.extract_if(.., |key, _| key.0 == at) {
             let gone = |write: &&Write| !has(database, write.life, write.number);
@@ -69,7 +68,7 @@ impl Ledger {
         }
     }
 
-    /// The log of a database is whole up to `written` and durable up to `durable`, as it says.
+    /// Acknowledges writes according to the LSNs that the log of a database reports.
     pub(crate) fn moved(&mut self, at: (usize, u32), written: u64, durable: u64) {
         let waiting = self.waiting.entry(at).or_default();
         let whole = self.whole.entry(at).or_default();
@@ -79,12 +78,12 @@ impl Ledger {
         }
     }
 
-    /// The process died: what was not answered may be gone.
+    /// Forgets the unacknowledged writes of a process that has died.
     pub(crate) fn process_died(&mut self, at: usize) {
         self.waiting.retain(|(there, _), _| *there != at);
     }
 
-    /// Its machine lost power: what was not durable may be gone, too.
+    /// Forgets the writes that were not durable when a machine lost power.
     pub(crate) fn power_lost(&mut self, at: usize) {
         self.process_died(at);
         self.whole.retain(|(there, _), _| *there != at);
@@ -95,19 +94,19 @@ impl Ledger {
         self.excused.insert(server_id);
     }
 
-    /// Nothing more is lost: what was answered in any way has to be there.
+    /// Makes all acknowledged writes mandatory, because no more faults follow.
     pub(crate) fn close(&mut self) {
         for write in std::mem::take(&mut self.whole).into_values().flatten() {
             self.due.entry(write.life).or_default().insert(write.number);
         }
     }
 
-    /// Lives that wrote something.
+    /// Iterates over the origins that have written.
     pub(crate) fn lives(&self) -> impl Iterator<Item = Origin> + '_ {
         self.tried.keys().copied()
     }
 
-    /// Compares the elements found for a life with the ledger.
+    /// Compares the elements found for an origin with the ledger.
     pub(crate) fn compare(&self, life: Origin, found: &BTreeSet<u64>) -> Option<String> {
         let none = BTreeSet::new();
         let due = self
@@ -128,7 +127,7 @@ impl Ledger {
         })
     }
 
-    /// How many writes were answered.
+    /// Returns the number of acknowledged writes.
     pub(crate) fn answered(&self) -> usize {
         self.due.values().map(BTreeSet::len).sum()
     }

@@ -3,7 +3,7 @@
 
 use crate::dial::{Pull, address};
 use crate::failure::Failure;
-use crate::handshake::{Over, answer, running};
+use crate::handshake::{LinkEnd, answer, running};
 use crate::identity::Role;
 use crate::instance::Instance;
 use crate::sabotage::Sabotage;
@@ -23,20 +23,20 @@ use tandem_sim::random::Random;
 use tandem_store::StoreError;
 use tandem_store::resync::Source;
 
-/// How long a link goes on of which some databases were refused.
+/// Delay before a link reconnects after some of its databases were refused.
 const REFUSED_RETRY_DELAY_MS: u64 = 300;
 
 /// Attempts of a handover in the background.
 const PULL_TRIES: u32 = 5;
 
-/// One direction.
+/// One direction of a link.
 #[derive(Default)]
-struct Pipe {
+struct FramePipe {
     frames: VecDeque<(u64, Vec<u8>)>,
     last_ms: u64,
 }
 
-impl Pipe {
+impl FramePipe {
     fn send(&mut self, bytes: Vec<u8>, due_ms: u64) {
         if !bytes.is_empty() {
             self.last_ms = self.last_ms.max(due_ms);
@@ -52,51 +52,50 @@ impl Pipe {
 
 /// Progress of a link since the last check.
 #[derive(Debug, Default)]
-pub(crate) struct Brought {
+pub(crate) struct LinkProgress {
     pub(crate) applied: u64,
     pub(crate) switched: Vec<Switched>,
-    /// Records that were held already, though no state was switched to under them.
+    /// Received records that were already held, without a full resync to explain that.
     pub(crate) duplicates: u64,
     /// Parts of chunks.
     pub(crate) parts: u64,
 }
 
-/// One link.
 pub(crate) struct Link {
     pub(crate) kind: LinkKind,
     pub(crate) receiver: usize,
     pub(crate) source: usize,
     hello: Arc<Hello>,
-    to_source: Pipe,
-    to_receiver: Pipe,
+    to_source: FramePipe,
+    to_receiver: FramePipe,
     sending: Option<(Arc<Receiver>, SourceSession)>,
     receiving: Option<ReceiverSession>,
     /// A database was refused, and is asked for again at this time.
     refused: Option<(Refusal, u64)>,
     has_switched: bool,
-    /// The receiver has closed it. What it had sent still arrives at the source.
+    /// Whether the receiver has closed the link. Frames that it had sent still arrive.
     is_closed: bool,
-    pub(crate) brought: Brought,
+    pub(crate) progress: LinkProgress,
 }
 
 /// Context of a step of a link.
-pub(crate) struct Around<'w> {
+pub(crate) struct LinkContext<'w> {
     pub(crate) settings: &'w Settings,
     pub(crate) now_ms: u64,
     pub(crate) sabotage: Sabotage,
     pub(crate) random: &'w mut Random,
 }
 
-impl Around<'_> {
+impl LinkContext<'_> {
     fn due(&mut self) -> u64 {
         self.now_ms + self.random.below(self.settings.delay_ms_max as usize + 1) as u64
     }
 }
 
-/// Scans in step with the world.
-struct InStep(Source, usize);
+/// A scan that runs synchronously, with its chunk size.
+struct SynchronousScan(Source, usize);
 
-impl Scan for InStep {
+impl Scan for SynchronousScan {
     fn next(&mut self) -> Result<Scanned, StoreError> {
         let mut packed = Vec::new();
         let chunk = self.0.next_chunk(self.1, &mut packed)?;
@@ -115,29 +114,29 @@ fn begin_scan(
     _database: u32,
     chunk_bytes: usize,
 ) -> Result<Box<dyn Scan>, StoreError> {
-    Ok(Box::new(InStep(source, chunk_bytes)))
+    Ok(Box::new(SynchronousScan(source, chunk_bytes)))
 }
 
-/// A frame's type and body, and what stands behind it.
+/// The payload of a frame, and the bytes after it.
 type Split<'b> = (&'b [u8], &'b [u8]);
 
-/// Takes the first frame off.
-fn split_frame(bytes: &[u8]) -> Result<Option<Split<'_>>, Over> {
+/// Splits off the first frame.
+fn split_frame(bytes: &[u8]) -> Result<Option<Split<'_>>, LinkEnd> {
     let Some((head, more)) = bytes.split_first_chunk::<FRAME_HEAD>() else {
         return Ok(None);
     };
     let length =
-        frame_length(*head, FRAME_BYTES_MAX).map_err(|error| Over::broken("wire", &error))?;
+        frame_length(*head, FRAME_BYTES_MAX).map_err(|error| LinkEnd::broken("wire", &error))?;
     let (payload, rest) = more.split_at(length);
-    check_frame(*head, payload).map_err(|error| Over::broken("wire", &error))?;
+    check_frame(*head, payload).map_err(|error| LinkEnd::broken("wire", &error))?;
     Ok(Some((payload, rest)))
 }
 
-fn decode(payload: &[u8]) -> Result<Message<'_>, Over> {
-    Message::decode(payload).map_err(|error| Over::broken("wire", &error))
+fn decode(payload: &[u8]) -> Result<Message<'_>, LinkEnd> {
+    Message::decode(payload).map_err(|error| LinkEnd::broken("wire", &error))
 }
 
-/// All sequences that an instance has passed.
+/// Returns the sum of the highest sequences of all origins on an instance.
 fn sequences(instance: &Instance) -> u64 {
     let passed = instance.databases().map(|database| {
         let commit = database.commit();
@@ -148,13 +147,13 @@ fn sequences(instance: &Instance) -> u64 {
 }
 
 impl Link {
-    /// Dials.
+    /// Opens a link by sending the receiver's hello.
     pub(crate) fn dial(
         kind: LinkKind,
         receiver: usize,
         source: usize,
         instance: &Instance,
-        around: &mut Around<'_>,
+        context: &mut LinkContext<'_>,
     ) -> Option<Self> {
         let running = instance.running()?;
         let dial = instance.dials.get(&source).filter(|dial| dial.kind == kind);
@@ -162,7 +161,7 @@ impl Link {
         let unfinished = running.has_unfinished_resync();
         let requested = requested.or(unfinished.then_some(FullMode::Overwrite));
         // The relay runs with `binlog-offset-absolute-consistency no`, which makes the hub merge by itself.
-        let settings = around.settings;
+        let settings = context.settings;
         let merges = settings.merges_lost_place || (settings.has_relay && instance.group == 0);
         let hello = Hello {
             format: FORMAT,
@@ -186,18 +185,18 @@ impl Link {
             receiver,
             source,
             hello: Arc::new(hello.clone()),
-            to_source: Pipe::default(),
-            to_receiver: Pipe::default(),
+            to_source: FramePipe::default(),
+            to_receiver: FramePipe::default(),
             sending: None,
             receiving: None,
             refused: None,
             has_switched: false,
             is_closed: false,
-            brought: Brought::default(),
+            progress: LinkProgress::default(),
         };
         let mut bytes = Vec::new();
         Message::Hello(Box::new(hello)).encode(&mut bytes);
-        link.to_source.send(bytes, around.due());
+        link.to_source.send(bytes, context.due());
         Some(link)
     }
 
@@ -217,7 +216,7 @@ impl Link {
         self.sending.as_ref().map(|(receiver, _)| &**receiver)
     }
 
-    /// The receiver goes away: it dials again, has another role, or has died.
+    /// Closes the receiver's end, because it reconnects, has changed its role or has died.
     pub(crate) fn close(&mut self) {
         self.is_closed = true;
         self.receiving = None;
@@ -227,59 +226,59 @@ impl Link {
         self.is_closed
     }
 
-    /// Moves what has arrived, and sends what may be sent.
+    /// Delivers the frames that have arrived, and sends new ones.
     pub(crate) fn step(
         &mut self,
         instances: &mut [Instance],
-        around: &mut Around<'_>,
-    ) -> Result<(), Over> {
+        context: &mut LinkContext<'_>,
+    ) -> Result<(), LinkEnd> {
         let is_source_halted = instances[self.source].is_halted();
-        while !is_source_halted && let Some(bytes) = self.to_source.receive(around.now_ms) {
+        while !is_source_halted && let Some(bytes) = self.to_source.receive(context.now_ms) {
             let mut rest = &*bytes;
             while let Some((payload, more)) = split_frame(rest)? {
-                self.at_source(payload, &mut instances[self.source], around)?;
+                self.at_source(payload, &mut instances[self.source], context)?;
                 rest = more;
             }
         }
         if self.is_closed {
             let is_drained = self.to_source.frames.is_empty();
-            let drained = || Over::Passing("closed".to_owned());
+            let drained = || LinkEnd::Transient("closed".to_owned());
             return if is_drained { Err(drained()) } else { Ok(()) };
         }
         if !is_source_halted {
-            self.ship(&instances[self.source], around)?;
+            self.ship(&instances[self.source], context)?;
         }
         if instances[self.receiver].pause.is_some() {
             return Ok(());
         }
-        while let Some(bytes) = self.to_receiver.receive(around.now_ms) {
+        while let Some(bytes) = self.to_receiver.receive(context.now_ms) {
             let mut rest = &*bytes;
             while let Some((payload, more)) = split_frame(rest)? {
-                self.at_receiver(payload, &mut instances[self.receiver], around)?;
+                self.at_receiver(payload, &mut instances[self.receiver], context)?;
                 rest = more;
             }
         }
-        self.acknowledge(&instances[self.receiver], around)
+        self.acknowledge(&instances[self.receiver], context)
     }
 
     fn at_source(
         &mut self,
         payload: &[u8],
         source: &mut Instance,
-        around: &mut Around<'_>,
-    ) -> Result<(), Over> {
-        let (message, now) = (decode(payload)?, source.clocks(around.now_ms));
+        context: &mut LinkContext<'_>,
+    ) -> Result<(), LinkEnd> {
+        let (message, now) = (decode(payload)?, source.clocks(context.now_ms));
         if let Some((receiver, _)) = &self.sending {
             let heard = receiver.message(&source.endpoint, message, now);
             return heard
                 .map(drop)
-                .map_err(|error| Over::broken("confused", &error));
+                .map_err(|error| LinkEnd::broken("confused", &error));
         }
         let Message::Hello(mut hello) = message else {
-            return Err(Over::Broken(Failure::new("confused", "no hello")));
+            return Err(LinkEnd::Broken(Failure::new("confused", "no hello")));
         };
         let mut out = Vec::new();
-        match answer(source, &hello, around.sabotage)? {
+        match answer(source, &hello, context.sabotage)? {
             Err(refusal) => {
                 if refusal.code == RefuseCode::Superseded {
                     source.identity.epoch = source.identity.epoch.max(hello.epoch);
@@ -288,7 +287,7 @@ impl Link {
             }
             Ok(welcome) => {
                 Message::Welcome(Box::new(welcome.clone())).encode(&mut out);
-                if around.sabotage == Sabotage::BlindView {
+                if context.sabotage == Sabotage::BlindView {
                     hello.own = None;
                 }
                 self.note_receiver(source, &hello, &welcome);
@@ -297,22 +296,22 @@ impl Link {
                 let receiver = Arc::new(Receiver::new(&hello, hello.host.clone(), owner, now));
                 let hello = Arc::new(*hello);
                 let settings = SourceSettings {
-                    window_bytes: around.settings.window_bytes,
-                    sizes: around.settings.sizes,
+                    window_bytes: context.settings.window_bytes,
+                    sizes: context.settings.sizes,
                     begin_scan,
                 };
-                let said = (&hello, &welcome);
+                let handshake = (&hello, &welcome);
                 let session =
-                    SourceSession::begin(store, endpoint, &receiver, said, settings, now)?;
-                tampering::view(source, &hello, around.sabotage);
+                    SourceSession::begin(store, endpoint, &receiver, handshake, settings, now)?;
+                tampering::view(source, &hello, context.sabotage);
                 self.sending = Some((receiver, session));
             }
         }
-        self.to_receiver.send(out, around.due());
+        self.to_receiver.send(out, context.due());
         Ok(())
     }
 
-    /// Has the source remember a receiver, and fetch the records that only a replica has.
+    /// Registers a receiver at the source, and starts a handover if it is a replica that is ahead.
     fn note_receiver(&self, source: &mut Instance, hello: &Hello, welcome: &Welcome) {
         match self.kind {
             LinkKind::Handover => return,
@@ -333,28 +332,28 @@ impl Link {
         }
     }
 
-    fn ship(&mut self, source: &Instance, around: &mut Around<'_>) -> Result<(), Over> {
+    fn ship(&mut self, source: &Instance, context: &mut LinkContext<'_>) -> Result<(), LinkEnd> {
         let Some((receiver, session)) = &mut self.sending else {
             return Ok(());
         };
-        let (store, now) = (running(source)?.store, source.clocks(around.now_ms));
-        for _ in 0..around.random.below(around.settings.batches_max) {
+        let (store, now) = (running(source)?.store, source.clocks(context.now_ms));
+        for _ in 0..context.random.below(context.settings.batches_max) {
             if !session.is_ready(store) {
                 break;
             }
             let mut out = Vec::new();
             let stepped = session.step(store, now, &mut out);
-            self.to_receiver.send(out, around.due());
+            self.to_receiver.send(out, context.due());
             stepped?;
         }
         if receiver.echoes() > 0 {
             let text = format!("{} sends {} its own", source.name, receiver.instance_id);
-            return Err(Over::Broken(Failure::new("echo", text)));
+            return Err(LinkEnd::Broken(Failure::new("echo", text)));
         }
-        if around.random.below(8) == 0 {
+        if context.random.below(8) == 0 {
             let mut out = Vec::new();
             session.tick(now, &mut out)?;
-            self.to_receiver.send(out, around.due());
+            self.to_receiver.send(out, context.due());
         }
         Ok(())
     }
@@ -363,23 +362,25 @@ impl Link {
         &mut self,
         payload: &[u8],
         receiver: &mut Instance,
-        around: &mut Around<'_>,
-    ) -> Result<(), Over> {
-        let (message, now) = (decode(payload)?, receiver.clocks(around.now_ms));
+        context: &mut LinkContext<'_>,
+    ) -> Result<(), LinkEnd> {
+        let (message, now) = (decode(payload)?, receiver.clocks(context.now_ms));
         let mut out = Vec::new();
         let Some(session) = &mut self.receiving else {
-            return self.welcomed(message, receiver, around);
+            return self.welcomed(message, receiver, context);
         };
         let lane = Lane::of(payload);
-        self.brought.parts += u64::from(matches!(message, Message::FullPart { .. }));
+        self.progress.parts += u64::from(matches!(message, Message::FullPart { .. }));
         let taken = if lane == Lane::Control {
             let heard = control(&receiver.endpoint, message, now, &mut out);
-            heard.map_err(|ended| Over::Passing(ended.to_string()))
+            heard.map_err(|ended| LinkEnd::Transient(ended.to_string()))
         } else {
             let host = running(receiver)?;
             let mut lossy = Vec::new();
-            let message = match around.sabotage {
-                Sabotage::LostRecords => tampering::lose_record(message, &mut lossy, around.random),
+            let message = match context.sabotage {
+                Sabotage::LostRecords => {
+                    tampering::lose_record(message, &mut lossy, context.random)
+                }
                 _ => message,
             };
             let before = sequences(receiver);
@@ -392,9 +393,9 @@ impl Link {
             let progress = session.progress();
             if progress.switched.is_empty() && passed != progress.applied {
                 let text = format!("{}: {passed} passed by {}", receiver.name, progress.applied);
-                return Err(Over::Broken(Failure::new("order", text)));
+                return Err(LinkEnd::Broken(Failure::new("order", text)));
             }
-            taken.map_err(Over::from)
+            taken.map_err(LinkEnd::from)
         };
         let progress = session.take_progress();
         let dial = receiver.dials.get_mut(&self.source);
@@ -408,38 +409,38 @@ impl Link {
             }
         }
         self.has_switched |= !progress.switched.is_empty();
-        self.brought.applied += progress.applied;
+        self.progress.applied += progress.applied;
         if !self.has_switched {
-            self.brought.duplicates += progress.duplicates;
+            self.progress.duplicates += progress.duplicates;
         }
-        self.brought.switched.extend(progress.switched);
-        self.to_source.send(out, around.due());
+        self.progress.switched.extend(progress.switched);
+        self.to_source.send(out, context.due());
         taken
     }
 
-    /// The source has answered the hello.
+    /// Handles the source's answer to the hello.
     fn welcomed(
         &mut self,
         message: Message<'_>,
         receiver: &mut Instance,
-        around: &mut Around<'_>,
-    ) -> Result<(), Over> {
+        context: &mut LinkContext<'_>,
+    ) -> Result<(), LinkEnd> {
         let welcome = match message {
             Message::Welcome(welcome) => welcome,
-            Message::Refuse(refusal) => return Err(Over::Refused(refusal)),
+            Message::Refuse(refusal) => return Err(LinkEnd::Refused(refusal)),
             other => {
                 let text = format!("{other:?} for a welcome");
-                return Err(Over::Broken(Failure::new("confused", text)));
+                return Err(LinkEnd::Broken(Failure::new("confused", text)));
             }
         };
         let reservations = &receiver.endpoint.reservations;
         let held = welcome.databases.iter();
         let held = held.map(|answer| (answer.number, &answer.origins, &answer.vv));
         let checked = reservations.check_removed(welcome.server_id, held.clone());
-        checked.map_err(Over::Refused)?;
-        check_welcome(&self.hello, &welcome, None).map_err(Over::Refused)?;
+        checked.map_err(LinkEnd::Refused)?;
+        check_welcome(&self.hello, &welcome, None).map_err(LinkEnd::Refused)?;
         check_lives(running(receiver)?.store, receiver.own(), held)
-            .map_err(|refusal| Over::broken("cloned", &refusal))?;
+            .map_err(|refusal| LinkEnd::broken("cloned", &refusal))?;
         let identity = &mut receiver.identity;
         if self.kind == LinkKind::Peer {
             identity.assume_members(welcome.server_id);
@@ -447,10 +448,10 @@ impl Link {
             identity.epoch = identity.epoch.max(welcome.epoch);
             identity.siblings.insert(welcome.instance_id.clone());
         }
-        let now = receiver.clocks(around.now_ms);
-        let endpoint = tampering::endpoint(receiver, around.sabotage);
-        let (host, said) = (running(receiver)?, (&*self.hello, &*welcome));
-        let mut session = ReceiverSession::begin(&host, &endpoint, said, now)?;
+        let now = receiver.clocks(context.now_ms);
+        let endpoint = tampering::endpoint(receiver, context.sabotage);
+        let (host, handshake) = (running(receiver)?, (&*self.hello, &*welcome));
+        let mut session = ReceiverSession::begin(&host, &endpoint, handshake, now)?;
         let dial = receiver.dials.get_mut(&self.source);
         if let Some(dial) = dial.filter(|dial| dial.kind == self.kind) {
             (dial.heard_ms, dial.source_id) = (Some(now.uptime_ms), welcome.instance_id.clone());
@@ -459,30 +460,34 @@ impl Link {
             }
         }
         self.receiving = Some(session);
-        let redial_ms = around.now_ms + REFUSED_RETRY_DELAY_MS;
+        let redial_ms = context.now_ms + REFUSED_RETRY_DELAY_MS;
         self.refused = reason_to_redial(&self.hello, &welcome).map(|reason| (reason, redial_ms));
         Ok(())
     }
 
-    /// Tells what has become durable; ends a handover that is complete.
-    fn acknowledge(&mut self, receiver: &Instance, around: &mut Around<'_>) -> Result<(), Over> {
+    /// Sends acknowledgements, and ends a handover that is complete.
+    fn acknowledge(
+        &mut self,
+        receiver: &Instance,
+        context: &mut LinkContext<'_>,
+    ) -> Result<(), LinkEnd> {
         let Some(session) = &self.receiving else {
             return Ok(());
         };
-        let now = receiver.clocks(around.now_ms);
+        let now = receiver.clocks(context.now_ms);
         let (acks, mut out) = (session.acks(), Vec::new());
         let is_writer = receiver.identity.is_writer();
         acks.tick(&receiver.endpoint, is_writer, now, &mut out);
         if acks.wants_sync(now) {
             acks.sync();
         }
-        self.to_source.send(out, around.due());
+        self.to_source.send(out, context.due());
         if self.kind == LinkKind::Handover && session.is_complete() {
-            return Err(Over::Complete);
+            return Err(LinkEnd::Complete);
         }
         match &self.refused {
-            Some((refusal, until)) if around.now_ms >= *until => {
-                Err(Over::Refused(refusal.clone()))
+            Some((refusal, until)) if context.now_ms >= *until => {
+                Err(LinkEnd::Refused(refusal.clone()))
             }
             _ => Ok(()),
         }

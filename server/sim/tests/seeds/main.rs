@@ -10,7 +10,7 @@
 //! application ─ network ─▶ serving ─▶ instance ─ link (delay, cut) ─▶ instance
 //! workload ──────────────────────────────┘
 //!
-//! trouble: faults, administrator, tampering             judgement: checker, ledger, promises
+//! disruption: faults, administrator, tampering          checks: checker, ledger, promises
 //! ```
 //!
 //! `TANDEM_SIM_SECONDS` bounds the time; `TANDEM_SIM_HUBS` runs this many seeds with a hub instead.
@@ -71,14 +71,14 @@ fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-/// A panic is a failure as any other, with the seed that it needs.
+/// Runs a seed, and converts a panic into a failure so that the seed is reported.
 fn attempt(seed: u64, sabotage: Sabotage) -> Result<Report, Failure> {
     catch_unwind(AssertUnwindSafe(|| run(seed, sabotage)))
         .unwrap_or_else(|_| Err(Failure::new("panic", "see above")))
 }
 
 #[test]
-fn every_seed_converges_and_keeps_what_it_answered() {
+fn every_seed_converges_and_keeps_acknowledged_writes() {
     if let Some(seed) = number("TANDEM_SIM_SEED") {
         let (trace, ended) = trace(seed, Sabotage::None);
         println!("{trace}");

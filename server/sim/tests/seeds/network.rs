@@ -55,15 +55,15 @@ impl Pipe {
     }
 }
 
-/// What the instance does with a connection.
+/// The instance's state for a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
-    /// It waits for a holder of `-rw`, once it is accepted until this uptime.
+    /// Waits for a holder of `-rw`. Once accepted, it waits until this uptime.
     Undecided(Option<u64>),
     Served,
-    /// Its requests go on over another connection, until this uptime.
+    /// Forwards its requests over another connection, until this uptime.
     Forwarded(ConnectionId, u64),
-    /// It only passes on the last replies from that connection, until this uptime.
+    /// Only relays the last replies from that connection, until this uptime.
     Flushing(ConnectionId, u64),
     Closed,
 }
@@ -79,7 +79,7 @@ pub(crate) struct Connection {
     pub(crate) is_established: bool,
     /// Whether the client has closed it.
     pub(crate) is_abandoned: bool,
-    // The rest is the instance's.
+    // The remaining fields belong to the instance.
     pub(crate) state: State,
     pub(crate) input: Option<(Request, Arrival)>,
     /// Whether the client's close has arrived.

@@ -9,7 +9,7 @@ use crate::world::World;
 use tandem_sim::disk::Crash;
 
 impl World {
-    /// Starts an instance if it is due, and has it take the role that it takes by itself.
+    /// Starts an instance if it is due, and resumes its role as a writer.
     pub(crate) fn supervise(&mut self, at: usize) -> Result<(), Failure> {
         let instance = &self.instances[at];
         let is_wanted = self.operator.as_ref().is_none_or(|one| one.runs(at));
@@ -49,7 +49,7 @@ impl World {
         let reports = match instance.start(self.now_ms, &mut self.random) {
             Ok(report) => report,
             Err(_) if instance.disk.has_failed() => {
-                // The disk refused its service; the next start tries again.
+                // The disk has failed. The next start tries again.
                 instance.starts_ms = self.now_ms + 50;
                 return Ok(());
             }
@@ -134,11 +134,11 @@ impl World {
         self.say(|| format!("{name} stops by {how:?}"));
     }
 
-    /// Ends a process in order. Its clients are disconnected between two commands.
+    /// Shuts a process down cleanly. Its clients are disconnected between two commands.
     pub(crate) fn shut_down(&mut self, at: usize) {
         let instance = &self.instances[at];
         if instance.pause.is_none() {
-            // A full disk keeps it from saving everything.
+            // On a full disk, the sync may fail.
             instance.databases().for_each(|one| drop(one.sync()));
             self.observe(at);
             self.network.close(at, self.now_ms);

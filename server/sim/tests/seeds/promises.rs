@@ -98,7 +98,7 @@ impl World {
         Ok(())
     }
 
-    /// Compares the data of a world that has converged with what the clients were told.
+    /// Compares the data of a converged world with the replies that the clients received.
     pub(crate) fn check_promises(&self) -> Result<(), Failure> {
         if self.settings.flushes {
             return Ok(());

@@ -28,7 +28,7 @@ impl World {
             has_news |= self.probe(&mut resource, at);
         }
         for mut task in std::mem::take(&mut resource.tracker.running) {
-            match self.carry_on(&mut task) {
+            match self.advance_task(&mut task) {
                 Poll::Ready(done) => {
                     self.say(|| format!("step ends: {}: {done:?}", task.step));
                     resource
@@ -115,7 +115,7 @@ impl World {
     }
 
     /// Takes the reply to the last commands of a step, and sends the next ones.
-    fn carry_on(&mut self, task: &mut Task) -> Poll<Result<(), String>> {
+    fn advance_task(&mut self, task: &mut Task) -> Poll<Result<(), String>> {
         if let Some(call) = task.call {
             let outcome = self.calls.poll(call, self.now_ms);
             let outcome = ready!(outcome.map_or(Poll::Pending, Poll::Ready));
@@ -131,14 +131,14 @@ impl World {
                 }
                 (outcome, _) => outcome.map(drop),
             };
-            if task.awaited.is_none() && task.errands.pop_front().is_some_and(|it| !it.is_optional)
+            if task.awaited.is_none() && task.subtasks.pop_front().is_some_and(|it| !it.is_optional)
             {
                 done?;
             }
         }
-        let (to, commands) = match task.errands.front() {
+        let (to, commands) = match task.subtasks.front() {
             Some(_) if task.awaited.is_some() => (task.at, vec![Command::Status]),
-            Some(errand) => (errand.to, errand.commands.clone()),
+            Some(subtask) => (subtask.to, subtask.commands.clone()),
             None => return Poll::Ready(Ok(())),
         };
         let timeout_ms = match task.step {
@@ -154,7 +154,7 @@ impl World {
         self.say(|| format!("step: {step}"));
         resource.tracker.begin(at, step, now_ms);
         if let Some(mut task) = Task::new(step, &|name| resource.index(name)) {
-            let _sent = self.carry_on(&mut task);
+            let _sent = self.advance_task(&mut task);
             resource.tracker.running.push(task);
             return;
         }

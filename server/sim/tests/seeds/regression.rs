@@ -4,7 +4,7 @@
 use super::attempt;
 use crate::sabotage::Sabotage;
 
-/// Each with what it found.
+/// Each seed with the bug that it found.
 const FOUND: [(u64, &str); 2] = [
     (
         120,

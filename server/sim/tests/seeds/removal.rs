@@ -4,17 +4,17 @@
 
 use crate::dial::address;
 use crate::instance::{Instance, holds_more};
-use crate::leaver::{Leaver, Stage};
+use crate::leaver::{Leaver, RemovalStage};
 use crate::world::World;
 use tandem_hub::{Change, Member};
 use tandem_sim::disk::Crash;
 
 impl World {
-    /// A group other than the hub begins to leave, if none does.
+    /// Starts the removal of a member, unless one is in progress.
     pub(crate) fn remove_group(&mut self) {
         let others = self.settings.groups.len() - 1;
         if self.leaver.is_none() && others > 1 {
-            let (group, stage) = (1 + self.random.below(others), Stage::Draining);
+            let (group, stage) = (1 + self.random.below(others), RemovalStage::Draining);
             self.leaver = Some(Leaver { group, stage });
             self.say(|| format!("group {} leaves", group + 1));
         }
@@ -25,39 +25,44 @@ impl World {
         self.leaver.is_some_and(|leaver| leaver.group == group)
     }
 
-    /// Whether such a group is listed as a member.
+    /// Whether a leaving or returning group is listed as a member.
     pub(crate) fn is_returning(&self, group: usize) -> bool {
-        let is_listed = |leaver: Leaver| matches!(leaver.stage, Stage::Draining | Stage::Returning);
+        let is_listed = |leaver: Leaver| {
+            matches!(
+                leaver.stage,
+                RemovalStage::Draining | RemovalStage::Returning
+            )
+        };
         self.is_leaving(group) && self.leaver.is_some_and(is_listed)
     }
 
-    /// Carries the removal on.
-    pub(crate) fn tend_leaver(&mut self) {
+    /// Advances the removal by one stage if possible.
+    pub(crate) fn advance_removal(&mut self) {
         let Some(Leaver { group, stage }) = self.leaver else {
             return;
         };
         let id = group + 1;
         let stage = match stage {
-            Stage::Draining if self.has_drained(group) => {
+            RemovalStage::Draining if self.has_drained(group) => {
                 self.list(group, false);
                 self.say(|| format!("group {id} is not listed any more"));
-                Stage::Leaving
+                RemovalStage::Leaving
             }
-            Stage::Leaving if self.has_left(group) => {
+            RemovalStage::Leaving if self.has_left(group) => {
                 self.report.removals += 1;
                 self.say(|| format!("group {id} is removed"));
-                Stage::Removed(self.now_ms + self.random.below(2_000) as u64)
+                RemovalStage::Removed(self.now_ms + self.random.below(2_000) as u64)
             }
-            Stage::Removed(until) if self.is_healing || self.now_ms >= until => {
+            RemovalStage::Removed(until) if self.is_healing || self.now_ms >= until => {
                 self.list(group, true);
                 self.say(|| format!("group {id} returns"));
-                Stage::Returning
+                RemovalStage::Returning
             }
-            Stage::Returning if self.is_refused(group) => {
-                self.begin_again(group);
+            RemovalStage::Returning if self.is_refused(group) => {
+                self.restart_empty(group);
                 stage
             }
-            Stage::Returning if self.is_let_in(group) => {
+            RemovalStage::Returning if self.is_let_in(group) => {
                 self.leaver = None;
                 return;
             }
@@ -101,7 +106,8 @@ impl World {
         instances.all(|one| one.obstacle().is_none() && !holds_more(&one.held(), &held))
     }
 
-    /// Whether the others have forgotten a group, and its pods are gone. The relay tells no replica of a member.
+    /// Whether the other members have forgotten a group, and its pods are gone. The relay does not update the replicas
+    /// of members.
     fn has_left(&self, group: usize) -> bool {
         let is_done = |(at, one): (usize, &Instance)| {
             let members = &one.identity.members;
@@ -134,8 +140,8 @@ impl World {
         })
     }
 
-    /// A group takes part again with empty volumes in place of the old ones.
-    fn begin_again(&mut self, group: usize) {
+    /// Restarts a group with empty volumes.
+    fn restart_empty(&mut self, group: usize) {
         for at in self.group(group) {
             self.stop(at, Crash::Process);
             self.expected.remove(&at);

@@ -18,11 +18,11 @@ const NODES_LATE_MS_MAX: u64 = 60_000;
 const QUICK_EXIT_MS: u64 = 2_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
+enum PodState {
     Absent,
     /// Started at this time. The process may still be recovering.
     Running(u64),
-    /// The same, but its machine has lost power, which Kubernetes has not noticed.
+    /// Like `Running`, but its machine has lost power, which Kubernetes has not noticed.
     Lost(u64),
     Exited(u64),
 }
@@ -31,7 +31,7 @@ enum State {
 pub(crate) struct Pod {
     pub(crate) name: InstanceName,
     server_id: u32,
-    state: State,
+    state: PodState,
     quick_exits: u32,
     pub(crate) is_outdated: bool,
     pub(crate) cordoned_until_ms: u64,
@@ -76,7 +76,7 @@ impl Resource {
             pods.extend((0..=group.replicas).map(|ordinal| Pod {
                 name: fleet.name.instance(&group.name, ordinal),
                 server_id: group.server_id,
-                state: State::Absent,
+                state: PodState::Absent,
                 quick_exits: 0,
                 is_outdated: false,
                 cordoned_until_ms: 0,
@@ -126,42 +126,45 @@ impl Resource {
 
     /// Whether the process of a pod should run.
     pub(crate) fn runs(&self, at: usize) -> bool {
-        matches!(self.pods[at].state, State::Running(_) | State::Lost(_))
+        matches!(
+            self.pods[at].state,
+            PodState::Running(_) | PodState::Lost(_)
+        )
     }
 
-    /// Has the process of a pod started, unless it runs.
+    /// Starts the process of a pod, unless it is running.
     pub(crate) fn start(&mut self, at: usize, now_ms: u64) {
         if !self.runs(at) {
-            self.pods[at].state = State::Running(now_ms);
-            self.tracker.instances[at].enter_life(now_ms);
+            self.pods[at].state = PodState::Running(now_ms);
+            self.tracker.instances[at].process_started(now_ms);
         }
     }
 
     /// Notes that a process has recovered its data.
     pub(crate) fn started(&mut self, at: usize, now_ms: u64) {
-        if let State::Lost(_) = self.pods[at].state {
-            self.pods[at].state = State::Absent;
+        if let PodState::Lost(_) = self.pods[at].state {
+            self.pods[at].state = PodState::Absent;
             self.start(at, now_ms);
         }
     }
 
     pub(crate) fn ended(&mut self, at: usize, how: Crash, now_ms: u64) {
         let pod = &mut self.pods[at];
-        let State::Running(since_ms) = pod.state else {
+        let PodState::Running(since_ms) = pod.state else {
             return;
         };
         let is_quick = now_ms - since_ms < QUICK_EXIT_MS;
         pod.quick_exits = if is_quick { pod.quick_exits + 1 } else { 0 };
         pod.state = match how {
-            Crash::Process => State::Exited(now_ms),
-            Crash::Power => State::Lost(since_ms),
+            Crash::Process => PodState::Exited(now_ms),
+            Crash::Power => PodState::Lost(since_ms),
         };
     }
 
     /// Deletes a pod whose process has ended. Its volume stays.
     pub(crate) fn delete(&mut self, at: usize) {
         let pod = &mut self.pods[at];
-        (pod.state, pod.quick_exits, pod.is_outdated) = (State::Absent, 0, false);
+        (pod.state, pod.quick_exits, pod.is_outdated) = (PodState::Absent, 0, false);
     }
 
     /// Runs the real planner on what the operator has observed.
@@ -209,15 +212,15 @@ impl Resource {
     fn observation(&self, at: usize, now_ms: u64) -> InstanceObservation {
         let pod = &self.pods[at];
         let (process, ran_before) = match pod.state {
-            State::Absent => (Process::Absent, false),
-            State::Running(since_ms) | State::Lost(since_ms) => {
+            PodState::Absent => (Process::Absent, false),
+            PodState::Running(since_ms) | PodState::Lost(since_ms) => {
                 let age_ms = now_ms - since_ms.max(self.tracker.since_ms);
                 (
                     Process::Running { age_ms },
                     since_ms < self.tracker.since_ms,
                 )
             }
-            State::Exited(at_ms) => {
+            PodState::Exited(at_ms) => {
                 let exited = Process::Exited {
                     age_ms: now_ms - at_ms,
                     quick_exits: pod.quick_exits,

@@ -1,25 +1,25 @@
-//! Faults put into the simulated shell on purpose, to show that a run finds them.
+//! Deliberate bugs in the simulated shell, which show that the checkers find them.
 
 /// A deliberate bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sabotage {
-    /// Nothing.
+    /// No bug.
     None,
-    /// A client is answered before the log is whole up to its record.
+    /// A write is acknowledged before its record is written.
     AnswerBeforeWritten,
-    /// A client that asked for durability is answered before the fsync.
+    /// A write that needs durability is acknowledged before the fsync.
     AnswerBeforeDurable,
-    /// The disk says that it has synced, and has not.
+    /// The disk reports syncs that it has not done.
     SyncThatLies,
-    /// A restarted writer goes on under the life it had.
-    SameLife,
-    /// A source goes on to believe what a receiver held before its restart.
+    /// A restarted writer reuses its origin.
+    SameOrigin,
+    /// A source keeps its view of a receiver across the receiver's restart.
     ViewOutlivesRun,
-    /// A source does not look at what the receiver wrote itself.
+    /// A source ignores which records came from the receiver.
     BlindView,
-    /// A source sends what its log still has, whatever the handshake decides, and believes the rest held.
+    /// A source always chooses a partial resync, and assumes that the receiver has the purged records.
     AlwaysPartial,
-    /// A record of each batch is lost on its way, now and then.
+    /// Links occasionally drop a record.
     LostRecords,
     /// Instances have no `rw-port`, so that a move of `-rw` only changes the Service.
     NoRwPort,
@@ -33,7 +33,7 @@ impl Sabotage {
         Self::AnswerBeforeWritten,
         Self::AnswerBeforeDurable,
         Self::SyncThatLies,
-        Self::SameLife,
+        Self::SameOrigin,
         Self::ViewOutlivesRun,
         Self::BlindView,
         Self::AlwaysPartial,

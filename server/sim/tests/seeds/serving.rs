@@ -1,5 +1,5 @@
-//! An instance's side of the clients' connections: it accepts or forwards them, and runs or discards their writes.
-//! The order of the decisions is that of `forward.rs`, `io/stall.rs` and `dispatch/doubt.rs` in `server/node`.
+//! An instance's side of the clients' connections: it accepts or forwards them, and runs or discards their writes. The
+//! decisions are made in the same order as in the server.
 
 use crate::dial::index;
 use crate::failure::Failure;

@@ -1,4 +1,4 @@
-//! Random settings of a run: how many take part, how they are linked, and how rough it is.
+//! Random settings of a run: the number of instances, their topology, and the rates of faults.
 
 use tandem_link::reservations::Bounds;
 use tandem_link::source::BatchSizes;
@@ -26,7 +26,7 @@ impl Shape {
 #[expect(clippy::struct_excessive_bools, reason = "each is drawn by itself")]
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
-    /// By group: how many instances.
+    /// Number of instances in each group.
     pub(crate) groups: Vec<usize>,
     pub(crate) shape: Shape,
     /// Whether the first group, in the centre of a star, is a hub: clients write nothing there.
@@ -39,22 +39,22 @@ pub(crate) struct Settings {
     pub(crate) step_ms_max: usize,
     pub(crate) databases: u32,
     pub(crate) segment_bytes: u64,
-    /// Size from which on collections are written leaf by leaf.
+    /// Minimum size of a collection that is stored leaf by leaf.
     pub(crate) large_bytes: usize,
-    /// How much a source sends at a time.
+    /// Sizes of the batches that a source sends.
     pub(crate) sizes: BatchSizes,
-    /// Batches between two steps of the world, exclusive.
+    /// Exclusive upper bound of the batches that a link sends per step.
     pub(crate) batches_max: usize,
     /// Full resyncs that an instance serves at a time.
     pub(crate) full_resyncs_max: usize,
     pub(crate) window_bytes: u64,
-    /// Whether a writer whose place in a log is lost merges by itself.
+    /// Whether a writer starts a merging full resync by itself when the log that it needs is purged.
     pub(crate) merges_lost_place: bool,
-    /// How long, and for how much log, another group may be away.
+    /// Limits on the time and log size for which another group may be absent.
     pub(crate) bounds: Bounds,
     /// Whether clients wait for durability.
     pub(crate) always: bool,
-    /// Whether FLUSHDB is among the commands; then nothing can be said of single keys.
+    /// Whether clients run `FLUSHDB`, which disables the checks of single keys.
     pub(crate) flushes: bool,
     /// Whether logs are purged although a receiver needs them.
     pub(crate) purges_hard: bool,
@@ -68,7 +68,7 @@ pub(crate) struct Settings {
     pub(crate) clients: usize,
     pub(crate) delay_ms_max: u64,
     pub(crate) crash: usize,
-    /// Of those, crashes between two writes to the disk.
+    /// Crashes between two writes to the disk.
     pub(crate) death: usize,
     pub(crate) cut: usize,
     pub(crate) fail_over: usize,
@@ -96,7 +96,7 @@ impl Settings {
         }
     }
 
-    /// Many failovers and pauses, while storage is left alone.
+    /// Selects many failovers and pauses, and no storage faults.
     fn for_application(mut self) -> Self {
         self.groups.truncate(3);
         if self.groups.iter().all(|count| *count == 1) {
@@ -207,7 +207,7 @@ impl Settings {
                 0
             },
             large_bytes: random.pick(&[300, 64 << 10]),
-            // A damaged instance counts on records that an overwrite may discard.
+            // A damaged instance relies on records that an overwrite may discard.
             overwrite: if damage == 0 {
                 random.pick(&[0, 10])
             } else {

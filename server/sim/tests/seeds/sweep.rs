@@ -1,5 +1,5 @@
 //! Removes expired keys and dead counters, and writes the heartbeats that this needs. `Sweep`, the decision, is the
-//! server's own; the loop around it follows `tasks/sweep.rs` and `tasks/heartbeats.rs` in `server/node`.
+//! server's code. The loop around it imitates the server's sweep and heartbeat tasks.
 
 use crate::failure::Failure;
 use crate::link::Link;
@@ -46,7 +46,7 @@ impl World {
         self.write_heartbeat(at, database, is_awaited)
     }
 
-    /// Writes a heartbeat if one is awaited, or if it settles this life or closes earlier ones (rule 10).
+    /// Writes a heartbeat if one is awaited, or if it settles this origin or closes earlier ones (rule 10).
     fn write_heartbeat(
         &self,
         at: usize,

@@ -1,4 +1,4 @@
-//! Faults of a link, put around the product's sessions: nothing in them knows of it.
+//! Deliberate bugs in links. They wrap the product's sessions, which are unaware of them.
 
 use crate::instance::Instance;
 use crate::sabotage::Sabotage;
@@ -8,7 +8,7 @@ use tandem_link::{Endpoint, Hello, Message, Place, ReservationTable, Verdict};
 use tandem_merge::codec::put_prefixed;
 use tandem_sim::random::Random;
 
-/// A source sends what its log still has, whatever the handshake decides.
+/// Makes a source choose a partial resync regardless of the handshake.
 pub(crate) fn answers(databases: &mut [WelcomeDatabase], sabotage: Sabotage) {
     if sabotage == Sabotage::AlwaysPartial {
         for answer in databases {
@@ -17,7 +17,7 @@ pub(crate) fn answers(databases: &mut [WelcomeDatabase], sabotage: Sabotage) {
     }
 }
 
-/// Changes what a source believes that a receiver holds.
+/// Corrupts a source's view of the records that a receiver holds.
 pub(crate) fn view(source: &mut Instance, hello: &Hello, sabotage: Sabotage) {
     let databases: Vec<_> = source.databases().cloned().collect();
     for database in databases {
@@ -42,7 +42,7 @@ pub(crate) fn view(source: &mut Instance, hello: &Hello, sabotage: Sabotage) {
     }
 }
 
-/// The end of links that a receiver's session raises views of. A blind one raises none.
+/// Returns the endpoint whose views a receiver's session updates. With `BlindView`, that is a throwaway one.
 pub(crate) fn endpoint(receiver: &Instance, sabotage: Sabotage) -> Arc<Endpoint> {
     if sabotage == Sabotage::BlindView {
         let nothing = ReservationTable::default();
@@ -52,7 +52,7 @@ pub(crate) fn endpoint(receiver: &Instance, sabotage: Sabotage) -> Arc<Endpoint>
     }
 }
 
-/// Loses the first record of a batch, now and then. `left` takes the others.
+/// Occasionally drops the first record of a batch. `left` is the buffer for the others.
 pub(crate) fn lose_record<'m>(
     message: Message<'m>,
     left: &'m mut Vec<u8>,

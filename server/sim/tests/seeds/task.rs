@@ -10,10 +10,10 @@ use tandem_proto::status::InstanceStatus;
 /// Commands for one instance. If the last one returns a status, the step waits until its own instance has the writes
 /// that this shows.
 #[derive(Debug)]
-pub(crate) struct Errand {
+pub(crate) struct Subtask {
     pub(crate) to: usize,
     pub(crate) commands: Vec<Command>,
-    /// Whether the step goes on after a failure.
+    /// Whether the step continues after a failure.
     pub(crate) is_optional: bool,
 }
 
@@ -22,8 +22,8 @@ pub(crate) struct Errand {
 pub(crate) struct Task {
     pub(crate) at: usize,
     pub(crate) step: Step,
-    /// The running errand, and those after it.
-    pub(crate) errands: VecDeque<Errand>,
+    /// The running subtask, and those after it.
+    pub(crate) subtasks: VecDeque<Subtask>,
     pub(crate) call: Option<CallId>,
     /// The status whose writes it waits for, and until when.
     pub(crate) awaited: Option<(InstanceStatus, u64)>,
@@ -33,12 +33,12 @@ impl Task {
     /// Returns `None` for a step that acts on a pod.
     pub(crate) fn new(step: &Step, index: &dyn Fn(&InstanceName) -> usize) -> Option<Self> {
         let at = index(step.instance());
-        let errand = |to, commands, is_optional| Errand {
+        let subtask = |to, commands, is_optional| Subtask {
             to,
             commands,
             is_optional,
         };
-        let mut errands = VecDeque::from([errand(at, commands(step, index)?, false)]);
+        let mut subtasks = VecDeque::from([subtask(at, commands(step, index)?, false)]);
         if let Step::TakeRw {
             route,
             from,
@@ -48,17 +48,17 @@ impl Task {
         {
             for former in from.iter().map(index) {
                 if *is_planned {
-                    errands.push_front(errand(former, vec![Command::Status], false));
+                    subtasks.push_front(subtask(former, vec![Command::Status], false));
                 }
                 let release = vec![Command::ReleaseRw(route.clone()), Command::Status];
-                errands.push_back(errand(former, release, !is_planned));
+                subtasks.push_back(subtask(former, release, !is_planned));
             }
-            errands.push_back(errand(at, vec![Command::OpenRw(route.term)], false));
+            subtasks.push_back(subtask(at, vec![Command::OpenRw(route.term)], false));
         }
         Some(Self {
             at,
             step: step.clone(),
-            errands,
+            subtasks,
             call: None,
             awaited: None,
         })

@@ -13,7 +13,7 @@ const EFFECT_WAIT_MS: u64 = 1_000;
 /// Longest time between two attempts of a step that are counted together.
 const ATTEMPT_MEMORY_MS: u64 = 10_000;
 
-/// What the operator knows of one instance.
+/// The operator's state for one instance.
 #[derive(Debug, Default)]
 pub(crate) struct Tracked {
     /// The unanswered probe, and when it was sent.
@@ -29,8 +29,8 @@ pub(crate) struct Tracked {
 }
 
 impl Tracked {
-    /// Notes that another process runs.
-    pub(crate) fn enter_life(&mut self, now_ms: u64) {
+    /// Notes that a new process has started.
+    pub(crate) fn process_started(&mut self, now_ms: u64) {
         (self.since_ms, self.missed) = (now_ms, 0);
         (self.probe, self.unsynced_since_ms) = (None, None);
     }

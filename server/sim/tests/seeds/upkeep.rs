@@ -1,4 +1,4 @@
-//! The background tasks of an instance: writing out, syncing, checkpoints, purges and reservations.
+//! The background tasks of an instance: flushes, syncs, checkpoints, purges and reservations.
 
 use crate::failure::Failure;
 use crate::sabotage::Sabotage;
@@ -11,7 +11,7 @@ use tandem_store::Database;
 use tandem_store::database::Retention;
 
 impl World {
-    /// Writing out, syncing, checkpoints, purges.
+    /// Runs a random selection of the background tasks of an instance.
     pub(crate) fn upkeep(&mut self, at: usize) -> Result<(), Failure> {
         if self.instances[at].pause.is_some() {
             return Ok(());
@@ -21,7 +21,7 @@ impl World {
             self.review_reservations(at, false);
         }
         for database in &databases {
-            self.keep(at, database)?;
+            self.maintain(at, database)?;
         }
         let instance = &mut self.instances[at];
         let route = instance.front.routing.stored();
@@ -33,10 +33,10 @@ impl World {
         Ok(())
     }
 
-    fn keep(&mut self, at: usize, database: &Arc<Database>) -> Result<(), Failure> {
+    fn maintain(&mut self, at: usize, database: &Arc<Database>) -> Result<(), Failure> {
         let often = if self.is_healing { 1 } else { 5 };
         if self.random.below(often) == 0 || self.settings.always {
-            // A full disk takes it later.
+            // On a full disk, a later flush retries.
             drop(database.flush_all());
         }
         if self.random.below(often) == 0 || (self.settings.always && self.random.below(2) == 0) {
@@ -54,10 +54,10 @@ impl World {
             }
         }
         if self.random.below(period) == 0 {
-            for place in 0..4096 {
+            for index in 0..4096 {
                 database
                     .cells
-                    .evict_slice(place / 64, place % 64, usize::MAX);
+                    .evict_slice(index / 64, index % 64, usize::MAX);
             }
         }
         if self.settings.sweeps && self.now_ms.is_multiple_of(8) {
@@ -80,7 +80,7 @@ impl World {
         Ok(())
     }
 
-    /// Ends reservations that exceed a limit, and saves the others: now and then, or for certain.
+    /// Ends reservations that exceed a limit, and saves the others. Saving often fails, unless `must_save` is set.
     pub(crate) fn review_reservations(&mut self, at: usize, must_save: bool) {
         let mut linked: BTreeMap<Owner, BTreeSet<String>> = BTreeMap::new();
         for link in self.links.iter().filter(|link| link.source == at) {
@@ -108,7 +108,7 @@ impl World {
             &instance.endpoint.reservations,
         );
         reservations.review(&store, &membership, &linked, now);
-        // What is on disk may be older.
+        // The stored reservations may be stale.
         let is_saved = must_save || self.random.below(4) == 0;
         let saved = &mut instance.saved_reservations;
         let written = reservations.save(&store, now, |bytes| {
@@ -119,11 +119,11 @@ impl World {
                 Err(std::io::ErrorKind::StorageFull.into())
             }
         });
-        // What was not written is tried again.
+        // The next review retries a failed save.
         drop(written);
     }
 
-    /// Tells the ledger how far the logs are, as the instance would tell its clients.
+    /// Reports the written and durable LSNs to the ledger, which is when the instance would acknowledge writes.
     pub(crate) fn observe(&mut self, at: usize) {
         for database in self.instances[at].databases() {
             let (mut written, mut durable) = (database.log.written(), database.log.durable());

@@ -1,6 +1,6 @@
-//! What clients do: contended keys at random, and elements of the life's own set for the ledger.
+//! Client writes: random commands on contended keys, and additions to each origin's set in the ledger.
 
-use crate::commands::{self, Command};
+use crate::commands::{self, CommandLine};
 use crate::failure::Failure;
 use crate::instance::Instance;
 use crate::ledger::{Ledger, key_of};
@@ -16,7 +16,7 @@ use tandem_store::{Database, Receipt, StoreError};
 fn run(
     database: &Arc<Database>,
     (life, now): (Origin, Stamp),
-    commands: &[Command],
+    commands: &[CommandLine],
     random: &mut Random,
 ) -> Result<Option<Receipt>, Failure> {
     answered(commit(database, (life, now), commands, random)?.1)
@@ -28,7 +28,7 @@ type Committed = (Vec<u8>, Result<Option<Receipt>, StoreError>);
 fn commit(
     database: &Arc<Database>,
     (life, now): (Origin, Stamp),
-    commands: &[Command],
+    commands: &[CommandLine],
     random: &mut Random,
 ) -> Result<Committed, Failure> {
     let mut calls = Vec::new();
@@ -119,7 +119,7 @@ fn flush(database: &Arc<Database>, now: Stamp) -> Result<Option<Receipt>, Failur
     locked.map_or(Ok(None), |mut locked| answered(locked.flush()))
 }
 
-/// What a hub writes: that its life goes on.
+/// Writes the heartbeats of a hub, which has no other writes.
 pub(crate) fn heartbeat(instance: &Instance, now_ms: u64) -> Result<(), Failure> {
     if instance.own().is_some() {
         for database in instance.databases() {
@@ -130,7 +130,7 @@ pub(crate) fn heartbeat(instance: &Instance, now_ms: u64) -> Result<(), Failure>
     Ok(())
 }
 
-/// One command at a writer. Returns whether it became a record.
+/// Runs one random command on a writer. Returns whether it wrote a record.
 pub(crate) fn act(
     at: usize,
     instance: &Instance,
@@ -143,7 +143,7 @@ pub(crate) fn act(
         return Ok(false);
     };
     let number = random.below(store.count() as usize) as u32;
-    // A full disk may not take a database that is used for the first time.
+    // Creating a database may fail on a full disk.
     let Ok(Some(database)) = store.database(number) else {
         return Ok(false);
     };

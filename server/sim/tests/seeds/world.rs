@@ -1,5 +1,5 @@
-//! A run: the instances find their roles, a drawn number of rough steps follows, then healing until nothing
-//! moves, then the judgement.
+//! A run of the simulator: the instances take their roles, faults occur for a random number of steps, the world heals,
+//! and the checkers examine the result.
 
 use crate::call::Calls;
 use crate::client::Client;
@@ -9,7 +9,7 @@ use crate::hub::Hub;
 use crate::instance::{Held, Instance, Layout};
 use crate::leaver::Leaver;
 use crate::ledger::Ledger;
-use crate::link::{Around, Link};
+use crate::link::{Link, LinkContext};
 use crate::network::Network;
 use crate::resource::Resource;
 use crate::sabotage::Sabotage;
@@ -23,7 +23,7 @@ use tandem_sim::random::Random;
 /// Time within which a world without faults has to converge. With the smallest batches, a full resync takes
 /// 15 s, and each one can cause the next along a line of groups.
 const HEALING_MS_MAX: u64 = 300_000;
-/// Interval at which a person looks at a world that does not converge.
+/// Interval at which the simulated administrator repairs a world that does not converge.
 const PATIENCE_MS: u64 = 4_000;
 
 /// Statistics of a run.
@@ -33,13 +33,13 @@ pub(crate) struct Report {
     pub(crate) instances: usize,
     /// Commands that became records.
     pub(crate) records: u64,
-    /// Writes that were answered and found again.
+    /// Writes that were acknowledged and found at the end.
     pub(crate) answered: usize,
     /// Records applied over links.
     pub(crate) applied: u64,
-    /// States that were received and put in force.
+    /// Full resyncs that reached their switch.
     pub(crate) switched: u64,
-    /// Links that found the log purged or damaged below them.
+    /// Links that needed log which was purged or damaged.
     pub(crate) lost_places: u64,
     /// Processes started.
     pub(crate) starts: u64,
@@ -51,19 +51,19 @@ pub(crate) struct Report {
     pub(crate) deaths: u64,
     /// Groups that were removed.
     pub(crate) removals: u64,
-    /// Instances that were told to discard their data.
+    /// Instances that were ordered to discard their data.
     pub(crate) overwrites: u64,
-    /// Chunks' parts received.
+    /// Parts of chunks received.
     pub(crate) parts: u64,
-    /// Volumes that a person had to replace.
+    /// Volumes that the administrator had to replace.
     pub(crate) rebuilds: u64,
     /// Instances that were stalled.
     pub(crate) pauses: u64,
     /// Requests of the application that were acknowledged.
     pub(crate) acknowledged: u64,
-    /// Those that a client gave up.
+    /// Requests that a client abandoned.
     pub(crate) given_up: u64,
-    /// Those that an instance discarded as old.
+    /// Requests that an instance discarded as stale.
     pub(crate) discarded: u64,
     /// Moves of `-rw`.
     pub(crate) moves: u64,
@@ -79,7 +79,7 @@ pub(crate) struct Report {
     pub(crate) healing_steps: u32,
 }
 
-/// The world.
+/// All instances, links, clients and checkers of a run.
 pub(crate) struct World {
     pub(crate) random: Random,
     pub(crate) settings: Settings,
@@ -89,7 +89,7 @@ pub(crate) struct World {
     pub(crate) links: Vec<Link>,
     /// The resource and its operator, unless a hub without Kubernetes runs the world.
     pub(crate) operator: Option<Resource>,
-    /// That hub.
+    /// The hub, if it runs without Kubernetes.
     pub(crate) hub: Option<Hub>,
     pub(crate) calls: Calls,
     pub(crate) clients: Vec<Client>,
@@ -102,7 +102,7 @@ pub(crate) struct World {
     pub(crate) full_until: BTreeMap<usize, u64>,
     /// Time of the next attempt, by receiver, source and whether the link is a handover.
     pub(crate) backoff: BTreeMap<(usize, usize, bool), u64>,
-    /// By instance: what it must hold and show after its start.
+    /// For each instance, the records and digests that it must have after its next start.
     pub(crate) expected: BTreeMap<usize, (Held, Vec<u128>)>,
     pub(crate) ledger: Ledger,
     pub(crate) report: Report,
@@ -115,7 +115,7 @@ pub(crate) fn run(seed: u64, sabotage: Sabotage) -> Result<Report, Failure> {
     World::new(seed, sabotage).run()
 }
 
-/// Runs a seed again and returns what happened, line by line, with how it ended.
+/// Runs a seed, and returns its trace with its result.
 pub(crate) fn trace(seed: u64, sabotage: Sabotage) -> (String, Result<Report, Failure>) {
     let mut world = World::new(seed, sabotage);
     world.trace = Some(format!("{:?}\n", world.settings));
@@ -219,15 +219,15 @@ impl World {
         self.hub.as_ref()?.masters.get(&group).copied()
     }
 
-    /// The instances, and what a link may look at beside them.
-    pub(crate) fn around(&mut self) -> (&mut Vec<Instance>, Around<'_>) {
-        let around = Around {
+    /// Returns the instances, and the context for a step of a link.
+    pub(crate) fn link_context(&mut self) -> (&mut Vec<Instance>, LinkContext<'_>) {
+        let context = LinkContext {
             settings: &self.settings,
             now_ms: self.now_ms,
             sabotage: self.sabotage,
             random: &mut self.random,
         };
-        (&mut self.instances, around)
+        (&mut self.instances, context)
     }
 
     fn run(&mut self) -> Result<Report, Failure> {
@@ -279,7 +279,7 @@ impl World {
         self.end_dead();
         self.reconcile()?;
         self.relay()?;
-        self.tend_leaver();
+        self.advance_removal();
         for at in 0..self.instances.len() {
             self.supervise(at)?;
             if self.can_reach(at, at) {

@@ -1,7 +1,7 @@
 //! RENAME and COPY of large collections (MODEL.md, rule 19).
 //!
-//! A copy cannot be replayed over a source that is newer than it. So each run has a record with copies either wholly or
-//! not at all:
+//! A copy cannot be replayed over a source that is newer than the copy. So a run contains either all copies of a record
+//! or none:
 //!
 //! ```text
 //! applied before the run began   the run lists its dot, and a replay only repeats the record's other effects
@@ -18,7 +18,8 @@ use crate::tree::ReadScope;
 use tandem_merge::{Dot, Effect, EffectReader, Object, VersionVector};
 
 impl Cells {
-    /// Applies the copies with which a record begins. Their sources are as the record's writer had them, who held `seen`.
+    /// Applies the copies at the start of a record. Their sources are in the state that the writer saw, whose version
+    /// vector is `seen`.
     pub(super) fn copy(
         &self,
         scope: &ReadScope,
@@ -62,7 +63,7 @@ impl Cells {
         Ok(())
     }
 
-    /// Keeps a record with copies out of the run in progress. False when the tree has its copies already.
+    /// Keeps the copies of a record out of the run in progress. Returns false if the tree already has them.
     fn register(
         &self,
         scope: &ReadScope,
@@ -84,7 +85,7 @@ impl Cells {
         Ok(true)
     }
 
-    /// Begins a run. Returns the records whose copies it has, which include all that are in the log by now.
+    /// Starts a run. Returns the records whose copies it will contain, which include all that are in the log by now.
     pub(super) fn begin_run(&self) -> Vec<Dot> {
         // A record is appended and applied under the locks of its shards.
         for shard in &self.shards {
@@ -96,7 +97,7 @@ impl Cells {
         copies.applied.iter().copied().collect()
     }
 
-    /// Ends the taking of objects. Returns what the tree gains by those that were taken early.
+    /// Ends the snapshot phase of a run. Returns the change of the tree's counts by the keys that were taken early.
     pub(super) fn end_run(&self) -> Counts {
         let run = self.copies.lock().run.take();
         run.unwrap_or_default().grown

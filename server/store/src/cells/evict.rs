@@ -1,7 +1,7 @@
-//! How much memory the objects take, and which of them are forgotten when it is short.
+//! Memory accounting and eviction.
 
 use super::Cells;
-use crate::background::give_way;
+use crate::background::yield_core;
 use crate::flags;
 use crate::hash::hash_key;
 use crate::shard::{Header, LARGE_BYTES};
@@ -9,13 +9,13 @@ use crate::unsaved::Unsaved;
 use smallvec::SmallVec;
 use std::time::{Duration, Instant};
 
-/// How long the last large object that was touched is kept.
+/// Time for which the most recently used large object is kept.
 const LARGE_KEPT: Duration = Duration::from_secs(10);
-/// Elements whose leaves are looked at while their shard is locked.
+/// Number of elements whose leaves are checked under one lock of their shard.
 const COOLED_ELEMENTS: usize = 16 << 10;
 
 impl Cells {
-    /// Heap bytes of all that is in memory, and of those objects that have to stay.
+    /// Returns the heap bytes of all objects and tables, and the part that cannot be evicted.
     pub fn memory(&self) -> (usize, Unsaved) {
         let (mut bytes, mut unsaved) = (0, Unsaved::default());
         for shard in &self.shards {
@@ -43,7 +43,7 @@ impl Cells {
     /// Evicts clean objects that were not used since the last pass over this slice, and then leaves of the large
     /// ones that are left, up to about `wanted` bytes. Returns the bytes gained.
     pub fn evict_slice(&self, at: usize, slice: usize, wanted: usize) -> usize {
-        give_way();
+        yield_core();
         let mut shard = self.shards[at].lock();
         let before = shard.bytes;
         shard.evict(slice, |mut object| {
@@ -63,7 +63,7 @@ impl Cells {
         for hash in paged {
             let mut passed = 0;
             while gained < wanted {
-                give_way();
+                yield_core();
                 let mut shard = self.shards[at].lock();
                 let Some((bytes, count)) = shard.cool(hash, COOLED_ELEMENTS) else {
                     break;

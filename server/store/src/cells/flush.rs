@@ -1,6 +1,5 @@
-//! FLUSHDB: everything observed goes at once. Only counters of other lives that may still grow
-//! unseen leave something to remember, and only where the writer had not seen everything are the
-//! survivors sought out (MODEL.md, rules 9 and 13).
+//! Applies `FLUSHDB`, which removes everything that its writer had observed. Counters to which other origins may still
+//! add leave tombstones. Other survivors only exist if the writer had not seen all records (MODEL.md, rules 9 and 13).
 
 use super::{Cells, Guards};
 use crate::background::free;
@@ -14,8 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tandem_merge::{Context, Dot, Effect, Object, Origins, Stamp, Watermarks};
 
-/// Objects that are freed at once: a thread would take longer.
-const FREED_HERE_MAX: usize = 1_000;
+/// Maximum number of objects that are freed inline, because starting a thread would take longer.
+const FREED_INLINE_MAX: usize = 1_000;
 
 /// The record that a flush belongs to.
 struct Flush<'a> {
@@ -26,7 +25,7 @@ struct Flush<'a> {
 }
 
 impl Flush<'_> {
-    /// Applies it to an object, whose part of the watermarks this is. Returns whether anything is left.
+    /// Applies the flush to an object with its share of the watermarks. Returns whether anything survives.
     fn apply(
         &self,
         object: &mut Object,
@@ -48,8 +47,8 @@ impl Flush<'_> {
 }
 
 impl Cells {
-    /// Removes what a flush has observed. All shards are locked; `fresh` takes the place of the tree,
-    /// which is returned. An error has changed nothing.
+    /// Removes everything that a flush has observed, replaces the tree with `fresh`, and returns the old tree. All
+    /// shards must be locked. After an error, resident objects may be partly flushed.
     pub(super) fn flush(
         &self,
         guards: &mut Guards<'_>,
@@ -83,7 +82,7 @@ impl Cells {
         for shard in guards.shards_mut() {
             shard.clear(&mut emptied);
         }
-        if emptied.iter().map(HashTable::len).sum::<usize>() > FREED_HERE_MAX {
+        if emptied.iter().map(HashTable::len).sum::<usize>() > FREED_INLINE_MAX {
             free(emptied);
         }
         if survivors.is_empty() {
@@ -100,8 +99,8 @@ impl Cells {
         Ok(self.replace_tree(fresh))
     }
 
-    /// Returns what survives the flush if that can only be of these keys, which are in order, and
-    /// of those with watermarks for lives that may still grow.
+    /// Returns the survivors among the sorted `keys` and the keys with watermarks for incomplete origins. The caller
+    /// knows that there are no others.
     fn survivors_among(
         &self,
         scope: &ReadScope,
@@ -157,7 +156,7 @@ impl Cells {
         let watermarks = |key: &[u8]| parts.get(key).copied().unwrap_or_default();
         let has_seen_all = matches!(flush.context, Context::Everything);
         let mut left = Vec::new();
-        // The tree first: an error must come before anything is changed.
+        // The tree comes first, so that a failed scan changes nothing.
         let tree = self.tree();
         for stored in tree.scan(0, u64::MAX) {
             let stored = stored?;

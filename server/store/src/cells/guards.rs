@@ -11,12 +11,12 @@ use tandem_merge::Origins;
 #[derive(Debug)]
 pub(crate) struct Guards<'c> {
     pub(super) list: SmallVec<[(usize, MutexGuard<'c, Shard>); 2]>,
-    /// All keys of which a flush may leave something, in order, if they were found in advance.
+    /// The sorted keys that may survive a flush, if a survey has found them in advance.
     pub(crate) surveyed: Option<Box<[Vec<u8>]>>,
 }
 
 impl<'c> Guards<'c> {
-    /// One locked shard, which is the one of this hash.
+    /// Wraps the lock of the shard of `hash`.
     pub(crate) fn one(hash: u64, guard: MutexGuard<'c, Shard>) -> Self {
         let mut list = SmallVec::new();
         list.push((shard_of(hash), guard));
@@ -28,7 +28,7 @@ impl<'c> Guards<'c> {
 }
 
 impl Guards<'_> {
-    /// The locked shard of a hash.
+    /// Returns the shard of a hash, if it is locked.
     #[inline]
     pub(crate) fn shard(&self, hash: u64) -> Option<&Shard> {
         let wanted = shard_of(hash);
@@ -41,7 +41,6 @@ impl Guards<'_> {
             .map(|(_, guard)| &**guard)
     }
 
-    /// The same for changing it.
     #[inline]
     pub(crate) fn shard_mut(&mut self, hash: u64) -> Option<&mut Shard> {
         let wanted = shard_of(hash);
@@ -54,7 +53,7 @@ impl Guards<'_> {
             .map(|(_, guard)| &mut **guard)
     }
 
-    /// The origin table as of now.
+    /// Returns the current origin table, unless no shard is locked.
     #[inline]
     pub(crate) fn origins(&self) -> Option<&Arc<Origins>> {
         self.list.first().map(|(_, guard)| &guard.origins)
@@ -65,12 +64,10 @@ impl Guards<'_> {
         self.list.len() == SHARDS
     }
 
-    /// All locked shards.
     pub(crate) fn shards(&self) -> impl Iterator<Item = &Shard> {
         self.list.iter().map(|(_, guard)| &**guard)
     }
 
-    /// All locked shards, for changing them.
     pub(crate) fn shards_mut(&mut self) -> impl Iterator<Item = &mut Shard> {
         self.list.iter_mut().map(|(_, guard)| &mut **guard)
     }

@@ -1,4 +1,4 @@
-//! One key: what nearly every command locks, fetched ahead of its turn, and changed at its place.
+//! The fast path for one key: prefetching, locking and applying effects with a single lookup.
 
 use super::Cells;
 use crate::error::StoreError;
@@ -31,7 +31,7 @@ impl Cells {
             None => (mutex.lock(), true),
         };
         let (bucket, is_read) = match shard.bucket(hash, key) {
-            None => self.load_alone(&mut shard, hash, key)?,
+            None => self.load_unlocking(&mut shard, hash, key)?,
             resident => (resident, false),
         };
         Ok(KeyGuard {
@@ -47,8 +47,8 @@ impl Cells {
         &self.hints.get_or_init(new)[shard_of(hash) * SLICES + slice_of(hash)]
     }
 
-    /// Asks for the memory of keys that are needed soon, and of their elements: first the hash tables, then the objects.
-    /// Skips shards that are busy.
+    /// Prefetches keys that are needed soon, and their elements: first the hash tables, then the objects. Skips shards
+    /// that are locked.
     #[inline]
     pub fn prefetch(&self, keys: &[(u64, Option<Wanted<'_>>)]) {
         let addresses = |(hash, _): &(u64, _)| {
@@ -59,7 +59,7 @@ impl Cells {
             prefetch_address(tag);
         }
         for [table, _, slot] in keys.iter().filter_map(addresses) {
-            // A search often goes on to the next slots.
+            // A probe often continues in the next slots.
             for address in [table, slot, slot.wrapping_sub(2 * size_of::<Object>())] {
                 prefetch_address(address);
             }
@@ -74,7 +74,7 @@ impl Cells {
                 objects.push(memory);
             }
         }
-        // After all locks, each of which would wait for the prefetches before it.
+        // This comes last, because each lock would wait for earlier prefetches.
         prefetch_objects(&objects);
     }
 

@@ -10,7 +10,7 @@ use tandem_merge::{Dot, Object};
 /// State that copies and checkpoints share. Locked after shards.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
-    /// Records whose copies the objects have, as far as a restart may replay them.
+    /// Records whose copies were applied, and which a restart may still replay.
     pub(super) applied: BTreeSet<Dot>,
     /// The run that is taking dirty objects.
     pub(super) run: Option<Run>,
@@ -19,11 +19,11 @@ pub(super) struct Copies {
 /// Progress of a run.
 #[derive(Debug, Default)]
 pub(super) struct Run {
-    /// The last shard and slice that it has taken.
+    /// The last slice that the run has taken.
     pub(super) passed: Option<SliceId>,
-    /// Keys behind that which were taken ahead of their turn.
+    /// Keys in later slices that were taken early.
     pub(super) early: Vec<EarlyKey>,
-    /// Keys that the tree gains by them.
+    /// The change of the tree's counts by those keys.
     pub(super) grown: Counts,
 }
 
@@ -32,7 +32,7 @@ pub(super) struct Run {
 pub(super) struct EarlyKey {
     pub(super) hash: u64,
     pub(super) key: Vec<u8>,
-    /// `None`: it was as the tree has it.
+    /// The snapshot; `None` if the key was clean.
     pub(super) object: Option<Object>,
 }
 

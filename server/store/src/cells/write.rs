@@ -1,15 +1,16 @@
-//! Writing what has changed to the tree, while commands go on.
+//! Writes dirty objects to the tree while commands continue.
 //!
 //! ```text
-//! with a shard locked   small objects are encoded, large ones are copied in constant time
-//! without               the run: keys and states, leaves that are gone, new leaves
-//! with a shard locked   new leaves may be forgotten from now on, except those that have changed since
+//! shard locked   encode small objects, clone large ones in constant time
+//! no lock        write the run: keys and states, tombstones of replaced pages, new pages
+//! shard locked   mark the new leaves as evictable, unless they have changed meanwhile
 //! ```
-//! States and leaves of a run become visible together, so that a state in the tree never lists a leaf that is not there.
+//!
+//! The states and pages of a run become visible together, so a state in the tree never lists a missing page.
 
 use super::Cells;
 use super::snapshots::Snapshots;
-use crate::background::give_way;
+use crate::background::yield_core;
 use crate::counts::Counts;
 use crate::error::StoreError;
 use crate::flags;
@@ -21,7 +22,7 @@ use lsm_tree::Slice;
 use std::sync::Arc;
 use tandem_merge::{NewPage, Object, Origins, PageId, is_paged};
 
-/// Leaves that are settled while their shard is locked.
+/// Maximum number of leaves that are marked as stored under one lock of their shard.
 const SETTLED_MAX: usize = 256;
 /// Number of times per collection that a run frees the leaves that were changed after it had written them. Under
 /// random writes, that is soon most of them.
@@ -32,14 +33,14 @@ const RELEASES: usize = 16;
 struct Leaves {
     /// Pages of the states that are replaced.
     replaced: Vec<PageId>,
-    /// Those that new states have still, maybe under another key.
+    /// Pages that the new states still list, possibly under another key.
     kept: Vec<PageId>,
-    /// By hash and key of their object.
+    /// New pages, with the hash and key of their object.
     written: Vec<(u64, Slice, Vec<NewPage>)>,
 }
 
 impl Leaves {
-    /// The state of a large object. Its new leaves are kept for the end of the run.
+    /// Encodes a large object, and keeps its new leaves for the end of the run.
     fn encode(
         &mut self,
         tree: &Tree,
@@ -49,7 +50,7 @@ impl Leaves {
         let mut state = Vec::new();
         let mut new_page = tree.new_page()?;
         let written = object.encode_paged(&mut state, &mut || {
-            give_way();
+            yield_core();
             new_page()
         });
 
@@ -58,7 +59,7 @@ impl Leaves {
         Ok(state.into())
     }
 
-    /// Notes the leaves of the state that the tree has of a key.
+    /// Notes the pages of the state that the tree currently has for a key.
     fn replace(
         &mut self,
         scope: &ReadScope,
@@ -72,7 +73,7 @@ impl Leaves {
         Ok(())
     }
 
-    /// Ends the run. Numbers of new pages are higher than those of all others.
+    /// Writes the page tombstones and then the new pages, whose numbers are higher than all others.
     fn write(&mut self, sink: &mut Sink<'_>, snapshots: &Snapshots) -> Result<(), TreeError> {
         self.replaced.sort_unstable();
         self.kept.sort_unstable();
@@ -99,10 +100,10 @@ impl Leaves {
 }
 
 impl Cells {
-    /// Hands every dirty object to the tree in one sorted run; the tree's `counts` are raised by the
-    /// keys that it gains (also on failure: their flags say so already, and they stay dirty).
-    /// Objects stay marked [`flags::FLUSHING`] until [`Cells::flushed`]. `seal` runs when all is
-    /// written and before any of it counts: a tree in force must never be ahead of the log.
+    /// Writes all dirty objects to the tree in one sorted run. They stay marked [`flags::FLUSHING`] until
+    /// [`Cells::flushed`]. `seal` runs just before the run becomes visible, because a tree must never be ahead of the
+    /// log. `counts` is updated even on failure: the flags of the objects already reflect the change, and they become
+    /// dirty again.
     pub(crate) fn ingest_dirty(
         &self,
         tree: &Arc<Tree>,
@@ -120,7 +121,7 @@ impl Cells {
                 *counts += self.take_dirty(scope, id, &mut arena, &mut spans);
                 spans
                     .sort_unstable_by(|a, b| (a.hash, a.key(&arena)).cmp(&(b.hash, b.key(&arena))));
-                let run: Vec<_> = spans.drain(..).map(|span| span.apart(&arena)).collect();
+                let run: Vec<_> = spans.drain(..).map(|span| span.detach(&arena)).collect();
                 arena.clear();
                 if arena.capacity() > LARGE_BYTES {
                     // The tree takes another copy of a large object while it writes it.
@@ -161,7 +162,7 @@ impl Cells {
         result
     }
 
-    /// Takes what is dirty in a slice. Returns what the tree gains by it.
+    /// Takes snapshots of the dirty objects in a slice. Returns the change of the tree's counts.
     fn take_dirty(
         &self,
         scope: &ReadScope,
@@ -202,13 +203,13 @@ impl Cells {
         grown
     }
 
-    /// The tree has these leaves.
+    /// Marks these leaves as stored, so that they can be evicted.
     fn settle_leaves(&self, tree: &Arc<Tree>, written: &[(u64, Slice, Vec<NewPage>)]) {
         for (hash, key, pages) in written {
             for pages in pages.chunks(SETTLED_MAX) {
-                give_way();
+                yield_core();
                 let mut shard = self.shards[shard_of(*hash)].lock();
-                // After a flush of the whole database this tree is out of force.
+                // A flush has replaced this tree.
                 if !Arc::ptr_eq(&self.tree(), tree) {
                     return;
                 }
@@ -217,19 +218,18 @@ impl Cells {
         }
     }
 
-    /// The run that [`Cells::ingest_dirty`] wrote is in force.
+    /// Completes [`Cells::ingest_dirty`], after which its objects can be evicted.
     pub(crate) fn flushed(&self) {
         self.settle(|flags| flags);
     }
 
-    /// The run went to a tree that has been replaced meanwhile. The tree in force is empty, so nothing
-    /// of what is here lies in it: all has to be written once more.
-    pub(crate) fn flushed_in_vain(&self) {
+    /// Marks the objects of a run as dirty again, because a flush has replaced its tree with an empty one.
+    pub(crate) fn redirty_flushed(&self) {
         let in_tree = flags::IN_TREE | flags::TREE_PRESENT | flags::TREE_EXPIRES;
         self.settle(|flags| (flags & !in_tree) | flags::DIRTY);
     }
 
-    /// Ends the flushing of every object; `change` gives its flags.
+    /// Clears [`flags::FLUSHING`] on all objects that have it, and applies `change` to their flags.
     fn settle(&self, change: impl Fn(u8) -> u8) {
         for at in 0..SHARDS {
             for slice in 0..SLICES {
@@ -247,7 +247,7 @@ impl Cells {
                         void |= object.is_void();
                     }
                 }
-                shard.unsaved.take_back(again);
+                shard.unsaved.redirty(again);
                 if void {
                     shard.evict(slice, |object| {
                         !object.is_void() || object.flags() & flags::DIRTY != 0

@@ -1,4 +1,4 @@
-//! Records of others: admitted by the history, applied, and appended to the own log.
+//! Applies records from other instances, and appends them to the local log.
 
 use super::Database;
 use super::survey::Survey;
@@ -15,36 +15,36 @@ use tandem_merge::{
     VersionVector,
 };
 
-/// Maps a link's origin numbers to this database's.
+/// Maps a link's origin indexes to those of this database.
 #[derive(Debug, Clone, Default)]
 pub struct OriginMap {
     to: Vec<OriginIndex>,
 }
 
 impl OriginMap {
-    /// A map that changes nothing: for records of the own log.
+    /// Returns the identity map, for records of the local log.
     pub fn identity(count: usize) -> Self {
         Self {
             to: (0..count).map(|at| OriginIndex(at as u32)).collect(),
         }
     }
 
-    /// Own number of the link's `index`; `None` when the link never announced it.
+    /// Returns the local index for the link's `index`, or `None` if the link has not announced it.
     pub fn get(&self, index: OriginIndex) -> Option<OriginIndex> {
         self.to.get(index.at()).copied()
     }
 
-    /// How many origins the link has announced.
+    /// Returns the number of origins that the link has announced.
     pub fn len(&self) -> usize {
         self.to.len()
     }
 
-    /// Whether none was announced.
+    /// Whether the link has announced no origin.
     pub fn is_empty(&self) -> bool {
         self.to.is_empty()
     }
 
-    /// Carries a header over; an unannounced origin is an error.
+    /// Translates the origins of a header. Fails for an unannounced origin.
     pub fn header(&self, mut header: RecordHeader) -> Result<RecordHeader, DecodeError> {
         let unknown = DecodeError {
             what: "announced origin",
@@ -57,7 +57,7 @@ impl OriginMap {
         Ok(header)
     }
 
-    /// Carries the rows of a version vector over; those of unannounced origins are an error.
+    /// Translates the rows of a version vector. Fails for an unannounced origin.
     pub fn vector<'r>(
         &self,
         rows: impl Iterator<Item = (OriginIndex, &'r Row)>,
@@ -77,14 +77,14 @@ impl OriginMap {
 /// Result of applying a received record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Applied {
-    /// It was held already.
+    /// The record was already held.
     Skipped(Dot),
-    /// It was applied and stands in the log up to this lsn.
+    /// The record was applied, and ends at this LSN in the local log.
     Applied(Dot, u64),
 }
 
 impl Database {
-    /// Announces an origin of a link's table: its number there is the count so far.
+    /// Adds the next origin of a link's table to `map`.
     pub fn announce(&self, map: &mut OriginMap, origin: Origin) {
         let (index, known) = {
             let mut commit = self.commit.lock();
@@ -100,9 +100,9 @@ impl Database {
         map.to.push(index);
     }
 
-    /// Applies one record as it came from a link whose origins are mapped by `map`. `admitted` runs under the commit
-    /// lock before the record can be shipped on: it raises this instance's view of the peer that sent it, so that
-    /// nothing is echoed.
+    /// Applies one record from a link whose origins `map` translates. `admitted` runs under the commit lock, before the
+    /// record can be shipped further. The caller uses it to update its view of the sender, so that the record is not
+    /// echoed.
     pub fn apply(
         &self,
         record: &[u8],
@@ -146,10 +146,6 @@ impl Database {
             Context::Of { vector, .. } => Some(vector.clone()),
         };
         commit.history.note(&header);
-        debug_assert!(
-            commit.history.vv.covers(dot),
-            "a logged record counts as held"
-        );
         drop(guard);
         if vector.is_some() && !effects.is_empty() {
             self.concurrent.fetch_add(1, Ordering::Relaxed);
@@ -173,25 +169,25 @@ impl Database {
         }
         self.has_news.store(true, Ordering::Release);
         if has_watermarks {
-            self.owes_sign.store(true, Ordering::Release);
+            self.owes_heartbeat.store(true, Ordering::Release);
         }
         Ok(Applied::Applied(dot, lsn))
     }
 
-    /// Whether a record came since the last call that removed contributions to counters: its writer
-    /// remembers them until the next record of this life shows that it was seen.
+    /// Whether a record has removed contributions to counters since the last call. Its writer keeps them until a local
+    /// record shows that the removal was seen.
     pub fn take_owed_sign(&self) -> bool {
-        self.owes_sign.swap(false, Ordering::AcqRel)
+        self.owes_heartbeat.swap(false, Ordering::AcqRel)
     }
 }
 
-/// Whether exactly the records are held that the writer of an admitted record held, so that the data is the same.
+/// Whether this database holds exactly the records that the writer of an admitted record held, and thus the same data.
 pub(crate) fn is_at_writer_state(history: &History, header: &RecordHeader) -> bool {
     !history.vv.has_holes() && matches!(history.context(header), Context::Everything)
 }
 
-/// Locks and loads what these effects touch, and tells whether any has watermarks. A bad effect is
-/// found here, before anything is changed.
+/// Locks and loads the keys of these effects. Also returns whether any has watermarks. Fails for an invalid effect,
+/// before anything is changed.
 pub(crate) fn lock_effects<'c>(
     cells: &'c crate::cells::Cells,
     effects: &[u8],

@@ -1,9 +1,9 @@
 //! Loads the manifest and tree of a database. If files are missing or damaged, recovery uses the log alone.
 //!
 //! ```text
-//! whole                         manifest's tree ─▶ log from the checkpoint on
-//! manifest or tree are gone     an empty tree   ─▶ the whole log ─▶ nothing missing: goes on
-//!                                                               └─▶ holes: refused, or filled by others
+//! intact                  manifest's tree ─▶ log from the checkpoint on
+//! manifest or tree lost   an empty tree   ─▶ the whole log ─▶ nothing missing: opens
+//!                                                         └─▶ holes: refused, or filled by another instance
 //! ```
 
 use super::upgrade;
@@ -18,28 +18,28 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_merge::{Dot, History};
 
-/// Handling of files that are missing or damaged, where the log alone cannot make up for them.
+/// Handling of missing or damaged files that the log cannot replace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Repair {
     /// Nothing is touched, and the database is not opened.
     Refuse,
     /// Missing records become a hole, for another instance to fill.
     Fill,
-    /// Missing records are given up.
+    /// Missing records are abandoned permanently.
     GiveUp,
 }
 
-/// From where replay begins.
+/// The state on top of which the log is replayed.
 pub(super) struct ReplayStart {
     pub(super) manifest: Manifest,
     pub(super) tree: Arc<Tree>,
     /// Records whose copies the tree has.
     pub(super) copies: Vec<Dot>,
-    /// Why manifest and tree are not those that were in force.
+    /// The damage that made the stored manifest or tree unusable.
     pub(super) damage: Option<String>,
 }
 
-/// Finds what was in force. `trees` are the directories of trees that exist.
+/// Loads the current manifest and tree. `trees` lists the existing tree directories with their numbers.
 pub(super) fn begin(
     disk: &dyn Disk,
     directory: &Path,
@@ -59,7 +59,7 @@ pub(super) fn begin(
                 return Ok(start);
             }
             // A file that is inaccessible now may be intact.
-            Err(error) if is_out_of_reach(&error) => return Err(error.into()),
+            Err(error) if is_inaccessible(&error) => return Err(error.into()),
             Err(error) => {
                 from = from.max(manifest.serve_from);
                 chain(&error)
@@ -67,7 +67,7 @@ pub(super) fn begin(
         },
         Ok(None) if is_fresh(disk, directory, point)? => {
             let start = empty("tree-1".to_owned(), 0, engine, directory, None)?;
-            // Its absence means from now on that it was lost.
+            // From now on, a missing manifest means that it was lost.
             let stored = start.manifest.store(disk, directory);
             stored.map_err(StoreError::io("write the manifest"))?;
             return Ok(start);
@@ -108,9 +108,9 @@ fn resume(
     })
 }
 
-/// Whether the system refused access to a file, for want of rights, descriptors or a working device: that
-/// says nothing of what is in it. A seek to where a cut file has nothing is an invalid one.
-fn is_out_of_reach(error: &(dyn std::error::Error + 'static)) -> bool {
+/// Whether a file was inaccessible because of permissions, file descriptors or the device, so that it may be intact.
+/// `InvalidInput` counts as damage, because a seek in a truncated file causes it.
+fn is_inaccessible(error: &(dyn std::error::Error + 'static)) -> bool {
     use std::io::ErrorKind::{InvalidInput, NotFound};
     let mut causes = std::iter::successors(Some(error), |error| error.source());
     causes.any(|cause| {
@@ -121,14 +121,14 @@ fn is_out_of_reach(error: &(dyn std::error::Error + 'static)) -> bool {
     })
 }
 
-/// Whether nothing was ever written here: the manifest comes before everything else.
+/// Whether the database is new. The manifest is written first, so a log or sync point without it means damage.
 fn is_fresh(disk: &dyn Disk, directory: &Path, point: &SyncPoint) -> Result<bool, StoreError> {
     let segments = has_segments(disk, &directory.join("log"));
     let segments = segments.map_err(StoreError::io("list the log"))?;
     Ok(!segments && *point == SyncPoint::default())
 }
 
-/// An empty tree, on which the log is replayed from `from` on.
+/// Creates an empty tree, on which the log is replayed from `from` on.
 fn empty(
     tree: String,
     from: u64,

@@ -3,9 +3,9 @@
 //!
 //! ```text
 //! 1 under the commit lock: P = head, history at P
-//! 2 slice by slice under its shard lock: encode what is dirty (may be newer than P: a fuzzy cut)
-//! 3 log durable to its present head, then the run counts: the tree is never ahead of the log
-//! 4 manifest: tree, P, history at P           ← in force
+//! 2 slice by slice under its shard lock: encode dirty objects (may be newer than P: a fuzzy cut)
+//! 3 sync the log to its current head, then publish the run: the tree is never ahead of the log
+//! 4 manifest: tree, P, history at P           ← commit point
 //! ```
 //!
 //! Replay from P over newer cells is harmless because effects are absolute (rule 2).
@@ -19,9 +19,9 @@ use crate::tree::Tree;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Sorted runs from which on writers should slow down, so that compactions keep up.
+/// Number of sorted runs above which writers are throttled, so that compactions keep up.
 const RUNS_SLOW: usize = 16;
-/// Sorted runs that make the next checkpoint wait for a compaction.
+/// Number of sorted runs above which the next checkpoint waits for a compaction.
 const RUNS_WAIT: usize = 64;
 
 impl Database {
@@ -53,12 +53,7 @@ impl Database {
     }
 
     /// Records that a stored manifest names `tree`, and releases the retired trees.
-    pub(crate) fn manifest_in_force(
-        &self,
-        upkeep: &mut Upkeep,
-        tree: &Arc<Tree>,
-        replay_from: u64,
-    ) {
+    pub(crate) fn manifest_stored(&self, upkeep: &mut Upkeep, tree: &Arc<Tree>, replay_from: u64) {
         upkeep.replay_from = replay_from;
         upkeep.tree_changed = false;
         self.replay_from.store(replay_from, Ordering::Release);
@@ -71,12 +66,12 @@ impl Database {
         }
     }
 
-    /// Lsn from which a restart would replay.
+    /// Returns the LSN from which a restart would replay.
     pub fn replay_from(&self) -> u64 {
         self.replay_from.load(Ordering::Acquire)
     }
 
-    /// Bytes that the log has grown by since the last checkpoint began: a restart replays them.
+    /// Returns the bytes of log since the start of the last checkpoint, which a restart would replay.
     pub fn unsaved_log(&self) -> u64 {
         self.log.written().saturating_sub(self.replay_from())
     }
@@ -84,11 +79,11 @@ impl Database {
     /// Whether the log has grown enough since the last checkpoint.
     pub fn wants_checkpoint(&self) -> bool {
         self.unsaved_log() >= self.options.checkpoint_log_bytes
-            || self.distrusts_log.load(Ordering::Acquire)
+            || self.needs_checkpoint.load(Ordering::Acquire)
     }
 
-    /// How far compactions are behind, in sorted runs, and how far they may be before checkpoints wait
-    /// for them and nothing leaves memory any more.
+    /// Returns the compaction backlog in sorted runs, and the backlog at which checkpoints wait, so that dirty objects
+    /// stay in memory.
     pub fn compaction_lag(&self) -> (usize, usize) {
         let runs = self.cells.tree().run_count();
         (runs.saturating_sub(RUNS_SLOW), RUNS_WAIT - RUNS_SLOW)
@@ -99,20 +94,20 @@ impl Database {
         self.upkeep.is_locked()
     }
 
-    /// Writes a checkpoint. Returns false when a flush of the whole database overtook it: try again.
+    /// Writes a checkpoint. Returns false if a flush replaced the tree meanwhile; the caller should then retry.
     pub fn checkpoint(&self) -> Result<bool, StoreError> {
         let mut upkeep = self.upkeep.lock();
-        let distrusted = self.distrusts_log.swap(false, Ordering::AcqRel);
-        let done = self.write_checkpoint(&mut upkeep, distrusted);
-        if distrusted && !matches!(done, Ok(true)) {
-            self.distrusts_log.store(true, Ordering::Release);
+        let is_forced = self.needs_checkpoint.swap(false, Ordering::AcqRel);
+        let done = self.write_checkpoint(&mut upkeep, is_forced);
+        if is_forced && !matches!(done, Ok(true)) {
+            self.needs_checkpoint.store(true, Ordering::Release);
         }
         if !done? {
             return Ok(false);
         }
         let tree = self.cells.tree();
         if tree.run_count() > RUNS_WAIT {
-            // Nothing more is written before there are fewer runs.
+            // Holding the lock blocks further checkpoints until there are fewer runs.
             self.compact(&tree)?;
         }
         drop(upkeep);
@@ -128,18 +123,19 @@ impl Database {
         Ok(tree.compact(space.map_or(u64::MAX, |space| space.free_bytes))?)
     }
 
-    /// Makes the log durable. To be called before a run counts: a tree must never be ahead of the log.
+    /// Makes the log durable. Must be called before a run becomes visible, because a tree must never be ahead of the
+    /// log.
     pub(crate) fn persist_log(&self) -> Result<(), StoreError> {
         self.flush_all()?;
         self.log.sync()?;
         Ok(())
     }
 
-    fn write_checkpoint(&self, upkeep: &mut Upkeep, distrusted: bool) -> Result<bool, StoreError> {
+    fn write_checkpoint(&self, upkeep: &mut Upkeep, is_forced: bool) -> Result<bool, StoreError> {
         let ((replay_from, serve_from), history, stamp, tree, retired) = {
-            // A flush holds every shard from its record to the tree that follows: with one of them
-            // locked, this tree is the one that belongs to this place in the log. So whatever a tree
-            // holds is older than a flush that is replayed on top of it.
+            // A flush holds all shards from appending its record until it has replaced the tree. Locking one shard
+            // therefore gives the tree that belongs to this LSN, so a tree is always older than any flush that is
+            // replayed on top of it.
             let _no_flush = self.cells.lock_shard(0);
             let commit = self.commit.lock();
             let retired = std::mem::take(&mut *self.retired.lock());
@@ -156,7 +152,7 @@ impl Database {
             upkeep.tree_changed = true;
             upkeep.retired.extend(retired);
         }
-        if replay_from == upkeep.replay_from && !upkeep.tree_changed && !distrusted {
+        if replay_from == upkeep.replay_from && !upkeep.tree_changed && !is_forced {
             return Ok(true);
         }
         let ingested = self
@@ -164,7 +160,7 @@ impl Database {
             .ingest_dirty(&tree, &mut upkeep.tree_counts, || self.persist_log());
         if !Arc::ptr_eq(&tree, &self.cells.tree()) {
             // Writes after the flush went to the tree that was removed.
-            self.cells.flushed_in_vain();
+            self.cells.redirty_flushed();
             upkeep.tree_counts = Counts::default();
             upkeep.tree_changed = true;
             return ingested.map(|()| false);
@@ -183,7 +179,7 @@ impl Database {
         self.store_manifest(&manifest, &tree)?;
         self.cells.flushed();
         self.cells.forget_copies(&manifest.history.vv);
-        self.manifest_in_force(upkeep, &tree, replay_from);
+        self.manifest_stored(upkeep, &tree, replay_from);
         Ok(true)
     }
 }

@@ -1,4 +1,4 @@
-//! A closed database accepts records of other instances and own heartbeats, but no local writes.
+//! A closed database accepts records of other instances and local heartbeats, but no local writes.
 
 use super::Database;
 use crate::error::StoreError;

@@ -1,6 +1,6 @@
-//! `FLUSHDB` of a database with counters of other lives. It has to name each of them and to remember
-//! it (MODEL.md, rule 9), so it takes one record only while they are few. Neither way keeps the
-//! database locked for long.
+//! `FLUSHDB` of a database with counters of other origins. The flush must list and remember each of them (MODEL.md,
+//! rule 9), so it uses one record only if they are few, and otherwise works in steps. Neither way locks the database
+//! for long.
 
 use super::survey::Survey;
 use super::{Database, Locked, Receipt};
@@ -10,11 +10,11 @@ use tandem_merge::{Effect, EffectWriter, Object, Objects, Observed, Stamp, Water
 
 /// Memory that a flush takes for each counter.
 const COUNTER_BYTES: usize = 256;
-/// Most memory for the counters of one flush. Other clients wait for about a tenth of a second then.
+/// Memory limit for the counters of one flush. At this limit, other clients wait for about 0.1 s.
 const COUNTERS_BYTES_MAX: usize = 16 << 20;
 /// Size of a database in bytes up to which a search for counters is too short to be noticed.
 const SMALL_BYTES: u64 = 1 << 20;
-/// Most keys that one record of a removal in steps has.
+/// Maximum number of keys per record in a stepwise flush.
 const STEP_KEYS: usize = 128;
 
 impl Database {
@@ -93,7 +93,7 @@ impl Locked<'_> {
         self.commit(&effects)
     }
 
-    /// Removes all that is held of these keys, expired or not, with one record.
+    /// Removes these keys with one record, including expired content.
     fn clear(&mut self, keys: &[Vec<u8>]) -> Result<Option<Receipt>, StoreError> {
         let (mut effects, mut watermarks) = (EffectWriter::default(), Vec::new());
         self.read(|view| {

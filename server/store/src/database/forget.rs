@@ -1,8 +1,8 @@
-//! Finds garbage: keys past their end, keys without content, dead contributions to counters (MODEL.md, rules 9 to
-//! 11). The caller decides what to do with it.
+//! Finds garbage: expired keys, keys without content, and dead contributions to counters (MODEL.md, rules 9 to 11). The
+//! caller decides whether to remove it.
 //!
-//! A key in memory is found by its slice's agenda, one that only the tree holds by a walk through its
-//! slice, which is done once in a while.
+//! A key in memory is found through the agenda of its slice. A key that is only in the tree is found by an occasional
+//! walk through its slice.
 
 use super::Database;
 use crate::cells::Cells;
@@ -17,26 +17,26 @@ use tandem_merge::history::Expired;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Dot, NEVER, Object, Stamp};
 
-/// Keys that are looked at while a shard is locked.
-const LOOKED_MAX: usize = 1_000;
-/// A slice is walked through once in this many milliseconds for each key that only the tree holds: a
-/// small part of a core, however many there are.
+/// Maximum number of agenda entries that are processed under one lock of a shard.
+const CHECKED_MAX: usize = 1_000;
+/// Minimum interval between walks through a slice, per key that is only in the tree. This limits walks to a small share
+/// of a core for any number of keys.
 const WALK_MS: u64 = 50;
-/// Milliseconds until a slice is walked through again where something had to stay.
-const STAYED_MS: u64 = 60_000;
+/// Delay before a postponed key is checked again.
+const RETRY_MS: u64 = 60_000;
 
-/// A key that is past its end.
+/// An expired key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ended {
-    /// The key.
+    /// The name of the key.
     pub key: Vec<u8>,
-    /// Its end.
+    /// The time of expiry.
     pub end: Stamp,
-    /// The records that set it.
+    /// The records that set the expiry.
     pub by: SmallVec<[Dot; 2]>,
-    /// No other group was ever sent anything of this key.
+    /// Whether the key was never sent to another group.
     pub is_only_here: bool,
-    /// Something was written to it after its end, by a site that did not know of that.
+    /// Whether the key is visible again, because a master that did not know of the expiry wrote to it afterwards.
     pub is_shown: bool,
 }
 
@@ -51,16 +51,16 @@ impl Ended {
     }
 }
 
-/// Result of a search.
+/// The garbage that a search has found.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Found {
-    /// Keys past their end.
+    /// Expired keys.
     pub ended: Vec<Ended>,
     /// Keys of which only type or TTL is left.
     pub hollow: Vec<Vec<u8>>,
     /// Keys with dead contributions.
     pub dead: Vec<Vec<u8>>,
-    /// Hashes with fields that are past their end.
+    /// Hashes with expired fields.
     pub fields: BTreeSet<Vec<u8>>,
 }
 
@@ -94,7 +94,7 @@ impl Found {
             Err(error) => {
                 let error = &error as &dyn std::error::Error;
                 tracing::error!(error, "failed to check a key for expiry, retrying later");
-                now + stamp_of_ms(STAYED_MS)
+                now + stamp_of_ms(RETRY_MS)
             }
         }
     }
@@ -130,7 +130,7 @@ impl Found {
         ahead.min().unwrap_or(NEVER)
     }
 
-    /// Takes the keys that are past their end out of what is counted.
+    /// Reports the expired keys to the listener, and excludes them from the counts.
     fn note(&self, shard: &mut Shard, cells: &Cells) {
         for ended in &self.ended {
             let hash = hash_key(&ended.key);
@@ -151,20 +151,20 @@ impl Found {
 /// Result of dropping the dead contributions of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Dropped {
-    /// Some wait until their origin is known to have seen the removal.
+    /// Whether some contributions must stay until their origin has seen the removal.
     pub is_left: bool,
-    /// Others wait for the own life to show that it has seen a removal.
+    /// Whether other members wait for a local record which shows that a removal was seen here.
     pub is_awaited: bool,
 }
 
 impl Database {
-    /// Looks at keys of a shard that are in memory and due: at some of them when there are many. They
-    /// are not found again before [`recall`](Self::recall).
+    /// Checks a bounded number of a shard's resident keys that are due. They are not reported again before
+    /// [`recall`](Self::recall).
     pub fn look(&self, at: usize, now: Stamp) -> Found {
         let mut found = Found::default();
         let mut ahead: SmallVec<[(Stamp, u64); 8]> = SmallVec::new();
         let mut shard = self.cells.lock_shard(at);
-        let mut left = LOOKED_MAX;
+        let mut left = CHECKED_MAX;
         for slice in slices_in(shard.occupied()) {
             while left > 0
                 && let Some(entry) = shard.pop_due(SliceId { shard: at, slice }, now)
@@ -183,7 +183,7 @@ impl Database {
         found
     }
 
-    /// The slices that have to be walked through, as (shard, slice).
+    /// Returns the slices that are due for a [`walk`](Self::walk).
     pub fn cold_due(&self, now: Stamp) -> Vec<SliceId> {
         let mut due = Vec::new();
         for at in 0..SHARDS {
@@ -198,7 +198,7 @@ impl Database {
         due
     }
 
-    /// Looks at the keys of a slice that only the tree holds.
+    /// Checks the keys of a slice that are only in the tree.
     pub fn walk(&self, id: SliceId, now: Stamp) -> Result<Found, StoreError> {
         let (mut found, mut next, mut count) = (Found::default(), NEVER, 0);
         let mut shard = self.cells.lock_shard(id.shard);
@@ -221,7 +221,7 @@ impl Database {
             }
         }
         if !found.is_empty() {
-            next = next.min(now + stamp_of_ms(STAYED_MS));
+            next = next.min(now + stamp_of_ms(RETRY_MS));
         }
         if next != NEVER {
             next = next.max(now + stamp_of_ms(WALK_MS * count));
@@ -231,7 +231,7 @@ impl Database {
         Ok(found)
     }
 
-    /// Keys with leftovers that have to stay until others were heard.
+    /// Postpones keys whose garbage must stay until other members have confirmed it.
     pub fn keep<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
         for key in keys {
             let hash = hash_key(key);
@@ -239,30 +239,30 @@ impl Database {
         }
     }
 
-    /// Forgets a key in memory that is past its end and has to stay, if the tree holds it as it is.
+    /// Evicts an expired key that cannot be removed yet, if it is clean.
     pub fn put_away(&self, key: &[u8], now: Stamp) {
         let hash = hash_key(key);
         let mut shard = self.cells.lock_shard(shard_of(hash));
-        shard.put_away(hash, key, now + stamp_of_ms(STAYED_MS));
+        shard.put_away(hash, key, now + stamp_of_ms(RETRY_MS));
     }
 
-    /// Has everything that had to stay looked at again. Returns how much that is.
+    /// Makes all postponed keys due again, and returns their number.
     pub fn recall(&self) -> usize {
         let shards = 0..SHARDS;
         shards.map(|at| self.cells.lock_shard(at).recall()).sum()
     }
 
-    /// Whether others were heard since the last call, or lives have come to be over.
+    /// Whether records have arrived or origins have become complete since the last call.
     pub fn take_news(&self) -> bool {
         self.has_news.swap(false, Ordering::AcqRel)
     }
 
-    /// Reports that something has happened after which remaining keys may be removable.
+    /// Reports an event after which postponed keys may be removable.
     pub fn note_news(&self) {
         self.has_news.store(true, Ordering::Release);
     }
 
-    /// Drops a key's dead contributions of which nothing can come any more. Without a record.
+    /// Drops the dead contributions of a key that no future record can affect. Writes no record.
     pub fn drop_dead(&self, key: &[u8], members: &[u32]) -> Result<Dropped, StoreError> {
         let hash = hash_key(key);
         let mut guards = self.cells.lock_one(hash, key)?;

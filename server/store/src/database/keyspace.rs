@@ -1,7 +1,6 @@
-//! Questions about all keys of a database: SCAN, RANDOMKEY, digests, watermarks of a flush.
+//! Operations on all keys of a database: `SCAN`, `RANDOMKEY`, digests, and loading the counters for a flush.
 
 use super::{Database, Locked};
-
 use crate::error::StoreError;
 use crate::hash::SliceId;
 use crate::tree::ReadScope;
@@ -9,20 +8,19 @@ use siphasher::sip128::{Hasher128, SipHasher13};
 use std::hash::Hasher;
 use tandem_merge::{Kind, Object, Origins, Stamp};
 
-/// Objects that clients do not see, which one step of a scan passes at most.
+/// Maximum number of invisible objects that one step of a scan skips.
 const UNSEEN_MAX: usize = 1_000;
-/// Keys from which a key by chance is drawn, and how often they are looked for at a random place.
+/// Number of candidates for a random key. `DRAWS` is the number of random cursors that are tried.
 const DRAWN: usize = 16;
 const DRAWS: usize = 8;
 
-/// Hash bits below a cursor: keys that share the upper 48 bits come together.
+/// Number of low hash bits that a cursor omits. Keys that share the upper 48 bits are returned in the same step.
 pub const CURSOR_SHIFT: u32 = 16;
 
 impl Database {
-    /// One step of SCAN: calls `each` with objects in order of their hash, from `cursor` on, until it
-    /// has said of `count` of them that clients see them (fewer at the end, and where many are not
-    /// seen). Returns the next cursor, 0 at the end. An object that is there during the whole scan is
-    /// seen; the cursor is below 2^48 and needs no memory here.
+    /// Runs one step of `SCAN`. Calls `each` with the objects from `cursor` on, in order of their hash, until it has
+    /// reported `count` of them as visible or many as invisible. Returns the next cursor, which is below 2^48, or 0 at
+    /// the end. An object that exists during the whole scan is always visited, and the scan keeps no state.
     pub fn scan(
         &self,
         cursor: u64,
@@ -54,7 +52,7 @@ impl Database {
         Ok(0)
     }
 
-    /// A visible key, by chance; `draw` gives 64 random bits.
+    /// Returns a random visible key. `draw` supplies 64 random bits.
     pub fn random_key(
         &self,
         now: Stamp,
@@ -79,7 +77,7 @@ impl Database {
             }
         }
         if found.is_empty() {
-            // Nearly all have ended; those that are in use are in memory.
+            // Nearly all keys have expired. The live ones are probably in memory.
             let from = draw() as usize;
             self.cells
                 .visit_resident(from, |object| take(object, &mut found))?;
@@ -95,9 +93,8 @@ impl Database {
         Ok(found.into_iter().nth(at))
     }
 
-    /// A digest of everything visible at `now`: equal on two instances exactly when type, elements,
-    /// values and deadlines of all keys are (up to a 128-bit collision). Returns it with the number
-    /// of keys.
+    /// Returns a digest of all keys that are visible at `now`, and their number. Barring a 128-bit collision, two
+    /// digests are equal exactly if the types, elements, values and deadlines of all keys are.
     pub fn digest(&self, now: Stamp) -> Result<(u128, u64), StoreError> {
         let origins = self.commit().history.origins.clone();
         let (mut sum, mut keys) = (0u128, 0);
@@ -159,8 +156,8 @@ fn digest_object(object: &Object, now: Stamp, origins: &Origins) -> Option<u128>
 }
 
 impl Locked<'_> {
-    /// Brings every counter into memory whose watermarks a flush has to carry: those that other lives
-    /// may still add to unseen. The whole database must be locked. Free when there are none.
+    /// Loads the counters for which a flush must carry watermarks: those to which other origins may still add
+    /// concurrently. The whole database must be locked. Costs nothing if there are none.
     pub fn load_contributors(&mut self) -> Result<(), StoreError> {
         let cells = &self.database.cells;
         let growing = self.origins().growing();

@@ -1,11 +1,10 @@
-//! Opening a database: the manifest's tree, and one unbroken run of the log on top of it.
+//! Opens a database: loads the tree of the manifest, and replays the log on top of it.
 
 use super::apply::lock_effects;
 use super::begin::{Repair, begin};
 use super::upkeep::Upkeep;
 use super::{Commit, Database, Options};
 use crate::cells::Cells;
-
 use crate::disk::Disk;
 use crate::error::StoreError;
 use crate::log::{
@@ -28,13 +27,13 @@ use tandem_merge::{Clock, Context, History, OriginIndex, Origins, RecordHeader, 
 pub struct OpenReport {
     /// Records replayed from the log.
     pub replayed: u64,
-    /// Bytes of torn tail that were cut.
+    /// Size of the torn tail that was truncated.
     pub torn_bytes: u64,
-    /// Damaged places below the durable end; their records are holes now.
+    /// Damaged ranges in the durable log. Their records have become holes.
     pub corruptions: Vec<Corruption>,
-    /// A file was missing or damaged: the log alone told what was held.
+    /// Describes a missing or damaged file, if recovery had to rely on the log alone.
     pub damage: Option<String>,
-    /// Records that were given up, by order.
+    /// Number of records that [`Repair::GiveUp`] has abandoned.
     pub given_up: u64,
 }
 
@@ -62,7 +61,7 @@ impl Replay {
         self.learn(origins);
         if entry.class == Class::Head {
             let head = SegmentHead::decode(entry.payload)?;
-            self.swallowed(&head.vv);
+            self.add_missing(&head.vv);
             return Ok(());
         }
         let (header, effects) = RecordHeader::decode(entry.payload)?;
@@ -70,14 +69,14 @@ impl Replay {
             return Ok(());
         }
         let has_seen_all = matches!(self.history.context(&header), Context::Everything);
-        // NOTE: cells may be newer than the history here (fuzzy cut), so no context is known to
-        // cover everything; the vector itself must be asked. No cell is newer than a flush, though.
+        // NOTE: cells may be newer than the history here (fuzzy cut), so `Context::Everything` would cover too much. A
+        // flush is the exception, because no cell is newer than it.
         let vector = self.history.last_context(header.origin).cloned();
         let vector = vector.unwrap_or_default();
         self.history.note(&header);
         let seen = has_copies(effects).then_some(&vector);
         if seen.is_some() && self.history.vv.has_holes() && self.repair != Repair::GiveUp {
-            // Its source may lack elements, and a repair would take them for removed from the copy (rule 19).
+            // The source of the copy may lack elements, which a repair would treat as removed from the copy (rule 19).
             let sequence = header.sequence;
             add_hole(&mut self.history.vv, header.origin, sequence, sequence);
             return Ok(());
@@ -93,9 +92,9 @@ impl Replay {
         Ok(())
     }
 
-    /// A segment behind damage says what was held when it began: what is not held now was
-    /// swallowed, and is a hole even if nothing that follows names it.
-    fn swallowed(&mut self, held: &VersionVector) {
+    /// Adds holes for the records that `held` covers and the history does not. This finds lost records that no later
+    /// record refers to.
+    fn add_missing(&mut self, held: &VersionVector) {
         for (origin, row) in held.rows() {
             let have = self.history.vv.high(origin);
             if row.high > have {
@@ -104,7 +103,7 @@ impl Replay {
         }
     }
 
-    /// A gap in the own log is what corruption swallowed: it becomes a hole.
+    /// Admits a record from the local log. A gap before it was caused by corruption, and becomes a hole.
     fn admit(&mut self, header: &RecordHeader) -> Result<Admission, StoreError> {
         loop {
             let (origin, first, last) = match self.history.admit(header, None) {
@@ -122,7 +121,7 @@ impl Replay {
         }
     }
 
-    /// Names what is missing now that the log has been replayed, and does about it what `repair` says.
+    /// Determines the missing records after the replay, and handles them according to `repair`.
     fn settle(
         &mut self,
         recovered: &Recovered,
@@ -160,7 +159,7 @@ impl Replay {
         let held = point
             .vv
             .translate(|index| map.get(index.at()).copied().unwrap_or(index));
-        self.swallowed(&held);
+        self.add_missing(&held);
         self.cells
             .set_origins(&Arc::new(self.history.origins.clone()));
     }
@@ -187,20 +186,20 @@ fn tree_numbers(listed: Vec<PathBuf>) -> Vec<(u64, PathBuf)> {
     listed.into_iter().filter_map(numbered).collect()
 }
 
-/// A number that no tree has.
-fn next_number(trees: &[(u64, PathBuf)], in_force: &str) -> u64 {
-    let in_force = tree_numbers(vec![PathBuf::from(in_force)]);
-    let numbers = trees.iter().chain(&in_force).map(|(number, _)| *number);
+/// Returns a number above those of all trees.
+fn next_number(trees: &[(u64, PathBuf)], current: &str) -> u64 {
+    let current = tree_numbers(vec![PathBuf::from(current)]);
+    let numbers = trees.iter().chain(&current).map(|(number, _)| *number);
     numbers.max().unwrap_or(1) + 1
 }
 
-/// Removes the trees that are not in force. What stays only takes space, and the next start tries again.
-/// While anything is missing, an old tree may be the only one that has it.
-fn remove_others(engine: &Engine, trees: &[(u64, PathBuf)], in_force: &str, history: &History) {
+/// Removes all trees except the current one. Errors are ignored, because the next start tries again. While there are
+/// holes nothing is removed, since an old tree may have the only copy of the missing data.
+fn remove_others(engine: &Engine, trees: &[(u64, PathBuf)], current: &str, history: &History) {
     if history.vv.has_holes() {
         return;
     }
-    for (_, path) in trees.iter().filter(|(_, path)| !path.ends_with(in_force)) {
+    for (_, path) in trees.iter().filter(|(_, path)| !path.ends_with(current)) {
         drop(engine.remove(path));
     }
 }
@@ -241,7 +240,7 @@ impl Database {
         let known = Known {
             from: manifest.replay_from,
             durable: point.lsn,
-            is_alone: damage.is_some(),
+            lacks_checkpoint: damage.is_some(),
             drops_unreadable: options.repair != Repair::Refuse,
         };
         let recovered = replay_log(disk, directory, known, &point, &mut replay)?;
@@ -287,10 +286,10 @@ impl Database {
             replay_from: AtomicU64::new(manifest.replay_from),
             serve_from: AtomicU64::new(serve_from),
             concurrent: AtomicU64::new(0),
-            owes_sign: AtomicBool::new(false),
+            owes_heartbeat: AtomicBool::new(false),
             has_news: AtomicBool::new(false),
             sendings: Mutex::new(0),
-            distrusts_log: AtomicBool::new(report.damage.is_some() || report.given_up > 0),
+            needs_checkpoint: AtomicBool::new(report.damage.is_some() || report.given_up > 0),
             pin: AtomicU64::new(u64::MAX),
             resyncing: AtomicBool::new(false),
             scans: AtomicUsize::new(0),

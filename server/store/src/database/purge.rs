@@ -1,4 +1,4 @@
-//! Removing old segments: never what recovery needs, and what receivers need only beyond a limit.
+//! Purges old segments. Those that recovery needs always stay, and those that receivers need stay up to a size limit.
 
 use super::Database;
 use crate::error::StoreError;
@@ -7,25 +7,25 @@ use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 use tandem_merge::VersionVector;
 
-/// Newest segments that stay however old they are: Pika's number.
+/// Number of segments that are kept regardless of their age, as in Pika.
 const OLD_SEGMENTS_MIN: usize = 10;
 
-/// How much log is kept.
+/// Limits on the retained log.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Retention {
-    /// Newest segments that are kept (`expire-logs-nums`), unless they are old.
+    /// Number of segments to keep (`expire-logs-nums`), unless they are old.
     pub segments_min: usize,
-    /// A segment that was last written to before this time is old (`expire-logs-days`) and goes
-    /// although fewer than `segments_min` are there, down to 10; `None`: none is.
+    /// Segments last written before this time (`expire-logs-days`) are purged despite `segments_min`, as long as 10
+    /// remain. `None` disables this.
     pub old_before: Option<SystemTime>,
-    /// Kept log in bytes beyond which even needed segments go, 0 for no limit.
+    /// Size of the log above which segments are purged even if receivers need them. 0 means no limit.
     pub bytes_max: u64,
 }
 
 impl Database {
-    /// Removes unneeded segments: below the last checkpoint, below `horizon` (the lsn that the slowest receiver has
-    /// not durably passed), and not among the newest. With holes nothing goes (rule 7). Returns how many were
-    /// removed, and whether a receiver lost its place by it.
+    /// Purges the segments before both the last checkpoint and `horizon`, within the limits of `keep`. `horizon` is the
+    /// LSN from which the slowest receiver needs the log. A database with holes purges nothing (rule 7). Returns the
+    /// number of purged segments, and whether a receiver needed any of them.
     pub fn purge(&self, horizon: u64, keep: Retention) -> Result<(usize, bool), StoreError> {
         if self.has_holes() {
             return Ok((0, false));
@@ -45,7 +45,7 @@ impl Database {
             if pinned || next.base > self.replay_from() || !is_begun {
                 break;
             }
-            // A scan needs the log since its beginning, and a backup has no reservation.
+            // A scan needs the log from its start on, and a backup has no reservation.
             let spare = next.base <= horizon
                 && self.scans.load(Ordering::Acquire) == 0
                 && (segments.len() > keep.segments_min || self.is_old(&segments, keep)?);
@@ -53,7 +53,7 @@ impl Database {
                 break;
             }
             overrun |= !spare && next.base > horizon;
-            // Discarded log says nothing about the state that is served.
+            // The version vectors in discarded log do not describe the current state.
             if next.base >= self.serve_from() {
                 self.commit.lock().history.base.join(&next.vv);
             }
@@ -65,15 +65,15 @@ impl Database {
         Ok((removed, overrun))
     }
 
-    /// Lsn from which on the log is needed by a receiver that holds this much; `None` when the log no
-    /// longer has all that it lacks.
+    /// Returns the LSN from which a receiver with this version vector needs the log, or `None` if the log no longer has
+    /// all the records that it lacks.
     pub fn needed_from(&self, held: &VersionVector) -> Option<u64> {
         let can_serve = self.commit.lock().history.can_serve(held);
         let start = || self.log.start_for(|vv| vv.reached_by(held));
         can_serve.then(|| start().max(self.serve_from()))
     }
 
-    /// Whether the oldest of these segments may go by its age.
+    /// Whether the oldest of these segments may be purged for its age.
     fn is_old(&self, segments: &[SegmentInfo], keep: Retention) -> Result<bool, StoreError> {
         let (Some(oldest), Some(before)) = (segments.first(), keep.old_before) else {
             return Ok(false);

@@ -1,5 +1,5 @@
-//! Removals whose watermarks would exceed a record: the contributions to counters go first, in
-//! records of their own; what is left then is small (MODEL.md, rules 2 and 9).
+//! Removals whose watermarks would not fit in one record. The contributions to counters are removed first, in separate
+//! records, so that the rest is small (MODEL.md, rules 2 and 9).
 
 use super::{Database, Locked, Receipt};
 use crate::error::StoreError;
@@ -7,20 +7,20 @@ use std::sync::atomic::Ordering;
 use tandem_merge::record::RECORD_BYTES_MAX;
 use tandem_merge::{CellId, Effect, EffectWriter, Objects, Observed, Stamp, Watermarks};
 
-/// Bytes of effects at which a part is written.
+/// Size of the effects at which a batch is committed.
 const PART_BYTES: usize = RECORD_BYTES_MAX / 2;
 
 impl Locked<'_> {
-    /// Removes the counters of these keys, element by element, in as many records as it takes; of
-    /// each key those elements whose content is stamped up to the stamp beside it. The keys must be
-    /// locked and loaded. Gives the last record.
+    /// Removes the counters of these keys element by element, in as many records as necessary. Only elements whose
+    /// content is no newer than the stamp of their key are removed. The keys must be locked and loaded. Returns the
+    /// receipt of the last record.
     pub fn remove_in_batches<'k>(
         &mut self,
         keys: impl IntoIterator<Item = (&'k [u8], Stamp)>,
     ) -> Result<Option<Receipt>, StoreError> {
         let (mut last, mut part, mut watermarks) = (None, EffectWriter::default(), Vec::new());
         for (key, upto) in keys {
-            // Elements are named before the first part changes the object.
+            // The elements are collected before the first batch changes the object.
             let elements = self.read(|view| {
                 let object = view.object(key).into_iter();
                 let counters = object.flat_map(|object| object.counters(upto, view.origins()));
@@ -53,8 +53,9 @@ impl Locked<'_> {
 }
 
 impl Database {
-    /// The log is damaged, or cannot be sent, at `lsn`: a receiver that lacks the rest of that segment needs a full
-    /// resync. The data is intact; the next checkpoint, which is wanted at once, makes it independent of the log.
+    /// Stops serving the log up to the end of the segment that contains `lsn`, because it is damaged or cannot be sent.
+    /// A receiver that needs it gets a full resync. The data is intact, and a checkpoint is requested to make it
+    /// independent of that log.
     pub fn give_up_log_at(&self, lsn: u64) {
         let segments = self.log.segments();
         let next = segments.into_iter().find(|info| info.base > lsn);
@@ -65,6 +66,6 @@ impl Database {
         };
         commit.history.base.join(&vv);
         self.serve_from.fetch_max(base, Ordering::AcqRel);
-        self.distrusts_log.store(true, Ordering::Release);
+        self.needs_checkpoint.store(true, Ordering::Release);
     }
 }

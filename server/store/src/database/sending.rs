@@ -4,12 +4,12 @@
 use super::Database;
 use std::sync::Arc;
 
-/// Another group is being sent this database, for as long as this is held.
+/// A guard that marks a database as being sent to another group.
 #[derive(Debug)]
 pub struct Sending(Arc<Database>);
 
 impl Sending {
-    /// To be held before anything is sent.
+    /// Creates the guard. Must be called before anything is sent.
     pub fn begin(database: &Arc<Database>) -> Self {
         let mut count = database.sendings.lock();
         *count += 1;
@@ -27,7 +27,7 @@ impl Drop for Sending {
 }
 
 impl Database {
-    /// The own life or the shards have changed.
+    /// Updates the shards after the local origin has changed or the shards were replaced.
     pub(crate) fn renew_unsent(&self) {
         let count = self.sendings.lock();
         self.note_unsent(*count);

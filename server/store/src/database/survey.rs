@@ -1,7 +1,7 @@
 //! Finds the keys that a flush has to look at, before it locks the database (MODEL.md, rule 13).
 //!
 //! ```text
-//! unlocked   counters of other lives: memory, then the tree     only if there may be any
+//! unlocked   counters of other origins: memory, then the tree   only if there may be any
 //! unlocked   the log: writes that the flush has not observed
 //! locked     the log since then
 //! ```
@@ -9,7 +9,7 @@
 //! A survey may name too many keys, never too few. Without one, the flush visits all keys.
 
 use super::Database;
-use crate::background::give_way;
+use crate::background::yield_core;
 use crate::cells::Guards;
 use crate::error::StoreError;
 use crate::hash::SliceId;
@@ -19,14 +19,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tandem_merge::{Dot, Effect, EffectReader, Object, Origins, RecordHeader, VersionVector};
 
-/// The keys that matter to one flush.
+/// The keys that one flush must visit.
 #[derive(Debug)]
 pub(super) struct Survey {
     keys: BTreeSet<Vec<u8>>,
-    /// The tree and the lives that it is valid for.
+    /// The survey is only valid while this tree and `origins` are current.
     tree: Arc<Tree>,
     origins: Arc<Origins>,
-    /// Context of a received flush; `None` for an own one, which observes everything.
+    /// Context of a received flush; `None` for a local one, which observes everything.
     context: Option<VersionVector>,
     /// Whether removed contributions to counters may be held.
     has_dead: bool,
@@ -70,13 +70,13 @@ impl Survey {
         Some(survey)
     }
 
-    /// The lives at the beginning of the survey.
+    /// Returns the origin table at the start of the survey.
     pub(super) fn origins(&self) -> &Arc<Origins> {
         &self.origins
     }
 
-    /// Adds the keys with contributions of lives that may still grow, as far as they are wanted.
-    /// Stops when `is_wanted` returns `None`. Returns whether all keys were seen.
+    /// Adds the keys with contributions of incomplete origins that `is_wanted` selects. Stops when it returns `None`.
+    /// Returns whether all keys were visited.
     pub(super) fn find_counters(
         &mut self,
         database: &Database,
@@ -92,9 +92,9 @@ impl Survey {
             }
             Some(())
         };
-        // Memory first: an object that leaves it meanwhile is in the tree by then.
+        // Memory comes first, because an object that is evicted meanwhile is in the tree.
         for id in SliceId::all() {
-            give_way();
+            yield_core();
             let shard = database.cells.lock_shard(id.shard);
             let done =
                 ReadScope::run(|scope| shard.slice(scope, id.slice).try_for_each(&mut take))?;

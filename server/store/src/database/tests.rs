@@ -8,7 +8,6 @@ use crate::resync::tests::world::{LATE_MS, Link, Resync, Site, evict_all, try_op
 use crate::resync::{Mode, Source};
 use crate::tree::ReadScope;
 use crate::{Locked, LockedView};
-
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Draft, Kind, NEVER, Objects, PageId};
 

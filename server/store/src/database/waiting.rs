@@ -8,16 +8,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 impl Locked<'_> {
-    /// Watches a key, which must be locked: the flag is set by the next change that clients see, except
-    /// that the key expires.
+    /// Watches a locked key. The next visible change sets the flag; expiry does not.
     pub fn watch(&mut self, key: &[u8]) -> Arc<AtomicBool> {
         let hash = hash_key(key);
         let shard = self.guards.shard_mut(hash);
         shard.map_or_else(Arc::default, |shard| shard.interests.watch(hash))
     }
 
-    /// Has a client wait for content in keys, which must be locked. With `sees_removals`, it also waits for removals.
-    /// Returns its place in their queues, which is behind all others.
+    /// Queues a client for content in locked keys, and with `sees_removals` also for removals. Returns its turn, which
+    /// is after those of all other clients.
     pub fn wait(&mut self, keys: &[Vec<u8>], client: u64, sees_removals: bool) -> u64 {
         let turn = next_number();
         for key in keys {
@@ -31,7 +30,7 @@ impl Locked<'_> {
         turn
     }
 
-    /// Returns the first place from this one on in the queue of a key, and its client.
+    /// Returns the turn and id of the first client in the queue of a key whose turn is at least `from`.
     pub fn waiter(&self, key: &[u8], from: u64) -> Option<(u64, u64)> {
         self.guards
             .shard(hash_key(key))?
@@ -39,14 +38,14 @@ impl Locked<'_> {
             .waiter(key, from)
     }
 
-    /// Takes the keys that content was written to while clients wait for them.
+    /// Takes the keys with waiting clients that have received content.
     pub fn take_ready(&mut self) -> Vec<Vec<u8>> {
         let shards = self.guards.shards_mut();
         let ready = shards.filter(|shard| shard.interests.has_ready());
         in_order(ready.map(|shard| shard.interests.take_ready()))
     }
 
-    /// Leaves those keys to [`Database::take_ready`].
+    /// Leaves the ready keys to [`Database::take_ready`].
     pub fn leave_ready(&self) {
         if self
             .guards
@@ -57,7 +56,7 @@ impl Locked<'_> {
         }
     }
 
-    /// Whether a key is locked. It is in memory then.
+    /// Loads a key if its shard is locked. Returns whether it is.
     pub fn reach(&mut self, key: &[u8]) -> Result<bool, StoreError> {
         let is_locked = self.guards.shard(hash_key(key)).is_some();
         if is_locked {
@@ -68,7 +67,7 @@ impl Locked<'_> {
 }
 
 impl Database {
-    /// Ends the wait at this place in the queues of these keys.
+    /// Removes the client with this turn from the queues of these keys.
     pub fn end_wait(&self, keys: &[Vec<u8>], turn: u64) {
         for key in keys {
             let hash = hash_key(key);
@@ -77,7 +76,7 @@ impl Database {
         }
     }
 
-    /// Takes the keys that records of other instances wrote content to while clients wait for them.
+    /// Takes the keys with waiting clients that have received content from other instances.
     pub fn take_ready(&self) -> Vec<Vec<u8>> {
         if !self.cells.has_ready.swap(false, Ordering::AcqRel) {
             return Vec::new();

@@ -3,9 +3,9 @@
 
 use parking_lot::Mutex;
 
-/// Most bytes that a pool keeps.
+/// Maximum total capacity of the buffers in a pool.
 const KEPT_BYTES: usize = 8 << 20;
-/// Most buffers that a pool keeps.
+/// Maximum number of buffers in a pool.
 const KEPT_COUNT: usize = 16;
 
 /// Buffers for entries that wait to be written. They are empty.

@@ -1,4 +1,4 @@
-//! Walking over the bytes of a segment: entries in order, damage, and the next place to go on.
+//! Iterates over the entries of one segment, and skips damage.
 
 use super::format::{
     BLOCK_BYTES, Class, Damage, FRAGMENT_HEADER, FragmentKind, SYNC_POINT_BYTES, block_padding,
@@ -14,7 +14,7 @@ const WINDOW_BYTES: usize = 8 * BLOCK_BYTES;
 /// A segment and how far it has been read.
 pub(super) struct Cursor<'f> {
     file: &'f dyn DiskFile,
-    /// Offset behind the last byte.
+    /// Length of the file.
     pub(super) len: u64,
     /// Offset of the next entry.
     pub(super) offset: u64,
@@ -34,7 +34,7 @@ pub(super) struct EntryAt {
 }
 
 impl<'f> Cursor<'f> {
-    /// At the beginning of a segment.
+    /// Starts at the beginning of a segment.
     pub(super) fn new(file: &'f dyn DiskFile) -> io::Result<Self> {
         Ok(Self {
             file,
@@ -46,7 +46,7 @@ impl<'f> Cursor<'f> {
         })
     }
 
-    /// The payload of the entry that [`next`](Self::next) gave last.
+    /// Returns the payload of the entry that [`next`](Self::next) returned last.
     pub(super) fn payload(&self, range: &Range<usize>) -> &[u8] {
         if range.is_empty() {
             &self.whole
@@ -55,7 +55,7 @@ impl<'f> Cursor<'f> {
         }
     }
 
-    /// Loads the block of an offset. Returns the place of the offset in the window, or the window's end.
+    /// Loads the block of an offset. Returns the index of the offset in the window, at most its length.
     fn load(&mut self, offset: u64) -> io::Result<usize> {
         if !(self.window_at..self.window_at + self.window.len() as u64).contains(&offset) {
             self.window_at = offset - offset % BLOCK_BYTES as u64;
@@ -77,7 +77,7 @@ impl<'f> Cursor<'f> {
         Ok(&self.window[at..])
     }
 
-    /// The next entry; `None` at the end.
+    /// Returns the next entry, or `None` at the end.
     pub(super) fn next(&mut self) -> io::Result<Result<Option<EntryAt>, Damage>> {
         let (start, mut offset, mut class) = (self.offset, self.offset, None);
         self.whole.clear();
@@ -119,9 +119,9 @@ impl<'f> Cursor<'f> {
         }
     }
 
-    /// Goes to the next entry behind the damage; false at the end. A damaged fragment's length is
-    /// believed when a whole fragment stands behind it; else the next block is the place to go on.
-    /// Nothing in between is looked at: a value may hold bytes that look like an entry.
+    /// Moves to the next entry after damage, and returns false if there is none. The length field of a damaged fragment
+    /// is trusted if a valid fragment follows it. Otherwise the search continues at the next block, because a value in
+    /// between may look like an entry.
     pub(super) fn skip_damage(&mut self) -> io::Result<bool> {
         let (start, mut offset) = (self.offset, self.offset);
         loop {
@@ -144,9 +144,9 @@ impl<'f> Cursor<'f> {
         }
     }
 
-    /// Whether a sync point behind the cursor says that something above `lsn` was durable. Looks at
-    /// every byte, since the damage may hide where entries begin; a value that looks like such a sync point
-    /// turns a torn tail into a reported one, which loses nothing more.
+    /// Whether a sync point after the cursor shows that the log was durable beyond `lsn`. Checks every offset, because
+    /// damage may hide where entries begin. A value that looks like such a sync point only causes a torn tail to be
+    /// reported as corruption, which loses no more data.
     pub(super) fn was_durable(&mut self, base: u64, lsn: u64) -> io::Result<bool> {
         let mut from = self.offset + 1;
         // A sync point never crosses a block.
@@ -163,7 +163,8 @@ impl<'f> Cursor<'f> {
     }
 }
 
-/// Where the damaged fragment at the start of `bytes` ends by its own word, if a whole one begins there.
+/// Returns the end of the damaged fragment at the start of `bytes` according to its length field, if a valid fragment
+/// starts there.
 fn end_by_length(bytes: &[u8], offset: u64) -> Option<u64> {
     let head = bytes.first_chunk::<FRAGMENT_HEADER>()?;
     let size = FRAGMENT_HEADER + usize::from(u16::from_le_bytes([head[4], head[5]]));

@@ -1,18 +1,18 @@
-//! Bytes of a segment: blocks of 32 KiB with fragments, as leveldb's log has them.
+//! The format of a segment: blocks of 32 KiB that contain fragments, as in the log of `LevelDB`.
 //!
 //! ```text
 //! fragment = crc32c u32 | length u16 | kind u8 | payload          (little endian)
 //! kind     = class (high nibble) | 1 full, 2 first, 3 middle, 4 last
 //! ```
 //!
-//! The checksum covers kind and payload. A block's rest shorter than a fragment header is zeros.
-//! Nothing crosses a block, so a reader that lost its place finds it again at the next block.
+//! The checksum covers kind and payload. If the rest of a block has no room for a payload, it is filled with zeros. No
+//! fragment crosses a block, so a reader can resynchronise at the next block after damage.
 
 /// Size of a block in bytes.
 pub const BLOCK_BYTES: usize = 32 << 10;
 /// Bytes in front of each fragment's payload.
 pub(super) const FRAGMENT_HEADER: usize = 7;
-/// Where the kind stands in it, with which the checksum begins.
+/// Offset of the kind in the header. The checksum covers the bytes from here on.
 const KIND_AT: usize = 6;
 
 /// Type of an entry.
@@ -22,9 +22,9 @@ pub enum Class {
     Record,
     /// Head of a segment; its first entry.
     Head,
-    /// Gives the next origin number: the encoded origin.
+    /// An encoded origin, which gets the next origin index.
     Origin,
-    /// Everything below this lsn (u64 LE) was durable when the sync point was written.
+    /// Everything below this LSN (u64 LE) was durable when the sync point was written.
     SyncPoint,
 }
 
@@ -54,11 +54,11 @@ impl Class {
 pub struct Entry<'a> {
     /// Type of the entry.
     pub class: Class,
-    /// Lsn of its first byte.
+    /// LSN of its first byte.
     pub start: u64,
-    /// Lsn behind it.
+    /// LSN after its last byte.
     pub end: u64,
-    /// Its bytes.
+    /// The contents, without fragment headers.
     pub payload: &'a [u8],
 }
 
@@ -67,11 +67,11 @@ pub struct Entry<'a> {
 pub(super) enum FragmentKind {
     /// The whole entry.
     Full,
-    /// Its beginning.
+    /// The first of several fragments.
     First,
-    /// Neither beginning nor end.
+    /// Neither the first nor the last fragment.
     Middle,
-    /// Its end.
+    /// The last of several fragments.
     Last,
 }
 
@@ -90,7 +90,7 @@ impl FragmentKind {
 /// Reason why a fragment is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Damage {
-    /// The file ends inside the fragment, or zeros stand where one should begin.
+    /// The file ends inside the fragment, or the header is all zeros.
     #[error("it ends in the middle of an entry")]
     Short,
     /// The checksum does not match.
@@ -101,7 +101,7 @@ pub enum Damage {
         /// The checksum of the bytes.
         computed: u32,
     },
-    /// Kind or length cannot be.
+    /// The kind or length is invalid.
     #[error("impossible fragment header")]
     Header,
     /// A middle or last part without a first one, or a first one inside another entry.
@@ -110,7 +110,7 @@ pub enum Damage {
     /// A segment, or the end of one, does not exist.
     #[error("bytes are missing")]
     Missing,
-    /// A whole record names an origin whose announcement was swallowed by damage before it.
+    /// An intact record refers to an origin whose announcement was lost to earlier damage.
     #[error("its origin was announced in a damaged place")]
     Unannounced,
 }
@@ -118,7 +118,7 @@ pub enum Damage {
 /// Bytes of a sync point, its fragment header included.
 pub(super) const SYNC_POINT_BYTES: usize = FRAGMENT_HEADER + 8;
 
-/// The lsn of a sync point that stands in these bytes whole; `None` when none does.
+/// Returns the LSN of the sync point at the start of `bytes`, if there is a valid one.
 pub(super) fn read_sync_point(bytes: &[u8]) -> Option<u64> {
     let (head, payload) = bytes.split_first_chunk::<FRAGMENT_HEADER>()?;
     if head[4..] != [8, 0, Class::SyncPoint.bits() | 1] {
@@ -129,21 +129,20 @@ pub(super) fn read_sync_point(bytes: &[u8]) -> Option<u64> {
     (computed.to_le_bytes() == head[..4]).then(|| u64::from_le_bytes(payload))
 }
 
-/// A fragment that checked out.
+/// A fragment with a valid header and checksum.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Fragment<'a> {
     /// Class of its entry.
     pub(super) class: Class,
     /// Position within the entry.
     pub(super) part: FragmentKind,
-    /// Its bytes.
     pub(super) payload: &'a [u8],
-    /// Bytes to go on by, from where the fragment began.
+    /// Size of the fragment, including its header.
     pub(super) advance: usize,
 }
 
-/// Appends one entry in fragments. `offset` is the segment offset at which `out` goes on; the parts
-/// are concatenated to the payload. Returns the offset behind the entry.
+/// Appends one entry whose payload is the concatenation of `parts`. `offset` is the segment offset of the end of `out`.
+/// Returns the offset after the entry.
 pub(super) fn append_entry(out: &mut Vec<u8>, offset: u64, class: Class, parts: [&[u8]; 2]) -> u64 {
     let total = parts[0].len() + parts[1].len();
     let room = BLOCK_BYTES - (offset as usize % BLOCK_BYTES);
@@ -154,7 +153,7 @@ pub(super) fn append_entry(out: &mut Vec<u8>, offset: u64, class: Class, parts: 
         out.extend_from_slice(&[0, 0, 0, 0, low, high, class.bits() | 1]);
         out.extend_from_slice(parts[0]);
         out.extend_from_slice(parts[1]);
-        // Kind and payload lie behind each other: one run of the checksum.
+        // Kind and payload are adjacent, so one call computes the checksum.
         let crc = crc32c::crc32c(&out[start + KIND_AT..]);
         out[start..start + 4].copy_from_slice(&crc.to_le_bytes());
         return offset + (FRAGMENT_HEADER + total) as u64;
@@ -198,13 +197,13 @@ fn append_in_fragments(out: &mut Vec<u8>, offset: u64, class: Class, parts: [&[u
     }
 }
 
-/// Bytes to skip from this offset because no fragment can begin in the rest of the block.
+/// Returns the length of the padding at `offset`, which is 0 if a fragment can start there.
 pub(super) fn block_padding(offset: u64) -> usize {
     let room = BLOCK_BYTES - (offset as usize % BLOCK_BYTES);
     if room <= FRAGMENT_HEADER { room } else { 0 }
 }
 
-/// Reads the fragment at the start of `bytes`, which stand at `offset` of the segment.
+/// Reads the fragment at the start of `bytes`, which are at `offset` in the segment.
 pub(super) fn read_fragment(bytes: &[u8], offset: u64) -> Result<Fragment<'_>, Damage> {
     let Some((head, rest)) = bytes.split_first_chunk::<FRAGMENT_HEADER>() else {
         return Err(Damage::Short);

@@ -22,13 +22,13 @@ pub struct LogOptions {
 #[derive(Debug)]
 pub struct Frame {
     pending: Vec<u8>,
-    /// Places in `pending` where a new segment begins, with its number and base.
+    /// Offsets in `pending` at which new segments begin.
     rolls: Vec<(usize, SegmentInfo)>,
     segment: u64,
     base: u64,
     offset: u64,
     segment_bytes: u64,
-    /// Offset from which on the next record begins a new segment.
+    /// Offset at or beyond which the next record starts a new segment.
     roll_from: u64,
     announced: usize,
     sync_point: u64,
@@ -43,8 +43,8 @@ pub(super) struct Batch {
 }
 
 impl Frame {
-    /// Goes on behind what recovery found. Behind damage the first record begins a new segment, so
-    /// that it is found again and no number of an origin is given twice.
+    /// Continues at the end of a recovered log. After damage, the first record starts a new segment, so that recovery
+    /// finds it and no origin index is assigned twice.
     pub fn resume(recovered: &Recovered, options: LogOptions) -> Self {
         Self {
             pending: Vec::new(),
@@ -63,13 +63,13 @@ impl Frame {
         }
     }
 
-    /// Lsn behind everything appended.
+    /// Returns the LSN of the end of the log.
     #[inline]
     pub fn head(&self) -> u64 {
         self.base + self.offset
     }
 
-    /// The same as a position.
+    /// Returns the head as a segment number and offset.
     pub fn position(&self) -> Position {
         Position {
             segment: self.segment,
@@ -77,8 +77,8 @@ impl Frame {
         }
     }
 
-    /// Appends one record and returns the lsn behind it. Announces new origins and begins a new
-    /// segment first when it has to; `origins` and `vv` are those from before this record.
+    /// Appends one record and returns its end LSN. First starts a new segment and announces new origins if necessary.
+    /// `origins` and `vv` are the state before this record.
     #[inline]
     pub fn append(&mut self, parts: [&[u8]; 2], origins: &Origins, vv: &VersionVector) -> u64 {
         if self.pending.capacity() == 0 {
@@ -128,8 +128,8 @@ impl Frame {
         self.announced = origins.len();
     }
 
-    /// Takes what waits. A sync point of what is durable goes along when that has moved and it fits into
-    /// the block: recovery looks for whole ones.
+    /// Moves the pending bytes to `batch`. Adds a sync point if `durable` has advanced and the block has room for it,
+    /// because recovery only recognises unfragmented ones.
     pub(super) fn take(&mut self, durable: u64, batch: &mut Batch) {
         let room = BLOCK_BYTES - (self.offset as usize % BLOCK_BYTES);
         if durable > self.sync_point && !self.pending.is_empty() && room >= SYNC_POINT_BYTES {
@@ -156,9 +156,8 @@ impl Frame {
         );
     }
 
-    /// Appends a sync point of what is durable although no record follows: the last entry of a process
-    /// that stops in order, so that damage found later is told from a torn tail. A segment that is
-    /// about to end, or a block without room for a whole sync point, goes without.
+    /// Appends a final sync point on shutdown, so that recovery can distinguish later damage from a torn tail. Does
+    /// nothing if the segment is full or the block has no room.
     pub fn seal(&mut self, durable: u64) {
         let room = BLOCK_BYTES - (self.offset as usize % BLOCK_BYTES);
         let is_announced = self.sync_point + SYNC_POINT_BYTES as u64 >= self.head();
@@ -172,8 +171,8 @@ impl Frame {
     }
 }
 
-/// Something with a [`Frame`] inside: the commit state of a database.
+/// The owner of a [`Frame`]: the commit state of a database.
 pub trait Tail {
-    /// The frame.
+    /// Returns the frame, from which the writer takes its batches.
     fn frame(&mut self) -> &mut Frame;
 }

@@ -1,4 +1,4 @@
-//! The files of a log as a start finds them: their heads, in order, and what later ones record about earlier ones.
+//! The first step of recovery: reads the heads of all segments, and removes the files that are not part of the log.
 
 use super::cursor::{Cursor, EntryAt};
 use super::format::Class;
@@ -12,18 +12,18 @@ use std::sync::Arc;
 /// Facts about a log that are known before it is read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Known {
-    /// Lsn from which it is replayed.
+    /// LSN at which replay starts.
     pub from: u64,
-    /// Lsn up to which it was durable at least.
+    /// Lower bound of the durable LSN.
     pub durable: u64,
-    /// The state before `from` is lost: the heads of all segments are wanted, to tell what was in it.
-    pub is_alone: bool,
-    /// Segments whose head cannot be read are removed, for another instance to fill the hole.
+    /// Whether the checkpoint is lost, so that only the segment heads can show which records it had.
+    pub lacks_checkpoint: bool,
+    /// Whether to remove segments with an unreadable head, leaving a hole for another instance to fill.
     pub drops_unreadable: bool,
 }
 
 impl Known {
-    /// Lsn below which nothing can be a torn tail.
+    /// Returns the LSN before which damage cannot be a torn tail.
     pub(super) fn saved(&self) -> u64 {
         self.from.max(self.durable)
     }
@@ -37,7 +37,7 @@ pub(super) struct Files<'h> {
 }
 
 impl Files<'_> {
-    /// Whether a sync point in a segment behind `number` says that something above `lsn` was durable.
+    /// Whether a sync point in a segment after `number` shows that the log was durable beyond `lsn`.
     pub(super) fn has_sync_point_above(&self, number: u64, lsn: u64) -> io::Result<bool> {
         for (later, head) in self.heads.range(number + 1..) {
             let file = self.disk.open(&path_of(self.directory, *later))?;
@@ -48,7 +48,7 @@ impl Files<'_> {
         Ok(false)
     }
 
-    /// Removes the segments behind `number` and gives their bytes.
+    /// Removes the segments after `number`, and returns their total size.
     pub(super) fn remove_after(&self, number: u64) -> io::Result<u64> {
         let mut bytes = 0;
         for later in self
@@ -65,22 +65,20 @@ impl Files<'_> {
     }
 }
 
-/// Removes a file so that it does not come back.
 fn remove_durably(disk: &Arc<dyn Disk>, directory: &Path, path: &Path) -> io::Result<()> {
     disk.remove(path)?;
     disk.sync_directory(directory)
 }
 
-/// Whether a directory holds any segment, whatever is in it.
+/// Whether a directory has any segment file, valid or not.
 pub fn has_segments(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
     let listed = disk.list(directory)?;
     Ok(listed.iter().any(|path| number_of(path).is_some()))
 }
 
-/// Reads the heads of the segments that belong to the log. One without a whole head began right
-/// before a crash: it is removed with all behind it, unless they were durable. An empty one is then as
-/// good as one that was removed. Segments in front of a gap that replay does not need are removed, too:
-/// a purge has left them behind.
+/// Reads the heads of the log's segments. A segment with an incomplete head was started just before a crash, and is
+/// removed with all later ones unless they were durable. If they were, an empty segment counts as missing. Segments
+/// before a gap that replay does not need are leftovers of a purge, and are removed too.
 pub(super) fn read_heads(
     disk: &Arc<dyn Disk>,
     directory: &Path,
@@ -149,14 +147,14 @@ pub(super) fn read_heads(
 /// Result of reading the head of a segment.
 enum Head {
     Whole(SegmentHead),
-    /// Nothing, or a part of one.
+    /// The head is missing or incomplete.
     Torn(String),
-    /// Something that no crash leaves there.
+    /// The file has contents that a crash cannot explain.
     Foreign(String),
 }
 
 /// # Errors
-/// The file could not be read, which says nothing of what is in it.
+/// The file could not be read. It may still be intact.
 fn read_head(disk: &Arc<dyn Disk>, path: &Path) -> io::Result<Head> {
     let file = disk.open(path)?;
     let mut cursor = Cursor::new(&*file)?;
@@ -173,7 +171,7 @@ fn read_head(disk: &Arc<dyn Disk>, path: &Path) -> io::Result<Head> {
     })
 }
 
-/// Lsn at which the segment before `number` ends; 0 when that one is not there.
+/// Returns the LSN at which the segment before `number` ends, or 0 if that segment is missing.
 fn end_before(
     disk: &Arc<dyn Disk>,
     directory: &Path,
@@ -188,13 +186,13 @@ fn end_before(
     }
 }
 
-/// Whether one of these files, the first without a whole head, has a sync point that says that more than
-/// `lsn` was durable.
+/// Whether a sync point in any of these files shows that the log was durable beyond `lsn`. The first file has no valid
+/// head.
 fn has_durable_data(disk: &Arc<dyn Disk>, paths: &[&PathBuf], lsn: u64) -> io::Result<bool> {
     for path in paths {
         let file = disk.open(path)?;
         let mut cursor = Cursor::new(&*file)?;
-        // Its base is not known, so no sync point is too large.
+        // The base is unknown, so any LSN in a sync point is plausible.
         if cursor.was_durable(u64::MAX - cursor.len, lsn)? {
             return Ok(true);
         }

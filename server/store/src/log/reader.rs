@@ -1,7 +1,7 @@
-//! Reading a log while it grows: what links ship, and what recovery replays.
+//! Reads a log while it grows, for example to ship it over a link.
 //!
-//! The page cache is the ring: what was just written is read from memory by the kernel, and a
-//! receiver that is far behind reads the same way from the disk.
+//! The page cache serves as the replication backlog. Recent entries come from memory, and a lagging receiver reads from
+//! disk through the same code.
 
 use super::buffers;
 use super::cursor::Cursor;
@@ -17,29 +17,29 @@ use std::sync::Arc;
 
 const CHUNK_BYTES: usize = 8 * BLOCK_BYTES;
 
-/// Why reading stopped.
+/// An error of a [`LogReader`].
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// The segment was purged under the reader: the receiver needs a full resync.
     #[error("log position {position:?} was purged")]
     Purged {
-        /// The place wanted.
+        /// The requested position.
         position: Position,
     },
     /// The bytes are damaged.
     #[error("log damaged at segment {} offset {}: {damage}", position.segment, position.offset)]
     Damaged {
-        /// Where.
+        /// The position of the invalid fragment.
         position: Position,
-        /// How.
+        /// The kind of damage.
         damage: Damage,
     },
-    /// The operating system refused.
+    /// A file operation failed.
     #[error("failed to read log segment {segment}")]
     Io {
         /// Number of the segment.
         segment: u64,
-        /// Why.
+        /// The error of the operating system.
         source: io::Error,
     },
 }
@@ -56,7 +56,7 @@ pub struct LogReader {
     held: usize,
     chunk_at: u64,
     whole: Vec<u8>,
-    /// The segment behind this one, once it exists: number and base.
+    /// Number and base of the next segment, once it exists.
     next: Option<(u64, u64)>,
 }
 
@@ -70,7 +70,7 @@ impl std::fmt::Debug for LogReader {
 }
 
 impl LogReader {
-    /// Begins at `lsn`, which must be the start of an entry or of a segment.
+    /// Opens a reader at `lsn`, which must be the start of an entry or of a segment.
     pub fn open(log: Arc<Log>, lsn: u64) -> Result<Self, ReadError> {
         let info = log
             .segments()
@@ -101,12 +101,12 @@ impl LogReader {
         })
     }
 
-    /// Lsn of the next entry.
+    /// Returns the LSN of the next entry.
     pub fn lsn(&self) -> u64 {
         self.base + self.offset
     }
 
-    /// The place of the next entry.
+    /// Returns the position of the next entry.
     pub fn position(&self) -> Position {
         Position {
             segment: self.segment,
@@ -114,8 +114,8 @@ impl LogReader {
         }
     }
 
-    /// The next entry that ends at or below `limit` (an lsn up to which the log is whole); `None`
-    /// when the reader has caught up with it. An error leaves the reader where it was.
+    /// Returns the next entry, or `None` if the reader has reached `limit`, which must be the end of a written entry.
+    /// An error does not move the reader.
     pub fn next(&mut self, limit: u64) -> Result<Option<Entry<'_>>, ReadError> {
         loop {
             if self.lsn() >= limit {
@@ -145,13 +145,13 @@ impl LogReader {
         }))
     }
 
-    /// Gives up the buffers until the next entry is read. For a reader that may be idle for long.
+    /// Releases the buffers until the next read. For a reader that may be idle for long.
     pub fn rest(&mut self) {
         buffers::READ.give(std::mem::take(&mut self.chunk));
         (self.held, self.chunk_at, self.whole) = (0, 0, Vec::new());
     }
 
-    /// Continues behind a damaged entry, at the same place as recovery. Returns false if there is none.
+    /// Skips a damaged entry in the same way as recovery. Returns false if no entry follows.
     pub fn skip_damage(&mut self) -> Result<bool, ReadError> {
         let segment = self.segment;
         let failed = |source| ReadError::Io { segment, source };
@@ -167,7 +167,8 @@ impl LogReader {
         Ok(true)
     }
 
-    /// Goes past the entry at `offset`; `None`: its payload was put together in `whole`.
+    /// Reads the entry at `offset`. Returns the range of its payload in `chunk`, or `None` if it was assembled in
+    /// `whole`.
     fn entry(&mut self) -> Result<(Class, Option<Range<usize>>), ReadError> {
         self.whole.clear();
         let mut class = None;
@@ -200,7 +201,7 @@ impl LogReader {
         }
     }
 
-    /// Goes on to the next segment when this one has ended. False: it has not.
+    /// Moves to the next segment if this one has ended. Returns whether it moved.
     fn advance_segment(&mut self) -> Result<bool, ReadError> {
         if self.next.is_none() && self.log.newest() > self.segment {
             self.next = self.log.segment_after(self.segment);
@@ -212,7 +213,7 @@ impl LogReader {
             position: self.position(),
         });
         if number != self.segment + 1 {
-            // Where this one ended is told by its length alone.
+            // The next segment was purged, so only the file length shows where this one ends.
             let segment = self.segment;
             let length = self.file.len();
             let length = length.map_err(|source| ReadError::Io { segment, source })?;
@@ -239,7 +240,7 @@ impl LogReader {
         Ok(true)
     }
 
-    /// Makes sure that the block at `offset` is in the chunk as far as the file goes.
+    /// Loads the block at `offset` into the chunk, up to the end of the file.
     fn fill(&mut self) -> Result<(), ReadError> {
         let block = self.offset / BLOCK_BYTES as u64 * BLOCK_BYTES as u64;
         let held_to = self.chunk_at + self.held as u64;
@@ -273,7 +274,7 @@ impl LogReader {
         Ok(())
     }
 
-    /// Whether the fragment at `offset` lies whole in the chunk.
+    /// Whether the chunk contains the whole fragment at `offset`.
     fn holds_entry(&self) -> bool {
         let at = (self.offset - self.chunk_at) as usize;
         let bytes = &self.chunk[at..self.held];

@@ -1,13 +1,13 @@
-//! Reading the log after a start: what is whole, what is a torn tail, what is corruption.
+//! Log recovery, which separates valid entries, a torn tail and corruption.
 //!
-//! A damaged place beyond everything known to be durable is the torn tail of a crash and is cut, with all segments
-//! behind it: several of them may have waited for a sync. A damaged place below it is corruption: it is reported
-//! with its position and read around, and the records it swallowed become holes. The durable position is given by
-//! the last sync that was written down, by sync point behind the damage, in its segment or a later one, and by the
-//! place where replay begins. A file that is gone was removed externally: files are created durably and in order.
+//! Damage after everything known to be durable is the torn tail of a crash. It is truncated together with all later
+//! segments, because several may have been waiting for a sync. Earlier damage is corruption: it is reported with its
+//! position and skipped, and its records become holes. Durability is known from the `SYNCED` file, from sync points
+//! after the damage, and from the LSN at which replay starts. A missing file was removed externally, because files are
+//! created durably and in order.
 //!
 //! ```text
-//! segments   ▕ 3 ████████▕ 4 ████████▕ 5 ███░░██▕ 6 ░█░░        █ there, ░ lost with the power
+//! segments   ▕ 3 ████████▕ 4 ████████▕ 5 ███░░██▕ 6 ░█░░        █ on disk, ░ lost in a power failure
 //! newest sync point says ──────────────┘         └─ cut here, 6 is removed
 //!            synced once more: ███▕█████████▕
 //! ```
@@ -25,14 +25,14 @@ use std::sync::Arc;
 use tandem_merge::codec::Reader;
 use tandem_merge::{Origin, OriginIndex, Origins, RecordHeader};
 
-/// A damaged place below the durable end.
+/// A damaged range in the durable part of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Corruption {
-    /// Where it begins.
+    /// Start of the range.
     pub position: Position,
     /// The kind of damage.
     pub damage: Damage,
-    /// Bytes that could not be used.
+    /// Length of the range.
     pub bytes: u64,
 }
 
@@ -42,17 +42,17 @@ pub struct Recovered {
     pub segments: BTreeMap<u64, SegmentInfo>,
     /// The newest segment.
     pub file: Arc<dyn DiskFile>,
-    /// Where appending goes on.
+    /// The position of the next append.
     pub position: Position,
-    /// Lsn of the newest segment's start.
+    /// LSN of the newest segment's start.
     pub base: u64,
     /// Origins announced in the newest segment, its head included.
     pub announced: Origins,
-    /// Whether the newest segment is damaged: appending goes on in a new one.
+    /// Whether the newest segment is damaged, so that the next record starts a new one.
     pub is_damaged: bool,
-    /// Damaged places that are not a torn tail.
+    /// All damage other than a torn tail.
     pub corruptions: Vec<Corruption>,
-    /// Bytes of torn tail that were cut.
+    /// Size of the torn tail that was truncated.
     pub torn_bytes: u64,
     /// The LSNs between a damage and the end of the last record whose origin it hides. A reader that starts
     /// there would not notice the damage.
@@ -69,10 +69,10 @@ impl std::fmt::Debug for Recovered {
     }
 }
 
-/// Scans the log in `directory` from the place where replay begins to its end, calling `each` with
-/// every record and the origin table of its segment; behind damage also with the head of each later
-/// segment, which tells what was held there. Cuts a torn tail. A log that does not exist is begun
-/// with `first`, which tells what was held at `from`. `synced` tells what was held at the last sync that is known.
+/// Scans the log in `directory` from `known.from` to its end, and truncates a torn tail. Calls `each` with every record
+/// and the origin table of its segment. After damage, it also passes the heads of later segments, whose version vectors
+/// reveal lost records. `first` describes the state at `known.from`, and starts the log if there is none. `synced`
+/// describes the state at the last known sync.
 pub fn scan(
     disk: &Arc<dyn Disk>,
     directory: &Path,
@@ -125,7 +125,7 @@ pub fn scan(
     let Some(mut last) = scanned.pop() else {
         return Err(io::Error::other("log segment vanished during recovery"));
     };
-    // The newest goes first, and durably: what a crash here leaves is cut at the same place again.
+    // Later segments are removed durably, newest first, so that a crash here leads to the same truncation again.
     pass.torn_bytes += pass.files.remove_after(last.number)?;
     if last.is_cut {
         last.file.truncate(last.offset)?;
@@ -174,14 +174,14 @@ impl Scanned {
         self.base + self.offset
     }
 
-    /// Saves what stands from the lsn `safe` on.
+    /// Makes the segment durable from the LSN `safe` on.
     fn save(&self, safe: u64) -> io::Result<()> {
         let mut at = safe.max(self.base) - self.base;
         if at >= self.offset {
             return Ok(());
         }
-        // NOTE: a failed fsync may have left pages that can be read, count as clean and are on no
-        // disk. What is not known to be durable is written once more, so that this fsync saves it.
+        // NOTE: a failed fsync may have left pages that are readable and marked clean, but not on disk. Rewriting
+        // everything that is not known to be durable makes this fsync save them.
         let mut chunk = vec![0; SAVE_BYTES.min((self.offset - at) as usize)];
         while at < self.offset {
             let wanted = chunk.len().min((self.offset - at) as usize);
@@ -196,19 +196,19 @@ impl Scanned {
     }
 }
 
-/// Bytes that are written once more as one piece.
+/// Bytes that are rewritten with one call.
 const SAVE_BYTES: usize = 1 << 20;
 
 /// One pass over all segments.
 struct Pass<'o> {
     known: Known,
     files: Files<'o>,
-    /// The table that the state before the log knows; numbers in the log are the same.
+    /// The origin table of the checkpoint. The log uses the same indexes.
     origins: &'o Origins,
     synced: &'o SegmentHead,
     corruptions: Vec<Corruption>,
     unannounced: Vec<Range<u64>>,
-    /// Highest lsn that a sync point calls durable.
+    /// The highest durable LSN in any sync point.
     sync_point: u64,
     /// LSN of the last damage that only a sync point further on proves to be corruption. Nothing is cut before that
     /// sync point: the next recovery would mistake the damage for a torn tail, and drop the records after it.
@@ -217,7 +217,7 @@ struct Pass<'o> {
 }
 
 impl Pass<'_> {
-    /// Whether a segment is short of the next one's begin because its end was lost with the power.
+    /// Whether a segment ends before the base of the next one because a power loss has torn it.
     fn is_short(&self, before: &Scanned, next: u64, base: u64) -> io::Result<bool> {
         let end = before.end();
         let may_be_torn = next == before.number + 1 && end < base && end >= self.known.saved();
@@ -234,7 +234,7 @@ impl Pass<'_> {
         });
     }
 
-    /// Reports what is missing between a segment's end and the lsn at which the next one begins.
+    /// Reports what is missing between a segment's end and the LSN at which the next one begins.
     fn missing(&mut self, before: &Scanned, next: u64, base: u64) {
         let lost = base.saturating_sub(before.end());
         if lost == 0 {
@@ -316,7 +316,9 @@ impl Pass<'_> {
                             self.unannounced.push(from..end);
                         }
                         Class::Record => each(entry, &origins)?,
-                        Class::Head if self.known.is_alone || !self.corruptions.is_empty() => {
+                        Class::Head
+                            if self.known.lacks_checkpoint || !self.corruptions.is_empty() =>
+                        {
                             each(entry, &origins)?;
                         }
                         Class::SyncPoint => {
@@ -348,7 +350,7 @@ impl Pass<'_> {
                         cursor.offset = cursor.len;
                     }
                     let end = head.base + cursor.offset;
-                    if self.known.is_alone || end > self.known.from {
+                    if self.known.lacks_checkpoint || end > self.known.from {
                         unknown_from.get_or_insert(lsn + 1);
                     }
                     self.report(number, offset, damage, cursor.offset - offset);
@@ -366,7 +368,7 @@ impl Pass<'_> {
     }
 }
 
-/// Whether a record names only origins of a table of this length.
+/// Whether a record only refers to the first `count` origins.
 fn is_announced(record: &[u8], count: usize) -> bool {
     let known = |origin: OriginIndex| origin.at() < count;
     RecordHeader::decode(record).is_ok_and(|(header, _)| {
@@ -374,7 +376,7 @@ fn is_announced(record: &[u8], count: usize) -> bool {
     })
 }
 
-/// Begins a log. One from which replay should start somewhere has vanished: that is reported.
+/// Creates a new log. Reports missing bytes if the manifest or the sync point shows that one existed.
 fn begin(
     disk: &Arc<dyn Disk>,
     directory: &Path,

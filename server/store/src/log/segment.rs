@@ -1,4 +1,4 @@
-//! One file of the log: its name, its head and what is known of it without opening it.
+//! Segments, the files of the log: their names, heads and in-memory metadata.
 
 use std::path::{Path, PathBuf};
 use tandem_merge::codec::{DecodeError, Reader, put_varint};
@@ -13,11 +13,11 @@ const MAGIC: &[u8; 8] = b"TNDMLOG\n";
 pub struct SegmentHead {
     /// Number of the segment, from 1.
     pub number: u64,
-    /// Lsn of the segment's first byte.
+    /// LSN of the segment's first byte.
     pub base: u64,
-    /// Origins by their numbers in this segment; later ones are announced before their first use.
+    /// The origin table at the start of the segment. Later origins are announced before their first use.
     pub origins: Origins,
-    /// The version vector at the start of the segment: where a receiver can start.
+    /// The version vector at the start of the segment. A receiver that covers it can start here.
     pub vv: VersionVector,
 }
 
@@ -31,7 +31,7 @@ impl SegmentHead {
         }
     }
 
-    /// Encoded form.
+    /// Encodes the payload of the head entry.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
         put_varint(&mut out, FORMAT);
@@ -42,7 +42,7 @@ impl SegmentHead {
         out
     }
 
-    /// Reads a head. An unknown format is an error that names it.
+    /// Decodes the payload of a head entry. Fails for an unknown format.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         if reader.bytes(MAGIC.len(), "segment magic")? != MAGIC {
@@ -64,7 +64,7 @@ impl SegmentHead {
     }
 }
 
-/// A place in the log as INFO shows it: segment number and byte offset.
+/// A position in the log as `INFO` shows it: segment number and byte offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Position {
     /// Number of the segment.
@@ -78,7 +78,7 @@ pub struct Position {
 pub struct SegmentInfo {
     /// Number, from 1.
     pub number: u64,
-    /// Lsn of its first byte.
+    /// LSN of its first byte.
     pub base: u64,
     /// The version vector at the start of the segment.
     pub vv: VersionVector,

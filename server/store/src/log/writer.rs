@@ -1,9 +1,8 @@
-//! Writing: framed entries are given to the kernel once per I/O turn, and synced
-//! on request, segment by segment in their order.
+//! The log writer. It writes framed entries once per I/O turn, and syncs the segments in order on request.
 //!
 //! ```text
 //!  flush:  frame ─ writer ─▶ newest file        no fsync, not even where a segment ends
-//!  sync:   ended files in order, newest file ─▶ durable moves; then the next file is created ahead
+//!  sync:   closed files in order, newest file ─▶ durable moves; then the next file is created ahead
 //! ```
 //!
 //! After a power loss, recovery truncates all unsynced segments as one torn tail.
@@ -25,21 +24,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
-/// Why the log does not take more.
+/// The reason why the log refuses writes.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LogError {
-    /// The disk is full; reads go on, writes come back by themselves once there is space.
+    /// The disk is full. Reads continue, and writes resume when there is space.
     #[error("no space left for the log")]
     Full,
-    /// The process has no file descriptor left for the next segment; writes come back by themselves
-    /// once there is one.
+    /// The process has no file descriptor for the next segment. Writes resume when one is free.
     #[error("no file descriptor is free for the log")]
     NoDescriptor,
-    /// A write or fsync failed: what the kernel holds is unknown, so nothing is accepted until a
-    /// restart has read the log again.
+    /// A write or fsync failed. The contents of the page cache are unknown, so writes are refused until a restart has
+    /// read the log again.
     #[error("failed to persist the log; restart to recover")]
     Poisoned,
-    /// The same, for want of space.
+    /// Like `Poisoned`, caused by a full disk.
     #[error("failed to persist the log for want of space; free space on its device, then restart")]
     Starved,
 }
@@ -57,13 +55,13 @@ impl LogError {
         }
     }
 
-    /// Whether nothing is accepted until a restart.
+    /// Whether writes are refused until a restart.
     pub fn is_final(&self) -> bool {
         matches!(self, Self::Poisoned | Self::Starved)
     }
 }
 
-/// Whether there is no space, or none that may be used.
+/// Whether an error means that the disk is full or a quota is exceeded.
 pub fn is_want_of_space(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -77,14 +75,14 @@ struct Writer {
     base: u64,
     /// Bytes written to `file`.
     offset: u64,
-    /// Files that ended and are not durable yet, oldest first.
+    /// Closed segments that are not durable yet, oldest first.
     ended: Vec<Arc<dyn DiskFile>>,
     batch: Batch,
-    /// Bytes of `batch` that a full disk has kept from being written.
+    /// Whether `batch` is left over from a write that failed transiently.
     stuck: bool,
 }
 
-/// Ended files that may wait for a sync; beyond it, writers wait for the disk.
+/// Maximum number of closed segments that wait for a sync. Beyond it, writers sync themselves.
 const ENDED_MAX: usize = 8;
 
 /// A segment's number and its file.
@@ -106,11 +104,11 @@ pub struct Log {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     writer: Mutex<Writer>,
-    /// Held during a sync: one at a time, so that a failure is never taken for the success of another one, and no
-    /// data is reported durable while an earlier sync still saves it.
+    /// Serialises syncs. Otherwise one could succeed after another has consumed a failure, or report data as durable
+    /// that an earlier sync is still writing.
     syncing: Mutex<()>,
-    /// Number of the segment behind the newest, if its file was created. Held while a segment's file
-    /// is created: `newest` moves under it.
+    /// Number of the next segment, if its file was created in advance. Held while a segment file is created, and while
+    /// `newest` changes.
     ahead: Mutex<Option<u64>>,
     /// The newest segment, whose descriptor readers share with the writer.
     open: Mutex<Numbered>,
@@ -137,7 +135,7 @@ impl std::fmt::Debug for Log {
 }
 
 impl Log {
-    /// Takes over what recovery found; all of it is durable already.
+    /// Continues a recovered log, which is entirely durable.
     pub fn new(disk: Arc<dyn Disk>, directory: PathBuf, recovered: Recovered) -> Self {
         let head = recovered.base + recovered.position.offset;
         Self {
@@ -167,34 +165,34 @@ impl Log {
         }
     }
 
-    /// Lsn up to which the kernel holds everything.
+    /// Returns the LSN up to which the log was written to the kernel.
     #[inline]
     pub fn written(&self) -> u64 {
         self.written.load(Ordering::Acquire)
     }
 
-    /// Lsn up to which the disk holds everything.
+    /// Returns the LSN up to which the log is synced.
     #[inline]
     pub fn durable(&self) -> u64 {
         self.durable.load(Ordering::Acquire)
     }
 
-    /// Whether a failed write or sync stopped this log for good.
+    /// Whether the log refuses writes until a restart.
     pub fn is_poisoned(&self) -> bool {
         self.poisoned.load(Ordering::Acquire)
     }
 
-    /// Whether the last write found the disk full, or no file descriptor: it is tried again.
+    /// Whether the last write failed for lack of space or file descriptors. The next flush retries it.
     pub fn is_full(&self) -> bool {
         self.full.load(Ordering::Acquire)
     }
 
-    /// Syncs done since start.
+    /// Returns the number of syncs since startup.
     pub fn syncs(&self) -> u64 {
         self.syncs.load(Ordering::Relaxed)
     }
 
-    /// How long the syncs took.
+    /// Returns the histogram of fsync durations.
     pub fn timing(&self) -> &Timing {
         &self.timing
     }
@@ -208,7 +206,7 @@ impl Log {
         }
     }
 
-    /// Refuses writes until a restart, since memory lacks something that the log has.
+    /// Refuses writes until a restart, because a logged record is missing from memory.
     pub(crate) fn give_up(&self, error: &(dyn std::error::Error + 'static)) {
         tracing::error!(
             error,
@@ -218,7 +216,7 @@ impl Log {
         self.poisoned.store(true, Ordering::Release);
     }
 
-    /// Whether writes may be accepted.
+    /// Fails if the log refuses writes.
     pub fn check(&self) -> Result<(), LogError> {
         if self.is_poisoned() {
             Err(self.poison())
@@ -231,7 +229,7 @@ impl Log {
         }
     }
 
-    /// Gives everything appended up to `upto` (an lsn) to the kernel. One caller writes for all.
+    /// Writes the log to the kernel at least up to the LSN `upto`. One caller writes the entries of all threads.
     pub fn flush<T: Tail>(&self, upto: u64, tail: &Mutex<T>) -> Result<(), LogError> {
         if self.written() >= upto {
             return Ok(());
@@ -262,7 +260,7 @@ impl Log {
 
     fn write_batch(&self, writer: &mut Writer) -> Result<(), LogError> {
         match self.write_parts(writer) {
-            // A sync that found no space has lost what it should have saved: that is no full disk.
+            // A failed sync has lost data, even if its cause was a full disk.
             _ if self.is_poisoned() => Err(self.poison()),
             Ok(()) => {
                 writer.stuck = false;
@@ -279,7 +277,7 @@ impl Log {
             }
             Err(error) => {
                 if let Some(transient) = LogError::transient(&error) {
-                    return Err(self.hold_up(writer, transient));
+                    return Err(self.defer_batch(writer, transient));
                 }
                 tracing::error!(
                     error = &error as &dyn std::error::Error,
@@ -293,7 +291,7 @@ impl Log {
     }
 
     /// Keeps the batch for the next try, and refuses writes until one succeeds.
-    fn hold_up(&self, writer: &mut Writer, obstacle: LogError) -> LogError {
+    fn defer_batch(&self, writer: &mut Writer, obstacle: LogError) -> LogError {
         writer.stuck = true;
         let lacks_descriptor = matches!(obstacle, LogError::NoDescriptor);
         self.lacks_descriptor
@@ -308,8 +306,8 @@ impl Log {
         obstacle
     }
 
-    /// Writes the batch; on an error what was written is taken off the batch, so that a retry after
-    /// a full disk goes on where it stopped (a partial write is overwritten in place).
+    /// Writes the batch, and removes the written parts from it. A retry therefore continues where an error stopped it,
+    /// and overwrites a partial write in place.
     fn write_parts(&self, writer: &mut Writer) -> io::Result<()> {
         while let Some((at, _)) = writer.batch.rolls.first() {
             let at = *at;
@@ -347,7 +345,7 @@ impl Log {
         write_at(writer, rest)
     }
 
-    /// The file of a new segment: the one that was created ahead, or one that is created now.
+    /// Opens the file of a new segment, or creates it if that was not done in advance.
     fn begin_segment(&self, info: &SegmentInfo) -> io::Result<Arc<dyn DiskFile>> {
         let mut ahead = self.ahead.lock();
         let path = path_of(&self.directory, info.number);
@@ -362,8 +360,8 @@ impl Log {
         Ok(file)
     }
 
-    /// Makes everything written so far durable and returns the lsn. A failure poisons the log: the
-    /// kernel may have dropped the pages, so trying again would lie (fsyncgate).
+    /// Syncs everything written so far and returns the durable LSN. A failure poisons the log: the kernel may have
+    /// dropped the dirty pages, so a retry could succeed without saving them (fsyncgate).
     pub fn sync(&self) -> Result<u64, LogError> {
         let _one_at_a_time = self.syncing.lock();
         if self.is_poisoned() {
@@ -394,8 +392,7 @@ impl Log {
         Ok(self.durable())
     }
 
-    /// Creates the next segment's file, so that no writer has to. What goes wrong here shows when the
-    /// segment begins.
+    /// Creates the file of the next segment, so that no writer has to. Errors resurface when that segment begins.
     fn create_ahead(&self) {
         let mut ahead = self.ahead.lock();
         if ahead.is_none() {
@@ -405,7 +402,7 @@ impl Log {
         }
     }
 
-    /// Whether a segment has ended that is not durable.
+    /// Whether a closed segment is waiting for a sync.
     pub fn has_ended(&self) -> bool {
         !self.writer.lock().ended.is_empty()
     }

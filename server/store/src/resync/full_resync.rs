@@ -13,16 +13,15 @@ use std::sync::atomic::Ordering;
 use tandem_merge::{History, RecordHeader, VersionVector};
 
 enum Stage {
-    /// Chunks come in, for a tree on top of this floor.
+    /// Receives chunks. The history is the floor, on top of which records will be applied.
     Scan(Ingest, Box<History>),
-    /// Records come in.
+    /// Receives records.
     Records(Box<Side>),
-    /// It failed, or it is over.
+    /// Has failed or finished.
     Ended,
 }
 
-/// A full resync of one database that is being received. Dropped before the switch, it leaves
-/// nothing behind.
+/// A full resync of one database that is being received. Dropping it before the switch removes the new state.
 pub struct FullResync {
     pub(super) database: Arc<Database>,
     pub(super) mode: Mode,
@@ -30,9 +29,9 @@ pub struct FullResync {
     /// Whether a manifest may name the new tree.
     pub(super) is_named: bool,
     stage: Stage,
-    /// Join of what the source held at each chunk.
+    /// The join of the version vectors of all chunks.
     scanned: VersionVector,
-    /// The own log from where the floor was taken.
+    /// Reads the local log from the LSN of the floor on.
     pub(super) own: LogReader,
     map: Arc<OriginMap>,
 }
@@ -63,8 +62,8 @@ impl Drop for FullResync {
 }
 
 impl FullResync {
-    /// Begins. `theirs` is the source's history at the start of its scan, whose origins `map` knows
-    /// by the source's numbers; `bytes` is the rough size of its state.
+    /// Starts receiving. `theirs` is the source's history at the start of its scan, `map` translates its origin
+    /// indexes, and `bytes` is the estimated size of its state.
     pub fn begin(
         database: &Arc<Database>,
         mode: Mode,
@@ -134,12 +133,12 @@ impl FullResync {
         })
     }
 
-    /// Returns how the receiver's own state is handled.
+    /// Returns how the receiver's state is handled.
     pub fn mode(&self) -> Mode {
         self.mode
     }
 
-    /// The source has announced more origins.
+    /// Updates the origin map after the source has announced more origins.
     pub fn learn(&mut self, map: &OriginMap) {
         if map.len() != self.map.len() {
             self.map = Arc::new(map.clone());
@@ -149,7 +148,7 @@ impl FullResync {
         }
     }
 
-    /// Takes the next chunk, with the source's numbers. Waits while earlier ones are merged.
+    /// Queues the next chunk, which has the source's origin indexes. Blocks while the queue is full.
     pub fn chunk(&mut self, chunk: Chunk, packed: Vec<u8>) -> Result<(), StoreError> {
         let Stage::Scan(ingest, _) = &self.stage else {
             return Err(ResyncError::Protocol("a chunk after the scan").into());
@@ -161,15 +160,14 @@ impl FullResync {
         self.end_scan()
     }
 
-    /// Waits until all chunks so far are merged with the own state of now. Chunks are merged beside the
-    /// caller otherwise.
+    /// Waits until all queued chunks are merged. Without this, merging runs concurrently with the caller.
     pub fn settle(&self) {
         if let Stage::Scan(ingest, _) = &self.stage {
             ingest.settle();
         }
     }
 
-    /// The source's scan is complete: its records follow.
+    /// Completes the scan. The source's records follow.
     pub fn end_scan(&mut self) -> Result<(), StoreError> {
         let Stage::Scan(ingest, floor) = std::mem::replace(&mut self.stage, Stage::Ended) else {
             return Err(ResyncError::Protocol("the scan ended twice").into());
@@ -218,8 +216,8 @@ impl FullResync {
         Ok(applied)
     }
 
-    /// Whether all that this vector (own numbers) covers is in the new state. Takes the own log's
-    /// records over as far as they go, too.
+    /// Whether the new state covers `vv`, which has local origin indexes. When merging, this first replays the local
+    /// log to its end.
     pub fn holds(&mut self, vv: &VersionVector) -> Result<bool, StoreError> {
         if !self.is_scanned() {
             return Ok(false);
@@ -228,15 +226,19 @@ impl FullResync {
             self.database.flush_all()?;
             let written = self.database.log.written();
             let mut side = self.take_side()?;
-            let replayed = self.replay_own(&mut side, written);
+            let replayed = self.replay_local_log(&mut side, written);
             self.stage = Stage::Records(side);
             replayed?;
         }
         Ok(vv.within(&self.side()?.history.vv))
     }
 
-    /// Replays the own log up to `limit`, an lsn that is written. Returns the bytes replayed.
-    pub(super) fn replay_own(&mut self, side: &mut Side, limit: u64) -> Result<u64, StoreError> {
+    /// Replays the local log up to `limit`, which must be written. Returns the number of bytes replayed.
+    pub(super) fn replay_local_log(
+        &mut self,
+        side: &mut Side,
+        limit: u64,
+    ) -> Result<u64, StoreError> {
         let from = self.own.lsn();
         while let Some(entry) = self.own.next(limit).map_err(ResyncError::ReadLog)? {
             if entry.class != Class::Record {

@@ -1,8 +1,8 @@
 //! A snapshot of a range of one shard, read while writes continue.
 //!
-//! Under the shard lock the objects in memory are copied and the tree's present version is pinned;
-//! the tree itself is read afterwards. What memory lacks is whole in the tree: a checkpoint leaves
-//! its objects in memory until the tree shows them.
+//! Resident objects are copied and the tree's current version is pinned under the shard lock. The tree is read
+//! afterwards. It is up to date for all other keys, because a checkpoint keeps its objects in memory until the tree
+//! shows them.
 
 use crate::database::Database;
 use crate::error::StoreError;
@@ -12,33 +12,33 @@ use crate::span::Span;
 use crate::tree::{ReadScope, Stored, TreeError};
 use tandem_merge::{Object, VersionVector, is_paged};
 
-/// A slice is copied at once when it has up to this many times the bytes that are wanted.
+/// A slice is copied whole if it exceeds the wanted size by at most this factor.
 const SLICE_PARTS: usize = 8;
-/// How many objects ahead memory is asked for.
+/// Prefetch distance in objects.
 const FETCHED_AHEAD: usize = 8;
 
-/// Memory of an image, for the next one.
+/// Buffers that successive images reuse.
 #[derive(Default)]
 pub(super) struct Buffers {
     arena: Vec<u8>,
     spans: Vec<Span>,
 }
 
-/// A range of one shard as of one moment.
+/// A snapshot of a range of one shard.
 pub(super) struct Image {
-    /// Last hash that it has, inclusive.
+    /// Last hash of the range, inclusive.
     pub(super) last: u64,
     /// The version vector of the snapshot.
     pub(super) vv: VersionVector,
     buffers: Buffers,
-    /// Size from which on an object is a large one.
+    /// Minimum size of a large object.
     large_bytes: usize,
     /// Bytes of the objects that were in memory.
     copied: usize,
     stored: Option<Box<dyn Iterator<Item = Result<Stored, TreeError>> + Send>>,
 }
 
-/// The end of the range that begins at `first`: this many slices of its shard.
+/// Returns the last hash of a range that begins at `first` and spans up to `slices` slices of its shard.
 pub(super) fn range_end(first: u64, slices: usize) -> u64 {
     let mut id = SliceId::of(first);
     id.slice = (id.slice + slices.max(1) - 1).min(SLICES - 1);
@@ -46,8 +46,8 @@ pub(super) fn range_end(first: u64, slices: usize) -> u64 {
 }
 
 impl Image {
-    /// Takes the objects from `first` to `last`, which lie in one shard; those in memory up to about
-    /// `bytes_max`, which may end it earlier.
+    /// Takes a snapshot of the hashes `first..=last`, which are in one shard. The range ends earlier once about
+    /// `bytes_max` of resident objects are copied.
     pub(super) fn take(
         database: &Database,
         (first, last): (u64, u64),
@@ -103,12 +103,11 @@ impl Image {
         Ok(image)
     }
 
-    /// Bytes of the objects that were in memory.
     pub(super) fn copied(&self) -> usize {
         self.copied
     }
 
-    /// Copies the objects of a slice as they come; they are put in order when the shard is free.
+    /// Copies all objects of a slice. They are sorted after the shard is unlocked.
     fn copy_all(&mut self, objects: &[&Object]) {
         for (at, object) in objects.iter().enumerate() {
             if let Some(soon) = objects.get(at + FETCHED_AHEAD) {
@@ -119,8 +118,8 @@ impl Image {
         }
     }
 
-    /// Copies the objects of a slice that lie within the range, in order. False: it is full, and
-    /// ends before the next one.
+    /// Copies the objects of a slice that are in the range, in order. Returns false if the image is full, and then ends
+    /// it before the next object.
     fn copy_part(
         &mut self,
         objects: &[&Object],
@@ -151,8 +150,8 @@ impl Image {
         spans.push(span);
     }
 
-    /// Calls `each` with hash, key and encoded state in order of (hash, key), until it says false. Large objects come
-    /// without their state. Gives the memory back.
+    /// Calls `each` with hash, key and encoded state in order of (hash, key), until it returns false. The state of a
+    /// large object is `None`. Returns the buffers for reuse.
     pub(super) fn visit(
         self,
         each: impl FnMut(u64, &[u8], Option<&[u8]>) -> Result<bool, StoreError>,
@@ -204,7 +203,7 @@ fn visit(
     Ok(())
 }
 
-/// The state of an object, unless it is a large one.
+/// Returns the encoded state, unless the object is large.
 fn whole(stored: &Stored) -> Option<&[u8]> {
     Some(stored.state()).filter(|state| !is_paged(state))
 }

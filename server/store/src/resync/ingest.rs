@@ -1,5 +1,5 @@
-//! The thread that merges chunks with the own objects of the same range, straight into one sorted
-//! run of the side tree. Large objects follow when that is complete.
+//! The thread that merges chunks with the local objects of the same range, directly into one sorted run of the side
+//! tree. Large objects follow after that run.
 
 use super::Mode;
 use super::image::{Buffers, Image};
@@ -19,9 +19,9 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use tandem_merge::{Object, OriginIndex, Origins, VersionVector, is_unordered, merge_objects};
 
-/// Chunks that may wait for the thread.
+/// Capacity of the thread's queue.
 const WAITING_CHUNKS: usize = 2;
-/// Own objects that are merged at a time, in bytes.
+/// Bytes of local objects that are merged at a time.
 const OWN_BYTES: usize = if cfg!(test) { 300 } else { 256 << 10 };
 
 enum Job {
@@ -30,13 +30,13 @@ enum Job {
         packed: Vec<u8>,
         map: Arc<OriginMap>,
     },
-    /// Answered once all before it are merged.
+    /// Replies once all earlier chunks are merged.
     Settle(SyncSender<()>),
-    /// Everything was sent.
+    /// The scan is complete.
     End,
 }
 
-/// The running thread.
+/// A handle of the thread.
 pub(super) struct Ingest {
     jobs: SyncSender<Job>,
     thread: JoinHandle<Result<Side, StoreError>>,
@@ -61,36 +61,36 @@ impl Ingest {
         Ok(Self { jobs, thread })
     }
 
-    /// Hands a chunk over; waits while others wait. False: the thread has ended and says why at
-    /// [`end`](Self::end).
+    /// Queues a chunk, and blocks while the queue is full. Returns false if the thread has failed; [`end`](Self::end)
+    /// returns its error.
     pub(super) fn chunk(&self, chunk: Chunk, packed: Vec<u8>, map: Arc<OriginMap>) -> bool {
         self.jobs.send(Job::Chunk { chunk, packed, map }).is_ok()
     }
 
-    /// Waits until all chunks that were handed over are merged.
+    /// Waits until all queued chunks are merged.
     pub(super) fn settle(&self) {
         let (merged, settled) = sync_channel(1);
-        // When the thread has ended, it says why at the end.
+        // If the thread has failed, `end` returns its error.
         let _has_ended = self.jobs.send(Job::Settle(merged)).is_err() || settled.recv().is_err();
     }
 
-    /// Everything was handed over. Returns the new state.
+    /// Waits for the thread after the last chunk, and returns the new state.
     pub(super) fn end(self) -> Result<Side, StoreError> {
-        // When the thread has ended already, its result says why.
+        // If the thread has already failed, joining it returns the error.
         drop(self.jobs.send(Job::End));
         drop(self.jobs);
 
         self.thread.join().map_err(|_| ResyncError::ThreadFailed)?
     }
 
-    /// Ends the thread and waits for that; what it wrote is of no use.
+    /// Stops the thread, waits for it, and discards its result.
     pub(super) fn abandon(self) {
         drop(self.jobs);
         drop(self.thread.join());
     }
 }
 
-/// An own object; of a large one only the key.
+/// A local object. For a large one, `object` only has the key.
 struct LocalObject {
     hash: u64,
     object: Object,
@@ -118,7 +118,7 @@ struct Postponed {
 struct Merging<'d> {
     database: &'d Database,
     mode: Mode,
-    /// First hash of the chunk that comes next; `None` when all have come.
+    /// First hash of the next chunk; `None` after the last one.
     next: Option<u64>,
     counts: Counts,
     counted: bool,
@@ -190,7 +190,7 @@ impl Merging<'_> {
         let is_same_table = (0..map.len() as u32)
             .map(OriginIndex)
             .all(|index| map.get(index) == Some(index));
-        // Knows every origin that either side names: the map was made with it.
+        // The map was built with this table, so it has the origins of both sides.
         let origins = self.database.commit().history.origins.clone();
         let mut theirs = SourceObjects {
             packed: PackedObjects::new(packed),
@@ -225,7 +225,7 @@ impl Merging<'_> {
                     other = their.take();
                     their = theirs.next()?;
                 }
-                // Whatever is held here is merged with its parts.
+                // The local object is merged later, with the parts of this one.
                 if other.as_ref().is_some_and(|other| is_later(other.state)) {
                     continue;
                 }
@@ -237,7 +237,7 @@ impl Merging<'_> {
                     });
                     continue;
                 }
-                // Where nothing is held here there is nothing to merge with.
+                // An empty receiver has nothing to merge.
                 if let (Some(other), true) = (&other, is_nothing) {
                     let state =
                         (is_same_table && !is_unordered(other.state)).then_some(other.state);
@@ -257,8 +257,7 @@ impl Merging<'_> {
         Ok(())
     }
 
-    /// Own objects from `first` on, up to `last` at most, with what was held at that moment and the
-    /// last hash that they reach.
+    /// Takes a snapshot of the local objects from `first` on. It ends at `last`, or earlier if it gets too large.
     fn own(&self, first: u64, last: u64) -> Result<LocalRange, StoreError> {
         if self.mode == Mode::Replace {
             return Ok(LocalRange {
@@ -290,7 +289,7 @@ impl Merging<'_> {
         Ok(LocalRange { objects, vv, end })
     }
 
-    /// Writes an object with this hash, whose encoded `state` is known, or not.
+    /// Writes an object to the run. Encodes it unless `state` is given.
     fn put(
         &mut self,
         sink: &mut Sink<'_>,
@@ -311,7 +310,7 @@ impl Merging<'_> {
     }
 }
 
-/// One of the source's objects, with its state as it came.
+/// One of the source's objects, with its state as it was received.
 struct SourceObject<'c> {
     hash: u64,
     object: Object,

@@ -1,5 +1,5 @@
-//! Large objects, which follow all others part by part. Each part is merged with the own elements of the same range, so
-//! that memory never holds a whole one.
+//! Merges large objects, which arrive in parts after all others. Each part is merged with the local elements of the
+//! same range, so that no whole object has to fit in memory.
 
 use super::Mode;
 use super::packed::{PackedObjects, part_of};
@@ -11,7 +11,7 @@ use crate::error::{ResyncError, StoreError};
 use crate::hash::hash_key;
 use tandem_merge::{Object, PartEnd, VersionVector, merge_objects};
 
-/// Own elements that are merged at a time, in bytes.
+/// Bytes of local elements that are merged at a time.
 const OWN_BYTES: usize = if cfg!(test) { 300 } else { 256 << 10 };
 
 /// The large objects of a full resync.
@@ -19,12 +19,12 @@ pub(super) struct LargeObjects<'d> {
     database: &'d Database,
     mode: Mode,
     side: Side,
-    /// The object of which more parts follow, and where they begin.
+    /// The key of the incomplete object, and the end of its last part.
     open: Option<(Vec<u8>, PartEnd)>,
 }
 
 impl<'d> LargeObjects<'d> {
-    /// `side` has all other objects.
+    /// Continues with `side`, which has all small objects.
     pub(super) fn new(database: &'d Database, mode: Mode, side: Side) -> Self {
         Self {
             database,
@@ -34,7 +34,7 @@ impl<'d> LargeObjects<'d> {
         }
     }
 
-    /// Ends it; no object may be open.
+    /// Returns the new state. Fails if an object is incomplete.
     pub(super) fn end(self) -> Result<Side, StoreError> {
         match self.open {
             None => Ok(self.side),
@@ -70,7 +70,7 @@ impl<'d> LargeObjects<'d> {
         Ok(())
     }
 
-    /// Merges what the source has in a range of an object with the own elements there.
+    /// Merges the source's elements in a range of an object with the local ones.
     pub(super) fn merge(
         &mut self,
         key: &[u8],

@@ -1,9 +1,9 @@
-//! Objects of a chunk as bytes: keys with their states, one after the other.
+//! The encoding of a chunk's objects: a sequence of keys with their states.
 //!
 //! ```text
 //! 1 or 2 ...                  the whole state
-//! 4                           a large object, whose parts follow when all others have come
-//! 5 | where it ends | state   a part; without a state there are no elements up to its end
+//! 4                           a large object, whose parts follow after all other objects
+//! 5 | last element  | state   a part; without a state there are no elements up to its end
 //! ```
 
 use tandem_merge::codec::{DecodeError, Reader, put_varint};
@@ -12,7 +12,7 @@ use tandem_merge::{Object, PartEnd};
 const LATER: u8 = 4;
 const PART: u8 = 5;
 
-/// A key with what is said of it.
+/// A key and its encoded state.
 pub type KeyState<'a> = (&'a [u8], &'a [u8]);
 
 /// Appends an object to a chunk's bytes.
@@ -58,7 +58,7 @@ pub(super) fn part_of(state: &[u8]) -> Result<Reader<'_>, DecodeError> {
     }
 }
 
-/// Objects one after the other, in order of (hash, key).
+/// A reader of packed objects, which are in order of (hash, key).
 #[derive(Debug, Clone, Copy)]
 pub struct PackedObjects<'a>(Reader<'a>);
 
@@ -68,7 +68,7 @@ impl<'a> PackedObjects<'a> {
         Self(Reader::new(packed))
     }
 
-    /// The next key and state; `None` at the end.
+    /// Returns the next key and state, or `None` at the end.
     pub fn next_object(&mut self) -> Result<Option<KeyState<'a>>, DecodeError> {
         let reader = &mut self.0;
         if reader.is_empty() {
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packed_objects_come_back_and_cut_ones_are_errors() {
+    fn packed_objects_round_trip_and_truncated_ones_are_errors() {
         let mut out = Vec::new();
         pack_object(&mut out, b"key", b"state");
         pack_object(&mut out, b"", b"");

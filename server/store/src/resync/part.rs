@@ -1,4 +1,4 @@
-//! Copies of parts of a large object, each as of one moment.
+//! Snapshots of parts of a large object.
 
 use crate::database::Database;
 use crate::error::StoreError;
@@ -6,16 +6,16 @@ use crate::hash::hash_key;
 use crate::tree::ReadScope;
 use tandem_merge::{Object, PartEnd, VersionVector};
 
-/// From behind one end up to another.
+/// A range of elements: start exclusive, end inclusive. `None` is unbounded.
 type PartRange<'a> = (Option<&'a PartEnd>, Option<&'a PartEnd>);
 
-/// A part as of one moment.
+/// A snapshot of a range of an object's elements.
 pub(super) struct Part {
-    /// The elements; `None`: there is no such object.
+    /// The elements; `None` if the key does not exist.
     pub(super) object: Option<Object>,
     /// The version vector of the snapshot.
     pub(super) vv: VersionVector,
-    /// Where it ends.
+    /// The last element of the range; `None` at the end of the object.
     pub(super) end: Option<PartEnd>,
 }
 

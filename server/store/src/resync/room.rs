@@ -4,10 +4,10 @@ use crate::disk::Disk;
 use crate::error::{ResyncError, StoreError};
 use std::path::Path;
 
-/// Room that is left for the log and everything else, in bytes.
+/// Bytes that must stay free for the log and other files.
 const SPARE_BYTES: u64 = 64 << 20;
 
-/// Refuses when `needed` bytes and some spare do not fit.
+/// Fails unless the disk has room for `needed` bytes and the reserve.
 pub(super) fn check(disk: &dyn Disk, directory: &Path, needed: u64) -> Result<(), StoreError> {
     let space = disk
         .space(directory)
@@ -33,7 +33,7 @@ mod tests {
     use crate::disk::RealDisk;
 
     #[test]
-    fn a_refusal_says_the_numbers() {
+    fn a_refusal_states_the_needed_and_free_bytes() {
         assert!(compare((10 << 20) + SPARE_BYTES, 10 << 20).is_ok());
         let error = compare(5_000, 1_000_000).expect_err("refused").to_string();
         assert!(

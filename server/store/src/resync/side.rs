@@ -1,4 +1,4 @@
-//! The state that is being built beside the one that serves.
+//! The new state that a full resync builds while the old one serves clients.
 
 use crate::cells::Cells;
 use crate::counts::{Counts, TreeContents};
@@ -24,7 +24,7 @@ pub(super) struct Side {
     pub(super) history: History,
     /// No scanned object is newer than this.
     scanned: VersionVector,
-    /// Keys with content in the tree.
+    /// Key counts of the tree.
     pub(super) tree_counts: Counts,
     /// Trees that a flush of the whole database has replaced.
     pub(super) retired: Vec<Arc<Tree>>,
@@ -32,13 +32,12 @@ pub(super) struct Side {
     unchecked_records: usize,
     /// Size of those records.
     unchecked_bytes: usize,
-    /// Bytes of records since its objects were written last.
+    /// Bytes of records since the dirty objects were last written.
     logged: u64,
 }
 
 impl Side {
-    /// Takes over what the scan gave: `counts` keys in `tree`, maybe with counters. Its history follows when the scan is
-    /// complete.
+    /// Takes over the tree that the scan has written. [`begin`](Self::begin) supplies the history.
     pub(super) fn new(tree: Arc<Tree>, contents: TreeContents, large_bytes: usize) -> Self {
         let history = History::default();
         let origins = Arc::new(history.origins.clone());
@@ -54,14 +53,14 @@ impl Side {
         }
     }
 
-    /// The scan is complete: records follow on top of this floor.
+    /// Starts accepting records on top of the history `floor`.
     pub(super) fn begin(&mut self, floor: History, scanned: VersionVector) {
         self.scanned = scanned;
         self.history = floor;
         self.share_origins();
     }
 
-    /// Takes over the database's table of origins, which only grows.
+    /// Adopts the database's origin table, which only grows.
     pub(super) fn learn(&mut self, origins: &Origins) {
         let known = self.history.origins.len();
         if origins.len() > known {
@@ -70,27 +69,26 @@ impl Side {
         }
     }
 
-    /// Gives the cells the table of origins, with no life complete. The own life keeps adding to
-    /// counters in the old state, without seeing the removals that arrive here (rule 9).
+    /// Passes the origin table to the cells, with no origin marked complete. The local origin keeps adding to counters
+    /// in the old state, without seeing the removals that arrive here (rule 9).
     fn share_origins(&mut self) {
         self.history.find_complete(None, None);
         let origins = Arc::new(self.history.origins.clone());
         self.cells.set_origins(&origins);
     }
 
-    /// Applies a record whose numbers are the database's. Returns whether it was not held.
+    /// Applies a record with the database's origin indexes. Returns false if it was already held.
     pub(super) fn record(
         &mut self,
         database: &Database,
         header: &RecordHeader,
         effects: &[u8],
     ) -> Result<bool, StoreError> {
-        // The own life's records come from the own log like those of any origin, so no life is the own one.
+        // Local records are replayed like those of any other origin, so no origin counts as local.
         if self.history.admit(header, None)? == Admission::Skip {
             return Ok(false);
         }
-        // NOTE: cells may be newer than the history (fuzzy cut): the vector itself is asked, never
-        // the short way that it covers everything.
+        // NOTE: cells may be newer than the history (fuzzy cut), so `Context::Everything` would cover too much.
         let vector = self
             .history
             .last_context(header.origin)
@@ -117,8 +115,8 @@ impl Side {
         Ok(true)
     }
 
-    /// Writes dirty objects to the tree when there are many, and forgets what is cold then. To be called
-    /// with the size of each record.
+    /// Bounds memory by writing dirty objects to the tree and evicting clean ones. Must be called with the size of each
+    /// record.
     pub(super) fn bound_memory(
         &mut self,
         database: &Database,
@@ -152,7 +150,7 @@ impl Side {
     /// Writes all dirty objects to the tree.
     pub(super) fn write_dirty(&mut self, database: &Database) -> Result<(), StoreError> {
         let tree = self.cells.tree();
-        // During the switch, the manifest names this tree while own records are still applied to it.
+        // During the switch, the manifest names this tree while local records are still applied to it.
         self.cells
             .ingest_dirty(&tree, &mut self.tree_counts, || database.persist_log())?;
         self.cells.flushed();

@@ -1,5 +1,5 @@
-//! The source's side: all objects, chunk by chunk, each as of one moment, while writes go on. Large ones come last, and in
-//! parts that are chunks by themselves.
+//! The source of a full resync. It scans all objects in chunks while writes continue, and each chunk is a snapshot.
+//! Large objects come last, with one chunk per part.
 
 use super::image::{Buffers, Image, range_end};
 use super::packed::{pack_later, pack_object, pack_part};
@@ -13,12 +13,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tandem_merge::{History, PartEnd, SparseVector, VersionVector};
 
-/// A range of hashes, whole, as of one moment.
+/// Describes a snapshot of all objects in a range of hashes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chunk {
     /// First hash.
     pub first: u64,
-    /// Last hash, inclusive; of the same shard.
+    /// Last hash, inclusive. It is in the same shard as the first.
     pub last: u64,
     /// The version vector of the snapshot, with the source's origin indexes.
     pub vv: SparseVector,
@@ -29,9 +29,9 @@ pub struct Source {
     database: Arc<Database>,
     history: History,
     lsn: u64,
-    /// First hash that comes next; `None` when all have come.
+    /// First hash of the next chunk; `None` when only large objects remain.
     next: Option<u64>,
-    /// Large objects that were announced, and where the next part of the first one begins.
+    /// Keys of the announced large objects. The next part of the first one begins after `from`.
     large: VecDeque<Vec<u8>>,
     from: Option<PartEnd>,
     buffers: Buffers,
@@ -90,12 +90,12 @@ impl Source {
         &self.history
     }
 
-    /// Lsn behind the last record that was held when the scan began.
+    /// Returns the end of the log at the start of the scan.
     pub fn lsn(&self) -> u64 {
         self.lsn
     }
 
-    /// Rough size of all objects in bytes.
+    /// Estimates the size of all objects in bytes.
     pub fn bytes(&self) -> u64 {
         let (_, unsaved) = self.database.memory();
         self.database.cells.tree().disk_bytes() + unsaved.dirty as u64
@@ -110,7 +110,7 @@ impl Source {
         let Some(first) = self.next else {
             return self.next_part(bytes_max, out);
         };
-        // About as many slices as fill a chunk from the tree; what memory holds ends it by itself.
+        // Takes about as many slices as fill a chunk from the tree. `Image::take` limits the resident objects.
         let slice_bytes = self.database.cells.tree().disk_bytes() / (SHARDS * SLICES) as u64;
         let slices = (bytes_max as u64 / slice_bytes.max(1)).clamp(1, SLICES as u64);
         let end = range_end(first, slices as usize);

@@ -1,7 +1,7 @@
-//! The switch: the new state takes the place of the old one in manifest and memory.
+//! The switch, in which the new state replaces the old one in the manifest and in memory.
 //!
 //! ```text
-//! merge     own log replayed to P ─▶ side tree holds all up to P ─▶ manifest (side tree, P) ─▶ pause,
+//! merge     local log replayed to P ─▶ side tree holds all up to P ─▶ manifest (side tree, P) ─▶ pause,
 //!           replay P..head, swap.  A crash in between restarts on the side tree and replays from P.
 //! replace   side tree holds all ─▶ pause: manifest (side tree, P = head, nothing before P is served), swap
 //! ```
@@ -20,16 +20,16 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tandem_merge::History;
 
-/// Own log bytes that may be left to replay while everything waits.
+/// Bytes of the local log that may remain to be replayed while clients are paused.
 const PAUSE_BYTES: u64 = 64 << 10;
-/// Rounds in which that has to be reached; then the pause is as long as it takes.
+/// Maximum number of rounds to get below [`PAUSE_BYTES`]. After that, the pause is unbounded.
 const ROUNDS_MAX: usize = 20;
 
 impl FullResync {
-    /// Puts the new state in force. The caller has seen that it [`holds`](Self::holds) all that the
-    /// source had scanned. For [`Mode::Replace`] the database must have no writer.
+    /// Switches to the new state. The caller has checked that it [`holds`](Self::holds) everything that the source
+    /// scanned. For [`Mode::Replace`], the database must not be a writer.
     ///
-    /// Returns how long that took. An error leaves the old state in force.
+    /// Returns the duration of the switch. After an error, the database keeps its old state.
     pub fn switch(mut self) -> Result<Duration, StoreError> {
         let begun = Instant::now();
         let mut side = self.take_side()?;
@@ -47,7 +47,7 @@ impl FullResync {
     }
 
     fn switch_merged(&mut self, side: &mut Side) -> Result<(), StoreError> {
-        self.follow_own(side)?;
+        self.catch_up_local_log(side)?;
         let database = Arc::clone(&self.database);
         let mut upkeep = database.upkeep.lock();
         side.write_dirty(&database)?;
@@ -58,7 +58,7 @@ impl FullResync {
         let manifest = Manifest {
             tree: tree.name(),
             replay_from: self.own.lsn(),
-            history: self.history_here(side)?,
+            history: self.history_after_switch(side)?,
             counts: side.tree_counts,
             counted: side.cells.counted(),
             stamp: database.commit().clock.last,
@@ -66,16 +66,16 @@ impl FullResync {
             hollow: database.is_hollow(),
         };
 
-        // From here on the new tree may be named, even if storing fails.
+        // The manifest may name the new tree from here on, even if storing it fails.
         self.is_named = true;
         upkeep.tree_changed = true;
         database.store_manifest(&manifest, &tree)?;
-        self.follow_own(side)?;
+        self.catch_up_local_log(side)?;
         let guards = database.cells.lock_all();
         let mut commit = loop {
             database.flush_all()?;
             let written = database.log.written();
-            self.replay_own(side, written)?;
+            self.replay_local_log(side, written)?;
             let commit = database.commit();
             if commit.head() == self.own.lsn() {
                 break commit;
@@ -88,28 +88,28 @@ impl FullResync {
         let flushed_after = std::mem::take(&mut side.retired);
         exchange(&database, side, guards, commit, &mut upkeep);
         database.renew_unsent();
-        database.manifest_in_force(&mut upkeep, &tree, manifest.replay_from);
-        // A flush behind P has replaced the tree that the manifest names; the next checkpoint names the new one.
+        database.manifest_stored(&mut upkeep, &tree, manifest.replay_from);
+        // A flush after P has replaced the tree that the manifest names. The next checkpoint names the new one.
         upkeep.tree_changed = !flushed_after.is_empty();
         upkeep.retired.extend(flushed_after);
         Ok(())
     }
 
-    /// Replays the own log until little is left.
-    fn follow_own(&mut self, side: &mut Side) -> Result<(), StoreError> {
+    /// Replays the local log until little of it remains.
+    fn catch_up_local_log(&mut self, side: &mut Side) -> Result<(), StoreError> {
         for _ in 0..ROUNDS_MAX {
             self.database.flush_all()?;
             let written = self.database.log.written();
-            if self.replay_own(side, written)? <= PAUSE_BYTES {
+            if self.replay_local_log(side, written)? <= PAUSE_BYTES {
                 break;
             }
         }
         Ok(())
     }
 
-    /// The side's history with the log's base as it is after the switch. Refuses when the source
-    /// holds more of the own life than is held here.
-    fn history_here(&self, side: &Side) -> Result<History, StoreError> {
+    /// Returns the side's history with the log base that it will have after the switch. Fails if the source has more
+    /// records of the local origin than this instance.
+    fn history_after_switch(&self, side: &Side) -> Result<History, StoreError> {
         let (mut here, own) = {
             let commit = self.database.commit();
             (commit.history.clone(), commit.own())
@@ -142,7 +142,7 @@ impl FullResync {
         let mut history = std::mem::take(&mut side.history);
         history.origins = commit.history.origins.clone();
         history.seen = history.seen.max(commit.history.seen);
-        // Nothing of the old log is served any more, so that a receiver without all this needs a state.
+        // The old log is no longer served, so a receiver that lacks any of these records needs a full resync.
         history.base = history.vv.clone();
         let tree = side.cells.tree();
         let manifest = Manifest {
@@ -164,13 +164,12 @@ impl FullResync {
             .store(manifest.serve_from, Ordering::Release);
         exchange(&database, side, guards, commit, &mut upkeep);
         database.renew_unsent();
-        database.manifest_in_force(&mut upkeep, &tree, manifest.replay_from);
+        database.manifest_stored(&mut upkeep, &tree, manifest.replay_from);
         Ok(())
     }
 }
 
-/// Puts the side's objects in the place of the database's, whose new history `commit` has already, and releases the
-/// locks.
+/// Swaps the objects of the side and the database, and releases the locks. `commit` already has the new history.
 fn exchange(
     database: &Database,
     side: &Side,
@@ -186,7 +185,7 @@ fn exchange(
     let has_holes = commit.history.vv.has_holes();
     database.holes.store(has_holes, Ordering::Release);
     database.hollow.fetch_and(has_holes, Ordering::AcqRel);
-    // NOTE: before the locks are released: a flush from then on retires a tree that the manifest names.
+    // NOTE: this must precede the unlock, because a later flush retires a tree that the manifest names.
     upkeep.retired.append(&mut database.retired.lock());
     drop(commit);
     database.cells.has_ready.store(true, Ordering::Release);

@@ -1,4 +1,4 @@
-//! Full resyncs between databases that go on writing, compared with one that got every record.
+//! Full resyncs between databases that keep writing, compared with a database that applied every record.
 
 mod large;
 pub(crate) mod world;
@@ -16,7 +16,7 @@ use world::{LATE_MS, Link, Resync, Site, open, vector};
 /// Seeds of each random test.
 const SEEDS: u64 = 12;
 
-/// Everything of both logs, applied in order to a third database.
+/// Applies both logs to a third database.
 fn oracle(sites: [&Site; 2]) -> Site {
     let all = Site::new(9, 0);
     for site in sites {
@@ -25,7 +25,7 @@ fn oracle(sites: [&Site; 2]) -> Site {
     all
 }
 
-/// Two masters that wrote apart for a while and heard part of each other.
+/// Returns two masters that wrote concurrently and received only some of each other's records.
 fn diverged(seed: u64) -> (Site, Site) {
     let mut a = Site::new(1, seed).write_as_master();
     let mut b = Site::new(2, seed).write_as_master();
@@ -49,7 +49,7 @@ fn merging_a_state_while_both_write_equals_merging_the_logs() {
     for seed in 1..=SEEDS {
         let (mut a, mut b) = diverged(seed);
         let mut random = Rng::with_seed(seed);
-        // The other direction goes on as ever.
+        // The link in the other direction keeps streaming.
         let mut to_a = Link::new(&b.database, 0);
         let mut resync = Resync::begin(&a, &b, Mode::Merge);
         while resync.scan(&b, 1 + random.u64(..2_000) as usize) {
@@ -83,11 +83,11 @@ fn merging_a_state_while_both_write_equals_merging_the_logs() {
         assert_eq!(a.digest(), b.digest(), "seed {seed}");
         assert_eq!(a.digest(), oracle([&a, &b]).digest(), "seed {seed}");
         assert_keys_counted(&b, seed);
-        reopened_is_equal(b, seed);
+        assert_survives_restart(b, seed);
     }
 }
 
-/// The count of keys that DBSIZE shows is that of objects with content.
+/// Asserts that `DBSIZE` equals the number of objects with content.
 fn assert_keys_counted(site: &Site, seed: u64) {
     let mut counted = 0;
     let visited = site.database.cells.visit_all(|_, object| {
@@ -98,7 +98,7 @@ fn assert_keys_counted(site: &Site, seed: u64) {
     assert_eq!(site.database.cells.keys(), counted, "seed {seed}");
 }
 
-fn reopened_is_equal(site: Site, seed: u64) {
+fn assert_survives_restart(site: Site, seed: u64) {
     let (digest, vv) = (site.digest(), site.vector());
     let checkpointed = seed.is_multiple_of(2);
     if checkpointed {
@@ -126,7 +126,7 @@ fn reopened_is_equal(site: Site, seed: u64) {
 }
 
 #[test]
-fn replacing_gives_the_source_s_state_whatever_was_there() {
+fn replacing_discards_the_old_state_for_that_of_the_source() {
     for seed in 1..=SEEDS {
         let (mut a, mut b) = diverged(seed);
         let mut random = Rng::with_seed(seed);
@@ -150,9 +150,9 @@ fn replacing_gives_the_source_s_state_whatever_was_there() {
         assert_eq!(a.vector(), b.vector(), "seed {seed}");
         assert_eq!(a.digest(), b.digest(), "seed {seed}");
         let served = b.database.serve_from();
-        assert!(served > 0, "what was given up is not served");
+        assert!(served > 0, "the discarded log is not served");
         assert_keys_counted(&b, seed);
-        // It may be a writer again, and the source hears of that.
+        // The receiver can become a writer again, and the source receives its writes.
         b.database.begin_life(tandem_merge::Origin {
             incarnation: 77,
             ..b.life
@@ -161,12 +161,12 @@ fn replacing_gives_the_source_s_state_whatever_was_there() {
         Link::new(&b.database, served).apply(&a.database, u64::MAX);
         link.apply(&b.database, u64::MAX);
         assert_eq!(a.digest(), b.digest(), "seed {seed}");
-        reopened_is_equal(b, seed);
+        assert_survives_restart(b, seed);
     }
 }
 
 #[test]
-fn dropped_before_the_switch_nothing_has_happened() {
+fn a_resync_that_is_dropped_before_the_switch_changes_nothing() {
     for seed in 1..=SEEDS {
         let (mut a, mut b) = diverged(seed);
         let mut random = Rng::with_seed(seed);
@@ -195,7 +195,7 @@ fn dropped_before_the_switch_nothing_has_happened() {
         let c = Site::new(3, seed);
         to_c.apply(&c.database, u64::MAX);
         assert_eq!(b.digest(), c.digest(), "seed {seed}");
-        reopened_is_equal(b, seed);
+        assert_survives_restart(b, seed);
     }
 }
 
@@ -243,7 +243,7 @@ fn a_crash_at_the_manifest_leaves_the_old_state_or_the_new_one() {
 }
 
 #[test]
-fn what_the_receiver_had_deleted_stays_deleted() {
+fn keys_that_the_receiver_deleted_stay_deleted() {
     let mut a = Site::new(1, 1).write_as_master();
     let mut b = Site::new(2, 1).write_as_master();
     for key in ["stays", "goes", "again"] {
@@ -266,7 +266,7 @@ fn what_the_receiver_had_deleted_stays_deleted() {
 }
 
 #[test]
-fn counters_add_up_and_the_longer_life_wins() {
+fn counters_add_up_and_the_later_expiry_wins() {
     let mut a = Site::new(1, 1).write_as_master();
     let mut b = Site::new(2, 1).write_as_master();
     a.command(|draft| {
@@ -371,7 +371,7 @@ fn keys_that_are_written_after_a_flush_during_the_switch_are_counted_after_a_res
 }
 
 #[test]
-fn the_log_a_resync_needs_is_not_purged_and_goes_afterwards() {
+fn the_log_that_a_resync_needs_is_purged_only_afterwards() {
     let keep = crate::database::Retention {
         segments_min: 1,
         bytes_max: 1,
@@ -392,7 +392,7 @@ fn the_log_a_resync_needs_is_not_purged_and_goes_afterwards() {
     fill(&mut b);
     while !b.database.checkpoint().expect("checkpoints") {}
     let (removed, _) = b.database.purge(u64::MAX, keep).expect("purges");
-    assert!(removed > 0, "what lies before it goes");
+    assert!(removed > 0, "the log before the pin is purged");
     assert!(LogReader::open(Arc::clone(&b.database.log), pinned).is_ok());
     while resync.scan(&b, 1 << 16) {
         assert!(b.database.checkpoint().is_ok());
@@ -404,11 +404,11 @@ fn the_log_a_resync_needs_is_not_purged_and_goes_afterwards() {
     b.database.purge(u64::MAX, keep).expect("purges");
     assert!(LogReader::open(Arc::clone(&b.database.log), pinned).is_err());
     assert!(b.database.replay_from() > pinned);
-    reopened_is_equal(b, 1);
+    assert_survives_restart(b, 1);
 }
 
 #[test]
-fn an_instance_with_holes_gives_no_state_and_takes_one_that_fills_them() {
+fn an_instance_with_holes_can_receive_a_full_resync_but_not_send_one() {
     let mut a = Site::new(1, 1).write_as_master();
     let b = Site::new(2, 1);
     a.act_often(50);
@@ -446,7 +446,7 @@ fn a_second_resync_at_the_same_time_is_refused() {
 }
 
 #[test]
-fn a_writer_s_state_is_not_replaced_under_it() {
+fn the_state_of_a_writer_is_not_replaced() {
     let a = Site::new(1, 1).write_as_master();
     let mut b = Site::new(2, 1).write_as_master();
     b.command(|draft| draft.set(b"k", b"v", NEVER));
@@ -455,7 +455,7 @@ fn a_writer_s_state_is_not_replaced_under_it() {
     assert!(resync.receiver.switch().is_err());
     assert_eq!(b.string("k").as_deref(), Some("v"));
     b.command(|draft| draft.set(b"k", b"w", NEVER));
-    reopened_is_equal(b, 2);
+    assert_survives_restart(b, 2);
 }
 
 #[test]

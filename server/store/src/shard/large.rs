@@ -1,4 +1,4 @@
-//! Large collections, whose leaves are on disk as well.
+//! Operations on large collections, whose leaves may be on disk.
 
 use super::{Shard, begin_flush};
 use crate::counts::Counts;
@@ -9,14 +9,14 @@ use std::sync::Arc;
 use tandem_merge::{NewPage, Object, Origins, Pages};
 
 impl Shard {
-    /// Hashes of objects in a slice that may have leaves on disk.
+    /// Iterates over the hashes of a slice's objects that may have leaves on disk.
     pub(crate) fn paged_in(&self, slice: usize) -> impl Iterator<Item = u64> {
         let hashes = self.paged.keys().copied();
         hashes.filter(move |hash| slice_of(*hash) == slice)
     }
 
-    /// Evicts the next leaves of an object that are on disk, those of about `count` elements, unless they were used
-    /// since the last round. Returns the bytes gained, and how many elements make a round.
+    /// Advances the eviction cursor of an object by about `count` elements, and evicts the stored leaves that were not
+    /// used since its last round. Returns the bytes freed and the number of elements in a round.
     pub(crate) fn cool(&mut self, hash: u64, count: usize) -> Option<(usize, usize)> {
         let from = *self.paged.get(&hash)?;
         let is_it = |object: &Object| hash_key(object.key()) == hash;
@@ -73,7 +73,7 @@ impl Shard {
         Some(copy)
     }
 
-    /// Takes in a part of an object; `join` adds it to what is here.
+    /// Adds `part` to the resident object of its key with `join`, or inserts it if there is none.
     pub(crate) fn join(
         &mut self,
         _: &ReadScope,

@@ -6,7 +6,7 @@ use crate::hash::SLICES;
 use hashbrown::HashTable;
 use tandem_merge::{NEVER, Object, Stamp};
 
-/// Place of a slice that holds nothing.
+/// Index of a slice that is not allocated.
 const ABSENT: u8 = u8::MAX;
 
 const _: () = assert!(SLICES <= u64::BITS as usize, "a set of slices is one word");
@@ -16,14 +16,14 @@ const _: () = assert!(SLICES <= u64::BITS as usize, "a set of slices is one word
 pub(super) struct Slice {
     pub(super) number: usize,
     pub(super) table: HashTable<Object>,
-    /// When its keys end, or leave something behind.
+    /// The times at which its keys expire or need cleaning up.
     pub(super) agenda: Agenda,
 }
 
 /// The slices of one shard.
 #[derive(Debug)]
 pub(super) struct Slices {
-    /// By number of the slice: its place in `held`.
+    /// For each slice number, its index in `held`.
     indexes: [u8; SLICES],
     held: Vec<Slice>,
 }
@@ -85,12 +85,11 @@ impl Slices {
         self.held.iter()
     }
 
-    /// Gives up all tables.
     pub(super) fn into_tables(self) -> impl Iterator<Item = HashTable<Object>> {
         self.held.into_iter().map(|slice| slice.table)
     }
 
-    /// Bytes on the heap, without the objects.
+    /// Returns the heap size without the objects.
     pub(super) fn heap_bytes(&self) -> usize {
         let bytes = |slice: &Slice| {
             size_of::<Slice>() + slice.table.allocation_size() + slice.agenda.heap_bytes()
@@ -99,8 +98,8 @@ impl Slices {
     }
 }
 
-/// For each slice a time before which no key that only the tree holds has to be looked at. Takes no
-/// memory while it is the same for all.
+/// For each slice, the earliest time at which a key that is only in the tree may need sweeping. Needs no allocation
+/// while all slices have the same time.
 #[derive(Debug)]
 pub(crate) enum ColdDue {
     All(Stamp),
@@ -130,7 +129,7 @@ impl ColdDue {
         }
     }
 
-    /// Moves the time of a slice forward to `due`, unless it is earlier already.
+    /// Sets the time of a slice to `due`, unless it is already earlier.
     pub(crate) fn lower(&mut self, slice: usize, due: Stamp) {
         self.set(slice, due.min(self.get(slice)));
     }

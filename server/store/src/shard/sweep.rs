@@ -8,24 +8,24 @@ use crate::hash::{SliceId, hash_key, slice_of, table_hash};
 use crate::tree::{ReadScope, TreeError};
 use tandem_merge::{NEVER, Object, Stamp};
 
-/// Entries that an agenda may have beside two for each object in memory.
+/// Number of agenda entries that are tolerated beyond two per object in memory.
 const SPARE_ENTRIES: usize = 64;
 
 impl Shard {
-    /// Enters a key into its slice's agenda; [`NEVER`] enters nothing.
+    /// Schedules a key in its slice's agenda, unless `at` is [`NEVER`].
     #[inline]
     pub(crate) fn enter(&mut self, at: Stamp, hash: u64) {
         if at != NEVER {
-            self.enter_soon(at, hash);
+            self.push_entry(at, hash);
         }
     }
 
-    fn enter_soon(&mut self, at: Stamp, hash: u64) {
+    fn push_entry(&mut self, at: Stamp, hash: u64) {
         let Some(Slice { table, agenda, .. }) = self.slices.get_mut(slice_of(hash)) else {
             return;
         };
         agenda.push(at, hash);
-        // Entries of keys that are gone are dropped when they have become the most.
+        // Rebuilds the agenda when most of its entries are stale.
         if agenda.len() > 2 * table.len() + SPARE_ENTRIES {
             agenda.clear();
             for object in &*table {
@@ -37,7 +37,7 @@ impl Shard {
         }
     }
 
-    /// The next entry of a slice's agenda that is due.
+    /// Removes and returns the next due entry of a slice's agenda.
     pub(crate) fn pop_due(&mut self, id: SliceId, now: Stamp) -> Option<u64> {
         self.slices.get_mut(id.slice)?.agenda.pop_due(now, id)
     }
@@ -49,19 +49,19 @@ impl Shard {
         entry: u64,
         read: impl Fn(&Object) -> T,
     ) -> impl Iterator<Item = (u64, Result<T, TreeError>)> {
-        let objects = self.led_to(entry);
+        let objects = self.candidates(entry);
         objects.map(move |(hash, object)| (hash, ReadScope::run(|_| read(object))))
     }
 
     /// Iterates over the objects in memory that an agenda entry may refer to.
-    fn led_to(&self, entry: u64) -> impl Iterator<Item = (u64, &Object)> {
+    fn candidates(&self, entry: u64) -> impl Iterator<Item = (u64, &Object)> {
         let tables = self.table(entry).into_iter();
         let near = tables.flat_map(move |table| table.iter_hash(table_hash(entry)));
         near.map(|object| (hash_key(object.key()), object))
-            .filter(move |(hash, _)| Agenda::leads_to(entry, *hash))
+            .filter(move |(hash, _)| Agenda::may_refer_to(entry, *hash))
     }
 
-    /// Notes that a key is past its end, so that it is not counted any more.
+    /// Excludes an expired key from the counts.
     pub(crate) fn note_ended(&mut self, hash: u64) {
         self.ended.insert(hash);
     }
@@ -71,24 +71,24 @@ impl Shard {
         self.ended.contains(&hash)
     }
 
-    /// Notes that a key's leftovers have to stay until others were heard.
+    /// Notes that the garbage of a key must stay until other members have confirmed it.
     pub(crate) fn note_leftovers(&mut self, hash: u64) {
         self.leftovers.push(hash);
     }
 
-    /// Enters again what had to stay, as far as it is in memory. Returns how much that is.
+    /// Schedules all postponed keys that are in memory again. Returns the number of postponed keys.
     pub(crate) fn recall(&mut self) -> usize {
         let mut stayed = std::mem::take(&mut self.leftovers);
         stayed.extend(&self.ended);
         for hash in &stayed {
-            if self.led_to(*hash).next().is_some() {
+            if self.candidates(*hash).next().is_some() {
                 self.enter(0, *hash);
             }
         }
         stayed.len()
     }
 
-    /// Forgets a key that the tree holds as it is; its slice is walked through by then.
+    /// Evicts a clean key, and schedules a walk through its slice no later than `by`.
     pub(crate) fn put_away(&mut self, hash: u64, key: &[u8], by: Stamp) {
         let at = slice_of(hash);
         let Some(slice) = self.slices.get_mut(at) else {

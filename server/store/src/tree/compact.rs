@@ -1,7 +1,8 @@
 //! Compaction, which keeps reads cheap and the size on disk bounded.
 //!
-//! The engine's levelled strategy goes by the sizes of levels. A tombstone is tiny and a page is never overwritten, so
-//! that strategy alone would keep removed pages for ever. The tree is therefore rewritten when half of it is garbage.
+//! The engine's levelled strategy only considers the sizes of levels. A tombstone is tiny and a page is never
+//! overwritten, so that strategy alone would keep removed pages forever. The tree is therefore rewritten when half of
+//! it is garbage.
 
 use super::Tree;
 use super::error::TreeError;
@@ -11,11 +12,11 @@ use lsm_tree::AbstractTree;
 use lsm_tree::compaction::Leveled;
 use std::sync::Arc;
 
-/// Sorted runs that make reads slow enough to compact.
+/// Number of sorted runs above which the tree is compacted.
 const RUNS_MAX: usize = 4;
-/// Bytes of garbage that are not worth a compaction.
+/// Minimum amount of garbage for a major compaction.
 const GARBAGE_BYTES_MIN: u64 = if cfg!(test) { 32 << 10 } else { 32 << 20 };
-/// Size of a table, as the levelled strategy has it.
+/// Target size of a table, as in the levelled strategy.
 const TABLE_BYTES: u64 = 64 << 20;
 
 impl Tree {

@@ -1,4 +1,4 @@
-//! Errors of the tree: the disk, or damaged tables.
+//! Errors of the tree: I/O failures and damaged tables.
 
 use std::path::PathBuf;
 
@@ -8,8 +8,8 @@ use std::path::PathBuf;
 pub struct TreeError {
     /// The operation that failed.
     pub verb: &'static str,
-    /// Where.
+    /// The directory of the tree.
     pub directory: PathBuf,
-    /// Why.
+    /// The error of the LSM engine.
     pub source: lsm_tree::Error,
 }

@@ -1,4 +1,4 @@
-//! Trees in memory, for the simulator: what was ingested is durable, and outlives the process that opened it.
+//! In-memory trees for the simulator. Ingested rows count as durable, and outlive the simulated process.
 
 use lsm_tree::Slice;
 use parking_lot::Mutex;
@@ -16,20 +16,20 @@ pub(super) struct MemoryTree(Arc<Mutex<BTreeMap<Vec<u8>, Slice>>>);
 pub(super) struct MemoryTrees(Arc<Mutex<BTreeMap<PathBuf, MemoryTree>>>);
 
 impl MemoryTrees {
-    /// The tree of a directory, which begins empty.
+    /// Returns the tree of a directory, creating it if necessary.
     pub(super) fn open(&self, directory: &Path) -> MemoryTree {
         let mut trees = self.0.lock();
         trees.entry(directory.to_path_buf()).or_default().clone()
     }
 
-    /// Directories of trees inside a directory.
+    /// Lists the trees directly inside a directory.
     pub(super) fn list(&self, parent: &Path) -> Vec<PathBuf> {
         let trees = self.0.lock();
         let inside = trees.keys().filter(|path| path.parent() == Some(parent));
         inside.cloned().collect()
     }
 
-    /// Removes a tree; who has it open reads on.
+    /// Removes a tree. Open handles can still read it.
     pub(super) fn remove(&self, directory: &Path) {
         self.0.lock().remove(directory);
     }
@@ -50,7 +50,7 @@ impl MemoryTree {
         last.map(|(key, _)| Slice::from(key.as_slice()))
     }
 
-    /// Keys and states of a range as of now.
+    /// Returns a snapshot of the rows in a range.
     pub(super) fn range(&self, range: impl RangeBounds<Vec<u8>>) -> Vec<(Slice, Slice)> {
         let tree = self.0.lock();
         let pairs = tree.range(range);
@@ -59,7 +59,7 @@ impl MemoryTree {
             .collect()
     }
 
-    /// Takes a run in; `None` is a tombstone.
+    /// Applies a run; `None` is a tombstone.
     pub(super) fn ingest(&self, run: Vec<(Vec<u8>, Option<Slice>)>) {
         let mut tree = self.0.lock();
         for (key, state) in run {

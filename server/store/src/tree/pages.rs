@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use tandem_merge::{PageId, Pages, is_leaf};
 
-/// Takes the place of the key hash in rows of pages. No key has this one.
+/// Replaces the key hash in the rows of pages. No key has this hash.
 pub(super) const HASH: u64 = u64::MAX;
 
 /// Returns the page loader of a tree. It reports failures to the current [`ReadScope`](super::ReadScope).
@@ -37,7 +37,7 @@ fn read(rows: &OnceLock<Rows>, page: PageId) -> Result<Arc<[u8]>> {
     }
 }
 
-/// The number of the page in a row's key; 0 for other rows.
+/// Returns the page number in a row key, or 0 for other rows.
 pub(super) fn number_of(key: &[u8]) -> u64 {
     match key.split_first_chunk::<8>() {
         Some((&[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff], rest)) => {

@@ -1,4 +1,4 @@
-//! Where the rows of a tree are: in files of the LSM engine, or in memory.
+//! The storage of a tree's rows: files of the LSM engine, or memory.
 
 use super::memory::MemoryTree;
 use lsm_tree::table::filter::standard_bloom::Builder;
@@ -17,16 +17,17 @@ pub(super) enum Rows {
     Files {
         tree: AnyTree,
         visible: SequenceNumberCounter,
-        /// For the version that is in force. The engine's own look-up waits while the next version is made durable, and
-        /// commands must not wait for that.
+        /// Reads the current version. The engine's own lookup blocks while the next version is synced, which commands
+        /// must not wait for.
         read: RwLock<Arc<Read>>,
-        /// Held while that is replaced: a later version never gives way to an earlier one.
+        /// Serialises replacements of `read`, so that an older version never replaces a newer one.
         renewing: Mutex<()>,
     },
     Memory(MemoryTree),
 }
 
-/// A look-up as the engine does it. Nothing is ever in its memtables: all rows come in sorted runs.
+/// Returns a lookup function for the current version. It skips the memtables, which stay empty because all rows are
+/// ingested as sorted runs.
 fn reader(tree: &AnyTree, visible: &SequenceNumberCounter) -> Arc<Read> {
     let (version, seqno) = (tree.current_version(), visible.get());
     Arc::new(move |key| {
@@ -42,7 +43,6 @@ fn reader(tree: &AnyTree, visible: &SequenceNumberCounter) -> Arc<Read> {
 }
 
 impl Rows {
-    /// The rows of a tree in files.
     pub(super) fn files(tree: AnyTree, visible: SequenceNumberCounter) -> Self {
         let read = RwLock::new(reader(&tree, &visible));
         Self::Files {
@@ -53,7 +53,7 @@ impl Rows {
         }
     }
 
-    /// To be called when rows have come in or were moved: looks see them from now on.
+    /// Makes the result of an ingestion or compaction visible to lookups.
     pub(super) fn renew(&self) {
         if let Self::Files {
             tree,
@@ -70,7 +70,6 @@ impl Rows {
         }
     }
 
-    /// The value of a row.
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Slice>> {
         match self {
             Self::Files { read, .. } => {
@@ -81,7 +80,6 @@ impl Rows {
         }
     }
 
-    /// The key of the last row.
     pub(super) fn last_key(&self) -> Result<Option<Slice>> {
         match self {
             Self::Files { tree, .. } => {

@@ -1,5 +1,5 @@
-//! What a checkpoint says about the tree as a whole. It is part of the same run, so it is also right after a crash
-//! between the run and its manifest.
+//! Metadata that a checkpoint stores in the tree. It is part of the run, so it stays correct after a crash between the
+//! run and its manifest.
 //!
 //! ```text
 //! keys i64 | keys with an expiry i64 | (origin, sequence) of each record with copies
@@ -13,17 +13,17 @@ use std::io;
 use tandem_merge::codec::{Reader, put_varint};
 use tandem_merge::{DecodeError, Dot, OriginIndex, Origins};
 
-/// Key of the row: the number that no page has.
+/// Key of the row: page number 0, which is never allocated.
 const KEY: [u8; 8] = [0; 8];
 const ORIGINS_KEY: [u8; 9] = [0; 9];
 
-/// The summary of a tree.
 #[derive(Debug)]
 pub(crate) struct Summary {
     pub(crate) counts: Counts,
-    /// Records whose copies the tree has, as far as a restart may replay them.
+    /// Records whose copies the tree contains, and which a restart may still replay.
     pub(crate) copies: Vec<Dot>,
-    /// All origins that its objects name. Lists are ordered by them, so a replay needs them from its first record on.
+    /// All origins that the objects refer to. They determine the order of lists, so replay needs them from its first
+    /// record on.
     pub(crate) origins: Origins,
 }
 
@@ -63,7 +63,7 @@ impl Tree {
 }
 
 impl Sink<'_> {
-    /// Takes the summary, unless the run is empty. It stands between keys and pages.
+    /// Writes the summary, unless the run is empty. Must follow all keys and precede all pages.
     pub(crate) fn put_summary(&mut self, summary: &Summary) -> Result<(), TreeError> {
         if self.count == 0 {
             return Ok(());

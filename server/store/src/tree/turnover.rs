@@ -15,7 +15,7 @@ pub(super) struct Turnover {
 }
 
 impl Turnover {
-    /// Counts a page; `None` is one that is removed.
+    /// Counts a written page, or a removed one for `None`.
     pub(super) fn note(&mut self, leaf: Option<&[u8]>) {
         self.written += u64::from(leaf.is_some());
         self.written_bytes += leaf.map_or(0, <[u8]>::len) as u64;

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-/// Interval between looks at the tables. The engine writes about a step in this time.
+/// Polling interval. The engine writes about one step in this time.
 const PERIOD: Duration = Duration::from_millis(5);
 /// Longest interval, while nothing is written.
 const PERIOD_MAX: Duration = Duration::from_millis(40);
@@ -22,7 +22,7 @@ pub(super) struct Writeback {
 }
 
 impl Writeback {
-    /// Starts the thread, if the system allows that.
+    /// Starts the thread. If that fails, the engine's own sync still applies.
     pub(super) fn begin(tree: &Path) -> Self {
         let (alive, ended) = channel();
         let mut tables = Tables::new(tree.join("tables"));

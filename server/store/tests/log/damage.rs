@@ -1,4 +1,4 @@
-//! Bytes that change on the disk: what was durable is reported with its place, what was not is cut.
+//! Bit flips on disk. Damage in durable data is reported with its position, and later damage is truncated.
 
 use crate::journal::{Appended, Journal, read_back, segment};
 use std::io;
@@ -7,8 +7,7 @@ use tandem_store::log::{Corruption, Damage, Recovered};
 
 const BLOCK: u64 = 32 << 10;
 
-/// A log of one segment over two blocks, whose sync points say that the bytes below the returned lsn
-/// were durable.
+/// Returns a log of one segment and two blocks, and the LSN up to which its sync points declare it durable.
 fn with_sync_point() -> (Journal, u64) {
     let mut journal = Journal::open(&SimDisk::default(), u64::MAX);
     let mut durable = 0;
@@ -33,7 +32,7 @@ fn flip(journal: &Journal, number: u64, at: u64) -> SimDisk {
     disk
 }
 
-/// Zeros at the end of a block, where no fragment fits: they are never read.
+/// Whether a byte is in the padding at the end of a block, which is never read.
 fn is_padding(journal: &Journal, base: u64, at: u64) -> bool {
     let next_block = (at / BLOCK + 1) * BLOCK;
     next_block - at <= 7
@@ -43,8 +42,8 @@ fn is_padding(journal: &Journal, base: u64, at: u64) -> bool {
         })
 }
 
-/// One place is reported, and beside it only records whose origins were announced there; nothing
-/// but what is reported is missing.
+/// Checks that one damaged range is reported, plus the records whose origins it announced, and that no other record is
+/// missing.
 fn check_reported(
     found: &[Appended],
     recovered: &Recovered,
@@ -52,29 +51,29 @@ fn check_reported(
     number: u64,
     at: u64,
 ) {
-    let (unannounced, places): (Vec<_>, Vec<_>) = recovered
+    let (unannounced, ranges): (Vec<_>, Vec<_>) = recovered
         .corruptions
         .iter()
         .partition(|one| one.damage == Damage::Unannounced);
-    let [place] = places.as_slice() else {
+    let [range] = ranges.as_slice() else {
         panic!("byte {at}: {:?}", recovered.corruptions);
     };
-    let first = place.position.offset;
-    assert_eq!(place.position.segment, number, "byte {at}");
+    let first = range.position.offset;
+    assert_eq!(range.position.segment, number, "byte {at}");
     assert!(
-        first <= at && at < first + place.bytes,
-        "byte {at}: {place:?}"
+        first <= at && at < first + range.bytes,
+        "byte {at}: {range:?}"
     );
     let base = recovered.segments[&number].base;
-    let is_in = |one: &&Appended, spoilt: &Corruption| {
-        let begin = base + spoilt.position.offset;
-        begin < one.end && one.end <= begin + spoilt.bytes
+    let is_in = |one: &&Appended, corruption: &Corruption| {
+        let begin = base + corruption.position.offset;
+        begin < one.end && one.end <= begin + corruption.bytes
     };
-    let is_spoilt = |one: &&Appended| {
+    let is_lost = |one: &&Appended| {
         recovered
             .corruptions
             .iter()
-            .any(|spoilt| is_in(one, spoilt))
+            .any(|corruption| is_in(one, corruption))
     };
     let known = |one: &&Appended| {
         let before = journal.appended.iter().filter(|other| {
@@ -83,7 +82,7 @@ fn check_reported(
         before.count() > 0
     };
     for lost in &unannounced {
-        assert!(first + place.bytes <= lost.position.offset, "byte {at}");
+        assert!(first + range.bytes <= lost.position.offset, "byte {at}");
         let mut records = journal.appended.iter().filter(|one| is_in(one, lost));
         assert!(
             !records.any(|one| known(&one)),
@@ -93,13 +92,13 @@ fn check_reported(
     let kept: Vec<&Appended> = journal
         .appended
         .iter()
-        .filter(|one| !is_spoilt(one))
+        .filter(|one| !is_lost(one))
         .collect();
     assert_eq!(found.iter().collect::<Vec<_>>(), kept, "byte {at}");
 }
 
 #[test]
-fn every_flipped_byte_that_was_durable_is_reported_and_every_later_one_is_cut() {
+fn a_flipped_byte_is_reported_if_it_was_durable_and_truncated_otherwise() {
     let (journal, durable) = with_sync_point();
     let length = journal.disk.bytes(&segment(1)).unwrap().len() as u64;
     let (mut reported, mut cut) = (0, 0);
@@ -141,10 +140,10 @@ fn every_flipped_byte_that_was_durable_is_reported_and_every_later_one_is_cut() 
     );
 }
 
-/// Bytes of the head of a log that begins empty, at most.
+/// Maximum size of the first head of an empty log.
 const FIRST_HEAD_BYTES: u64 = 20;
 
-/// Several segments that are written and nothing more.
+/// Returns a journal with several segments that are written but not synced.
 fn rolled() -> Journal {
     let mut journal = Journal::open(&SimDisk::default(), 3_000);
     for length in [400, 10, 900, 2_000, 300, 800, 1_500, 60, 700, 5] {
@@ -155,7 +154,7 @@ fn rolled() -> Journal {
 }
 
 #[test]
-fn every_flipped_byte_of_a_closed_segment_that_was_never_durable_is_cut_with_all_behind_it() {
+fn a_flipped_byte_in_an_unsynced_closed_segment_truncates_the_log_there() {
     let journal = rolled();
     let segments = journal.log.segments();
     let mut cut = 0;
@@ -163,35 +162,35 @@ fn every_flipped_byte_of_a_closed_segment_that_was_never_durable_is_cut_with_all
         let length = journal.disk.bytes(&segment(info.number)).unwrap().len() as u64;
         for at in 0..length {
             let disk = flip(&journal, info.number, at);
-            let place = format!("segment {} byte {at}", info.number);
+            let case = format!("segment {} byte {at}", info.number);
             if info.number == 1 && at < FIRST_HEAD_BYTES {
-                // A log begins with a head that is durable, and a sync point says so.
+                // The first head of a log is always durable, and a sync point says so.
                 read_back(&disk, 0).expect_err("damage");
                 continue;
             }
             let (found, recovered) = read_back(&disk, 0).unwrap();
-            assert_eq!(recovered.corruptions, [], "{place}");
-            assert_eq!(found, journal.appended[..found.len()], "{place}");
+            assert_eq!(recovered.corruptions, [], "{case}");
+            assert_eq!(found, journal.appended[..found.len()], "{case}");
             let before = journal
                 .appended
                 .iter()
                 .take_while(|one| one.end <= info.base + at);
-            assert!(found.len() >= before.count(), "{place}");
+            assert!(found.len() >= before.count(), "{case}");
             if is_padding(&journal, info.base, at) {
-                assert_eq!(found, journal.appended, "{place}");
+                assert_eq!(found, journal.appended, "{case}");
                 continue;
             }
-            assert!(found.len() < journal.appended.len(), "{place}");
+            assert!(found.len() < journal.appended.len(), "{case}");
             let newest = recovered.position.segment;
             let left = disk.files_in(std::path::Path::new("log"));
-            assert_eq!(left.last(), Some(&segment(newest)), "{place}");
-            assert!(newest <= info.number.max(1), "{place}");
+            assert_eq!(left.last(), Some(&segment(newest)), "{case}");
+            assert!(newest <= info.number.max(1), "{case}");
             let mut again = Journal::open(&disk, 3_000);
-            assert_eq!(again.recovered.torn_bytes, 0, "{place}: cut already");
+            assert_eq!(again.recovered.torn_bytes, 0, "{case}: cut already");
             again.append(0, 2_990);
             again.append(1, 20);
             again.sync();
-            assert_eq!(read_back(&disk, 0).unwrap().0, again.appended, "{place}");
+            assert_eq!(read_back(&disk, 0).unwrap().0, again.appended, "{case}");
             cut += 1;
         }
     }
@@ -224,7 +223,7 @@ fn every_flipped_byte_of_a_closed_segment_is_reported() {
 }
 
 #[test]
-fn a_young_segment_with_a_damaged_head_is_not_thrown_away_once_it_was_durable() {
+fn a_durable_last_segment_with_a_damaged_head_is_not_removed() {
     let mut journal = Journal::open(&SimDisk::default(), 500);
     journal.append(0, 600);
     journal.append(0, 10);
@@ -248,7 +247,7 @@ fn a_closed_segment_that_ends_early_is_reported() {
     journal.flush().unwrap();
     let bytes = journal.disk.bytes(&segment(1)).unwrap();
     let second = journal.log.segments()[1].base;
-    // Cut exactly behind a record: every entry that is left is whole.
+    // Truncates at the end of a record, so that all remaining entries are complete.
     let cut = journal
         .appended
         .iter()
@@ -277,21 +276,21 @@ fn a_closed_segment_that_was_never_durable_may_end_anywhere() {
             disk.put(&segment(info.number), bytes[..length].to_vec());
             let whole = journal.count_upto(info.base + length as u64);
             let mut again = Journal::open(&disk, 3_000);
-            let place = format!("segment {} cut at {length}", info.number);
-            assert_eq!(again.recovered.corruptions, [], "{place}");
-            assert_eq!(again.appended, journal.appended[..whole], "{place}");
+            let case = format!("segment {} cut at {length}", info.number);
+            assert_eq!(again.recovered.corruptions, [], "{case}");
+            assert_eq!(again.appended, journal.appended[..whole], "{case}");
             again.append(2, 3_100);
             again.append(0, 5);
             again.sync();
             let (found, recovered) = read_back(&disk, 0).unwrap();
-            assert_eq!(found, again.appended, "{place}, then more");
-            assert_eq!(recovered.torn_bytes, 0, "{place}");
+            assert_eq!(found, again.appended, "{case}, then more");
+            assert_eq!(recovered.torn_bytes, 0, "{case}");
         }
     }
 }
 
 #[test]
-fn a_head_that_no_crash_leaves_is_never_taken_for_a_torn_one() {
+fn the_head_of_another_segment_is_not_mistaken_for_a_torn_one() {
     let journal = rolled();
     let disk = journal.disk.copy();
     disk.put(&segment(2), disk.bytes(&segment(3)).unwrap());
@@ -323,7 +322,7 @@ fn a_segment_that_is_missing_is_reported() {
         found.len(),
         journal.count_upto(lost.start) + journal.appended.len() - journal.count_upto(lost.end)
     );
-    // Below the place where replay begins it is what a purge left behind, and goes.
+    // Segments before a gap that replay does not need are leftovers of a purge, and are removed.
     let (_, recovered) = read_back(&disk, segments[2].base).unwrap();
     assert_eq!(recovered.corruptions, []);
     assert_eq!(recovered.segments.keys().next(), Some(&3));
@@ -331,7 +330,7 @@ fn a_segment_that_is_missing_is_reported() {
 }
 
 #[test]
-fn damage_below_the_checkpoint_is_no_torn_tail_and_what_follows_it_is_found_again() {
+fn damage_before_the_checkpoint_is_not_a_torn_tail_and_later_appends_are_recovered() {
     let mut journal = Journal::open(&SimDisk::default(), u64::MAX);
     for length in [100, 200, 300] {
         journal.append(0, length);
@@ -356,7 +355,7 @@ fn damage_below_the_checkpoint_is_no_torn_tail_and_what_follows_it_is_found_agai
         let mut again = Journal::open_from(&disk, u64::MAX, checkpoint);
         assert!(
             again.head() >= checkpoint,
-            "else the next replay would pass over what comes now"
+            "otherwise the next replay would skip new records"
         );
         again.append(0, 50);
         again.sync();
@@ -369,12 +368,12 @@ fn damage_below_the_checkpoint_is_no_torn_tail_and_what_follows_it_is_found_agai
 }
 
 #[test]
-fn origins_announced_in_a_damaged_place_are_not_taken_for_others() {
+fn origins_whose_announcement_is_damaged_are_not_mistaken_for_others() {
     let mut journal = Journal::open(&SimDisk::default(), u64::MAX);
     journal.append(0, 20);
     journal.sync();
-    // Origin 1 is announced here, in the place that will be damaged.
-    let place = journal.head();
+    // Origin 1 is announced at the offset that will be damaged.
+    let offset = journal.head();
     journal.append(1, 31_000);
     journal.append(0, 3_000);
     for number in [2, 1, 0, 2] {
@@ -383,10 +382,10 @@ fn origins_announced_in_a_damaged_place_are_not_taken_for_others() {
     journal.sync();
     journal.append(0, 60);
     journal.sync();
-    let (found, recovered) = read_back(&flip(&journal, 1, place + 9), 0).unwrap();
+    let (found, recovered) = read_back(&flip(&journal, 1, offset + 9), 0).unwrap();
     assert!(
         recovered.corruptions.len() > 1,
-        "unreadable place, and records of unknown origins"
+        "a damaged range, and records of unknown origins"
     );
     let unknown: Vec<Damage> = recovered.corruptions[1..]
         .iter()
@@ -396,6 +395,6 @@ fn origins_announced_in_a_damaged_place_are_not_taken_for_others() {
         unknown.iter().all(|one| *one == Damage::Unannounced),
         "{unknown:?}"
     );
-    // `read_back` compares each record's origin; only those of origin 0 can still be told.
+    // `read_back` checks the origin of each record. Only those of origin 0 can still be identified.
     assert_eq!(found.len(), 4, "{found:?}");
 }

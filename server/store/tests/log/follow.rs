@@ -1,4 +1,4 @@
-//! A reader that follows a log while it grows, and one whose place is purged.
+//! A reader that follows a growing log, and one whose segment is purged.
 
 use crate::journal::Journal;
 use std::sync::Arc;
@@ -9,13 +9,13 @@ fn open(journal: &Journal, lsn: u64) -> LogReader {
     LogReader::open(Arc::clone(&journal.log), lsn).unwrap()
 }
 
-/// All records up to the limit.
+/// Reads all records up to the limit.
 fn records(reader: &mut LogReader, limit: u64) -> Vec<Vec<u8>> {
     let mut found = Vec::new();
-    let mut place = reader.lsn();
+    let mut before = reader.lsn();
     while let Some(entry) = reader.next(limit).unwrap() {
-        assert!(entry.start >= place && entry.end > entry.start && entry.end <= limit);
-        place = entry.end;
+        assert!(entry.start >= before && entry.end > entry.start && entry.end <= limit);
+        before = entry.end;
         if entry.class == Class::Record {
             found.push(entry.payload.to_vec());
         }
@@ -55,14 +55,17 @@ fn a_reader_follows_a_growing_log_across_segments() {
         assert_eq!(seen, written, "segments of {segment_bytes}");
         for info in journal.log.segments() {
             let mut late = open(&journal, info.base);
-            let behind = journal.count_upto(info.base);
-            assert_eq!(records(&mut late, journal.log.written()), written[behind..]);
+            let skipped = journal.count_upto(info.base);
+            assert_eq!(
+                records(&mut late, journal.log.written()),
+                written[skipped..]
+            );
         }
     }
 }
 
 #[test]
-fn a_reader_beside_a_full_disk_sees_only_what_is_whole() {
+fn a_reader_on_a_full_disk_sees_only_complete_entries() {
     for room in (0..2_000).step_by(13) {
         let disk = SimDisk::default();
         let mut journal = Journal::open(&disk, 900);
@@ -89,7 +92,7 @@ fn a_reader_beside_a_full_disk_sees_only_what_is_whole() {
 }
 
 #[test]
-fn a_reader_whose_segment_was_purged_is_told_so() {
+fn a_reader_whose_segment_was_purged_gets_an_error() {
     let mut journal = Journal::open(&SimDisk::default(), 200);
     for _ in 0..10 {
         journal.append(0, 150);
@@ -115,25 +118,28 @@ fn a_reader_whose_segment_was_purged_is_told_so() {
         "and again"
     );
     // The open segment can still be read; then it finds the gap.
-    let told = loop {
+    let result = loop {
         match knows_the_next.next(limit) {
             Ok(Some(entry)) => assert!(entry.end <= segments[1].base),
             other => break other.map(|_| ()),
         }
     };
-    assert!(matches!(told, Err(ReadError::Purged { .. })), "{told:?}");
+    assert!(
+        matches!(result, Err(ReadError::Purged { .. })),
+        "{result:?}"
+    );
     let gone = LogReader::open(Arc::clone(&journal.log), segments[1].base);
     assert!(matches!(gone, Err(ReadError::Purged { .. })));
     let mut kept = open(&journal, segments[3].base);
-    let behind = journal.count_upto(segments[3].base);
+    let skipped = journal.count_upto(segments[3].base);
     assert_eq!(
         records(&mut kept, limit).len(),
-        journal.appended.len() - behind
+        journal.appended.len() - skipped
     );
 }
 
 #[test]
-fn a_damaged_place_is_named_and_stays_the_readers_place() {
+fn a_reader_reports_the_position_of_damage_and_stays_there() {
     let mut journal = Journal::open(&SimDisk::default(), u64::MAX);
     for length in [100, 70_000, 100] {
         journal.append(0, length);
@@ -149,18 +155,18 @@ fn a_damaged_place_is_named_and_stays_the_readers_place() {
             "head, origin and first record are whole"
         );
     }
-    let place = reader.position();
+    let before = reader.position();
     for _ in 0..2 {
         match reader.next(limit) {
             Err(ReadError::Damaged { position, .. }) => {
                 assert_eq!(position.segment, 1);
                 assert!(
-                    (place.offset..=40_000).contains(&position.offset),
+                    (before.offset..=40_000).contains(&position.offset),
                     "{position:?}"
                 );
             }
             other => panic!("{other:?}"),
         }
-        assert_eq!(reader.position(), place);
+        assert_eq!(reader.position(), before);
     }
 }

@@ -6,7 +6,7 @@ use tandem_store::log::LogError;
 
 #[test]
 fn a_full_disk_refuses_and_nothing_is_lost_when_space_returns() {
-    // Every amount of space there may be within two batches, rolls included.
+    // Tries every amount of free space up to two batches, including segment rolls.
     for room in 0..2_200 {
         let disk = SimDisk::default();
         let mut journal = Journal::open(&disk, 700);
@@ -65,7 +65,7 @@ fn without_a_file_descriptor_writes_wait_for_one() {
 }
 
 #[test]
-fn a_crash_on_a_full_disk_leaves_what_was_written() {
+fn written_records_survive_a_crash_on_a_full_disk() {
     for room in 0..1_500 {
         let disk = SimDisk::default();
         let mut journal = Journal::open(&disk, 700);
@@ -86,7 +86,7 @@ fn a_crash_on_a_full_disk_leaves_what_was_written() {
 }
 
 #[test]
-fn a_failed_sync_stops_the_log_for_good() {
+fn a_failed_sync_poisons_the_log() {
     let mut journal = Journal::open(&SimDisk::default(), u64::MAX);
     journal.append(0, 10);
     let durable = journal.sync();
@@ -96,22 +96,19 @@ fn a_failed_sync_stops_the_log_for_good() {
     assert!(matches!(journal.log.sync(), Err(LogError::Poisoned)));
     assert!(
         matches!(journal.log.sync(), Err(LogError::Poisoned)),
-        "a second try would lie"
+        "a retry could hide the loss"
     );
     assert!(matches!(journal.log.check(), Err(LogError::Poisoned)));
     assert_eq!(journal.log.durable(), durable);
     journal.append(0, 30);
     assert!(matches!(journal.flush(), Err(LogError::Poisoned)));
     let again = Journal::open(&journal.disk, u64::MAX);
-    assert!(
-        again.log.check().is_ok(),
-        "a restart has read what is there"
-    );
+    assert!(again.log.check().is_ok(), "a restart clears the poison");
     assert_eq!(again.appended, journal.appended[..2]);
 }
 
 #[test]
-fn a_failed_sync_of_a_segment_that_ended_stops_the_log_too() {
+fn a_failed_sync_of_a_closed_segment_poisons_the_log() {
     for full in [false, true] {
         let mut journal = Journal::open(&SimDisk::default(), 300);
         journal.append(0, 400);
@@ -134,10 +131,10 @@ fn a_failed_sync_of_a_segment_that_ended_stops_the_log_too() {
         assert!(error.is_final() && error.to_string().contains("restart"));
         assert_eq!(error.to_string().contains("free space"), full, "{error}");
         assert!(journal.log.is_poisoned(), "full {full}");
-        journal.log.sync().expect_err("a second try would lie");
+        journal.log.sync().expect_err("a retry could hide the loss");
         journal.append(0, 10);
         journal.flush().expect_err("refused until a restart");
-        // The kernel shows what it failed to save; the restart saves all of it.
+        // The page cache still has the bytes that the sync dropped, and recovery writes them again.
         let written = journal.count_upto(journal.log.written());
         let again = Journal::open(&journal.disk, 300);
         assert_eq!(again.appended, journal.appended[..written], "full {full}");
@@ -148,7 +145,7 @@ fn a_failed_sync_of_a_segment_that_ended_stops_the_log_too() {
 }
 
 #[test]
-fn writers_wait_for_the_disk_once_too_much_has_ended() {
+fn writers_sync_when_too_many_closed_segments_are_waiting() {
     let mut journal = Journal::open(&SimDisk::default(), 1);
     for _ in 0..40 {
         journal.append(0, 10);
@@ -158,8 +155,6 @@ fn writers_wait_for_the_disk_once_too_much_has_ended() {
     assert!((20..40).contains(&syncs), "{syncs}");
     journal.disk.fail_syncs(1);
     journal.append(0, 10);
-    journal
-        .flush()
-        .expect_err("the sync is the writer's own now");
+    journal.flush().expect_err("the writer syncs itself now");
     assert!(journal.log.is_poisoned());
 }

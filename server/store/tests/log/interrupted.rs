@@ -1,4 +1,4 @@
-//! A recovery that is itself ended by power loss, after any of its steps.
+//! Recovery that is interrupted by a power loss after any of its steps.
 
 use crate::journal::{Journal, read_back, read_through};
 use std::io;
@@ -9,13 +9,13 @@ use tandem_sim::disk::{Crash, SimDisk};
 use tandem_store::disk::{Disk, DiskFile};
 use tandem_store::log::Known;
 
-/// A disk that does this many more changes and then none.
-struct Ending {
+/// A disk that fails all writes after a given number.
+struct FailingDisk {
     disk: SimDisk,
     left: Arc<AtomicUsize>,
 }
 
-struct EndingFile {
+struct FailingFile {
     file: Arc<dyn DiskFile>,
     left: Arc<AtomicUsize>,
 }
@@ -28,7 +28,7 @@ fn spend(left: &AtomicUsize) -> io::Result<()> {
     .map_err(|_| io::Error::other("the power is gone"))
 }
 
-impl DiskFile for EndingFile {
+impl DiskFile for FailingFile {
     fn append(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         spend(&self.left)?;
         self.file.append(offset, bytes)
@@ -49,14 +49,14 @@ impl DiskFile for EndingFile {
     }
 }
 
-impl Ending {
+impl FailingDisk {
     fn file(&self, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
         let left = Arc::clone(&self.left);
-        Arc::new(EndingFile { file, left })
+        Arc::new(FailingFile { file, left })
     }
 }
 
-impl Disk for Ending {
+impl Disk for FailingDisk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         spend(&self.left)?;
         Ok(self.file(self.disk.create(path)?))
@@ -87,7 +87,7 @@ impl Disk for Ending {
     }
 }
 
-/// A journal of several segments, few of them synced, behind its crash.
+/// Returns a crashed journal of several segments, most of them unsynced.
 fn crashed(round: usize, how: Crash) -> Journal {
     let mut numbers = fastrand::Rng::with_seed(round as u64 * 977 + 11);
     let mut journal = Journal::open(&SimDisk::default(), 600);
@@ -105,7 +105,7 @@ fn crashed(round: usize, how: Crash) -> Journal {
 }
 
 #[test]
-fn a_recovery_ended_by_power_loss_after_any_step_is_done_by_the_next() {
+fn a_recovery_that_is_interrupted_after_any_step_is_completed_by_the_next() {
     let mut numbers = fastrand::Rng::with_seed(5);
     let (mut ended, mut most) = (0, 0);
     for round in 0..300 {
@@ -114,29 +114,29 @@ fn a_recovery_ended_by_power_loss_after_any_step_is_done_by_the_next() {
             let journal = crashed(round, how);
             let disk = journal.disk.clone();
             let safe = journal.count_upto(journal.log.durable());
-            let ending: Arc<dyn Disk> = Arc::new(Ending {
+            let ending: Arc<dyn Disk> = Arc::new(FailingDisk {
                 disk: disk.clone(),
                 left: Arc::new(AtomicUsize::new(steps)),
             });
-            let place = format!("round {round}, {how:?}, ended after {steps} steps");
+            let case = format!("round {round}, {how:?}, ended after {steps} steps");
             let done = match read_through(&ending, Known::default()) {
                 Ok((found, _)) => Some(found.len()),
                 Err(_) => None,
             };
             disk.crash(Crash::Power, &mut |count| numbers.usize(..count));
             let mut next = Journal::open(&disk, 600);
-            assert_eq!(next.recovered.corruptions, [], "{place}");
-            assert!(journal.appended.starts_with(&next.appended), "{place}");
+            assert_eq!(next.recovered.corruptions, [], "{case}");
+            assert!(journal.appended.starts_with(&next.appended), "{case}");
             let kept = done.unwrap_or(safe);
-            assert!(next.appended.len() >= kept, "{place}: {kept} were durable");
+            assert!(next.appended.len() >= kept, "{case}: {kept} were durable");
             for _ in 0..5 {
                 next.append(1, 300);
             }
             next.sync();
             disk.crash(Crash::Power, &mut |count| numbers.usize(..count));
             let (found, recovered) = read_back(&disk, 0).unwrap();
-            assert_eq!(found, next.appended, "{place}");
-            assert_eq!(recovered.corruptions, [], "{place}");
+            assert_eq!(found, next.appended, "{case}");
+            assert_eq!(recovered.corruptions, [], "{case}");
             if done.is_some() {
                 most = most.max(steps);
                 break;

@@ -1,4 +1,4 @@
-//! A log with its tail, and what was appended to it, for comparison.
+//! A log that remembers all appended records, for comparison after recovery.
 
 use parking_lot::Mutex;
 use std::io;
@@ -14,20 +14,20 @@ use tandem_store::log::{
 
 pub(crate) const DIRECTORY: &str = "log";
 
-/// The smallest tail: a frame, and the origins and vector that its segment heads carry.
-pub(crate) struct End {
+/// A minimal [`Tail`]: a frame, with the origins and version vector for its segment heads.
+pub(crate) struct JournalTail {
     frame: Frame,
     pub(crate) origins: Origins,
     pub(crate) vv: VersionVector,
 }
 
-impl Tail for End {
+impl Tail for JournalTail {
     fn frame(&mut self) -> &mut Frame {
         &mut self.frame
     }
 }
 
-/// A record as it was appended, and the lsn behind it.
+/// An appended record and its end LSN.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Appended {
     pub(crate) bytes: Vec<u8>,
@@ -41,7 +41,7 @@ impl Appended {
 }
 
 /// Damage found when opening a journal.
-pub(crate) struct Found {
+pub(crate) struct FoundDamage {
     pub(crate) corruptions: Vec<Corruption>,
     pub(crate) torn_bytes: u64,
 }
@@ -49,9 +49,9 @@ pub(crate) struct Found {
 pub(crate) struct Journal {
     pub(crate) disk: SimDisk,
     pub(crate) log: Arc<Log>,
-    pub(crate) tail: Mutex<End>,
+    pub(crate) tail: Mutex<JournalTail>,
     pub(crate) appended: Vec<Appended>,
-    pub(crate) recovered: Found,
+    pub(crate) recovered: FoundDamage,
     sequences: Vec<u64>,
 }
 
@@ -77,7 +77,7 @@ pub(crate) fn read_back(disk: &SimDisk, from: u64) -> io::Result<(Vec<Appended>,
     read_through(&(Arc::new(disk.clone()) as Arc<dyn Disk>), known)
 }
 
-/// The same through any disk.
+/// Like [`read_back`], for any disk.
 pub(crate) fn read_through(
     disk: &Arc<dyn Disk>,
     known: Known,
@@ -115,17 +115,17 @@ pub(crate) fn read_through(
 }
 
 impl Journal {
-    /// Opens or begins the log on this disk.
+    /// Opens or creates the log on this disk.
     pub(crate) fn open(disk: &SimDisk, segment_bytes: u64) -> Self {
         Self::open_from(disk, segment_bytes, 0)
     }
 
-    /// The same with a checkpoint that says where replay begins.
+    /// Like [`open`](Self::open), with a checkpoint at LSN `from`.
     pub(crate) fn open_from(disk: &SimDisk, segment_bytes: u64, from: u64) -> Self {
         let (appended, recovered) = read_back(disk, from).unwrap();
         let options = LogOptions { segment_bytes };
         let frame = Frame::resume(&recovered, options);
-        let found = Found {
+        let found = FoundDamage {
             corruptions: recovered.corruptions.clone(),
             torn_bytes: recovered.torn_bytes,
         };
@@ -140,14 +140,14 @@ impl Journal {
         Self {
             disk: disk.clone(),
             log: Arc::new(log),
-            tail: Mutex::new(End { frame, origins, vv }),
+            tail: Mutex::new(JournalTail { frame, origins, vv }),
             appended,
             recovered: found,
             sequences,
         }
     }
 
-    /// Appends a record of this origin with this many bytes behind its header.
+    /// Appends a record of this origin with `length` bytes after its header.
     pub(crate) fn append(&mut self, number: u32, length: usize) {
         let mut tail = self.tail.lock();
         let tail = &mut *tail;
@@ -184,7 +184,7 @@ impl Journal {
         self.log.sync().unwrap()
     }
 
-    /// How many records end at or below this lsn.
+    /// Counts the records that end at or before this LSN.
     pub(crate) fn count_upto(&self, lsn: u64) -> usize {
         self.appended.iter().filter(|one| one.end <= lsn).count()
     }

@@ -1,5 +1,5 @@
-//! The log over a simulated disk: every cut, every flipped byte, every roll, a full disk, a failed
-//! sync, and a reader that follows.
+//! The log on a simulated disk: truncation and bit flips at every byte, segment rolls, a full disk, failed syncs and
+//! concurrent readers.
 
 #![expect(
     clippy::unwrap_used,

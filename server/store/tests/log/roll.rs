@@ -1,4 +1,4 @@
-//! Segments: where one ends and the next begins changes nothing of what is read.
+//! Segment boundaries do not affect the records that are read.
 
 use crate::journal::{Journal, read_back, segment};
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_sim::disk::{Crash, SimDisk};
 
 #[test]
-fn sizes_of_segments_and_records_change_nothing_of_what_is_read() {
+fn records_are_read_back_for_all_sizes_of_segments_and_records() {
     // Smaller than a record, than a head, than a block; and larger than all.
     for segment_bytes in [1, 64, 1_000, 33_000, 100_000, 1 << 30] {
         let disk = SimDisk::default();
@@ -46,7 +46,7 @@ fn replay_can_begin_at_every_record() {
 }
 
 #[test]
-fn heads_tell_what_was_held_when_the_segment_began() {
+fn a_head_has_the_version_vector_at_the_start_of_its_segment() {
     let mut journal = Journal::open(&SimDisk::default(), 400);
     for _ in 0..20 {
         journal.append(0, 100);
@@ -89,7 +89,7 @@ fn segments_that_were_not_synced_are_one_torn_tail() {
 }
 
 #[test]
-fn a_sync_saves_what_has_ended_and_creates_the_next_file() {
+fn a_sync_saves_closed_segments_and_creates_the_next_file() {
     let mut journal = Journal::open(&SimDisk::default(), 300);
     for _ in 0..6 {
         journal.append(0, 200);
@@ -117,7 +117,7 @@ fn a_sync_saves_what_has_ended_and_creates_the_next_file() {
 }
 
 #[test]
-fn segments_begin_and_end_while_others_sync() {
+fn segments_roll_while_other_threads_sync() {
     let mut journal = Journal::open(&SimDisk::default(), 300);
     let is_done = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -128,7 +128,7 @@ fn segments_begin_and_end_while_others_sync() {
                 let mut durable = 0;
                 while !is_done.load(Ordering::Acquire) {
                     let upto = log.sync().expect("syncs");
-                    assert!(upto >= durable, "what is durable stays so");
+                    assert!(upto >= durable, "the durable LSN never decreases");
                     durable = upto;
                 }
             });

@@ -1,9 +1,9 @@
-//! A log that ends anywhere: its whole records are there, the rest is cut, and appending goes on.
+//! A log that is truncated anywhere keeps its complete records, drops the rest, and accepts appends.
 
 use crate::journal::{Journal, read_back, segment};
 use tandem_sim::disk::{Crash, SimDisk};
 
-/// Cuts the newest of these segments at every byte and checks what comes back.
+/// Truncates the newest segment at every byte, and checks the recovered records.
 fn cut_everywhere(journal: &Journal, newest: u64, base: u64) {
     let bytes = journal.disk.bytes(&segment(newest)).unwrap();
     for length in 0..=bytes.len() {
@@ -26,13 +26,13 @@ fn cut_everywhere(journal: &Journal, newest: u64, base: u64) {
 }
 
 #[test]
-fn a_log_cut_at_every_byte_gives_the_records_before_the_cut_and_goes_on() {
+fn a_log_truncated_at_any_byte_keeps_the_earlier_records_and_accepts_appends() {
     let mut journal = Journal::open(&SimDisk::default(), u64::MAX);
     for length in [20, 300, 4_000, 1, 9_000] {
         journal.append(0, length);
         journal.flush().unwrap();
     }
-    // Across the first block's end, and one that ends in its padding.
+    // One record crosses the end of the first block, and one ends in its padding.
     for length in [12_000, 8_000, 0, 700] {
         journal.append(1, length);
     }
@@ -41,7 +41,7 @@ fn a_log_cut_at_every_byte_gives_the_records_before_the_cut_and_goes_on() {
 }
 
 #[test]
-fn a_young_segment_cut_at_every_byte_leaves_the_one_before_it_whole() {
+fn truncating_the_last_segment_leaves_the_previous_one_intact() {
     let mut journal = Journal::open(&SimDisk::default(), 600);
     for round in 0..8 {
         journal.append(round % 3, 150);
@@ -77,7 +77,7 @@ fn a_record_that_ends_in_or_near_the_padding_is_followed_by_the_next() {
 }
 
 #[test]
-fn what_was_synced_survives_any_loss_of_power() {
+fn synced_records_survive_any_power_loss() {
     let mut random = fastrand::Rng::with_seed(7);
     let mut below = move |count: usize| random.usize(..count);
     for round in 0..1_500 {
@@ -89,7 +89,7 @@ fn what_was_synced_survives_any_loss_of_power() {
             let mut journal = Journal::open(&disk, segment_bytes);
             assert!(
                 before.starts_with(&journal.appended),
-                "round {round}: not what was written, up to some record"
+                "round {round}: not a prefix of the written records"
             );
             assert!(
                 journal.appended.len() >= safe,

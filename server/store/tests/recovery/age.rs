@@ -1,4 +1,4 @@
-//! Segments that go by their age, on real files whose times are set.
+//! Purging segments by age, on real files with set modification times.
 
 use std::fs::File;
 use std::path::Path;
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 const DAY: Duration = Duration::from_hours(24);
 
-/// A database whose log has this many segments, and its directory.
+/// Creates a database whose log has this many segments.
 fn with_segments(count: usize) -> (TempDir, Arc<Database>) {
     let directory = TempDir::new().unwrap();
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
@@ -60,7 +60,7 @@ fn a_week_before(now: SystemTime) -> Retention {
 }
 
 #[test]
-fn segments_go_when_they_are_old_and_only_then() {
+fn only_old_segments_are_purged_by_age() {
     let (directory, database) = with_segments(30);
     assert!(database.checkpoint().unwrap());
     let now = SystemTime::now();
@@ -93,7 +93,7 @@ fn ten_segments_stay_however_old_they_are() {
 }
 
 #[test]
-fn an_old_segment_that_somebody_needs_stays_unless_the_bound_says_so() {
+fn an_old_segment_that_a_receiver_needs_stays_within_the_size_limit() {
     let (directory, database) = with_segments(15);
     assert!(database.checkpoint().unwrap());
     let now = SystemTime::now();

@@ -1,5 +1,5 @@
-//! Removals of many counters: nothing is written and nothing remembered of those that only this life
-//! may count on.
+//! Removal of many counters. Counters to which only the local origin can add need no watermarks and leave no
+//! tombstones.
 
 use crate::hole::ship;
 use crate::site::Site;
@@ -27,7 +27,7 @@ fn count_keys(site: &mut Site) {
     }
 }
 
-/// Keys of which anything is held, visible or not.
+/// Counts the keys with any state, visible or not.
 fn held(site: &Site) -> u32 {
     let mut count = 0;
     let visited = site.database.cells.visit_all(|_, _| {
@@ -39,7 +39,7 @@ fn held(site: &Site) -> u32 {
 }
 
 #[test]
-fn a_flush_of_own_counters_is_one_small_record_and_so_is_its_replay() {
+fn a_flush_of_local_counters_is_one_small_record_and_survives_replay() {
     let mut site = Site::new(u64::MAX).write_as(1);
     count_keys(&mut site);
     let before = site.head();
@@ -55,7 +55,7 @@ fn a_flush_of_own_counters_is_one_small_record_and_so_is_its_replay() {
 }
 
 #[test]
-fn a_hash_of_own_counters_goes_by_one_small_record() {
+fn a_hash_of_local_counters_is_removed_by_one_small_record() {
     let mut site = Site::new(u64::MAX).write_as(1);
     for _ in 0..2 {
         for n in 0..COUNTERS {
@@ -69,7 +69,7 @@ fn a_hash_of_own_counters_goes_by_one_small_record() {
 }
 
 #[test]
-fn counters_of_an_earlier_life_are_remembered_until_it_is_over() {
+fn counters_of_an_earlier_origin_are_remembered_until_it_is_complete() {
     let mut site = Site::new(u64::MAX).write_as(1);
     count_keys(&mut site);
     let mut site = site.write_as(2);
@@ -79,8 +79,8 @@ fn counters_of_an_earlier_life_are_remembered_until_it_is_over() {
     assert!(marked > u64::from(COUNTERS) * 10, "{marked} bytes");
     assert_eq!((site.digest().1, site.database.cells.keys()), (0, 0));
     let remembered = held(&site);
-    assert_eq!(remembered, COUNTERS, "that life may have counted on unseen");
-    // It is closed by a record that has seen all of it, and there is no other member.
+    assert_eq!(remembered, COUNTERS, "that origin may have added more");
+    // A settled record closes the earlier origin, and there is no other member to wait for.
     let wall = stamp_of_ms(site.now_ms());
     let earlier = [crate::site::life(1)];
     site.database
@@ -99,8 +99,8 @@ fn counters_of_an_earlier_life_are_remembered_until_it_is_over() {
     assert!(site.head() - before < REMOVAL_BYTES);
 }
 
-/// Two masters that hold the same: counters of the second one, of which the first has removed
-/// `c0`, and strings. Some are only on disk.
+/// Returns two masters with strings and with counters of the second one, of which the first has removed `c0`. Some keys
+/// are only on disk.
 fn two_masters(counters: u32) -> (Site, Site) {
     let mut one = Site::new(u64::MAX).write_as(1);
     let mut two = Site::new(u64::MAX).write_as(2);
@@ -122,8 +122,8 @@ fn two_masters(counters: u32) -> (Site, Site) {
     (one, two)
 }
 
-/// Has the second master write concurrently with a flush of the first, and checks that exactly
-/// those writes are left on both.
+/// Writes to the second master concurrently with a flush of the first, and checks that exactly those writes survive on
+/// both.
 fn only_concurrent_writes_survive(one: &Site, mut two: Site) {
     for key in ["c0", "c1"] {
         count(&mut two, key, Kind::String, b"");

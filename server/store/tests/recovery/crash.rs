@@ -1,4 +1,4 @@
-//! Crashes, cuts, disks that are full or fail: what was answered is there, and nothing else.
+//! Crashes, truncated logs, and full or failing disks. Recovery finds every acknowledged write, and invents none.
 
 use crate::site::{Site, life, segment};
 use tandem_sim::disk::Crash;
@@ -31,7 +31,7 @@ fn a_log_cut_at_every_byte_of_its_last_batches_gives_the_state_before_the_cut() 
 }
 
 #[test]
-fn a_database_comes_back_with_its_checkpoints_and_the_log_behind_them() {
+fn a_database_recovers_from_its_checkpoint_and_the_log_after_it() {
     let mut site = Site::new(2_000).write_as(1);
     for round in 0..12u64 {
         for number in 0..30 {
@@ -53,7 +53,7 @@ fn a_database_comes_back_with_its_checkpoints_and_the_log_behind_them() {
 }
 
 #[test]
-fn a_write_that_a_full_disk_kept_from_the_log_does_not_come_back_by_the_tree() {
+fn a_write_that_a_full_disk_kept_from_the_log_does_not_reach_the_tree() {
     let mut site = Site::new(u64::MAX).write_as(1);
     site.set("a", "1");
     site.sync();
@@ -62,7 +62,7 @@ fn a_write_that_a_full_disk_kept_from_the_log_does_not_come_back_by_the_tree() {
     assert!(site.set("b", "2"), "appended, but not answered");
     assert!(site.database.flush_all().is_err());
     assert!(!site.set("c", "3"), "refused from here on");
-    assert_eq!(site.get("a").as_deref(), Some("1"), "reads go on");
+    assert_eq!(site.get("a").as_deref(), Some("1"), "reads still work");
     assert!(site.database.checkpoint().is_err());
     let again = site.crash(Crash::Process);
     assert_eq!(again.digest(), before, "the tree is not ahead of the log");
@@ -70,7 +70,7 @@ fn a_write_that_a_full_disk_kept_from_the_log_does_not_come_back_by_the_tree() {
 }
 
 #[test]
-fn a_full_disk_that_has_space_again_goes_on_without_a_restart() {
+fn writes_resume_without_a_restart_when_the_disk_has_space_again() {
     let mut site = Site::new(u64::MAX).write_as(1);
     site.set("a", "1");
     site.sync();
@@ -93,7 +93,7 @@ fn a_full_disk_that_has_space_again_goes_on_without_a_restart() {
 }
 
 #[test]
-fn what_a_failed_sync_dropped_is_durable_after_the_restart_that_read_it() {
+fn records_that_a_failed_sync_dropped_are_durable_after_a_restart() {
     for fails in [true, false] {
         let mut site = Site::new(u64::MAX).write_as(1);
         site.set("a", "1");
@@ -107,8 +107,8 @@ fn what_a_failed_sync_dropped_is_durable_after_the_restart_that_read_it() {
         }
         assert!(site.database.log.sync().is_err());
         assert!(!site.set("c", "3"), "refused until a restart");
-        assert_eq!(site.get("b").as_deref(), Some("2"), "reads go on");
-        // The kernel shows what it failed to save; the new process takes it for its log.
+        assert_eq!(site.get("b").as_deref(), Some("2"), "reads still work");
+        // The page cache still has the bytes that the sync dropped, and the new process reads them as its log.
         let site = site.crash(Crash::Process);
         assert_eq!(site.get("b").as_deref(), Some("2"));
         let site = site.crash(Crash::Power);

@@ -1,5 +1,5 @@
-//! Each kind of file of a database missing, emptied or cut: refused by name, built again from the log, or
-//! a hole; never a start with less data and not a word.
+//! Missing, empty and truncated files. Recovery refuses and names the file, rebuilds from the log, or reports a hole.
+//! It never starts silently with less data.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -54,8 +54,7 @@ fn digest(database: &Database) -> (u128, u64) {
     database.digest(NEVER - 1).unwrap()
 }
 
-/// A database with a hundred keys in its tree and ten more in its log, which is there from its begin
-/// or not; and its digest.
+/// Creates a database with 100 keys in its tree and ten more in its log, and returns its digest.
 fn filled(is_purged: bool) -> (TempDir, (u128, u64)) {
     let directory = tempfile::tempdir().unwrap();
     let (database, _) = open(directory.path(), Repair::Refuse).unwrap();
@@ -81,7 +80,7 @@ fn filled(is_purged: bool) -> (TempDir, (u128, u64)) {
     (directory, digest)
 }
 
-/// The files without which nothing can be said of what the tree held.
+/// Returns the files that are needed to know the contents of the tree.
 fn files(directory: &Path) -> Vec<PathBuf> {
     let inside = |path: &Path| {
         let entries = fs::read_dir(path).unwrap();
@@ -91,14 +90,14 @@ fn files(directory: &Path) -> Vec<PathBuf> {
     };
     let tree = directory.join("tree-1");
     let mut files = vec![directory.join("MANIFEST")];
-    // Of the versions it is the newest that counts.
+    // Only the newest version file matters.
     files.extend(["current", "v1"].map(|name| tree.join(name)));
     files.extend(inside(&tree.join("tables")));
     assert_eq!(files.len(), 4, "{files:?}");
     files
 }
 
-/// Damages a file in each way.
+/// Removes and truncates a file in several ways, calling `then` after each, and finally restores it.
 fn each_damage(path: &Path, mut then: impl FnMut(&str)) {
     let bytes = fs::read(path).unwrap();
     fs::remove_file(path).unwrap();
@@ -111,18 +110,18 @@ fn each_damage(path: &Path, mut then: impl FnMut(&str)) {
 }
 
 #[test]
-fn a_database_alone_is_refused_by_the_name_of_the_file_and_nothing_is_lost_by_the_attempt() {
+fn a_refused_start_names_the_damaged_file_and_loses_nothing() {
     let (directory, digest_before) = filled(true);
     for path in files(directory.path()) {
         each_damage(&path, |how| {
-            let place = format!("{} {how}", path.display());
+            let case = format!("{} {how}", path.display());
             let refused = open(directory.path(), Repair::Refuse).map(|_| ());
-            let text = refused.expect_err(&place).to_string();
-            // Of a table it is the tree that is named.
+            let text = refused.expect_err(&case).to_string();
+            // For a damaged table, the error names the tree.
             let known = path.file_name().unwrap().to_str().unwrap();
             assert!(
                 text.contains(known) || text.contains("tree-1"),
-                "{place}: {text}"
+                "{case}: {text}"
             );
             assert!(text.contains("--accept-damaged-data yes"), "{text}");
         });
@@ -132,7 +131,7 @@ fn a_database_alone_is_refused_by_the_name_of_the_file_and_nothing_is_lost_by_th
 }
 
 #[test]
-fn what_only_another_instance_has_is_a_hole_until_it_has_filled_it() {
+fn lost_records_stay_a_hole_across_restarts_and_checkpoints() {
     for at in 0..4 {
         let (directory, _) = filled(true);
         fs::remove_file(&files(directory.path())[at]).unwrap();
@@ -146,7 +145,7 @@ fn what_only_another_instance_has_is_a_hole_until_it_has_filled_it() {
 }
 
 #[test]
-fn a_log_that_is_whole_makes_up_for_all_other_files() {
+fn a_complete_log_replaces_any_other_file() {
     for at in 0..4 {
         let (directory, digest_before) = filled(false);
         fs::remove_file(&files(directory.path())[at]).unwrap();
@@ -162,7 +161,7 @@ fn a_log_that_is_whole_makes_up_for_all_other_files() {
 }
 
 #[test]
-fn what_is_given_up_is_missing_for_good_and_the_rest_is_written_to() {
+fn accepting_damaged_data_abandons_lost_records_and_allows_writes() {
     let (directory, _) = filled(true);
     fs::remove_file(directory.path().join("tree-1/current")).unwrap();
     let (database, report) = open(directory.path(), Repair::GiveUp).unwrap();
@@ -177,7 +176,7 @@ fn what_is_given_up_is_missing_for_good_and_the_rest_is_written_to() {
     assert!(holds(&database, 200) && holds(&database, 109) && !database.has_holes());
 }
 
-/// The segments of a database's log that hold anything, oldest first.
+/// Returns the non-empty segments of a database's log, oldest first.
 fn segments(directory: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory.join("log")).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
@@ -189,7 +188,7 @@ fn segments(directory: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_last_segment_that_lost_what_was_synced_is_a_hole() {
+fn synced_records_missing_from_the_last_segment_are_a_hole() {
     let (directory, digest_before) = filled(true);
     let path = segments(directory.path()).pop().unwrap();
     each_damage(&path, |how| {
@@ -205,7 +204,7 @@ fn a_last_segment_that_lost_what_was_synced_is_a_hole() {
 }
 
 #[test]
-fn what_was_never_synced_is_a_torn_tail_without_a_hole() {
+fn missing_unsynced_records_are_a_torn_tail_and_not_a_hole() {
     let (directory, _) = filled(true);
     let (database, _) = open(directory.path(), Repair::Refuse).unwrap();
     begin_life(&database, 2);
@@ -216,7 +215,7 @@ fn what_was_never_synced_is_a_torn_tail_without_a_hole() {
     drop(database);
     let path = segments(directory.path()).pop().unwrap();
     let bytes = fs::read(&path).unwrap();
-    // A sync point stands behind the record.
+    // A sync point follows the record.
     fs::write(&path, &bytes[..bytes.len() - 20]).unwrap();
     let (database, report) = open(directory.path(), Repair::Refuse).unwrap();
     assert!(report.torn_bytes > 0 && report.corruptions.is_empty());
@@ -226,9 +225,9 @@ fn what_was_never_synced_is_a_torn_tail_without_a_hole() {
 
 /// A symlink loop makes a file inaccessible without damaging it.
 #[test]
-fn what_cannot_be_reached_now_is_not_taken_for_damaged() {
+fn an_inaccessible_file_is_not_mistaken_for_a_damaged_one() {
     let (directory, whole) = filled(true);
-    // Of a table that cannot be read the engine says only that the tree is not whole.
+    // For an unreadable table, the engine only reports that the tree is incomplete.
     let mut reached = files(directory.path());
     reached.retain(|path| !path.parent().unwrap().ends_with("tables"));
     for path in reached {

@@ -1,4 +1,4 @@
-//! Keys that end: found when they are due, each once, in memory and on the disk, and counted rightly.
+//! Expired keys are found once when they are due, in memory and on disk, and are no longer counted.
 
 use crate::site::Site;
 use tandem_merge::Kind;
@@ -6,7 +6,7 @@ use tandem_merge::stamp::{deadline_of_ms, stamp_of_ms};
 use tandem_sim::disk::Crash;
 use tandem_store::hash::SHARDS;
 
-/// The keys that are found past their end at this time.
+/// Returns the keys that the sweeper finds expired at this time.
 fn ended(site: &Site, now_ms: u64) -> Vec<String> {
     let looks = (0..SHARDS).map(|at| site.database.look(at, stamp_of_ms(now_ms)));
     let found = looks.flat_map(|found| found.ended);
@@ -32,7 +32,7 @@ fn expire(site: &mut Site, key: &str, end_ms: u64) {
 }
 
 #[test]
-fn each_key_is_found_once_when_its_end_has_passed() {
+fn each_key_is_found_once_after_it_has_expired() {
     let mut site = Site::new(u64::MAX).write_as(1);
     for n in 0..3_000 {
         site.set(&format!("stays{n}"), "v");
@@ -65,7 +65,7 @@ fn each_key_is_found_once_when_its_end_has_passed() {
 }
 
 #[test]
-fn keys_on_the_disk_alone_are_found_by_a_walk() {
+fn keys_that_are_only_on_disk_are_found_by_a_walk() {
     let mut site = Site::new(u64::MAX).write_as(1);
     for n in 0..500 {
         set_until(&mut site, &format!("k{n}"), 100_000);
@@ -85,7 +85,7 @@ fn keys_on_the_disk_alone_are_found_by_a_walk() {
 }
 
 #[test]
-fn keys_that_come_and_go_before_their_end_leave_no_memory_behind() {
+fn keys_that_are_deleted_before_they_expire_leak_no_memory() {
     let mut site = Site::new(u64::MAX).write_as(1);
     site.set("stays", "v");
     let before = site.database.memory().0;

@@ -1,4 +1,4 @@
-//! Damage below what was durable: a hole with a name, shown, and filled by a member's state.
+//! Damage in the durable log becomes a hole, which is reported, and filled by a full resync from a member.
 
 use crate::site::{DIRECTORY, Site, segment};
 use std::path::Path;
@@ -12,7 +12,7 @@ use tandem_store::resync::{FullResync, Mode, Source};
 use tandem_store::tree::Engine;
 use tandem_store::{Database, Options};
 
-/// Ten keys of one life, all durable, with a sync point of it behind them.
+/// Returns a site with ten durable keys of one origin, followed by a sync point.
 fn ten(segment_bytes: u64) -> Site {
     let mut site = Site::new(segment_bytes).write_as(1);
     for number in 1..=10 {
@@ -22,7 +22,7 @@ fn ten(segment_bytes: u64) -> Site {
     site
 }
 
-/// Carries everything of one database to another by its log.
+/// Applies the whole log of one database to another.
 pub(crate) fn ship(from: &Arc<Database>, to: &Arc<Database>) {
     from.flush_all().unwrap();
     let mut map = OriginMap::default();
@@ -57,7 +57,7 @@ fn merge(from: &Arc<Database>, to: &Arc<Database>) -> Result<(), tandem_store::S
 }
 
 #[test]
-fn a_damaged_record_is_a_hole_that_has_its_name() {
+fn a_damaged_record_becomes_a_hole_of_exactly_its_sequence() {
     let site = ten(u64::MAX);
     site.spoil(1, "value-4-");
     let site = site.crash(Crash::Process);
@@ -73,7 +73,7 @@ fn a_damaged_record_is_a_hole_that_has_its_name() {
 }
 
 #[test]
-fn after_an_orderly_end_a_damaged_last_record_is_no_torn_tail() {
+fn after_a_clean_shutdown_a_damaged_last_record_is_not_a_torn_tail() {
     for is_sealed in [false, true] {
         let site = ten(u64::MAX);
         if is_sealed {
@@ -86,7 +86,7 @@ fn after_an_orderly_end_a_damaged_last_record_is_no_torn_tail() {
 }
 
 #[test]
-fn nothing_is_purged_and_no_state_given_while_there_is_a_hole() {
+fn a_hole_prevents_purges_and_scans() {
     let site = ten(150);
     site.spoil(2, "value-");
     let site = site.crash(Crash::Process);
@@ -124,8 +124,8 @@ fn a_hole_stays_over_restarts_and_checkpoints() {
 }
 
 #[test]
-fn the_end_of_a_segment_that_nothing_names_is_a_hole_by_the_next_head() {
-    // The first life's last record is damaged, and no later record is of that life.
+fn the_next_segment_head_reveals_the_loss_of_the_last_record_of_an_origin() {
+    // The last record of the first origin is damaged, so no later record reveals the gap.
     let mut site = Site::new(1).write_as(1);
     for number in 1..=3 {
         site.set(&format!("key-{number}"), &format!("value-{number}-"));
@@ -154,9 +154,9 @@ fn a_missing_segment_is_a_hole() {
 }
 
 #[test]
-fn damage_at_the_end_is_reported_and_receivers_below_it_need_a_state() {
+fn damage_at_the_end_is_reported_and_lagging_receivers_need_a_full_resync() {
     let mut site = ten(u64::MAX);
-    // Not durable, but behind a sync point that says that all before was.
+    // This record is not durable, but its batch has a sync point that covers all earlier ones.
     site.set("tail", "1");
     site.database.flush_all().unwrap();
     site.spoil(1, "value-10-");
@@ -165,11 +165,7 @@ fn damage_at_the_end_is_reported_and_receivers_below_it_need_a_state() {
     assert_eq!(site.report.corruptions.len(), 1, "{:?}", site.report);
     assert_eq!((site.row(1).high, site.row(1).holes.len()), (9, 0));
     let base = site.database.commit().history.base.clone();
-    assert_eq!(
-        base.high(OriginIndex(0)),
-        9,
-        "what is damaged is never sent"
-    );
+    assert_eq!(base.high(OriginIndex(0)), 9, "damaged log is never sent");
     let mut site = site.write_as(2);
     site.set("more", "1");
     site.sync();
@@ -177,7 +173,7 @@ fn damage_at_the_end_is_reported_and_receivers_below_it_need_a_state() {
     assert_eq!(
         site.get("more").as_deref(),
         Some("1"),
-        "written behind the damage and found"
+        "a write after the damage is recovered"
     );
     assert_eq!(site.row(1).high, 9);
 }
@@ -222,7 +218,7 @@ fn a_members_state_fills_the_hole() {
 }
 
 #[test]
-fn a_state_that_lacks_what_is_held_here_does_not_fill_the_hole() {
+fn a_source_that_lacks_local_records_cannot_fill_the_hole() {
     let site = ten(u64::MAX);
     let member = Site::new(u64::MAX);
     ship(&site.database, &member.database);
@@ -239,8 +235,8 @@ fn a_state_that_lacks_what_is_held_here_does_not_fill_the_hole() {
     assert_eq!(site.get("alone").as_deref(), Some("1"));
 }
 
-/// Adds writes of a second life to [`ten`], and damages its first record.
-fn with_later_life(mut site: Site) -> Site {
+/// Adds writes of a second origin to [`ten`], and damages the first record of the log.
+fn with_later_origin(mut site: Site) -> Site {
     site = site.write_as(2);
     for value in ["one", "two"] {
         site.set("later", value);
@@ -251,21 +247,21 @@ fn with_later_life(mut site: Site) -> Site {
 }
 
 #[test]
-fn damage_before_the_checkpoint_loses_no_write_of_a_later_life() {
+fn damage_before_the_checkpoint_loses_no_write_of_a_later_origin() {
     let site = ten(u64::MAX);
     assert!(site.database.checkpoint().unwrap());
-    let site = with_later_life(site).crash(Crash::Power);
+    let site = with_later_origin(site).crash(Crash::Power);
     assert_eq!(site.report.corruptions.len(), 1);
     assert!(!site.database.has_holes());
     assert_eq!(site.get("later").as_deref(), Some("two"));
 }
 
 #[test]
-fn records_of_unknown_origins_are_not_served_to_readers_that_start_behind_the_damage() {
+fn records_of_unknown_origins_are_not_served_to_readers_that_start_after_the_damage() {
     let site = ten(u64::MAX);
     site.database.give_up_log_at(0);
     site.database.sync().unwrap();
-    let site = with_later_life(site);
+    let site = with_later_origin(site);
     let (directory, head) = (Path::new(DIRECTORY), site.head());
     site.disk.remove(&directory.join("MANIFEST")).unwrap();
     let disk: Arc<dyn Disk> = Arc::new(site.disk.copy());
@@ -281,7 +277,7 @@ fn records_of_unknown_origins_are_not_served_to_readers_that_start_behind_the_da
 }
 
 #[test]
-fn records_of_an_origin_that_is_announced_behind_damage_survive() {
+fn records_of_an_origin_that_is_announced_after_damage_survive() {
     // The origin is known from the last sync, or from the head of the next segment.
     for segment_bytes in [u64::MAX, 600] {
         let mut site = Site::new(segment_bytes).write_as(1);
@@ -302,8 +298,8 @@ fn records_of_an_origin_that_is_announced_behind_damage_survive() {
 }
 
 #[test]
-fn a_number_that_was_given_again_does_not_adopt_the_records_of_a_lost_origin() {
-    let mut site = with_later_life(ten(u64::MAX))
+fn a_reused_origin_index_does_not_adopt_the_records_of_a_lost_origin() {
+    let mut site = with_later_origin(ten(u64::MAX))
         .crash(Crash::Process)
         .write_as(3);
     assert_eq!(site.get("later"), None);

@@ -1,4 +1,4 @@
-//! Records have a bound; what exceeds it changes nothing.
+//! The size limit of records: a larger write changes nothing.
 
 use crate::site::Site;
 use tandem_merge::record::RECORD_BYTES_MAX;
@@ -7,7 +7,7 @@ use tandem_merge::{Draft, Effect, EffectWriter, Kind, NEVER, Number, Objects, St
 use tandem_sim::disk::Crash;
 use tandem_store::{Locked, StoreError};
 
-/// A SET whose effects take exactly this many bytes.
+/// Returns a `SET` whose effects take exactly this many bytes.
 fn set_of(bytes: usize) -> EffectWriter {
     let mut value = vec![b'x'; bytes];
     loop {
@@ -25,13 +25,13 @@ fn set_of(bytes: usize) -> EffectWriter {
     }
 }
 
-/// Returns the result of a draft under these locks.
+/// Returns the effects of a draft on the locked keys.
 fn draft(locked: &Locked<'_>, write: impl FnOnce(&mut Draft<'_>)) -> EffectWriter {
     locked.draft(write).unwrap().1
 }
 
 #[test]
-fn a_record_of_the_bound_is_taken_and_one_byte_more_changes_nothing() {
+fn a_record_at_the_size_limit_is_accepted_and_a_larger_one_changes_nothing() {
     let mut site = Site::new(u64::MAX).write_as(1);
     assert!(site.set("before", "1"));
     let effects = set_of(RECORD_BYTES_MAX + 1);
@@ -77,7 +77,7 @@ fn a_record_of_the_bound_is_taken_and_one_byte_more_changes_nothing() {
 }
 
 #[test]
-fn counters_that_one_record_cannot_remove_go_in_parts() {
+fn counters_that_one_record_cannot_remove_are_removed_in_batches() {
     let site = Site::new(u64::MAX).write_as(1);
     let name = |n: u32| {
         let mut name = vec![b'f'; 60_000];
@@ -103,7 +103,7 @@ fn counters_that_one_record_cannot_remove_go_in_parts() {
         });
         locked.commit(&effects).unwrap();
     }
-    // An earlier life may have written more than is known here: removals have to carry watermarks of its counters.
+    // An earlier origin may have records that are unknown here, so removals must carry watermarks for its counters.
     let site = site.write_as(2);
     let mut locked = site.database.lock_one(b"hash", now).unwrap();
     let whole = draft(&locked, |draft| assert!(draft.delete(b"hash")));
@@ -123,7 +123,7 @@ fn counters_that_one_record_cannot_remove_go_in_parts() {
         count.unwrap()
     };
     assert_eq!(counted(&locked, late), 0);
-    assert_eq!(counted(&locked, NEVER), 1, "what was written later stays");
+    assert_eq!(counted(&locked, NEVER), 1, "the newer counter stays");
     let after = site.database.commit().history.vv.clone();
     assert!(after.rows().count() == 2 && before != after);
     let rest = draft(&locked, |draft| assert!(draft.delete(b"hash")));
@@ -136,7 +136,7 @@ fn counters_that_one_record_cannot_remove_go_in_parts() {
 }
 
 #[test]
-fn a_rename_behind_damage_in_the_log_is_a_hole_too() {
+fn a_rename_after_damage_in_the_log_is_a_hole_too() {
     let mut site = Site::new(u64::MAX).write_as(1);
     for number in 0..100 {
         site.write("a", |draft| {

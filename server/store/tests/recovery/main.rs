@@ -1,5 +1,4 @@
-//! Whole databases over a simulated disk: what comes back after crashes, cuts and damage, and what
-//! is said about what does not.
+//! Recovery of whole databases after crashes, truncation and damage, and the reports about lost records.
 
 #![expect(clippy::unwrap_used, reason = "helpers of a test fail the test")]
 

@@ -1,17 +1,15 @@
-//! A flush of the whole database while a checkpoint runs: the tree that the checkpoint writes to is
-//! gone, and what was written behind the flush must not be taken for checkpointed.
-
-use std::time::Duration;
-
-use tandem_sim::disk::Crash;
+//! A flush during a checkpoint replaces the tree that the checkpoint writes to. Writes after the flush must not count
+//! as checkpointed.
 
 use crate::site::Site;
+use std::time::Duration;
+use tandem_sim::disk::Crash;
 
 const ROUNDS: u32 = 3;
 const KEYS: u32 = 3_000;
 
 #[test]
-fn keys_written_behind_a_flush_that_overtook_a_checkpoint_are_kept() {
+fn keys_written_after_a_flush_that_overtook_a_checkpoint_are_kept() {
     let mut site = Site::new(u64::MAX).write_as(1);
     for round in 0..ROUNDS {
         let value = round.to_string();
@@ -21,7 +19,7 @@ fn keys_written_behind_a_flush_that_overtook_a_checkpoint_are_kept() {
         let database = site.database.clone();
         let (is_syncing, go_on) = site.disk.hold_sync();
         std::thread::scope(|scope| {
-            // It syncs the log once all keys are encoded for the tree.
+            // The checkpoint syncs the log after it has encoded all keys.
             let checkpoint = scope.spawn(move || database.checkpoint().unwrap());
             is_syncing.recv_timeout(Duration::from_secs(30)).unwrap();
             site.flush_database();

@@ -1,4 +1,4 @@
-//! A database with its disk and trees, which can be opened again and again.
+//! A database on a simulated disk that can be crashed and reopened.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(crate) struct Site {
     clock_ms: u64,
 }
 
-/// The n-th life of a writer.
+/// Returns the origin of a writer's n-th term.
 pub(crate) fn life(number: u64) -> Origin {
     Origin {
         server_id: 1,
@@ -53,7 +53,7 @@ impl Site {
         Self::on(SimDisk::default(), segment_bytes)
     }
 
-    /// A database from a disk, with empty trees.
+    /// Opens a database from a disk, with empty trees.
     pub(crate) fn on(disk: SimDisk, segment_bytes: u64) -> Self {
         let engine = Engine::memory();
         let (database, report) = open(&disk, &engine, segment_bytes).unwrap();
@@ -72,7 +72,7 @@ impl Site {
         self
     }
 
-    /// The same disk and trees after a crash, as a new process finds them.
+    /// Crashes the instance and recovers from the same disk and trees.
     pub(crate) fn crash(self, how: Crash) -> Self {
         let Self {
             disk,
@@ -95,14 +95,14 @@ impl Site {
         }
     }
 
-    /// SET; false when it was refused.
+    /// Runs `SET`. Returns false if the write was refused.
     pub(crate) fn set(&mut self, key: &str, value: &str) -> bool {
         self.write(key, |draft| {
             draft.set(key.as_bytes(), value.as_bytes(), NEVER);
         })
     }
 
-    /// A command on one key; false when it was refused.
+    /// Runs a command on one key. Returns false if the write was refused.
     pub(crate) fn write(&mut self, key: &str, command: impl FnOnce(&mut Draft<'_>)) -> bool {
         self.clock_ms += 3;
         let wall = stamp_of_ms(self.clock_ms);
@@ -116,7 +116,7 @@ impl Site {
         self.clock_ms
     }
 
-    /// FLUSHDB.
+    /// Runs `FLUSHDB`.
     pub(crate) fn flush_database(&mut self) {
         self.clock_ms += 3;
         let mut locked = self.database.lock_all(stamp_of_ms(self.clock_ms));
@@ -139,7 +139,7 @@ impl Site {
         self.database.log.sync().unwrap();
     }
 
-    /// Lsn behind everything appended.
+    /// Returns the LSN of the end of the log.
     pub(crate) fn head(&self) -> u64 {
         self.database.commit().head()
     }
@@ -148,14 +148,14 @@ impl Site {
         self.database.digest(NEVER - 1).unwrap()
     }
 
-    /// Returns the records held of a life.
+    /// Returns the version vector row of the n-th origin.
     pub(crate) fn row(&self, number: u64) -> Row {
         let commit = self.database.commit();
         let index = commit.history.origins.get(&life(number));
         index.map_or_else(Row::default, |index| commit.history.vv.row(index).clone())
     }
 
-    /// Flips a bit of a segment, durably, in the first place after `from` where this text stands.
+    /// Durably flips a bit in the first occurrence of `text` in a segment.
     pub(crate) fn spoil(&self, number: u64, text: &str) {
         let mut bytes = self.disk.bytes(&segment(number)).unwrap();
         let mut windows = bytes.windows(text.len());

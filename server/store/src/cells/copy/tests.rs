@@ -1,5 +1,5 @@
-//! Renamed and copied collections through checkpoints, crashes, replicas and merges, beside a twin whose records list all
-//! elements.
+//! Renamed and copied collections in checkpoints, crashes, replicas and merges, compared with a twin whose records list
+//! all elements.
 
 use crate::database::Database;
 use crate::error::StoreError;
@@ -72,7 +72,7 @@ fn checkpoint(database: &Database) {
     assert_eq!(tree.page_numbers(), listed, "each page has one key");
 }
 
-/// A process that starts on a copy of this directory has the data of the site.
+/// Asserts that recovery from a copy of this directory gives the data of `site`.
 fn assert_recovers(directory: &Path, site: &Site) {
     site.database.flush_all().expect("flushes");
     let copy = tempfile::tempdir().expect("a directory");
@@ -119,7 +119,7 @@ fn rename(site: &Site, from: &str, to: &str) {
 }
 
 #[test]
-fn references_give_what_listed_elements_give() {
+fn references_have_the_same_result_as_listed_elements() {
     let mut references = 0;
     for seed in 0..8 {
         let mut random = Rng::with_seed(seed);
@@ -150,7 +150,7 @@ fn references_give_what_listed_elements_give() {
                     assert_eq!(merged.digest(), twin.digest(), "seed {seed}, step {step}");
                 }
                 8 => {
-                    // Counters of an earlier life need watermarks.
+                    // Counters of an earlier origin need watermarks.
                     site.life.incarnation += 100;
                     site.database.begin_life(site.life);
                 }
@@ -218,7 +218,7 @@ fn a_run_has_both_keys_of_a_rename_or_neither() {
 }
 
 #[test]
-fn a_receiver_with_concurrent_writes_takes_the_state() {
+fn a_receiver_with_concurrent_writes_needs_a_full_resync() {
     let [mut a, mut b] = [1, 2].map(|id| Site::new(id, 1).write_as_master());
     let mut link = Link::new(&a.database, 0);
     fill(&mut a, "key-1", b"v");
@@ -245,7 +245,7 @@ fn a_receiver_with_concurrent_writes_takes_the_state() {
 }
 
 #[test]
-fn a_full_resync_takes_a_reference_only_behind_its_scan() {
+fn a_full_resync_accepts_a_reference_only_after_its_scan() {
     for is_during_scan in [false, true] {
         let mut primary = Site::new(1, 1).write_as_master();
         let (source, receiver) = (Site::new(1, 2), Site::new(1, 3));

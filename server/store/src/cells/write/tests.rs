@@ -1,5 +1,4 @@
-//! Large collections through checkpoints that are overtaken, fail or end with a crash. Each test fails without the rule
-//! that it names.
+//! Large collections in checkpoints that are overtaken by a flush, fail or crash.
 
 use crate::counts::Counts;
 use crate::database::Database;
@@ -62,12 +61,12 @@ fn listed(database: &Database) -> Vec<u64> {
     pages
 }
 
-/// The tree has the leaves that are listed, and no others.
-fn assert_no_leaf_is_lost_or_left(database: &Database) {
+/// Asserts that the tree has exactly the pages that the hash lists.
+fn assert_no_page_is_lost_or_leaked(database: &Database) {
     assert_eq!(database.cells.tree().page_numbers(), listed(database));
 }
 
-/// Writes all that is dirty; `meanwhile` runs before any of it counts.
+/// Writes all dirty objects, and runs `meanwhile` before the run becomes visible.
 fn write(
     database: &Arc<Database>,
     meanwhile: impl FnOnce() -> Result<(), StoreError>,
@@ -110,7 +109,7 @@ fn leaves_that_are_copied_during_a_checkpoint_count_as_memory_once() {
 }
 
 #[test]
-fn a_leaf_that_changes_while_it_is_written_is_not_forgotten() {
+fn a_leaf_that_changes_while_it_is_written_is_not_evicted() {
     let mut site = site();
     let database = Arc::clone(&site.database);
     let written = write(&database, || {
@@ -122,7 +121,7 @@ fn a_leaf_that_changes_while_it_is_written_is_not_forgotten() {
     assert_eq!(field(&database, 7).as_deref(), Some("new"));
     assert_eq!(field(&database, 8).as_deref(), Some("old"));
     checkpoint(&database);
-    assert_no_leaf_is_lost_or_left(&database);
+    assert_no_page_is_lost_or_leaked(&database);
     let (_directory, again) = after_crash(&site);
     assert_eq!(field(&again, 7).as_deref(), Some("new"));
 }
@@ -138,7 +137,7 @@ fn only_changed_leaves_are_written_again_and_replaced_ones_are_removed() {
     let after = listed(&site.database);
     let kept = after.iter().filter(|page| before.contains(page)).count();
     assert!(kept >= before.len() - 2, "{kept} of {}", before.len());
-    assert_no_leaf_is_lost_or_left(&site.database);
+    assert_no_page_is_lost_or_leaked(&site.database);
     let key = name(1);
     site.command(|draft| draft.set(key.as_bytes(), b"v", tandem_merge::NEVER));
     checkpoint(&site.database);
@@ -146,7 +145,7 @@ fn only_changed_leaves_are_written_again_and_replaced_ones_are_removed() {
 }
 
 #[test]
-fn a_run_that_fails_leaves_the_leaves_that_were_there() {
+fn a_failed_run_keeps_the_old_pages() {
     let mut site = site();
     checkpoint(&site.database);
     let before = listed(&site.database);
@@ -158,11 +157,11 @@ fn a_run_that_fails_leaves_the_leaves_that_were_there() {
     assert_eq!(field(&site.database, 7).as_deref(), Some("new"));
     assert_eq!(field(&site.database, FIELDS - 1).as_deref(), Some("old"));
     checkpoint(&site.database);
-    assert_no_leaf_is_lost_or_left(&site.database);
+    assert_no_page_is_lost_or_leaked(&site.database);
 }
 
 #[test]
-fn a_crash_between_the_run_and_the_manifest_loses_and_leaves_nothing() {
+fn a_crash_between_the_run_and_the_manifest_neither_loses_nor_leaks_pages() {
     let mut site = site();
     checkpoint(&site.database);
     put(&mut site, 0..FIELDS / 2, "new");
@@ -171,13 +170,13 @@ fn a_crash_between_the_run_and_the_manifest_loses_and_leaves_nothing() {
     let late = stamp_of_ms(LATE_MS);
     assert_eq!(again.digest(late).expect("digests"), site.digest());
     checkpoint(&again);
-    assert_no_leaf_is_lost_or_left(&again);
+    assert_no_page_is_lost_or_leaked(&again);
     evict_all(&again);
     assert_eq!(again.digest(late).expect("digests"), site.digest());
 }
 
 #[test]
-fn a_removal_takes_the_leaves_only_with_the_key() {
+fn pages_are_removed_in_the_same_run_as_their_key() {
     let mut site = site();
     checkpoint(&site.database);
     let key = name(1);
@@ -189,7 +188,7 @@ fn a_removal_takes_the_leaves_only_with_the_key() {
         !listed(&site.database).is_empty(),
         "until the next checkpoint"
     );
-    // The end of the log that has the removal was not durable: the key is back whole.
+    // If the removal was not durable, recovery restores the whole key.
     let again = open(copy.path());
     let late = stamp_of_ms(LATE_MS);
     assert_eq!(again.digest(late).expect("digests"), before);
@@ -200,7 +199,7 @@ fn a_removal_takes_the_leaves_only_with_the_key() {
 }
 
 #[test]
-fn a_flush_that_overtakes_a_run_leaves_what_follows_it_in_memory() {
+fn writes_after_a_flush_that_overtakes_a_run_stay_in_memory() {
     let mut site = site();
     let database = Arc::clone(&site.database);
     let tree = database.cells.tree();
@@ -211,13 +210,13 @@ fn a_flush_that_overtakes_a_run_leaves_what_follows_it_in_memory() {
         Ok(())
     });
     written.expect("writes");
-    database.cells.flushed_in_vain();
+    database.cells.redirty_flushed();
     evict_all(&database);
     assert_eq!(field(&database, 7).as_deref(), Some("new"));
     checkpoint(&database);
     evict_all(&database);
     assert_eq!(field(&database, 7).as_deref(), Some("new"));
-    assert_no_leaf_is_lost_or_left(&database);
+    assert_no_page_is_lost_or_leaked(&database);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The segments of a log as files: which there are, where a receiver begins, and removing them.
+//! Lists, opens and removes the segment files of a log.
 
 use super::Log;
 use crate::disk::DiskFile;
@@ -10,13 +10,13 @@ use std::time::SystemTime;
 use tandem_merge::VersionVector;
 
 impl Log {
-    /// The segments on disk, oldest first.
+    /// Returns the segments on disk, oldest first.
     pub fn segments(&self) -> Vec<SegmentInfo> {
         self.segments.lock().values().cloned().collect()
     }
 
-    /// Lsn at which a receiver begins to read: the base of the newest segment that began with nothing it
-    /// lacks, as `reaches` says of what a segment began with. That of the oldest when there is none.
+    /// Returns the LSN at which a receiver starts to read: the base of the newest segment whose initial version vector
+    /// satisfies `reaches`, or else that of the oldest segment.
     pub fn start_for(&self, reaches: impl Fn(&VersionVector) -> bool) -> u64 {
         let segments = self.segments.lock();
         let reached = segments.values().rev().find(|info| reaches(&info.vv));
@@ -39,12 +39,12 @@ impl Log {
         self.written().saturating_sub(oldest)
     }
 
-    /// Number of the newest segment on disk.
+    /// Returns the number of the newest segment on disk.
     pub fn newest(&self) -> u64 {
         self.newest.load(Ordering::Acquire)
     }
 
-    /// Number and base of the segment behind this one.
+    /// Returns the number and base of the next segment after this one.
     pub fn segment_after(&self, number: u64) -> Option<(u64, u64)> {
         self.segments
             .lock()
@@ -62,7 +62,7 @@ impl Log {
         self.disk.open(&path_of(&self.directory, number))
     }
 
-    /// When a segment was last written to; `None` when the disk does not tell.
+    /// Returns the modification time of a segment, if the disk provides one.
     pub fn modified(&self, number: u64) -> io::Result<Option<SystemTime>> {
         self.disk.modified(&path_of(&self.directory, number))
     }

@@ -54,7 +54,7 @@ fn a_hash_that_does_not_fit_in_memory_is_taken_and_merged_in_parts() {
 }
 
 #[test]
-fn own_records_reach_the_new_tree_only_when_they_are_durable() {
+fn local_records_reach_the_new_tree_only_when_they_are_durable() {
     let a = Site::new(1, 1).write_as_master();
     let mut b = Site::new(2, 1).write_as_master();
     let mut resync = Resync::begin(&a, &b, Mode::Merge);

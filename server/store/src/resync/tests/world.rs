@@ -105,7 +105,7 @@ fn open_on(directory: &Path, disk: &Arc<dyn Disk>) -> Result<Arc<Database>, Stor
     Ok(Database::open(0, directory, disk, &engine, options)?.0)
 }
 
-/// A database with its directory and what it draws by.
+/// A database with its directory, clock and random generator.
 pub(crate) struct Site {
     pub(crate) directory: tempfile::TempDir,
     pub(crate) database: Arc<Database>,
@@ -113,13 +113,13 @@ pub(crate) struct Site {
     pub(crate) random: Rng,
     pub(crate) clock: u64,
     pub(crate) life: Origin,
-    /// Keys it draws from: fewer later, so that the rest keeps what a resync made of it.
+    /// Number of keys that random commands use. Tests reduce it so that the other keys keep the result of a resync.
     pub(crate) keys: u64,
 }
 
-/// Where all clocks begin, in milliseconds.
+/// Initial time of all clocks, in milliseconds.
 const BEGIN_MS: u64 = 1_000_000;
-/// After everything that expires in a test.
+/// A time after all expiries of a test.
 pub(crate) const LATE_MS: u64 = BEGIN_MS * 2;
 
 impl Site {
@@ -149,7 +149,7 @@ impl Site {
         self
     }
 
-    /// One command of this draft.
+    /// Commits the changes of `change` as one record.
     pub(crate) fn command(&mut self, change: impl FnOnce(&mut Draft<'_>)) {
         self.clock += 3;
         let wall = stamp_of_ms(self.clock);
@@ -170,7 +170,7 @@ impl Site {
         locked.flush().expect("commits");
     }
 
-    /// A random command, or a step of upkeep.
+    /// Runs a random command or maintenance step.
     pub(crate) fn act(&mut self) {
         let mut random = self.random.clone();
         let key = name(random.u64(..self.keys));
@@ -265,7 +265,7 @@ impl Site {
 }
 
 const KEYS: u64 = 60;
-/// Keys behind those that hold lists, sorted sets and sets, some of them large.
+/// Number of additional keys that hold lists, sorted sets and sets, some of them large.
 const COLLECTIONS: u64 = 6;
 
 /// Changes a list, a sorted set or a set.
@@ -355,7 +355,7 @@ impl Link {
         }
     }
 
-    /// Tells the receiver of all origins.
+    /// Announces all origins to the receiver.
     pub(crate) fn announce(&mut self, to: &Database) {
         let origins = self.from.commit().history.origins.clone();
         for (_, origin) in origins.iter().skip(self.map.len()) {
@@ -363,7 +363,7 @@ impl Link {
         }
     }
 
-    /// Hands over up to this many records; whether anything was left is the answer.
+    /// Reads up to `most` entries and passes the records to `take`. Returns false at the end of the log.
     pub(crate) fn pump(
         &mut self,
         to: &Database,
@@ -395,7 +395,7 @@ impl Link {
     }
 }
 
-/// A full resync on its way: the source's scan, its log, and the receiver.
+/// A full resync in progress: the source's scan, its log, and the receiver.
 pub(crate) struct Resync {
     pub(crate) source: Source,
     pub(crate) link: Link,
@@ -422,7 +422,7 @@ impl Resync {
         }
     }
 
-    /// One chunk. False at the end of the scan.
+    /// Transfers one chunk. Returns false at the end of the scan.
     pub(crate) fn scan(&mut self, to: &Site, bytes: usize) -> bool {
         let mut packed = Vec::new();
         let chunk = self.source.next_chunk(bytes, &mut packed).expect("scans");
