@@ -6,8 +6,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use jiff::Timestamp;
 use tandem_config::deployment::PASSWORD_VARIABLE;
-use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Endpoint, Failure};
+use tandem_operator_core::instance_client::{
+    BULK_TIMEOUT, Connection, Endpoint, Failure, call_for_bytes, full_status,
+};
 use tandem_operator_core::view;
+use tandem_proto::admin::{AdminCommand, BulkCommand};
 use tandem_proto::status::{Role, SYSTEM_DATABASE};
 
 use super::archive::{Archive, Manifest};
@@ -15,7 +18,7 @@ use super::location::Location;
 
 /// Size of a part before compression.
 const PART_BYTES: usize = 16 << 20;
-/// Below the smallest `timeout` of a server.
+/// Interval of pings; shorter than the smallest idle `timeout` of a server.
 const PING_INTERVAL: Duration = Duration::from_millis(400);
 
 #[derive(Debug, clap::Args)]
@@ -45,7 +48,7 @@ pub(crate) async fn run(options: Options) -> Result<()> {
     let mut server = options.endpoint.connect(PASSWORD_VARIABLE).await?;
     options.store.create()?;
     let archive = options.store.open()?;
-    let status = server.status().await?;
+    let status = full_status(&mut server).await?;
     let mut backup = Manifest::new(&status.cluster_id, Timestamp::now())?;
     for database in status
         .databases
@@ -66,7 +69,7 @@ pub(crate) async fn run(options: Options) -> Result<()> {
         "this instance has not received any data yet; back up its primary"
     );
     if has_functions(&mut server).await? {
-        let dump = server.bytes(&["FUNCTION", "DUMP"]).await?;
+        let dump = call_for_bytes(&mut server, &["FUNCTION", "DUMP"]).await?;
         backup.functions = Some(archive.put(&mut backup, &dump).await?);
     }
     archive.complete(&backup).await?;
@@ -85,8 +88,8 @@ pub(super) async fn has_functions(server: &mut Connection) -> Result<bool> {
     Ok(libraries.as_elements().is_some_and(|all| !all.is_empty()))
 }
 
-/// Waits for the store and pings the server meanwhile. The server would close an idle connection, and with it the
-/// transfer.
+/// Awaits a request to the store, and pings the server meanwhile. Otherwise the server might close the idle connection,
+/// which would end the transfer.
 pub(super) async fn keep_alive<T>(
     server: &mut Connection,
     request: impl Future<Output = Result<T>>,
@@ -110,10 +113,9 @@ async fn save(
     number: u32,
 ) -> Result<()> {
     let mut part = Vec::new();
+    let args = AdminCommand::Bulk(BulkCommand::Backup { database: number }).to_args();
     loop {
-        let piece = server
-            .bytes(&["TANDEM", "BACKUP", &number.to_string()])
-            .await?;
+        let piece = call_for_bytes(server, &args).await?;
         if piece.is_empty() || part.len() + piece.len() > PART_BYTES {
             let checksum = keep_alive(server, archive.put(backup, &part)).await?;
             backup.databases.entry(number).or_default().push(checksum);

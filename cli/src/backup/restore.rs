@@ -2,9 +2,10 @@
 
 use anyhow::{Context as _, Result, bail, ensure};
 use tandem_config::deployment::PASSWORD_VARIABLE;
-use tandem_operator_core::instance_client::{Connection, Endpoint};
+use tandem_operator_core::instance_client::{Connection, Endpoint, call_for_bytes, full_status};
 use tandem_operator_core::tools::restore::Selection;
 use tandem_operator_core::view;
+use tandem_proto::admin::{AdminCommand, BulkCommand};
 
 use super::archive::{Archive, Listing, Manifest};
 use super::create::{has_functions, keep_alive};
@@ -38,7 +39,7 @@ pub(crate) async fn run(
             .with_context(|| format!("there is no complete backup {id}; see `backup --list`"))?
     } else {
         let listing = keep_alive(&mut server, archive.list()).await?;
-        newest(listing, &server.status().await?.cluster_id)?
+        newest(listing, &full_status(&mut server).await?.cluster_id)?
     };
     if let Some(number) = selection.database {
         backup.databases.retain(|saved, _| *saved == number);
@@ -74,8 +75,7 @@ pub(crate) async fn run(
     if let Some(part) = &backup.functions {
         let dump = keep_alive(&mut server, archive.get(&backup, part)).await?;
         let command: [&[u8]; 4] = [b"FUNCTION", b"RESTORE", &dump, b"REPLACE"];
-        server
-            .bytes(&command)
+        call_for_bytes(&mut server, &command)
             .await
             .context("the data was restored, but not the functions; repeat the command")?;
         view::put("functions: restored\n");
@@ -83,7 +83,7 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// Chooses among the backups that the server has not taken itself, unless they come from several data sets.
+/// Returns the newest backup of a data set other than the server's. Fails if the choice is ambiguous.
 fn newest(listing: Listing, own: &str) -> Result<Manifest> {
     let mut all = listing.complete;
     ensure!(!all.is_empty(), "the store has no complete backup");
@@ -106,25 +106,22 @@ fn newest(listing: Listing, own: &str) -> Result<Manifest> {
     Ok(newest)
 }
 
-/// Returns false if the server has the writes in the backup already.
+/// Sends one database of a backup. Returns false if the server already has its writes.
 async fn send(
     server: &mut Connection,
     archive: &Archive,
     backup: &Manifest,
     (saved, number): (u32, u32),
 ) -> Result<bool> {
-    let numbers = [number.to_string(), saved.to_string()];
     for part in &backup.databases[&saved] {
         let bytes = keep_alive(server, archive.get(backup, part)).await?;
         for piece in bytes.chunks(PIECE_BYTES) {
-            let command: [&[u8]; 5] = [
-                b"TANDEM",
-                b"RESTORE",
-                numbers[0].as_bytes(),
-                numbers[1].as_bytes(),
-                piece,
-            ];
-            match server.bytes(&command).await?.as_slice() {
+            let command = AdminCommand::Bulk(BulkCommand::Restore {
+                database: number,
+                saved_database: saved,
+                piece: piece.to_vec(),
+            });
+            match call_for_bytes(server, &command.to_args()).await?.as_slice() {
                 b"more" => {}
                 reply => return Ok(reply == b"done"),
             }

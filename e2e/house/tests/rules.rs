@@ -69,7 +69,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "tandem-plan",
             "tandem-proto",
             "tandem-config",
-            "tandem-node",
+            "tandem-client",
         ],
     ),
     (

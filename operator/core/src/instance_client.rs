@@ -1,29 +1,29 @@
-//! Client for one instance: one connection, each command with a deadline.
+//! The operator's client for one instance: one connection, with a timeout for each command.
 
 mod access;
-mod connection;
 mod endpoint;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use tandem_plan::Address;
+use tandem_proto::admin::{AdminCommand, Peer, RwCommand};
 use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::value::Value;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 pub use access::{
     AUTHORITIES_KEY, Access, CERTIFICATE_KEY, Identity, IdentityError, PRIVATE_KEY_KEY,
 };
-pub use connection::{Connection, Failure};
-pub use endpoint::{BULK_TIMEOUT, Endpoint};
+pub use endpoint::{BULK_TIMEOUT, Endpoint, call_for_bytes, full_status};
+pub use tandem_client::{Connection, Error as Failure};
 
-/// Deadline of a connection attempt, with the password.
+/// Timeout for connecting, including authentication.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Deadline of a short command.
+/// Timeout for a short command.
 pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Failure of a command to an instance.
@@ -33,7 +33,7 @@ pub enum Error {
     #[error("{address}: {verb} failed")]
     Command {
         address: Address,
-        verb: &'static str,
+        verb: String,
         #[source]
         source: Failure,
     },
@@ -41,14 +41,14 @@ pub enum Error {
     #[error("{address}: the answer to {verb} cannot be read")]
     Decode {
         address: Address,
-        verb: &'static str,
+        verb: String,
         #[source]
         source: serde_json::Error,
     },
 }
 
 impl Error {
-    /// Whether the instance has another password.
+    /// Whether the instance rejected the password.
     pub fn is_wrong_password(&self) -> bool {
         matches!(
             self,
@@ -59,8 +59,8 @@ impl Error {
         )
     }
 
-    /// Whether there was no answer in time.
-    fn is_late(&self) -> bool {
+    /// Whether the command timed out.
+    fn is_timeout(&self) -> bool {
         matches!(
             self,
             Self::Command {
@@ -71,13 +71,13 @@ impl Error {
     }
 }
 
-/// The answer to a promotion.
+/// The reply to `TANDEM PROMOTE`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Promotion {
-    /// The epoch it writes under.
+    /// Epoch of the new primary.
     pub epoch: u64,
     pub incarnation: String,
-    /// Records it collected first.
+    /// Number of records that it collected from other instances.
     pub collected_records: u64,
     /// Duration of the collection.
     pub elapsed_ms: u64,
@@ -94,7 +94,7 @@ pub struct InstanceClient {
 }
 
 impl InstanceClient {
-    /// Connects without TLS; every later command ends within `response_timeout`.
+    /// Connects without TLS. `response_timeout` applies to each command.
     pub async fn connect(
         address: &Address,
         password: Option<&str>,
@@ -110,8 +110,7 @@ impl InstanceClient {
         response_timeout: Duration,
     ) -> Result<Self, Error> {
         let connecting = async {
-            let stream = TcpStream::connect((address.host.as_str(), address.port)).await?;
-            stream.set_nodelay(true)?;
+            let stream = tandem_client::connect((address.host.as_str(), address.port)).await?;
             let mut connection = access.connect(stream).await?;
             if let Some(password) = password {
                 connection.authenticate(password, CONNECT_TIMEOUT).await?;
@@ -122,7 +121,7 @@ impl InstanceClient {
         let connected = connected.unwrap_or(Err(Failure::Timeout(CONNECT_TIMEOUT)));
         let connection = connected.map_err(|source| Error::Command {
             address: address.clone(),
-            verb: "connect",
+            verb: "connect".into(),
             source,
         })?;
         Ok(Self {
@@ -133,8 +132,8 @@ impl InstanceClient {
         })
     }
 
-    /// Connects with the first password that is taken; without any when none is. An instance that
-    /// was given wrong ones lately is slow to refuse one more, so the next one is tried at a timeout, too.
+    /// Tries each password in turn, then none. An instance delays its reply after recent failed logins, so a timeout
+    /// also moves on to the next password.
     pub async fn connect_with_any(
         address: &Address,
         access: &Access,
@@ -143,142 +142,125 @@ impl InstanceClient {
         for (at, password) in access.passwords.iter().enumerate() {
             let is_last = at + 1 == access.passwords.len();
             match Self::open(address, access, Some(password), response_timeout).await {
-                Err(error) if error.is_wrong_password() || (error.is_late() && !is_last) => {}
+                Err(error) if error.is_wrong_password() || (error.is_timeout() && !is_last) => {}
                 outcome => return outcome,
             }
         }
         Self::open(address, access, None, response_timeout).await
     }
 
-    /// `TANDEM STATUS`.
+    /// Sends `TANDEM STATUS`.
     pub async fn status(&mut self) -> Result<InstanceStatus, Error> {
-        self.json("TANDEM STATUS", &["STATUS".into()]).await
+        self.json(AdminCommand::Status).await
     }
 
-    /// `TANDEM STATUS` as a probe, which tells the instance that the operator reaches it.
-    pub async fn probe(&mut self, hang_ms: u64) -> Result<InstanceStatus, Error> {
-        let words = ["STATUS".into(), "PROBE".into(), hang_ms.to_string()];
-        let words = if self.has_rw_port {
-            &words
+    /// Sends `TANDEM STATUS` as a probe, which confirms to the instance that the operator reaches it.
+    pub async fn probe(&mut self, hang_timeout_ms: u64) -> Result<InstanceStatus, Error> {
+        let command = if self.has_rw_port {
+            AdminCommand::Probe { hang_timeout_ms }
         } else {
-            &words[..1]
+            AdminCommand::Status
         };
-        let status: InstanceStatus = self.json("TANDEM STATUS", words).await?;
+        let status: InstanceStatus = self.json(command).await?;
         self.has_rw_port = status.rw.is_some();
         Ok(status)
     }
 
-    /// `TANDEM RW SET`: names the holder of the `rw-port`.
+    /// Sends [`RwCommand::Set`].
     pub async fn set_route(&mut self, route: &Route) -> Result<(), Error> {
-        self.route("SET", route).await
+        self.run(AdminCommand::Rw(RwCommand::Set(route.clone())))
+            .await
     }
 
-    /// `TANDEM RW RELEASE`: the same for the former holder, which replies when its clients have left.
+    /// Sends [`RwCommand::Release`].
     pub async fn release_rw(&mut self, route: &Route) -> Result<(), Error> {
-        self.route("RELEASE", route).await
+        self.run(AdminCommand::Rw(RwCommand::Release(route.clone())))
+            .await
     }
 
-    async fn route(&mut self, verb: &str, route: &Route) -> Result<(), Error> {
-        let Address { host, port } = route.address.clone().unwrap_or_default();
-        let (term, port) = (route.term.to_string(), port.to_string());
-        let words = ["TANDEM", "RW", verb, &term, &route.holder, &host, &port];
-        self.call("TANDEM RW", &words).await.map(drop)
-    }
-
-    /// `TANDEM RW OPEN`: the holder begins to serve the `rw-port`.
+    /// Sends [`RwCommand::Open`].
     pub async fn open_rw(&mut self, term: u64) -> Result<(), Error> {
-        let words = ["TANDEM", "RW", "OPEN", &term.to_string()];
-        self.call("TANDEM RW", &words).await.map(drop)
+        self.run(AdminCommand::Rw(RwCommand::Open { term })).await
     }
 
-    /// `TANDEM PROMOTE`: collects from `from`, at most `collect`, and opens under `epoch`.
+    /// Sends [`AdminCommand::Promote`], which collects records for at most `collect`.
     pub async fn promote(
         &mut self,
         epoch: u64,
         from: &[Address],
         collect: Duration,
     ) -> Result<Promotion, Error> {
-        let mut arguments = vec!["PROMOTE".to_string(), epoch.to_string()];
-        for address in from {
-            arguments.push("FROM".into());
-            arguments.push(address.to_string());
-        }
-        arguments.push("TIMEOUT".into());
-        arguments.push(collect.as_millis().to_string());
-        self.json("TANDEM PROMOTE", &arguments).await
+        let (from, timeout) = (from.to_vec(), Some(collect));
+        self.json(AdminCommand::Promote {
+            epoch,
+            from,
+            timeout,
+        })
+        .await
     }
 
-    /// `TANDEM FOLLOW`.
+    /// Sends [`AdminCommand::Follow`].
     pub async fn follow(&mut self, epoch: u64, primary: &Address) -> Result<(), Error> {
-        let arguments = [
-            "FOLLOW".to_string(),
-            epoch.to_string(),
-            primary.host.clone(),
-            primary.port.to_string(),
-        ];
-        self.tandem("TANDEM FOLLOW", &arguments).await.map(drop)
+        let primary = primary.clone();
+        self.run(AdminCommand::Follow { epoch, primary }).await
     }
 
-    /// `TANDEM DEMOTE`: it writes no more, and takes no role under an epoch up to this one.
+    /// Sends [`AdminCommand::Demote`].
     pub async fn demote(&mut self, epoch: u64) -> Result<(), Error> {
-        let arguments = ["DEMOTE".to_string(), epoch.to_string()];
-        self.tandem("TANDEM DEMOTE", &arguments).await.map(drop)
+        self.run(AdminCommand::Demote { epoch }).await
     }
 
-    /// `DEBUG CUT-LINKS`: simulates a network partition.
+    /// Sends `DEBUG CUT-LINKS`, which simulates a network partition.
     pub async fn cut_links(&mut self, duration: Duration) -> Result<(), Error> {
         let words = ["DEBUG", "CUT-LINKS", &duration.as_millis().to_string()];
         self.call("DEBUG CUT-LINKS", &words).await.map(drop)
     }
 
-    /// `TANDEM DISCONNECT`: clients that have written are disconnected, each between two commands.
+    /// Sends [`AdminCommand::Disconnect`].
     pub async fn disconnect_clients(&mut self) -> Result<(), Error> {
-        self.tandem("TANDEM DISCONNECT", &["DISCONNECT".to_string()])
-            .await
-            .map(drop)
+        self.run(AdminCommand::Disconnect).await
     }
 
-    /// `TANDEM PEERS`: all groups that it is linked with. A former release knows only `TANDEM PEER`, which is
-    /// for one.
+    /// Replaces the peers. A single one is sent as `TANDEM PEER`, because older releases do not know `PEERS`.
     pub async fn set_peers(&mut self, peers: &[(Address, u32)]) -> Result<(), Error> {
-        let (verb, word) = match peers {
-            [_] => ("TANDEM PEER", "PEER"),
-            _ => ("TANDEM PEERS", "PEERS"),
+        let command = if let [(address, server_id)] = peers {
+            AdminCommand::Peer {
+                address: address.clone(),
+                server_id: *server_id,
+            }
+        } else {
+            let peer = |(target, server_id)| Peer {
+                target,
+                server_id,
+                password: None,
+            };
+            AdminCommand::Peers(peers.iter().cloned().map(peer).collect())
         };
-        let mut arguments = vec![word.to_string()];
-        for (peer, server_id) in peers {
-            arguments.extend([
-                peer.host.clone(),
-                peer.port.to_string(),
-                server_id.to_string(),
-            ]);
-        }
-        self.tandem(verb, &arguments).await.map(drop)
+        self.run(command).await
     }
 
-    /// `TANDEM REMOVE`: a group that has left the data set.
+    /// Sends [`AdminCommand::Remove`] without `FORCE`.
     pub async fn remove(&mut self, server_id: u32) -> Result<(), Error> {
-        let arguments = ["REMOVE".to_string(), server_id.to_string()];
-        self.tandem("TANDEM REMOVE", &arguments).await.map(drop)
+        let is_forced = false;
+        self.run(AdminCommand::Remove {
+            server_id,
+            is_forced,
+        })
+        .await
     }
 
-    /// `TANDEM MEMBERS`.
+    /// Sends [`AdminCommand::Members`].
     pub async fn members(&mut self, server_ids: &[u32]) -> Result<(), Error> {
-        let mut arguments = vec!["MEMBERS".to_string()];
-        arguments.extend(server_ids.iter().map(u32::to_string));
-        self.tandem("TANDEM MEMBERS", &arguments).await.map(drop)
+        self.run(AdminCommand::Members(server_ids.to_vec())).await
     }
 
-    /// `TANDEM INSTANCES`: sets the instances of the group. Any others have been removed.
+    /// Sends [`AdminCommand::Instances`].
     pub async fn instances(&mut self, ids: &[String]) -> Result<(), Error> {
-        let arguments: Vec<String> = std::iter::once("INSTANCES".to_string())
-            .chain(ids.iter().cloned())
-            .collect();
-        self.tandem("TANDEM INSTANCES", &arguments).await.map(drop)
+        self.run(AdminCommand::Instances(ids.to_vec())).await
     }
 
-    /// `SLAVEOF`: a full resync, by merge from the peer; with `force` it takes the source's state
-    /// instead of its own, as a replica does.
+    /// Sends `SLAVEOF`, which starts a full resync that merges the data of the peer. With `force`, that data replaces
+    /// the local data, as on a replica.
     pub async fn full_resync(&mut self, source: &Address, force: bool) -> Result<(), Error> {
         let port = source.port.to_string();
         let mut words = vec!["SLAVEOF", &source.host, &port];
@@ -286,33 +268,29 @@ impl InstanceClient {
         self.call("SLAVEOF", &words).await.map(drop)
     }
 
-    /// `CONFIG SET` of all of `settings`, which take effect together or not at all.
+    /// Sends `CONFIG SET`, which applies all of `settings` or none.
     pub async fn configure(&mut self, settings: &BTreeMap<String, String>) -> Result<(), Error> {
         let pairs = settings.iter().flat_map(|(key, value)| [&**key, &**value]);
         let words: Vec<&str> = ["CONFIG", "SET"].into_iter().chain(pairs).collect();
         self.call("CONFIG SET", &words).await.map(drop)
     }
 
-    /// `DUP`: changes a duplication.
+    /// Sends `DUP`, which changes a duplication.
     pub async fn dup(&mut self, arguments: &[String]) -> Result<(), Error> {
         let arguments = arguments.iter().map(String::as_str);
         let words: Vec<&str> = ["DUP"].into_iter().chain(arguments).collect();
         self.call("DUP", &words).await.map(drop)
     }
 
-    async fn tandem(&mut self, verb: &'static str, arguments: &[String]) -> Result<Value, Error> {
-        let arguments = arguments.iter().map(String::as_str);
-        let words: Vec<&str> = ["TANDEM"].into_iter().chain(arguments).collect();
-        self.call(verb, &words).await
+    async fn run(&mut self, command: AdminCommand) -> Result<(), Error> {
+        let verb = format!("TANDEM {}", command.name());
+        self.call(&verb, &command.to_args()).await.map(drop)
     }
 
-    async fn json<T: for<'de> Deserialize<'de>>(
-        &mut self,
-        verb: &'static str,
-        arguments: &[String],
-    ) -> Result<T, Error> {
-        let answer = self.tandem(verb, arguments).await?;
-        let text = answer.as_bytes().unwrap_or_default();
+    async fn json<T: DeserializeOwned>(&mut self, command: AdminCommand) -> Result<T, Error> {
+        let verb = format!("TANDEM {}", command.name());
+        let reply = self.call(&verb, &command.to_args()).await?;
+        let text = reply.as_bytes().unwrap_or_default();
         serde_json::from_slice(text).map_err(|source| Error::Decode {
             address: self.address.clone(),
             verb,
@@ -320,11 +298,12 @@ impl InstanceClient {
         })
     }
 
-    async fn call(&mut self, verb: &'static str, words: &[&str]) -> Result<Value, Error> {
-        let answer = self.connection.call(words, self.response_timeout).await;
-        answer.map_err(|source| Error::Command {
+    /// Sends a command. `verb` names it in errors, which must not show its arguments.
+    async fn call(&mut self, verb: &str, args: &[impl AsRef<[u8]>]) -> Result<Value, Error> {
+        let reply = self.connection.call(args, self.response_timeout).await;
+        reply.map_err(|source| Error::Command {
             address: self.address.clone(),
-            verb,
+            verb: verb.into(),
             source,
         })
     }

@@ -6,28 +6,27 @@ use std::sync::Arc;
 
 use k8s_openapi::ByteString;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
-use tokio_rustls::TlsConnector;
+use tandem_client::tls::{InvalidIdentity, client_config, handshake};
+use tandem_client::{Connection, Stream};
 
-use super::connection::{Connection, Stream};
-
-/// Keys of a Secret with a certificate, as cert-manager writes them.
+/// Key of the certificate in a Secret, as cert-manager writes it.
 pub const CERTIFICATE_KEY: &str = "tls.crt";
-/// The private key of the certificate.
+/// Key of the certificate's private key.
 pub const PRIVATE_KEY_KEY: &str = "tls.key";
-/// Certificates of the authorities that have signed those of instances and clients.
+/// Key of the CA certificates that have signed those of instances and clients.
 pub const AUTHORITIES_KEY: &str = "ca.crt";
 
-/// Name that is sent to instances. They are known by the authority that signed their certificate, not by a name.
+/// Name that is sent as SNI. Instances are verified by their CA, not by their name.
 const SERVER_NAME: &str = "tandem";
 
 /// Credentials for the instances of a resource.
 #[derive(Debug, Clone, Default)]
 pub struct Access {
-    /// The present password, and older ones that an instance may still have.
+    /// The current password, followed by older ones that an instance may still have.
     pub passwords: Vec<String>,
-    /// The certificate that instances and the operator show to each other; `None` without TLS.
+    /// The certificate that the instances and the operator present to each other; `None` without TLS.
     pub identity: Option<Identity>,
 }
 
@@ -35,18 +34,17 @@ impl Access {
     /// Returns a connection over `stream`, encrypted if the instances have a certificate.
     ///
     /// # Errors
-    /// Fails if the instance is refused, or refuses.
+    /// Fails if the TLS handshake fails.
     pub async fn connect(&self, stream: impl Stream + 'static) -> io::Result<Connection> {
         let Some(Identity(config)) = &self.identity else {
-            return Ok(Connection::over(stream));
+            return Ok(Connection::new(stream));
         };
-        let name = ServerName::try_from(SERVER_NAME).map_err(io::Error::other)?;
-        let connector = TlsConnector::from(Arc::clone(config));
-        Ok(Connection::over(connector.connect(name, stream).await?))
+        let session = handshake(Arc::clone(config), SERVER_NAME, stream).await?;
+        Ok(Connection::new(session))
     }
 }
 
-/// A certificate, its key, and the authorities by which others are judged.
+/// A certificate, its key, and the CAs that verify the other side.
 #[derive(Debug, Clone)]
 pub struct Identity(Arc<ClientConfig>);
 
@@ -59,16 +57,16 @@ pub enum IdentityError {
         key: &'static str,
         expected: &'static str,
     },
-    /// The parts do not go together.
+    /// The certificate, key and CA do not match.
     #[error(transparent)]
-    Rejected(#[from] tandem_node::base::tls::TlsError),
+    Rejected(#[from] InvalidIdentity),
 }
 
 impl Identity {
     /// Reads the data of a Secret.
     ///
     /// # Errors
-    /// Returns what is missing or cannot be used.
+    /// Fails if an entry is missing or invalid.
     pub fn read(data: &BTreeMap<String, ByteString>) -> Result<Self, IdentityError> {
         let text = |key| data.get(key).map_or(&[][..], |bytes| bytes.0.as_slice());
         let certificates = |key| {
@@ -85,15 +83,9 @@ impl Identity {
         })?;
         let mut roots = RootCertStore::empty();
         for authority in certificates(AUTHORITIES_KEY)? {
-            roots
-                .add(authority)
-                .map_err(tandem_node::base::tls::TlsError::from)?;
+            roots.add(authority).map_err(InvalidIdentity::from)?;
         }
-        Ok(Self(tandem_node::base::tls::dial(
-            chain,
-            key,
-            &Arc::new(roots),
-        )?))
+        Ok(Self(client_config(chain, key, Arc::new(roots))?))
     }
 }
 
@@ -102,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_without_a_certificate_is_refused_with_the_key() {
+    fn the_error_names_the_invalid_key_of_the_secret() {
         let refused = |data: &BTreeMap<String, ByteString>| {
             let error = Identity::read(data).map(drop).unwrap_err();
             error.to_string()

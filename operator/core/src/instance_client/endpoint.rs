@@ -1,4 +1,4 @@
-//! A server as the command line of a tool names it.
+//! The command-line options with which a tool connects to a server, and the calls that the tools share.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::ByteString;
+use tandem_client::Connection;
 use tandem_config::deployment::password_in;
+use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::InstanceStatus;
-use tokio::net::TcpStream;
 
 use super::access::{AUTHORITIES_KEY, Access, CERTIFICATE_KEY, Identity, PRIVATE_KEY_KEY};
-use super::connection::Connection;
 
-/// Deadline of a command that reads or writes much data.
+/// Timeout for a command that reads or writes a lot of data.
 pub const BULK_TIMEOUT: Duration = Duration::from_mins(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -41,8 +41,7 @@ impl Endpoint {
                 identity: self.identity()?,
                 ..Access::default()
             };
-            let stream = TcpStream::connect(&self.server).await?;
-            stream.set_nodelay(true)?;
+            let stream = tandem_client::connect(&self.server).await?;
             let mut connection = access.connect(stream).await?;
             if let Ok(password) = std::env::var(password_variable) {
                 connection
@@ -72,26 +71,22 @@ impl Endpoint {
     }
 }
 
-impl Connection {
-    /// Sends a command whose reply is a string.
-    pub async fn bytes(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Vec<u8>> {
-        let reply = self.call(words, BULK_TIMEOUT).await?;
-        Ok(reply
-            .as_bytes()
-            .context("the reply is not a string")?
-            .to_vec())
-    }
+/// Sends a command whose reply is a string, and waits up to [`BULK_TIMEOUT`].
+pub async fn call_for_bytes(server: &mut Connection, args: &[impl AsRef<[u8]>]) -> Result<Vec<u8>> {
+    let reply = server.call(args, BULK_TIMEOUT).await?;
+    let bytes = reply.as_bytes().context("the reply is not a string")?;
+    Ok(bytes.to_vec())
+}
 
-    /// Sends `TANDEM STATUS`.
-    pub async fn status(&mut self) -> Result<InstanceStatus> {
-        let bytes = self.bytes(&["TANDEM", "STATUS"]).await?;
-        let status: InstanceStatus = serde_json::from_slice(&bytes)?;
-        let mut rows = status.databases.iter().flat_map(|one| &one.version_vector);
-        // Backups compare vectors of any age. Only servers that summarise rows know `FULL`.
-        if !rows.any(tandem_proto::status::VvRow::is_summary) {
-            return Ok(status);
-        }
-        let bytes = self.bytes(&["TANDEM", "STATUS", "FULL"]).await?;
-        Ok(serde_json::from_slice(&bytes)?)
+/// Returns the status with all rows of the version vectors, because backups compare vectors of any age.
+pub async fn full_status(server: &mut Connection) -> Result<InstanceStatus> {
+    let bytes = call_for_bytes(server, &AdminCommand::Status.to_args()).await?;
+    let status: InstanceStatus = serde_json::from_slice(&bytes)?;
+    let mut rows = status.databases.iter().flat_map(|one| &one.version_vector);
+    // Only releases that summarise rows know `FULL`.
+    if !rows.any(tandem_proto::status::VvRow::is_summary) {
+        return Ok(status);
     }
+    let bytes = call_for_bytes(server, &AdminCommand::FullStatus.to_args()).await?;
+    Ok(serde_json::from_slice(&bytes)?)
 }

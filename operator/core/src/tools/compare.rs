@@ -4,19 +4,20 @@
 //! digests of slices ─ differ twice ─▶ digests of their keys ─ differ in every round, unchanged ─▶ reported
 //! ```
 //!
-//! Between two rounds, each server receives all that the other had. A key that neither side has changed in
-//! the meantime can then only differ because of damage.
+//! Between two rounds, each server catches up with the other. A key that neither side has changed in the meantime can
+//! then differ only because of damage.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use tandem_proto::admin::{AdminCommand, BulkCommand};
 use tandem_proto::status::duplication::Direction;
 use tandem_proto::status::{DIGEST_SLICES, InstanceStatus, VvRow};
 use tandem_proto::value::Value;
 use tokio::time::{Instant, sleep};
 
-use crate::instance_client::{BULK_TIMEOUT, Connection};
+use crate::instance_client::{BULK_TIMEOUT, Connection, full_status};
 use crate::view;
 
 /// Exit code of a comparison that has found differences.
@@ -41,13 +42,13 @@ pub struct Comparison<'c> {
     pub timeout: Duration,
 }
 
-/// Keys with their digests here and there.
+/// Keys with their digest on each side, if they exist there.
 type Differences = BTreeMap<Vec<u8>, [Option<Vec<u8>>; 2]>;
 
 impl Comparison<'_> {
     /// Prints the keys that differ. Returns whether there are none.
     pub async fn run(mut self) -> Result<bool> {
-        let (here, there) = tokio::try_join!(self.here.0.status(), self.there.0.status())?;
+        let (here, there) = tokio::try_join!(full_status(self.here.0), full_status(self.there.0))?;
         ensure!(
             (here.instance_id, self.here.1) != (there.instance_id, self.there.1),
             "both addresses lead to the same database of the same instance; check them"
@@ -108,8 +109,8 @@ impl Comparison<'_> {
             self.catch_up().await?;
             for slices in std::mem::take(&mut unequal).chunks(SLICES_PER_COMMAND) {
                 let (here, there) = tokio::try_join!(
-                    self.here.ask("SLICEDIGESTS", slices),
-                    self.there.ask("SLICEDIGESTS", slices)
+                    self.here.slice_digests(slices),
+                    self.there.slice_digests(slices)
                 )?;
                 unequal.extend(
                     (0..slices.len())
@@ -122,11 +123,9 @@ impl Comparison<'_> {
     }
 
     async fn unequal_keys(&mut self, slice: usize) -> Result<Differences> {
-        let (slice, mut all) = ([slice], Differences::new());
-        let (here, there) = tokio::try_join!(
-            self.here.ask("KEYDIGESTS", &slice),
-            self.there.ask("KEYDIGESTS", &slice)
-        )?;
+        let mut all = Differences::new();
+        let (here, there) =
+            tokio::try_join!(self.here.key_digests(slice), self.there.key_digests(slice))?;
         for (side, words) in [here, there].iter().enumerate() {
             for [key, digest] in words.as_chunks().0 {
                 all.entry(key.clone()).or_default()[side] = Some(digest.clone());
@@ -155,10 +154,20 @@ impl Comparison<'_> {
 }
 
 impl Side<'_> {
-    async fn ask(&mut self, subcommand: &str, slices: &[usize]) -> Result<Vec<Vec<u8>>> {
-        let mut words = vec!["TANDEM".into(), subcommand.into(), self.1.to_string()];
-        words.extend(slices.iter().map(usize::to_string));
-        let reply = self.0.call(&words, BULK_TIMEOUT).await?;
+    async fn slice_digests(&mut self, slices: &[usize]) -> Result<Vec<Vec<u8>>> {
+        let (database, slices) = (self.1, slices.to_vec());
+        self.call(BulkCommand::SliceDigests { database, slices })
+            .await
+    }
+
+    async fn key_digests(&mut self, slice: usize) -> Result<Vec<Vec<u8>>> {
+        let database = self.1;
+        self.call(BulkCommand::KeyDigests { database, slice }).await
+    }
+
+    async fn call(&mut self, command: BulkCommand) -> Result<Vec<Vec<u8>>> {
+        let args = AdminCommand::Bulk(command).to_args();
+        let reply = self.0.call(&args, BULK_TIMEOUT).await?;
         let all = reply.as_elements().context("the reply is not a list")?;
         Ok(all
             .iter()
@@ -169,7 +178,7 @@ impl Side<'_> {
 
     /// Returns the records that the other side has to receive. A read-only copy sends none.
     async fn outgoing(&mut self) -> Result<Vec<VvRow>> {
-        let status = self.0.status().await?;
+        let status = full_status(self.0).await?;
         let mut duplications = status.cluster.iter().flat_map(|one| &one.duplications);
         let is_copy = duplications
             .any(|one| (one.terms.database, one.terms.direction) == (self.1, Direction::In));
@@ -181,7 +190,7 @@ impl Side<'_> {
     }
 
     async fn holds(&mut self, rows: &[VvRow]) -> Result<bool> {
-        let status = self.0.status().await?;
+        let status = full_status(self.0).await?;
         let held = self.vector(status);
         Ok(rows.iter().all(|row| row.is_reached_by(&held)))
     }

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::Portforwarder;
 use tandem_kubernetes::names::PORT_REDIS;
-use tandem_operator_core::instance_client::{Access, Connection};
+use tandem_operator_core::instance_client::{Access, Connection, call_for_bytes, full_status};
 use tandem_proto::status::InstanceStatus;
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -41,8 +41,8 @@ impl Tunnel {
         let (forwarder, stream) = forward(pods, instance, PORT_REDIS).await?;
         let mut connection = access.connect(stream).await.map_err(failed(instance))?;
         if let Some(password) = access.passwords.first() {
-            let taken = connection.authenticate(password, OPEN_TIMEOUT).await;
-            taken.map_err(failed(instance))?;
+            let authenticated = connection.authenticate(password, OPEN_TIMEOUT).await;
+            authenticated.map_err(failed(instance))?;
         }
         Ok(Self {
             instance: instance.into(),
@@ -51,19 +51,16 @@ impl Tunnel {
         })
     }
 
-    /// `TANDEM STATUS`.
+    /// Returns the full status of the instance.
     pub(crate) async fn status(&mut self) -> Result<InstanceStatus, Error> {
-        self.connection
-            .status()
+        full_status(&mut self.connection)
             .await
             .map_err(failed(&self.instance))
     }
 
     /// Sends a command whose reply is text.
-    pub(crate) async fn text(&mut self, words: &[&str]) -> Result<String, Error> {
-        let bytes = self
-            .connection
-            .bytes(words)
+    pub(crate) async fn text(&mut self, args: &[impl AsRef<[u8]>]) -> Result<String, Error> {
+        let bytes = call_for_bytes(&mut self.connection, args)
             .await
             .map_err(failed(&self.instance))?;
         Ok(String::from_utf8_lossy(&bytes).into_owned())

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tandem_operator_core::error::chain;
 use tandem_operator_core::view;
+use tandem_proto::admin::{AdminCommand, BulkCommand};
 use tandem_proto::status::{InstanceStatus, VvRow};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -130,9 +131,8 @@ async fn round(tunnels: &mut BTreeMap<String, Tunnel>) -> Result<Samples, Error>
 
 async fn sample(tunnel: &mut Tunnel, database: u32) -> Result<Sample, Error> {
     let before = tunnel.status().await?;
-    let digest = tunnel
-        .text(&["TANDEM", "DIGEST", &database.to_string()])
-        .await?;
+    let command = AdminCommand::Bulk(BulkCommand::Digest { database });
+    let digest = tunnel.text(&command.to_args()).await?;
     let after = tunnel.status().await?;
     Ok(Sample::of(&before, digest, &after, database))
 }
