@@ -62,7 +62,7 @@ impl Flags {
         Self(self.0 | other.0)
     }
 
-    /// Adds `other` if `condition`.
+    /// Adds `other` if `condition` is true.
     #[must_use]
     pub(crate) const fn with(self, other: Self, condition: bool) -> Self {
         if condition { self.union(other) } else { self }

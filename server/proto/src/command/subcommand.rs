@@ -119,7 +119,7 @@ subcommands! { CLIENT:
     "no-touch" 3 "7.2.0" "(ON | OFF)"
         "Has no effect: the time of the last access to a key is not kept.",
     "pause" -3 "3.0.0" "milliseconds [WRITE | ALL]"
-        "Lets commands of clients wait: all of them, or those that write.",
+        "Suspends all commands of clients, or only writes.",
     "reply" 3 "3.2.0" "(ON | OFF | SKIP)" "Turns the replies to the connection on or off.",
     "setinfo" 4 "7.2.0" "(LIB-NAME libname | LIB-VER libver)"
         "Sets the name or the version of the client library.",
@@ -129,7 +129,7 @@ subcommands! { CLIENT:
         "Enables or disables invalidations for client-side caching.",
     "trackinginfo" 2 "6.2.0" "" "Returns the tracking options of the connection.",
     "unblock" -3 "5.0.0" "client-id [TIMEOUT | ERROR]"
-        "Ends the wait of a client that a blocking command holds.",
+        "Unblocks a client that waits in a blocking command.",
     "unpause" 2 "6.2.0" "" "Ends a pause.",
 }
 
@@ -186,30 +186,30 @@ subcommands! { FUNCTION:
     "delete" 3 "7.0.0" "library-name" "Removes a library.",
     "dump" 2 "7.0.0" "" "Returns all libraries in the format of FUNCTION RESTORE.",
     "flush" -2 "7.0.0" "[ASYNC | SYNC]" "Removes all libraries.",
-    "kill" 2 "7.0.0" "" "Ends a function that other clients wait for; what it has written is dropped.",
+    "kill" 2 "7.0.0" "" "Ends a function that blocks other clients, and discards its writes.",
     "list" -2 "7.0.0" "[LIBRARYNAME library-name-pattern] [WITHCODE]"
         "Returns the libraries with their functions.",
     "load" -3 "7.0.0" "[REPLACE] function-code" "Adds a library.",
     "restore" -3 "7.0.0" "serialized-value [FLUSH | APPEND | REPLACE]"
         "Adds the libraries that FUNCTION DUMP returned.",
-    "stats" 2 "7.0.0" "" "Returns the function that runs, and how many functions there are.",
+    "stats" 2 "7.0.0" "" "Returns the running function and the number of functions.",
 }
 
 subcommands! { LATENCY:
-    "doctor" 2 "2.8.13" "" "Explains the events that were kept, and suggests remedies.",
+    "doctor" 2 "2.8.13" "" "Analyses the recorded events, and suggests remedies.",
     "graph" 3 "2.8.13" "event" "Draws the durations of an event.",
     "histogram" -2 "7.0.0" "[command...]"
-        "Returns how many calls of all commands, or of those given, took how long.",
-    "history" 3 "2.8.13" "event" "Returns when an event took long, and how long.",
+        "Returns the latency histogram of all commands, or of those given.",
+    "history" 3 "2.8.13" "event" "Returns the times and durations of an event's latency spikes.",
     "latest" 2 "2.8.13" "" "Returns the newest and the longest duration of each event.",
-    "reset" -2 "2.8.13" "[event...]" "Forgets all events, or those given.",
+    "reset" -2 "2.8.13" "[event...]" "Removes all events, or those given.",
 }
 
 subcommands! { MEMORY:
     "doctor" 2 "4.0.0" "" "Reports whether the memory budget is sufficient.",
     "malloc-stats" 2 "4.0.0" "" "Reports that the allocator has no statistics.",
     "purge" 2 "4.0.0" "" "Has no effect: the allocator returns unused memory by itself.",
-    "stats" 2 "4.0.0" "" "Returns figures about the use of memory.",
+    "stats" 2 "4.0.0" "" "Returns memory statistics.",
     "usage" -3 "4.0.0" "key [SAMPLES count]" "Returns the bytes of memory that a key takes.",
 }
 
@@ -225,19 +225,19 @@ subcommands! { OBJECT:
 }
 
 subcommands! { PUBSUB:
-    "channels" -2 "2.8.0" "[pattern]" "Returns the channels that are listened to.",
-    "numpat" 2 "2.8.0" "" "Returns the number of patterns that are listened to.",
-    "numsub" -2 "2.8.0" "[channel...]" "Returns how many clients listen to each channel.",
-    "shardchannels" -2 "7.0.0" "[pattern]" "Returns the shard channels that are listened to.",
+    "channels" -2 "2.8.0" "[pattern]" "Returns the channels that have subscribers.",
+    "numpat" 2 "2.8.0" "" "Returns the number of patterns that have subscribers.",
+    "numsub" -2 "2.8.0" "[channel...]" "Returns the number of subscribers of each channel.",
+    "shardchannels" -2 "7.0.0" "[pattern]" "Returns the shard channels that have subscribers.",
     "shardnumsub" -2 "7.0.0" "[shardchannel...]"
-        "Returns how many clients listen to each shard channel.",
+        "Returns the number of subscribers of each shard channel.",
 }
 
 subcommands! { SCRIPT:
     "debug" 3 "3.2.0" "(YES | SYNC | NO)" "Accepts only NO: there is no debugger.",
     "exists" -3 "2.6.0" "sha1..." "Returns for each digest whether that script is known.",
-    "flush" -2 "2.6.0" "[ASYNC | SYNC]" "Forgets all scripts.",
-    "kill" 2 "2.6.0" "" "Ends a script that other clients wait for; what it has written is dropped.",
+    "flush" -2 "2.6.0" "[ASYNC | SYNC]" "Removes all scripts from the cache.",
+    "kill" 2 "2.6.0" "" "Ends a script that blocks other clients, and discards its writes.",
     "load" 3 "2.6.0" "script" "Adds a script without running it.",
 }
 
@@ -249,13 +249,13 @@ subcommands! { SLOWLOG:
 
 subcommands! { XGROUP:
     "create" -5 "5.0.0" "key group (id | $) [MKSTREAM] [ENTRIESREAD entries-read]"
-        "Adds a group that reads from behind an id on.",
+        "Adds a group that reads the entries after an id.",
     "createconsumer" 5 "6.2.0" "key group consumer" "Adds a consumer.",
     "delconsumer" 5 "5.0.0" "key group consumer"
         "Removes a consumer with its pending entries. Returns their number.",
     "destroy" 4 "5.0.0" "key group" "Removes a group.",
     "setid" -5 "5.0.0" "key group (id | $) [ENTRIESREAD entries-read]"
-        "Lets a group read from behind another id on.",
+        "Sets the id after which a group reads.",
 }
 
 subcommands! { XINFO:

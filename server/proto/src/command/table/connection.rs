@@ -5,7 +5,7 @@ macro_rules! connection_commands {
         Ping "ping" -1 [FAST] []
             "1.0.0" "O(1)"
             "[message]"
-            "Answers, to show that the server does.",
+            "Checks that the server responds.",
         Echo "echo" 2 [LOADING STALE FAST] []
             "1.0.0" "O(1)"
             "message"
@@ -13,11 +13,11 @@ macro_rules! connection_commands {
         Hello "hello" -1 [NOSCRIPT LOADING STALE FAST NO_AUTH] []
             "6.0.0" "O(1)"
             "[protover [AUTH username password] [SETNAME clientname]]"
-            "Picks the protocol of a connection, with password and name if given.",
+            "Selects the protocol, and optionally authenticates and names the connection.",
         Select "select" 2 [LOADING STALE FAST] []
             "1.0.0" "O(1)"
             "index"
-            "Picks the database of a connection.",
+            "Selects the database of the connection.",
         Client "client" -2 [NOSCRIPT LOADING STALE CONTAINER] []
             "2.4.0" "O(N) for N connections"
             ""
@@ -25,7 +25,7 @@ macro_rules! connection_commands {
         Auth "auth" -2 [NOSCRIPT LOADING STALE FAST NO_AUTH] []
             "1.0.0" "O(1)"
             "[username] password"
-            "Says who the client is.",
+            "Authenticates the connection.",
         Asking "asking" 1 [FAST] []
             "3.0.0" "O(1)"
             ""
@@ -41,11 +41,11 @@ macro_rules! connection_commands {
         Quit "quit" -1 [NOSCRIPT LOADING STALE FAST NO_AUTH] []
             "1.0.0" "O(1)"
             ""
-            "Ends a connection.",
+            "Closes the connection.",
         Reset "reset" 1 [NOSCRIPT LOADING STALE FAST NO_AUTH] []
             "6.2.0" "O(1)"
             ""
-            "Puts a connection back into the state of a new one.",
+            "Resets the connection to its initial state.",
     } } };
 }
 pub(super) use connection_commands;

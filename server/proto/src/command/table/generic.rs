@@ -9,7 +9,7 @@ macro_rules! generic_commands {
         Unlink "unlink" -2 [WRITE FAST] [from(1, Remove)]
             "4.0.0" "O(N) for N keys; their elements are freed in the background, with exceptions"
             "key..."
-            "Removes keys; their memory is given back later.",
+            "Removes keys, and frees their memory later.",
         Exists "exists" -2 [READONLY FAST] [from(1, Look)]
             "1.0.0" "O(N) for N keys"
             "key..."
@@ -85,7 +85,7 @@ macro_rules! generic_commands {
         Restore "restore" -4 [WRITE DENYOOM] [at(1, Replace)]
             "2.6.0" "O(N * log(N)) for N elements"
             "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]"
-            "Creates a key from what DUMP returned.",
+            "Creates a key from the output of DUMP.",
         Scan "scan" -2 [READONLY] []
             "2.8.0" "O(1) per call, O(N) for a whole database of N keys"
             "cursor [MATCH pattern] [COUNT count] [TYPE type]"
@@ -113,7 +113,7 @@ macro_rules! generic_commands {
         WaitAof "waitaof" 4 [NOSCRIPT] []
             "7.2.0" "O(1)"
             "numlocal numreplicas timeout"
-            "Waits until this connection's writes are on disk, here and at replicas.",
+            "Waits until this connection's writes are on disk, locally and on replicas.",
     } } };
 }
 pub(super) use generic_commands;

@@ -85,7 +85,7 @@ macro_rules! list_commands {
         LInsert "linsert" 5 [WRITE DENYOOM] [at(1, Insert)]
             "2.2.0" "O(N) for N elements before the pivot"
             "key (BEFORE | AFTER) pivot element"
-            "Inserts an element beside another one.",
+            "Inserts an element before or after another one.",
         LRem "lrem" 4 [WRITE] [at(1, Delete)]
             "1.0.0" "O(N) for a list of N elements"
             "key count element"

@@ -5,35 +5,35 @@ macro_rules! pubsub_commands {
         Subscribe "subscribe" -2 [PUBSUB NOSCRIPT LOADING STALE] []
             "2.0.0" "O(N) for N channels"
             "channel..."
-            "Listens to channels.",
+            "Subscribes to channels.",
         PSubscribe "psubscribe" -2 [PUBSUB NOSCRIPT LOADING STALE] []
             "2.0.0" "O(N) for N patterns"
             "pattern..."
-            "Listens to all channels whose name matches.",
+            "Subscribes to all channels that match patterns.",
         SSubscribe "ssubscribe" -2 [PUBSUB NOSCRIPT LOADING STALE] []
             "7.0.0" "O(N) for N channels"
             "shardchannel..."
-            "Listens to shard channels.",
+            "Subscribes to shard channels.",
         Unsubscribe "unsubscribe" -1 [PUBSUB NOSCRIPT LOADING STALE] []
             "2.0.0" "O(N) for N channels"
             "[channel...]"
-            "Stops listening to channels, or to all.",
+            "Unsubscribes from the given channels, or from all.",
         PUnsubscribe "punsubscribe" -1 [PUBSUB NOSCRIPT LOADING STALE] []
             "2.0.0" "O(N) for N patterns"
             "[pattern...]"
-            "Stops listening to patterns, or to all.",
+            "Unsubscribes from the given patterns, or from all.",
         SUnsubscribe "sunsubscribe" -1 [PUBSUB NOSCRIPT LOADING STALE] []
             "7.0.0" "O(N) for N channels"
             "[shardchannel...]"
-            "Stops listening to shard channels, or to all.",
+            "Unsubscribes from the given shard channels, or from all.",
         Publish "publish" 3 [PUBSUB LOADING STALE FAST] []
             "2.0.0" "O(N+M) for N listeners and M patterns"
             "channel message"
-            "Sends a message to all who listen to a channel.",
+            "Sends a message to the subscribers of a channel.",
         SPublish "spublish" 3 [PUBSUB LOADING STALE FAST] []
             "7.0.0" "O(N) for N listeners"
             "shardchannel message"
-            "Sends a message to all who listen to a shard channel.",
+            "Sends a message to the subscribers of a shard channel.",
         PubSub "pubsub" -2 [PUBSUB LOADING STALE CONTAINER] []
             "2.8.0" "O(N) for N channels"
             ""

@@ -33,7 +33,7 @@ macro_rules! scripting_commands {
         Function "function" -2 [NOSCRIPT NO_MULTI CONTAINER] []
             "7.0.0" "O(N) for N functions"
             ""
-            "Manages the libraries of functions, which are replicated as data is.",
+            "Manages the libraries of functions, which are replicated like data.",
     } } };
 }
 pub(super) use scripting_commands;

@@ -21,7 +21,7 @@ macro_rules! server_commands {
         Acl "acl" -2 [ADMIN NOSCRIPT LOADING STALE CONTAINER] []
             "6.0.0" "O(N) for N users"
             ""
-            "Manages users and their permissions, which are replicated as data is.",
+            "Manages users and their permissions, which are replicated like data.",
         Module "module" -2 [ADMIN NOSCRIPT CONTAINER] []
             "4.0.0" "O(1)"
             ""
@@ -49,7 +49,7 @@ macro_rules! server_commands {
         Lolwut "lolwut" -1 [READONLY FAST] []
             "5.0.0" "O(1)"
             "[VERSION version]"
-            "Returns the version of Redis that this server answers as, without a picture.",
+            "Returns the Redis version that this server reports, without the artwork.",
         Role "role" 1 [NOSCRIPT LOADING STALE FAST] []
             "2.8.12" "O(1)"
             ""
@@ -57,7 +57,7 @@ macro_rules! server_commands {
         Shutdown "shutdown" -1 [ADMIN NOSCRIPT LOADING STALE NO_MULTI] []
             "1.0.0" "O(1)"
             "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]"
-            "Saves what is unsaved and ends the server.",
+            "Saves all changes and stops the server.",
         Save "save" 1 [ADMIN NOSCRIPT NO_MULTI] []
             "1.0.0" "O(N) for N changed keys"
             ""
@@ -69,7 +69,7 @@ macro_rules! server_commands {
         BgRewriteAof "bgrewriteaof" 1 [ADMIN NOSCRIPT] []
             "1.0.0" "O(1)"
             ""
-            "Writes a checkpoint in the background; the log before it may go.",
+            "Writes a checkpoint in the background, so that older log can be purged.",
         LastSave "lastsave" 1 [LOADING STALE FAST] []
             "1.0.0" "O(1)"
             ""
@@ -93,7 +93,7 @@ macro_rules! server_commands {
         Debug "debug" -2 [ADMIN NOSCRIPT LOADING STALE NO_MULTI] []
             "1.0.0" "O(1)"
             "subcommand [argument...]"
-            "Helps tests and those who look into a server.",
+            "Provides subcommands for testing and debugging.",
         SlaveOf "slaveof" -3 [ADMIN NOSCRIPT STALE] []
             "1.0.0" "O(1)"
             "host port [FORCE]"

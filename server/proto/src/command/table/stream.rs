@@ -33,11 +33,11 @@ macro_rules! stream_commands {
         XRead "xread" -4 [BLOCKING READONLY] [first_half("STREAMS", 1, Read)]
             "5.0.0" "O(log(N) + M) for each stream of N entries, M of them returned"
             "[COUNT count] [BLOCK milliseconds] STREAMS (key)... (id)..."
-            "Returns the entries of streams behind an id. Can wait for them.",
+            "Returns the entries of streams after an id. Can wait for them.",
         XReadGroup "xreadgroup" -7 [BLOCKING WRITE] [first_half("STREAMS", 4, ReadUpdate)]
             "5.0.0" "O(M * log(N)) for each stream of N entries, M of them returned"
             "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS (key)... (id)..."
-            "Delivers entries to a consumer: new ones of its group, or once more those that it has. Can wait for new ones.",
+            "Delivers entries to a consumer: new ones, or its pending ones again. Can wait for new entries.",
         XGroup "xgroup" -2 [WRITE DENYOOM CONTAINER] [at(2, Update)]
             "5.0.0" "O(1); O(N) to remove N pending entries"
             ""

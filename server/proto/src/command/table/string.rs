@@ -6,7 +6,7 @@ macro_rules! string_commands {
             "1.0.0" "O(1)"
             "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds \
              | PXAT unix-time-milliseconds | KEEPTTL]"
-            "Sets a key to a string, whatever it held; options for condition, expiry and old value.",
+            "Sets a key of any type to a string, with options for a condition, an expiry and the old value.",
         Get "get" 2 [READONLY FAST] [at(1, Read)]
             "1.0.0" "O(1)"
             "key"

@@ -9,7 +9,7 @@ macro_rules! transactions_commands {
         Exec "exec" 1 [NOSCRIPT LOADING STALE] []
             "1.2.0" "that of the commands in the transaction"
             ""
-            "Runs the commands of a transaction at once.",
+            "Runs the commands of a transaction atomically.",
         Discard "discard" 1 [NOSCRIPT LOADING STALE FAST] []
             "2.0.0" "O(1)"
             ""
@@ -21,7 +21,7 @@ macro_rules! transactions_commands {
         Unwatch "unwatch" 1 [NOSCRIPT LOADING STALE FAST] []
             "2.2.0" "O(1)"
             ""
-            "Forgets the watched keys.",
+            "Stops watching all keys.",
     } } };
 }
 pub(super) use transactions_commands;
