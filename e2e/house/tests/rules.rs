@@ -45,6 +45,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     (
         "tandem-node",
         &[
+            "tandem-client",
             "tandem-proto",
             "tandem-acl",
             "tandem-config",
@@ -57,7 +58,12 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ),
     (
         "tandem-hub",
-        &["tandem-proto", "tandem-store", "tandem-node"],
+        &[
+            "tandem-proto",
+            "tandem-config",
+            "tandem-store",
+            "tandem-node",
+        ],
     ),
     ("tandem-sim", &["tandem-store"]),
     ("tandem-api", &[]),

@@ -13,6 +13,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 use tandem_acl::{DefaultChannels, User};
+use tandem_proto::admin::Peer;
 
 /// Default of `sync-window-size`.
 pub(crate) const WINDOW_RECORDS: u64 = 9000;
@@ -436,4 +437,14 @@ pub struct DoubleMasterPeer {
     /// Address for clients.
     pub address: Address,
     pub server_id: u32,
+}
+
+impl From<DoubleMasterPeer> for Peer {
+    fn from(peer: DoubleMasterPeer) -> Self {
+        Self {
+            target: peer.address,
+            server_id: peer.server_id,
+            password: None,
+        }
+    }
 }

@@ -51,9 +51,10 @@ pub use output::{OutputBufferLimit, OutputBufferLimits};
 pub use renames::CommandNames;
 pub use runtime::Effect;
 pub use secret::{LinkSecrets, Secret, is_secret};
+pub use tandem_proto::is_host;
 pub use tandem_proto::status::SERVER_ID_MAX;
 pub use throttling::{Threshold, Throttling};
-pub use value::{LINK_PORT_OFFSET, PORT_MAX, is_host};
+pub use value::{LINK_PORT_OFFSET, PORT_MAX};
 
 #[cfg(test)]
 mod tests;

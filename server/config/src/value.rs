@@ -118,17 +118,8 @@ pub(crate) fn choice<T: Copy>(text: &str, words: &[(&'static str, T)]) -> Result
 
 /// Parses a host name or an IP address.
 pub(crate) fn host(text: &str) -> Result<String, Expected> {
-    let bare = text
-        .strip_prefix('[')
-        .and_then(|rest| rest.strip_suffix(']'))
-        .unwrap_or(text);
-    let is_name = !bare.is_empty()
-        && bare.len() <= 253
-        && bare
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte));
-    is_name
-        .then(|| bare.to_owned())
+    tandem_proto::parse_host(text)
+        .map(str::to_owned)
         .ok_or_else(|| "a host name or IP address".to_owned())
 }
 
@@ -169,10 +160,4 @@ pub(crate) fn cluster_id(text: &str) -> Result<Option<String>, Expected> {
         .ok_or_else(|| {
             "40 hexadecimal digits, or `\"\"` for the one in the data directory".to_owned()
         })
-}
-
-/// Whether this is a host name or an IP address. Other text could forge a log line or a field of
-/// `INFO`.
-pub fn is_host(text: &str) -> bool {
-    host(text).is_ok()
 }

@@ -1,4 +1,4 @@
-//! The commands of administration, with the replies of `pika_hub`, and those of the other nodes.
+//! The commands of the hub: those for administrators, with the replies of `pika_hub`, and `NODE` for the other nodes.
 
 use crate::config::address;
 use crate::node::Node;
@@ -6,18 +6,18 @@ use crate::registry::{Member, Outcome, not_found};
 use crate::{info, topology};
 use std::net::SocketAddr;
 use tandem_config::{SERVER_ID_MAX, Secret, is_host};
-use tandem_node::instance::identity::Target;
+use tandem_proto::Address;
 use tandem_proto::reply::{Protocol, Reply};
 
-/// A client of the ports.
+/// A client of either port.
 pub(crate) struct Client {
     pub(crate) peer: SocketAddr,
-    /// Whether it has given the password, or there is none.
-    pub(crate) is_known: bool,
+    /// Whether it has authenticated, or no password is set.
+    pub(crate) is_authenticated: bool,
 }
 
-/// Whether a command takes this many arguments; `None` for one that does not exist.
-fn takes(name: &str, count: usize) -> Option<bool> {
+/// Whether a command takes `count` arguments; `None` for an unknown command.
+fn accepts(name: &str, count: usize) -> Option<bool> {
     let counts: &[usize] = match name {
         "ping" | "info" | "recover" => &[0],
         // A node, or a member with or without a password.
@@ -41,7 +41,7 @@ pub(crate) async fn run(node: &Node, client: &mut Client, words: &[String]) -> V
     };
     let name = name.to_lowercase();
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    match takes(&name, args.len()) {
+    match accepts(&name, args.len()) {
         None => reply.error_display(format_args!(
             "ERR unknown or unsupported command '{}'",
             name.escape_debug()
@@ -53,7 +53,7 @@ pub(crate) async fn run(node: &Node, client: &mut Client, words: &[String]) -> V
             Ok(()) => reply.ok(),
             Err(refusal) => reply.error(refusal),
         },
-        Some(true) if !client.is_known => reply.error("NOAUTH Authentication required."),
+        Some(true) if !client.is_authenticated => reply.error("NOAUTH Authentication required."),
         Some(true) => match (name.as_str(), args.as_slice()) {
             ("ping", _) => reply.simple("PONG"),
             ("info", _) => reply.bulk(info::render(node).await.as_bytes()),
@@ -75,19 +75,19 @@ async fn authenticate(
     client: &mut Client,
     password: &str,
 ) -> Result<(), &'static str> {
-    let taken = node
+    let is_correct = node
         .instance
         .config
         .read()
         .takes_password(password.as_bytes());
-    match taken {
+    match is_correct {
         None => Err("ERR Client sent AUTH, but no password set"),
         Some(true) => {
-            client.is_known = true;
+            client.is_authenticated = true;
             Ok(())
         }
         Some(false) => {
-            tokio::time::sleep(node.instance.failures.note(client.peer, "hub")).await;
+            tokio::time::sleep(node.frontend.failures.note(client.peer, "hub")).await;
             Err("ERR invalid password")
         }
     }
@@ -98,12 +98,12 @@ fn answer(node: &Node, id: &str, message: &str) -> Option<String> {
     let message = serde_json::from_str(message).ok()?;
     let answer = node.answer(id.parse().ok()?, message);
     answer.unwrap_or_else(|error| {
-        tracing::error!(%error, "the vote of this node is not written");
+        tracing::error!(%error, "failed to store the vote of this node");
         None
     })
 }
 
-/// Makes a change.
+/// Runs a command that changes the members or the nodes.
 async fn change(node: &Node, name: &str, args: &[&str]) -> Outcome {
     match (name, args) {
         ("transfer", [id, host, port]) => {
@@ -147,7 +147,7 @@ fn number(name: &str, text: &str) -> Result<u32, String> {
         .map_err(|_| not_found(name, text.escape_debug()))
 }
 
-/// Reads the server id of a new member. It must differ from that of the hub.
+/// Parses the server id of a new member, which must differ from that of the hub.
 fn new_id(node: &Node, text: &str) -> Result<u32, String> {
     let own = node.instance.meta().server_id;
     let is_valid = |id: &u32| (1..=SERVER_ID_MAX).contains(id) && *id != own;
@@ -155,10 +155,10 @@ fn new_id(node: &Node, text: &str) -> Result<u32, String> {
     id.ok_or_else(|| format!("ERR `{}` is no server id", text.escape_debug()))
 }
 
-fn target(host: &str, port: &str) -> Result<Target, String> {
+fn target(host: &str, port: &str) -> Result<Address, String> {
     let port = port.parse().ok().filter(|port| *port != 0);
     match port.filter(|_| is_host(host)) {
-        Some(port) => Ok(Target {
+        Some(port) => Ok(Address {
             host: host.to_owned(),
             port,
         }),

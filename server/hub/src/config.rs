@@ -9,45 +9,45 @@ use tandem_config::{
     BindAddress, BootRole, Config, ConfigError, KeyRefusal, LogLevel, OnLostPlace, SERVER_ID_MAX,
     Secret, is_host,
 };
-use tandem_node::instance::identity::Target;
+use tandem_proto::Address;
 
 /// Port of the server, if `port` is not set.
 const SERVER_PORT: u16 = 7868;
 
-/// Keys of the server that have no use here, with what to do instead.
+/// Server keys that a hub refuses, each with the remedy.
 const REFUSED: [(&str, &str); 15] = [
     ("dir", "all files are in `floyd-path`; remove the key"),
     ("db-path", "all files are in `floyd-path`; remove the key"),
-    ("hub", OWN),
-    ("boot-role", OWN),
-    ("cluster-id", OWN),
-    ("replicaof", OWN),
-    ("slaveof", OWN),
-    ("masterauth", OWN),
-    ("primaryauth", OWN),
-    ("masterauth-file", OWN),
-    ("double-master-ip", OWN),
-    ("double-master-port", OWN),
-    ("double-master-server-id", OWN),
-    ("replica-priority", OWN),
+    ("hub", AGREED),
+    ("boot-role", AGREED),
+    ("cluster-id", AGREED),
+    ("replicaof", AGREED),
+    ("slaveof", AGREED),
+    ("masterauth", AGREED),
+    ("primaryauth", AGREED),
+    ("masterauth-file", AGREED),
+    ("double-master-ip", AGREED),
+    ("double-master-port", AGREED),
+    ("double-master-server-id", AGREED),
+    ("replica-priority", AGREED),
     (
         "rename-command",
         "the nodes need the commands of each other; remove the key",
     ),
 ];
-const OWN: &str = "the nodes of a hub agree on it; remove the key";
+const AGREED: &str = "the nodes of a hub agree on it; remove the key";
 
 /// Configuration of a node.
 #[derive(Debug, Clone)]
 pub struct HubConfig {
-    /// Address of this node for the others. They and the members reach its server at the same host.
-    pub(crate) address: Target,
+    /// Address at which the other nodes reach this one. They and the members reach its server at the same host.
+    pub(crate) address: Address,
     /// Port for administration.
     pub(crate) sdk_port: u16,
     /// Directory of all files.
     pub(crate) path: PathBuf,
     /// Addresses of the nodes that form the hub on the first start.
-    pub(crate) nodes: Vec<Target>,
+    pub(crate) nodes: Vec<Address>,
     /// Members that the hub has on its first start, by server id.
     pub(crate) members: BTreeMap<u32, Member>,
     /// Configuration of the server in this node.
@@ -56,7 +56,7 @@ pub struct HubConfig {
     pub rolling: Rolling,
 }
 
-/// Limits at which a new log file is begun.
+/// Limits at which the log file is rotated.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Rolling {
     /// Largest size of a file.
@@ -65,8 +65,8 @@ pub struct Rolling {
     pub age_max: Option<Duration>,
 }
 
-/// Keys of `pika_hub` that set something of the server.
-struct OfServer {
+/// Server settings that come from keys of `pika_hub`.
+struct ServerSettings {
     on_lost_place: OnLostPlace,
     level: Option<LogLevel>,
     log_path: Option<PathBuf>,
@@ -76,7 +76,7 @@ impl HubConfig {
     /// Reads `[FILE] [--KEY VALUE]...`.
     pub fn load(args: &[String]) -> Result<Self, ConfigError> {
         let mut hub = Self {
-            address: Target {
+            address: Address {
                 host: "127.0.0.1".to_owned(),
                 port: 8901,
             },
@@ -87,7 +87,7 @@ impl HubConfig {
             server: Config::default(),
             rolling: Rolling::default(),
         };
-        let mut of_server = OfServer {
+        let mut settings = ServerSettings {
             on_lost_place: OnLostPlace::Report,
             level: None,
             log_path: None,
@@ -103,15 +103,15 @@ impl HubConfig {
         let mut server = defaults.load_over(args, &mut |key, value| {
             let refused = REFUSED.iter().find(|(name, _)| *name == key);
             let refused = refused.map(|(_, reason)| Err(KeyRefusal::Key(reason)));
-            refused.or_else(|| hub.take(key, value, &mut of_server).transpose())
+            refused.or_else(|| hub.apply(key, value, &mut settings).transpose())
         })?;
         // `CONFIG REWRITE` of the server would add the keys that are derived below.
         server.file = None;
         if server.on_lost_place == OnLostPlace::Report {
-            server.on_lost_place = of_server.on_lost_place;
+            server.on_lost_place = settings.on_lost_place;
         }
-        server.loglevel = of_server.level.unwrap_or(server.loglevel);
-        server.logfile = server.logfile.or(of_server.log_path);
+        server.loglevel = settings.level.unwrap_or(server.loglevel);
+        server.logfile = server.logfile.or(settings.log_path);
         if server.logfile.is_none() && hub.rolling != Rolling::default() {
             let warning =
                 "`max-log-file-size` and `log-file-time-to-roll` have no effect: set `log-path`";
@@ -132,12 +132,12 @@ impl HubConfig {
         Ok(hub)
     }
 
-    /// Takes a key of the hub. `None` for one of the server.
-    fn take(
+    /// Applies a key of the hub. Returns `None` for a key of the server.
+    fn apply(
         &mut self,
         key: &str,
         value: &str,
-        of_server: &mut OfServer,
+        settings: &mut ServerSettings,
     ) -> Result<Option<()>, KeyRefusal> {
         match key {
             // Names the file itself.
@@ -150,14 +150,14 @@ impl HubConfig {
             "pika-servers" => self.members = list(value, member)?.into_iter().collect(),
             "binlog-offset-absolute-consistency" => {
                 let choice = [("yes", OnLostPlace::Report), ("no", OnLostPlace::Merge)];
-                of_server.on_lost_place = choose(value, &choice)?;
+                settings.on_lost_place = choose(value, &choice)?;
             }
             "info-log-level" => {
                 let problems = ["2", "3", "4"].map(|name| (name, LogLevel::Warning));
                 let choice = [&[("1", LogLevel::Notice)], &problems[..]].concat();
-                of_server.level = Some(choose(value, &choice)?);
+                settings.level = Some(choose(value, &choice)?);
             }
-            "log-path" => of_server.log_path = Some(PathBuf::from(value).join("tandem-hub.log")),
+            "log-path" => settings.log_path = Some(PathBuf::from(value).join("tandem-hub.log")),
             "max-log-file-size" => self.rolling.bytes_max = limit(value, "bytes")?,
             "log-file-time-to-roll" => {
                 self.rolling.age_max = limit(value, "seconds")?.map(Duration::from_secs);
@@ -168,14 +168,14 @@ impl HubConfig {
     }
 }
 
-/// Addresses to listen on: that of the node, and loopback.
+/// Returns the addresses to listen on: that of the node, and loopback.
 fn bind(host: &str) -> Vec<BindAddress> {
     let own: Option<IpAddr> = host.parse().ok();
     let loopback = IpAddr::from([127, 0, 0, 1]);
     let all = match own {
         Some(own) if own.is_loopback() => vec![own],
         Some(own) => vec![own, loopback],
-        // The address behind a name is not known before it is asked for, and can change.
+        // A host name is not resolved here, because its address can change.
         None => vec![IpAddr::from([0, 0, 0, 0])],
     };
     let is_optional = false;
@@ -184,7 +184,7 @@ fn bind(host: &str) -> Vec<BindAddress> {
         .collect()
 }
 
-fn wrong(found: &str, expected: &str) -> KeyRefusal {
+fn invalid(found: &str, expected: &str) -> KeyRefusal {
     KeyRefusal::Value {
         found: found.to_owned(),
         expected: expected.to_owned(),
@@ -193,14 +193,14 @@ fn wrong(found: &str, expected: &str) -> KeyRefusal {
 
 fn port(text: &str) -> Result<u16, KeyRefusal> {
     text.parse()
-        .map_err(|_| wrong(text, "a port from 1 to 65535"))
+        .map_err(|_| invalid(text, "a port from 1 to 65535"))
 }
 
 /// Reads a number; `None` for 0.
 fn limit(text: &str, unit: &str) -> Result<Option<u64>, KeyRefusal> {
     let number = text.parse();
     let number =
-        number.map_err(|_| wrong(text, &format!("a number of {unit}, or 0 for no limit")))?;
+        number.map_err(|_| invalid(text, &format!("a number of {unit}, or 0 for no limit")))?;
     Ok(Some(number).filter(|number| *number > 0))
 }
 
@@ -208,7 +208,7 @@ fn host(text: &str) -> Result<String, KeyRefusal> {
     if is_host(text) {
         Ok(text.to_owned())
     } else {
-        Err(wrong(text, "a host name or an IP address"))
+        Err(invalid(text, "a host name or an IP address"))
     }
 }
 
@@ -216,26 +216,26 @@ fn choose<T: Copy>(text: &str, choice: &[(&str, T)]) -> Result<T, KeyRefusal> {
     let found = choice.iter().find(|(name, _)| *name == text);
     found.map(|(_, value)| *value).ok_or_else(|| {
         let names: Vec<&str> = choice.iter().map(|(name, _)| *name).collect();
-        wrong(text, &names.join(" or "))
+        invalid(text, &names.join(" or "))
     })
 }
 
-/// Reads items with commas between them.
+/// Parses a comma-separated list.
 fn list<T>(text: &str, item: impl Fn(&str) -> Result<T, KeyRefusal>) -> Result<Vec<T>, KeyRefusal> {
     let items = text.split(',').map(str::trim);
     items.filter(|text| !text.is_empty()).map(item).collect()
 }
 
 /// Reads `HOST:PORT`.
-pub(crate) fn address(text: &str) -> Result<Target, KeyRefusal> {
+pub(crate) fn address(text: &str) -> Result<Address, KeyRefusal> {
     let parts = text.rsplit_once(':');
     let parts = parts.and_then(|(host, port)| Some((host, port.parse().ok()?)));
     match parts {
-        Some((host, port)) if port != 0 && is_host(host) => Ok(Target {
+        Some((host, port)) if port != 0 && is_host(host) => Ok(Address {
             host: host.to_owned(),
             port,
         }),
-        _ => Err(wrong(text, "HOST:PORT")),
+        _ => Err(invalid(text, "HOST:PORT")),
     }
 }
 
@@ -246,9 +246,9 @@ fn member(text: &str) -> Result<(u32, Member), KeyRefusal> {
     let (host, port, id) = (next(), next(), next());
     let shown = format!("{host}:{port}:{id}");
     let expected = "HOST:PORT:SERVER_ID:PASSWORD for each member";
-    let target = address(&format!("{host}:{port}")).map_err(|_| wrong(&shown, expected))?;
+    let target = address(&format!("{host}:{port}")).map_err(|_| invalid(&shown, expected))?;
     let id = id.parse().ok().filter(|id| (1..SERVER_ID_MAX).contains(id));
-    let id = id.ok_or_else(|| wrong(&shown, expected))?;
+    let id = id.ok_or_else(|| invalid(&shown, expected))?;
     let password = Secret::new(next());
     Ok((id, Member::new(target, password)))
 }
@@ -288,7 +288,7 @@ mod tests {
              binlog-offset-absolute-consistency : no\n",
         )
         .unwrap();
-        let at = |host: &str, port| Target {
+        let at = |host: &str, port| Address {
             host: host.to_owned(),
             port,
         };
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_effect_is_refused_with_the_remedy_and_without_a_password() {
+    fn errors_name_the_remedy_and_hide_passwords() {
         let cases = [
             ("masterauth x", "the nodes of a hub agree on it"),
             (

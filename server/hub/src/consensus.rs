@@ -1,14 +1,14 @@
-//! How the nodes agree on the registry: any of them can change it, as long as a majority answers.
+//! Consensus on the registry: any node can change it, provided that a majority answers.
 //!
-//! This is `CASPaxos` (D. Rystsov, "`CASPaxos`: Replicated State Machines without logs", 2018): Paxos for a single value
-//! that each change replaces. There is no log, and no leader.
+//! This is `CASPaxos` (D. Rystsov, "`CASPaxos`: Replicated State Machines without logs", 2018): Paxos for a single
+//! value that each change replaces. There is no log and no leader.
 //!
 //! ```text
 //! reserve a ballot ─▶ prepare ─ majority ─▶ change the latest value ─▶ accept ─ majority ─▶ chosen
 //! ```
 //!
-//! The nodes are part of the value. As in the joint consensus of Raft, a change of them needs the majorities of the
-//! former and of the new ones until it is chosen itself.
+//! The set of nodes is part of the value. As in the joint consensus of Raft, a change of that set needs majorities of
+//! both the former and the new nodes until it is chosen.
 //!
 //! `voter` and `proposal` are the two sides of the protocol. They do no I/O, so that `model` can check all their
 //! interleavings.
@@ -27,7 +27,7 @@ use crate::registry::{HubNode, Outcome, Registry};
 use futures::future::join_all;
 use proposal::Step;
 
-/// The way to all nodes, the own one included.
+/// Transport to all nodes, including the local one.
 pub(crate) trait Voters: Sync {
     /// Asks a node. `None` if it does not answer.
     fn ask(

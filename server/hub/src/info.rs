@@ -3,7 +3,7 @@
 use crate::node::Node;
 use crate::registry::{Member, Registry};
 use crate::relay::plan::is_writer;
-use crate::topology::ask_status;
+use crate::topology::fetch_status;
 use futures::future::{join, join_all};
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,11 +12,11 @@ use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
 /// Renders all sections.
 pub(crate) async fn render(node: &Node) -> String {
     let registry = node.registry().unwrap_or_default();
-    let (own, others) = (node.own_sight(), node.others());
+    let (own, others) = (node.status(), node.others());
     let relay = others.iter().chain([&own]).find(|one| one.relays.is_some());
     let relay = relay.and_then(|relay| Some((relay.id, registry.nodes.get(&relay.id)?)));
     let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-    let counts = &node.counts;
+    let statistics = &node.statistics;
     let role = if own.relays.is_some() {
         "Primary"
     } else {
@@ -28,11 +28,11 @@ pub(crate) async fn render(node: &Node) -> String {
     out.line("\r\n# Stats");
     out.line(format_args!(
         "total_connections_received:{}",
-        load(&counts.connections)
+        load(&statistics.connections)
     ));
     out.line(format_args!(
         "total_commands_processed:{}",
-        load(&counts.commands)
+        load(&statistics.commands)
     ));
     out.line(format_args!("\r\n# Info for [{role}]"));
     let address = relay.map_or_else(String::new, |(_, relay)| relay.address.to_string());
@@ -54,11 +54,11 @@ pub(crate) async fn render(node: &Node) -> String {
     out.0
 }
 
-/// Describes the members, those that leave, and server ids that only the instances know.
+/// Describes the members, the leaving members, and the server ids that only the instances know.
 async fn members(node: &Node, registry: &Registry, relay: Option<Member>, out: &mut Lines) {
     let asked = registry.members.values();
-    let asked = join_all(asked.map(|member| ask_status(node, member)));
-    let relay = async { ask_status(node, relay.as_ref()?).await.ok() };
+    let asked = join_all(asked.map(|member| fetch_status(node, member)));
+    let relay = async { fetch_status(node, relay.as_ref()?).await.ok() };
     let (relay, answers) = join(relay, asked).await;
     for ((id, member), found) in registry.members.iter().zip(answers) {
         let (host, port) = (&member.target.host, member.target.port);
@@ -89,7 +89,7 @@ async fn members(node: &Node, registry: &Registry, relay: Option<Member>, out: &
     }
 }
 
-/// Returns why the instance at the address of a member needs manual action, by its own status.
+/// Returns the reason if the status of a member shows that it needs manual action.
 fn problem(id: u32, member: &Member, found: &InstanceStatus) -> Option<String> {
     if found.server_id != id || !is_writer(found) {
         return member.promotes.is_none().then(|| {
@@ -109,7 +109,7 @@ fn is_stopped(state: LinkState) -> bool {
     matches!(state, LinkState::LostPlace | LinkState::Refused)
 }
 
-/// Text whose lines end as RESP clients expect.
+/// Text with CRLF line endings, as `INFO` has them.
 struct Lines(String);
 
 impl Lines {
@@ -128,7 +128,7 @@ fn links(relay: &InstanceStatus, id: u32, problem: Option<String>) -> String {
     let is_up = |state: LinkState| matches!(state, LinkState::Streaming | LinkState::FullResync);
     let state = received.map_or(LinkState::Connecting, |link| link.state);
     let is_sending = sent.is_some_and(|sent| is_up(sent.state));
-    let flag = |is_so: bool| u8::from(is_so);
+    let flag = |is_set: bool| u8::from(is_set);
     let sync_status = if problem.is_some() || is_stopped(state) {
         2
     } else {

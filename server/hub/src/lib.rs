@@ -6,8 +6,8 @@
 //!                                          └─ votes of the other nodes
 //! ```
 //!
-//! A majority of the nodes agrees on the membership. The data needs no agreement: two nodes that relay at the same
-//! time cost duplicates, but lose nothing. So a node relays even if it is the last one.
+//! A majority of the nodes agrees on the membership. The data needs no agreement: two nodes that relay at the same time
+//! cause duplicates, but lose nothing. A node therefore relays even if it is the last one.
 
 pub mod config;
 
@@ -24,17 +24,17 @@ mod watch;
 pub use config::HubConfig;
 pub use node::LOST_AFTER;
 pub use registry::{Change, HubNode, Leaving, Member, Nodes, Outcome, Registry};
-pub use relay::plan::{Order, Round, plan};
-pub use relay::{Candidate, has_to_relay};
+pub use relay::plan::{Command, Order, Round, plan};
+pub use relay::{Candidate, should_relay};
 
 use node::Node;
 use std::time::Duration;
 use tandem_node::process::start::Running;
 
-/// How long tasks may take to end.
-const END_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time that tasks get to finish at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Runs a node until it is told to stop.
+/// Runs a node until it is asked to shut down.
 pub fn run(config: HubConfig) -> anyhow::Result<()> {
     tandem_node::process::service::run(&config.server.clone(), || serve(config))
 }
@@ -48,14 +48,14 @@ fn serve(config: HubConfig) -> anyhow::Result<()> {
         .build()?;
     let server = running.server();
     let node = runtime.block_on(async {
-        let node = Node::open(config, &server.instance)?;
+        let node = Node::open(config, &server.instance, &server.frontend)?;
         listen::start(&node)?;
         watch::start(&node);
         anyhow::Ok(node)
     })?;
     runtime.spawn(relay::run(node));
     running.wait()?;
-    runtime.shutdown_timeout(END_TIMEOUT);
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     running.stop();
     Ok(())
 }

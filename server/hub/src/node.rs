@@ -1,4 +1,4 @@
-//! A node of the hub: what it knows of the others, and its part in changes.
+//! A node of the hub: its view of the other nodes, and its part in changes of the registry.
 
 use crate::config::HubConfig;
 use crate::consensus::{
@@ -17,23 +17,22 @@ use std::time::{Duration, Instant};
 use tandem_node::base::machine::Machine;
 use tandem_node::base::random::random_u64;
 use tandem_node::instance::Instance;
-use tandem_node::instance::caller::{CallError, Caller};
-use tandem_node::instance::identity::Target;
-use tandem_proto::status::InstanceStatus;
-use tandem_proto::value::Value;
+use tandem_node::instance::caller::Caller;
+use tandem_node::notify::Frontend;
+use tandem_proto::Address;
 use tokio::time::sleep;
 
-/// Name of the file with what the nodes agree on.
+/// Name of the file that stores the registry.
 const FILE: &str = "registry.json";
-/// How often a node looks at the others.
-pub(crate) const LOOK_PERIOD: Duration = Duration::from_millis(200);
-/// A node that was silent for so long is taken as lost.
+/// Interval at which a node probes the others.
+pub(crate) const PROBE_PERIOD: Duration = Duration::from_millis(200);
+/// Silence after which a node counts as lost.
 pub const LOST_AFTER: Duration = Duration::from_secs(1);
-/// How long an instance or a node may take to answer.
-pub(crate) const ASK_TIMEOUT: Duration = Duration::from_millis(500);
-/// How often a change is proposed again that another one has outpaced.
+/// Timeout for a request to an instance or a node.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+/// Maximum number of attempts for a change that other proposals preempt.
 const PROPOSALS_MAX: u32 = 10;
-/// How long a node may take to vote, which includes a sync of its file.
+/// Timeout for a vote, which includes a sync of the voter's file.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a command waits for a hub that is being formed.
 const FORM_TIMEOUT: Duration = Duration::from_secs(3);
@@ -43,15 +42,16 @@ const RECOVERY_ROUNDS: u64 = 1 << 32;
 /// A request from another node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
-    /// Asks for the node's identity, and for a version newer than this ballot.
-    Look(Ballot),
-    /// Its vote about a change.
+    /// Requests the status of the node, and its version of the registry if that is newer than this ballot.
+    #[serde(rename = "Look")]
+    Probe(Ballot),
+    /// Requests its vote on a change.
     Vote(Question),
 }
 
 /// Status of a node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Sight {
+pub(crate) struct NodeStatus {
     pub(crate) id: u64,
     pub(crate) server_port: u16,
     /// Number of records that its server holds.
@@ -70,9 +70,9 @@ pub(crate) struct Sight {
     pub(crate) is_unfit: bool,
 }
 
-/// Why a change has failed. The text is the complete reply.
+/// Failure of a change. The message is the complete error reply.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Failure {
+pub(crate) enum ChangeError {
     #[error("ERR this node does not belong to a hub yet; see its log")]
     Unformed,
     #[error(
@@ -93,7 +93,7 @@ pub(crate) enum Failure {
 
 /// Statistics of the ports since the start.
 #[derive(Debug, Default)]
-pub(crate) struct Counts {
+pub(crate) struct Statistics {
     pub(crate) connections: AtomicU64,
     pub(crate) commands: AtomicU64,
 }
@@ -101,25 +101,32 @@ pub(crate) struct Counts {
 /// A node of the hub.
 pub(crate) struct Node {
     pub(crate) config: HubConfig,
-    /// That of its server.
+    /// The instance of the embedded server.
     pub(crate) instance: Arc<Instance>,
-    pub(crate) counts: Counts,
+    /// The client-facing state of the embedded server, which also counts the failed logins of the hub.
+    pub(crate) frontend: Arc<Frontend>,
+    pub(crate) statistics: Statistics,
     pub(crate) storage: Storage,
     /// The other nodes that answer, with the time of their last answer.
-    pub(crate) seen: Mutex<BTreeMap<u64, (Instant, Sight)>>,
+    pub(crate) seen: Mutex<BTreeMap<u64, (Instant, NodeStatus)>>,
     relays: Mutex<Option<u64>>,
-    /// When a node of an existing hub has last looked for a node at this address.
+    /// Time at which a node of an existing hub last probed this address.
     pub(crate) expected_at: Mutex<Option<Instant>>,
 }
 
 impl Node {
     /// Opens the files of the node.
-    pub(crate) fn open(config: HubConfig, instance: &Arc<Instance>) -> anyhow::Result<Arc<Self>> {
+    pub(crate) fn open(
+        config: HubConfig,
+        instance: &Arc<Instance>,
+        frontend: &Arc<Frontend>,
+    ) -> anyhow::Result<Arc<Self>> {
         let storage = Storage::open(&config.path.join(FILE), Machine::default().disk)?;
         Ok(Arc::new(Self {
             config,
             instance: Arc::clone(instance),
-            counts: Counts::default(),
+            frontend: Arc::clone(frontend),
+            statistics: Statistics::default(),
             storage,
             seen: Mutex::default(),
             relays: Mutex::default(),
@@ -149,14 +156,14 @@ impl Node {
         self.storage.chosen()
     }
 
-    /// The other nodes that answer.
-    pub(crate) fn others(&self) -> Vec<Sight> {
+    /// Returns the status of the other nodes that have answered recently.
+    pub(crate) fn others(&self) -> Vec<NodeStatus> {
         let seen = self.seen.lock();
         let alive = seen.values().filter(|(at, _)| at.elapsed() < LOST_AFTER);
-        alive.map(|(_, sight)| sight.clone()).collect()
+        alive.map(|(_, status)| status.clone()).collect()
     }
 
-    /// The epoch under which this node relays.
+    /// Returns the epoch under which this node relays, if it does.
     pub(crate) fn relays(&self) -> Option<u64> {
         *self.relays.lock()
     }
@@ -165,15 +172,15 @@ impl Node {
         *self.relays.lock() = epoch;
     }
 
-    /// Answers another node. `None` if it means another one than this.
+    /// Answers a message for the node `id`. Returns `None` for a vote that is addressed to another node.
     pub(crate) fn answer(&self, id: u64, message: Message) -> io::Result<Option<String>> {
         let text = match message {
-            Message::Look(known) => {
+            Message::Probe(known) => {
                 if known != Ballot::default() {
                     *self.expected_at.lock() = Some(Instant::now());
                 }
                 let newer = self.storage.chosen().filter(|chosen| chosen.ballot > known);
-                serde_json::to_string(&self.sight(newer))?
+                serde_json::to_string(&self.status_with(newer))?
             }
             Message::Vote(question) => match self.storage.answer(id, question)? {
                 Some(answer) => serde_json::to_string(&answer)?,
@@ -183,13 +190,13 @@ impl Node {
         Ok(Some(text))
     }
 
-    fn sight(&self, newer: Option<Version>) -> Sight {
+    fn status_with(&self, newer: Option<Version>) -> NodeStatus {
         let records = |database: &Arc<tandem_store::Database>| {
             let commit = database.commit();
             let rows = commit.history.vv.rows();
             rows.map(|(_, row)| row.high).sum::<u64>()
         };
-        Sight {
+        NodeStatus {
             id: self.id(),
             server_port: self.own().server_port,
             records: self.instance.store.opened().map(records).sum(),
@@ -209,27 +216,23 @@ impl Node {
     }
 
     /// Returns the status of this node.
-    pub(crate) fn own_sight(&self) -> Sight {
-        self.sight(None)
+    pub(crate) fn status(&self) -> NodeStatus {
+        self.status_with(None)
     }
 
-    /// Asks another node or an instance one command.
-    pub(crate) async fn ask(&self, mut to: Caller, words: &[&str]) -> Result<Value, CallError> {
-        to.call(&self.instance, words, ASK_TIMEOUT).await
+    /// Probes another node over a new connection.
+    pub(crate) async fn probe(&self, address: &Address) -> anyhow::Result<NodeStatus> {
+        self.probe_with(&mut Caller::new(address.clone(), None))
+            .await
     }
 
-    /// Looks at another node.
-    pub(crate) async fn look(&self, address: &Target) -> anyhow::Result<Sight> {
-        self.look_by(&mut Caller::new(address.clone(), None)).await
-    }
-
-    pub(crate) async fn look_by(&self, caller: &mut Caller) -> anyhow::Result<Sight> {
+    pub(crate) async fn probe_with(&self, caller: &mut Caller) -> anyhow::Result<NodeStatus> {
         // A ballot tells the other node that it is expected in this hub.
         let belongs = |chosen: &Version| chosen.registry.nodes.contains_key(&self.id());
         let known = self.chosen().filter(belongs).map(|chosen| chosen.ballot);
-        let message = serde_json::to_string(&Message::Look(known.unwrap_or_default()))?;
+        let message = serde_json::to_string(&Message::Probe(known.unwrap_or_default()))?;
         let words = ["NODE", "0", &message];
-        let answer = caller.call(&self.instance, &words, ASK_TIMEOUT).await?;
+        let answer = caller.call(&self.instance, &words, REQUEST_TIMEOUT).await?;
         Ok(serde_json::from_slice(
             answer.as_bytes().unwrap_or_default(),
         )?)
@@ -239,16 +242,16 @@ impl Node {
     pub(crate) async fn confirm(&self, version: &Version) -> bool {
         let voters = version.registry.voters();
         let others = voters.iter().filter(|(id, _)| **id != self.id());
-        let mut looks: FuturesUnordered<_> =
-            others.map(|(_, node)| self.look(&node.address)).collect();
+        let mut probes: FuturesUnordered<_> =
+            others.map(|(_, node)| self.probe(&node.address)).collect();
         let mut accepted = vec![(self.id(), self.accepted())];
         while !version.is_latest(accepted.iter().copied()) {
-            let Some(look) = looks.next().await else {
+            let Some(probe) = probes.next().await else {
                 return false;
             };
-            if let Ok(sight) = look {
-                let chosen = sight.newer.map(|newer| newer.ballot);
-                accepted.push((sight.id, sight.accepted.max(chosen).unwrap_or_default()));
+            if let Ok(status) = probe {
+                let chosen = status.newer.map(|newer| newer.ballot);
+                accepted.push((status.id, status.accepted.max(chosen).unwrap_or_default()));
             }
         }
         self.chosen()
@@ -263,11 +266,11 @@ impl Node {
         }
         match self.propose(false, |_| Ok(())).await {
             Ok(_) => self.known().await,
-            Err(Failure::NoMajority(reachable, count)) => Err(format!(
+            Err(ChangeError::NoMajority(reachable, count)) => Err(format!(
                 "ERR only {reachable} of {count} hub nodes is reachable; nothing was changed. Start the others, \
                  or run RECOVER if their disks are lost"
             )),
-            Err(Failure::Unknown) => Err(Failure::Contended.to_string()),
+            Err(ChangeError::Unknown) => Err(ChangeError::Contended.to_string()),
             Err(failure) => Err(failure.to_string()),
         }
     }
@@ -276,12 +279,12 @@ impl Node {
     async fn known(&self) -> Result<Version, String> {
         let deadline = Instant::now() + FORM_TIMEOUT;
         while self.chosen().is_none() && Instant::now() < deadline {
-            sleep(LOOK_PERIOD / 4).await;
+            sleep(PROBE_PERIOD / 4).await;
         }
         match self.chosen() {
             Some(known) if known.registry.nodes.contains_key(&self.id()) => Ok(known),
             Some(_) => Err("ERR this node was removed from the hub; ask another one".to_owned()),
-            None => Err(Failure::Unformed.to_string()),
+            None => Err(ChangeError::Unformed.to_string()),
         }
     }
 
@@ -298,13 +301,14 @@ impl Node {
         let proposed = self.propose(false, change).await;
         let outcome = proposed.map_err(|failure| failure.to_string())?;
         if self.is_changing_nodes() {
-            // From now on, the new nodes decide alone. `settle` repeats this if it fails.
+            // Ends the joint configuration, so that the new nodes decide alone. `watch::complete_changes` retries if
+            // this fails.
             drop(self.propose(false, |_| Ok(())).await);
         }
         outcome
     }
 
-    /// Runs `RECOVER`: makes the nodes that answer the whole hub, if they are no majority.
+    /// Runs `RECOVER`: reduces the hub to the nodes that answer, provided that they are a minority.
     pub(crate) async fn recover(&self) -> Outcome {
         self.known().await?;
         match self.propose(false, |_| Ok(())).await {
@@ -313,7 +317,7 @@ impl Node {
                  `ADD HOST:PORT`, or drop it with `REMOVE HOST:PORT`"
                     .to_owned(),
             ),
-            Err(Failure::NoMajority(reachable, count)) => {
+            Err(ChangeError::NoMajority(reachable, count)) => {
                 tracing::warn!(reachable, count, "dropping the hub nodes that do not answer");
                 let forced = self.propose(true, |_| Ok(())).await;
                 forced.map_err(|failure| failure.to_string())?
@@ -327,25 +331,25 @@ impl Node {
         registry.is_some_and(|registry| !registry.former_nodes.is_empty())
     }
 
-    /// Proposes a change until it is chosen, or cannot be.
+    /// Proposes a change, and retries until it is chosen or cannot be.
     pub(crate) async fn propose(
         &self,
         is_forced: bool,
         change: impl Fn(&mut Registry) -> Outcome + Send + Sync,
-    ) -> Result<Outcome, Failure> {
-        let (mut above, mut failure) = (0, Failure::Contended);
+    ) -> Result<Outcome, ChangeError> {
+        let (mut above, mut failure) = (0, ChangeError::Contended);
         for _ in 0..PROPOSALS_MAX {
-            let known = self.chosen().ok_or(Failure::Unformed)?;
+            let known = self.chosen().ok_or(ChangeError::Unformed)?;
             let skipped = if is_forced { RECOVERY_ROUNDS } else { 0 };
             let ballot = self
                 .storage
                 .reserve(above.max(known.ballot.round + skipped));
-            // After an attempt that some nodes may have accepted, no failure means that nothing was changed.
-            let is_open = matches!(failure, Failure::Unknown);
+            // Once some nodes may have accepted an attempt, no later failure proves that nothing was changed.
+            let is_in_doubt = matches!(failure, ChangeError::Unknown);
             let ballot = match ballot {
                 Ok(ballot) => ballot,
-                Err(_) if is_open => break,
-                Err(error) => return Err(Failure::Write(error)),
+                Err(_) if is_in_doubt => break,
+                Err(error) => return Err(ChangeError::Write(error)),
             };
             let proposal = Proposal::new(ballot, &known).forced(is_forced);
             let proposed = consensus::propose(self, proposal, |registry| {
@@ -355,19 +359,19 @@ impl Node {
             match proposed.await {
                 Ok((version, outcome)) => {
                     self.learn(&version);
-                    if is_open && outcome.is_err() {
+                    if is_in_doubt && outcome.is_err() {
                         break;
                     }
                     return Ok(outcome);
                 }
-                Err(NotChosen::NoMajority { .. }) if is_open => break,
+                Err(NotChosen::NoMajority { .. }) if is_in_doubt => break,
                 Err(NotChosen::NoMajority { reachable, count }) => {
-                    return Err(Failure::NoMajority(reachable, count));
+                    return Err(ChangeError::NoMajority(reachable, count));
                 }
-                Err(NotChosen::Outpaced(round)) => above = round,
-                Err(NotChosen::Unknown) => failure = Failure::Unknown,
+                Err(NotChosen::Preempted(round)) => above = round,
+                Err(NotChosen::Unknown) => failure = ChangeError::Unknown,
             }
-            // Two nodes that outpace each other wait for different times.
+            // A random backoff keeps two nodes from preempting each other repeatedly.
             sleep(Duration::from_millis(random_u64() % 100)).await;
         }
         Err(failure)
@@ -375,14 +379,9 @@ impl Node {
 
     pub(crate) fn learn(&self, version: &Version) {
         if let Err(error) = self.storage.learn(version) {
-            tracing::error!(%error, "the registry is not written");
+            tracing::error!(%error, "failed to write the registry");
         }
     }
-}
-
-/// Reads the answer to `TANDEM STATUS`.
-pub(crate) fn status(answer: &Value) -> Option<InstanceStatus> {
-    serde_json::from_slice(answer.as_bytes()?).ok()
 }
 
 impl Voters for Node {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 use tandem_config::Secret;
-use tandem_node::instance::identity::Target;
+use tandem_proto::Address;
 
 /// Number of replaced masters that are remembered for a member, besides the last one.
 const EARLIER_MAX: usize = 8;
@@ -19,47 +19,47 @@ const EARLIER_MAX: usize = 8;
 /// A node of the hub.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct HubNode {
-    /// Its port for other nodes.
-    pub address: Target,
+    /// Address at which the other nodes reach it.
+    pub address: Address,
     /// Port of its server, at the same host.
     pub server_port: u16,
 }
 
 impl HubNode {
-    /// Where its server is.
-    pub fn server(&self) -> Target {
-        Target {
+    /// Returns the address of its server.
+    pub fn server(&self) -> Address {
+        Address {
             host: self.address.host.clone(),
             port: self.server_port,
         }
     }
 }
 
-/// Nodes by the id of their file.
+/// Nodes by their id.
 pub type Nodes = BTreeMap<u64, HubNode>;
 
 /// A master that exchanges its writes with the others.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Where its clients connect.
-    pub target: Target,
+    /// Address of its client port.
+    pub target: Address,
     /// Its `requirepass`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<Secret>,
-    /// Where its master was before the last transfer. If that one returns, it must not write.
+    /// Address of its master before the last transfer. If that instance returns, it must not accept writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub former: Option<Target>,
-    /// Where its masters were before that, oldest first.
+    pub former: Option<Address>,
+    /// Addresses of the masters before `former`, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub earlier: Vec<Target>,
-    /// Set until the instance at `target` is the master: the server id that it has as a replica.
+    pub earlier: Vec<Address>,
+    /// The server id that the instance at `target` has as a replica, until it is promoted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promotes: Option<u32>,
 }
 
 impl Member {
     /// Creates a member that has had no other master.
-    pub fn new(target: Target, password: Option<Secret>) -> Self {
+    pub fn new(target: Address, password: Option<Secret>) -> Self {
         Self {
             target,
             password,
@@ -69,12 +69,12 @@ impl Member {
         }
     }
 
-    /// Addresses of the masters that were replaced.
-    pub fn replaced(&self) -> impl Iterator<Item = &Target> {
+    /// Returns the addresses of the masters that were replaced.
+    pub fn replaced(&self) -> impl Iterator<Item = &Address> {
         self.earlier.iter().chain(&self.former)
     }
 
-    fn transfer(&mut self, target: &Target) {
+    fn transfer(&mut self, target: &Address) {
         if self.target == *target {
             return;
         }
@@ -99,46 +99,46 @@ impl Hash for Member {
 pub struct Leaving {
     /// Its last entry.
     pub member: Member,
-    /// Whether writes that only this member has are given up.
+    /// Whether writes that only this member has are abandoned.
     pub is_forced: bool,
 }
 
-/// A change, as an administrator or the relay asks for it.
+/// A change that an administrator or the relay requests.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "the variants describe their fields")]
 pub enum Change {
-    /// A new member, or another password of one at the same address.
+    /// Adds a member, or changes the password of the member at the same address.
     Add {
         id: u32,
         /// The member whose replica it is.
         source: Option<u32>,
         member: Member,
     },
-    /// A member gets another master. This cancels its removal.
-    Transfer { id: u32, target: Target },
+    /// Replaces the master of a member, and cancels its removal.
+    Transfer { id: u32, target: Address },
     /// The instance at this address has become the master of a member.
-    Promoted { id: u32, target: Target },
-    /// A member begins to leave.
+    Promoted { id: u32, target: Address },
+    /// Starts the removal of a member.
     Remove { id: u32 },
-    /// A server id leaves without its last writes. It need not be a member.
+    /// Removes a server id without waiting for its last writes. It need not be a member.
     Discard { id: u32 },
     /// The relay no longer exchanges writes with a member that was leaving.
     Left { id: u32 },
-    /// A new node, which takes the place of another one at the same address.
+    /// Adds a node, replacing any node at the same address.
     AddNode { id: u64, node: HubNode },
-    /// A node leaves.
-    RemoveNode { address: Target },
+    /// Removes a node.
+    RemoveNode { address: Address },
 }
 
-/// Answer to a change. The error is the text of the reply.
+/// Result of a change. The error is the text of the reply.
 pub type Outcome = Result<(), String>;
 
-/// All that is agreed on.
+/// The state that the nodes agree on.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Registry {
     /// The nodes.
     pub nodes: Nodes,
-    /// The nodes before the last change of them, until that is complete.
+    /// The previous nodes while a change of the nodes is in progress.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub former_nodes: Nodes,
     /// The members by server id.
@@ -161,12 +161,12 @@ pub(crate) fn not_found(name: &str, id: impl std::fmt::Display) -> String {
 }
 
 impl Registry {
-    /// Whether these nodes can decide: a majority, while the nodes change also of the former ones.
+    /// Whether these nodes are a quorum: a majority of the nodes, and of the former nodes during a change.
     pub(crate) fn is_decided_by(&self, answered: &BTreeSet<u64>) -> bool {
         self.minority(answered).is_none()
     }
 
-    /// If these nodes cannot decide, returns how many of how many nodes they are.
+    /// If these nodes are not a quorum, returns their number and the size of the set in which they lack a majority.
     pub(crate) fn minority(&self, answered: &BTreeSet<u64>) -> Option<(usize, usize)> {
         let former = Some(&self.former_nodes).filter(|nodes| !nodes.is_empty());
         former.into_iter().chain([&self.nodes]).find_map(|nodes| {
@@ -175,20 +175,21 @@ impl Registry {
         })
     }
 
-    /// All nodes that take part in a decision.
+    /// Returns all nodes that vote.
     pub(crate) fn voters(&self) -> Nodes {
         let mut voters = self.former_nodes.clone();
         voters.extend(self.nodes.clone());
         voters
     }
 
-    /// The members, and those that are being removed.
+    /// Returns the members, including those that are being removed.
     pub fn with_leaving(&self) -> impl Iterator<Item = (u32, &Member)> {
         let members = self.members.iter().map(|(id, member)| (*id, member));
         members.chain(self.leaving.iter().map(|(id, one)| (*id, &one.member)))
     }
 
-    /// Returns a member that may get another master. One that is leaving may, unless its writes were given up.
+    /// Returns the member if its master can be replaced. That includes a leaving member, unless its writes were
+    /// abandoned.
     pub(crate) fn transferable(&self, id: u32) -> Option<&Member> {
         let leaving = self.leaving.get(&id).filter(|one| !one.is_forced);
         self.members.get(&id).or(leaving.map(|one| &one.member))
@@ -262,7 +263,7 @@ impl Registry {
     }
 
     /// Refuses an address that belongs to another member than `id`.
-    fn check_unused(&self, id: u32, target: &Target) -> Outcome {
+    fn check_unused(&self, id: u32, target: &Address) -> Outcome {
         let mut members = self.with_leaving();
         match members.find(|(other, member)| *other != id && member.target == *target) {
             Some((other, _)) => Err(format!(
@@ -272,7 +273,7 @@ impl Registry {
         }
     }
 
-    /// Makes a change if it can be made. Making it again has no further effect.
+    /// Applies a change if it is valid. Applying it again has no further effect.
     pub fn apply(&mut self, change: &Change) -> Outcome {
         self.check(change)?;
         match change {
@@ -335,8 +336,8 @@ impl Registry {
 mod tests {
     use super::*;
 
-    fn target(port: u16) -> Target {
-        Target {
+    fn target(port: u16) -> Address {
+        Address {
             host: "10.0.0.1".to_owned(),
             port,
         }
@@ -347,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_are_answered_in_the_words_of_pika_hub() {
+    fn changes_have_the_replies_of_pika_hub() {
         let mut registry = Registry {
             members: BTreeMap::from([(1, member(1))]),
             ..Registry::default()
@@ -441,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn while_nodes_change_the_former_ones_decide_as_well() {
+    fn a_change_of_the_nodes_needs_both_majorities() {
         let node = |port| HubNode {
             address: target(port),
             server_port: 1,

@@ -1,7 +1,8 @@
-//! The relay: one node has its server exchange writes with the members, and those of the other nodes follow it.
+//! The relay: the node whose server exchanges writes with the members. The servers of the other nodes replicate from
+//! it.
 //!
 //! ```text
-//! look ─ TANDEM STATUS of all ─▶ confirm the registry ─▶ plan ─ commands ─▶ give ─▶ record what is complete ─┐
+//! observe ─ TANDEM STATUS ─────▶ confirm the registry ─▶ plan ─ commands ─▶ send ─▶ record finished changes ─┐
 //!   ▲                                                                                                        │
 //!   └──────────────────────────────────────────────── PERIOD ────────────────────────────────────────────────┘
 //! ```
@@ -9,7 +10,7 @@
 pub(crate) mod plan;
 
 use crate::consensus::Version;
-use crate::node::{ASK_TIMEOUT, LOST_AFTER, Node, Sight, status};
+use crate::node::{LOST_AFTER, Node, NodeStatus, REQUEST_TIMEOUT};
 use crate::registry::{HubNode, Registry};
 use futures::future::join_all;
 use plan::{Order, Round};
@@ -18,34 +19,37 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_config::{OnLostPlace, Secret};
 use tandem_node::instance::caller::Caller;
-use tandem_node::instance::identity::{StoredRole, Target};
+use tandem_node::instance::identity::StoredRole;
+use tandem_proto::Address;
+use tandem_proto::admin::Peer;
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 
 /// Time between two rounds.
 const PERIOD: Duration = Duration::from_millis(200);
-/// How long a command may take. A promotion collects for a second, a removal waits for records.
+/// Timeout for a command. It allows for a promotion, which collects records for a second, and for a removal, which
+/// waits for records.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Time before a member is told to resync again. Each command restarts its link.
+/// Minimum time between two `TANDEM RESYNC` to one member, because each restarts its link.
 const RESYNC_PAUSE: Duration = Duration::from_secs(5);
 
 /// Connections to all instances, kept from round to round.
-type Callers = BTreeMap<Target, (Option<Secret>, Caller)>;
+type Callers = BTreeMap<Address, (Option<Secret>, Caller)>;
 
 /// State that the relay keeps from round to round.
 #[derive(Default)]
 struct Relay {
     callers: Callers,
-    /// The peers that the own server was given last.
-    told: Vec<String>,
-    /// The last refusal of each instance and subcommand.
-    refusals: BTreeMap<(Target, String), String>,
-    /// Time at which each member was last told to resync.
-    resyncs: BTreeMap<Target, Instant>,
+    /// The peers that were last sent to the local server.
+    sent_peers: Option<Vec<Peer>>,
+    /// The last error for each instance, subcommand and removed server id.
+    refusals: BTreeMap<(Address, &'static str, Option<u32>), String>,
+    /// Time of the last `TANDEM RESYNC` to each member.
+    resyncs: BTreeMap<Address, Instant>,
 }
 
-/// A node, as far as it matters for the choice of the relay.
+/// The properties of a node that decide the choice of the relay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Candidate {
     /// Id of the node.
@@ -57,15 +61,15 @@ pub struct Candidate {
 }
 
 /// Returns `None` for a node that cannot relay.
-fn candidate(sight: &Sight) -> Option<Candidate> {
-    (!sight.is_unfit).then_some(Candidate {
-        id: sight.id,
-        records: sight.records,
-        relays: sight.relays,
+fn candidate(status: &NodeStatus) -> Option<Candidate> {
+    (!status.is_unfit).then_some(Candidate {
+        id: status.id,
+        records: status.records,
+        relays: status.relays,
     })
 }
 
-/// Relays whenever this node has to.
+/// Runs the loop that decides whether this node relays, and relays if so.
 pub(crate) async fn run(node: Arc<Node>) {
     let mut relay = Relay::default();
     let mut last_relayed = Instant::now();
@@ -79,8 +83,8 @@ pub(crate) async fn run(node: Arc<Node>) {
             last_relayed = Instant::now();
         }
         let belongs = version.registry.nodes.contains_key(&node.id());
-        let own = candidate(&node.own_sight()).filter(|_| belongs);
-        let is_relay = own.is_some_and(|own| has_to_relay(&own, &others, last_relayed.elapsed()));
+        let own = candidate(&node.status()).filter(|_| belongs);
+        let is_relay = own.is_some_and(|own| should_relay(&own, &others, last_relayed.elapsed()));
         if is_relay != node.relays().is_some() {
             tracing::info!(is_relay, "role of this hub node changed");
             relay = Relay::default();
@@ -94,9 +98,9 @@ pub(crate) async fn run(node: Arc<Node>) {
     }
 }
 
-/// Whether a node relays. One that does goes on; of two, the one with the later claim. When there has been none for
-/// long enough to be lost, it is the node with the most data.
-pub fn has_to_relay(own: &Candidate, others: &[Candidate], silence: Duration) -> bool {
+/// Whether the node `own` should relay. An active relay continues; of two, the one with the higher epoch and id wins.
+/// After [`LOST_AFTER`] without a relay, the node with the most records takes over.
+pub fn should_relay(own: &Candidate, others: &[Candidate], silence: Duration) -> bool {
     let claim = |one: &Candidate| one.relays.map(|epoch| (epoch, one.id));
     let rank = |one: &Candidate| (one.records, one.id);
     let best = others.iter().filter_map(claim).max();
@@ -107,7 +111,7 @@ pub fn has_to_relay(own: &Candidate, others: &[Candidate], silence: Duration) ->
     }
 }
 
-/// Ends the links of a node that was removed. No relay gives it commands any more.
+/// Demotes the server of a removed node, which no relay sends commands to any more.
 fn retire(node: &Node) {
     if node.instance.meta().role == StoredRole::Waiting {
         return;
@@ -124,9 +128,9 @@ fn retire(node: &Node) {
 
 impl Relay {
     async fn round(&mut self, node: &Node, version: &Version) {
-        let mut round = look(node, &version.registry, &mut self.callers).await;
-        round.told.clone_from(&self.told);
-        // The other nodes are asked only if there is something to do.
+        let mut round = observe(node, &version.registry, &mut self.callers).await;
+        round.sent_peers.clone_from(&self.sent_peers);
+        // The registry is confirmed with the other nodes only if there is something to do.
         round.is_confirmed = true;
         if !plan::plan(&round).is_empty() || !round.completed(&[]).is_empty() {
             round.is_confirmed = node.confirm(version).await;
@@ -144,21 +148,21 @@ impl Relay {
         }
         self.resyncs.retain(|_, at| at.elapsed() < RESYNC_PAUSE);
         let mut orders = plan::plan(&round);
-        orders.retain(|order| order.verb() != "RESYNC" || !self.resyncs.contains_key(&order.to));
-        let mut given = Vec::new();
-        for (order, refusal) in give(node, orders).await {
+        orders.retain(|order| !order.is_resync() || !self.resyncs.contains_key(&order.to));
+        let mut succeeded = Vec::new();
+        for (order, refusal) in send(node, orders).await {
             self.log(&order, refusal.as_deref());
             if refusal.is_some() {
                 continue;
             }
-            if order.sets_peers_of(&round.own) {
-                self.told.clone_from(&order.words);
-            } else if order.verb() == "RESYNC" {
+            if let Some(peers) = order.peers_for(&round.own) {
+                self.sent_peers = Some(peers.to_vec());
+            } else if order.is_resync() {
                 self.resyncs.insert(order.to.clone(), Instant::now());
             }
-            given.push(order);
+            succeeded.push(order);
         }
-        for change in round.completed(&given) {
+        for change in round.completed(&succeeded) {
             if let Err(reason) = node.change(&change).await {
                 tracing::warn!(
                     ?change,
@@ -169,45 +173,43 @@ impl Relay {
         }
     }
 
-    /// Logs a command, and a refusal once.
+    /// Logs a command. A repeated error is logged only once.
     fn log(&mut self, order: &Order, refusal: Option<&str>) {
-        let (to, command) = (&order.to, order.verb());
+        let (to, command) = (&order.to, order.command.name());
         // The refusal of one removal must not hide that of another.
-        let subject = order.words.get(2).filter(|_| command == "REMOVE");
-        let key = (to.clone(), format!("{command} {subject:?}"));
+        let key = (to.clone(), command, order.removed_id());
         let Some(refusal) = refusal else {
-            tracing::info!(%to, command, "command given");
+            tracing::info!(%to, command, "command succeeded");
             self.refusals.remove(&key);
             return;
         };
         if self.refusals.insert(key, refusal.to_owned()).as_deref() != Some(refusal) {
-            tracing::warn!(%to, command, refusal, "command refused");
+            tracing::warn!(%to, command, refusal, "command failed, retrying");
         }
     }
 }
 
-/// Asks all instances for their status.
-async fn look(node: &Node, registry: &Registry, callers: &mut Callers) -> Round {
-    let servers: Vec<Target> = registry.nodes.values().map(HubNode::server).collect();
-    let mut wanted: BTreeMap<&Target, Option<Secret>> = BTreeMap::new();
+/// Fetches the status of all instances.
+async fn observe(node: &Node, registry: &Registry, callers: &mut Callers) -> Round {
+    let servers: Vec<Address> = registry.nodes.values().map(HubNode::server).collect();
+    let mut wanted: BTreeMap<&Address, Option<Secret>> = BTreeMap::new();
     for member in registry.members.values() {
         wanted.extend(member.replaced().map(|one| (one, member.password.clone())));
     }
     let members = registry.with_leaving();
     wanted.extend(members.map(|(_, member)| (&member.target, member.password.clone())));
     wanted.extend(servers.iter().map(|target| (target, None)));
-    // Another password needs another connection.
+    // A changed password needs a new connection.
     callers.retain(|target, (password, _)| wanted.get(target) == Some(password));
     for (target, password) in wanted {
         let new = || (password.clone(), Caller::new(target.clone(), password));
         callers.entry(target.clone()).or_insert_with(new);
     }
-    let words = ["TANDEM", "STATUS"];
-    let targets: Vec<Target> = callers.keys().cloned().collect();
+    let targets: Vec<Address> = callers.keys().cloned().collect();
     let asked = callers.values_mut();
-    let asked = asked.map(|(_, caller)| caller.call(&node.instance, &words, ASK_TIMEOUT));
+    let asked = asked.map(|(_, caller)| caller.status(&node.instance, REQUEST_TIMEOUT));
     let answers = targets.into_iter().zip(join_all(asked).await);
-    let answers = answers.filter_map(|(target, answer)| Some((target, status(&answer.ok()?)?)));
+    let answers = answers.filter_map(|(target, answer)| Some((target, answer.ok()??)));
     let answers = answers.collect();
     let config = node.instance.config.read();
     Round {
@@ -217,21 +219,23 @@ async fn look(node: &Node, registry: &Registry, callers: &mut Callers) -> Round 
     }
 }
 
-/// Gives commands, those for one instance in their order. Returns each with the reason why it was not carried out.
-pub(crate) async fn give(node: &Node, orders: Vec<Order>) -> Vec<(Order, Option<String>)> {
-    let mut queues: BTreeMap<Target, Vec<Order>> = BTreeMap::new();
+/// Sends the orders, concurrently to different instances and in sequence to each. Returns each order with its error, if
+/// any.
+pub(crate) async fn send(node: &Node, orders: Vec<Order>) -> Vec<(Order, Option<String>)> {
+    let mut queues: BTreeMap<Address, Vec<Order>> = BTreeMap::new();
     for order in orders {
         queues.entry(order.to.clone()).or_default().push(order);
     }
-    let given = queues.into_values().map(|queue| async move {
+    let sending = queues.into_values().map(|queue| async move {
         let mut results = Vec::new();
         for order in queue {
             let mut caller = Caller::new(order.to.clone(), order.password.clone());
-            let words: Vec<&str> = order.words.iter().map(String::as_str).collect();
-            let answer = caller.call(&node.instance, &words, ORDER_TIMEOUT).await;
+            let answer = caller
+                .call(&node.instance, &order.command.to_args(), ORDER_TIMEOUT)
+                .await;
             results.push((order, answer.err().map(|error| error.to_string())));
         }
         results
     });
-    join_all(given).await.into_iter().flatten().collect()
+    join_all(sending).await.into_iter().flatten().collect()
 }

@@ -2,20 +2,20 @@
 //! instances, and records the change. No instance is changed before that; the relay carries the change out, and the
 //! command waits for it.
 
-use crate::node::{ASK_TIMEOUT, Node, status};
+use crate::node::{Node, REQUEST_TIMEOUT};
 use crate::registry::{Change, HubNode, Member, Outcome, Registry, not_found};
-use crate::relay::give;
 use crate::relay::plan::{Round, is_writer, promote};
+use crate::relay::send;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
-use tandem_node::instance::caller::{CallError, Caller};
-use tandem_node::instance::identity::Target;
+use tandem_node::instance::caller::Caller;
+use tandem_proto::Address;
 use tandem_proto::status::{InstanceStatus, Role};
 use tokio::time::sleep;
 
-/// Records that a copy may lack when it becomes a member.
+/// Maximum number of records that a replica may lack when `COPY` makes it a member.
 const MISSING_MAX: u64 = 10_000;
-/// A master that has not answered for so long is taken as lost.
+/// Silence after which a master counts as offline.
 const OFFLINE_AFTER: Duration = Duration::from_secs(3);
 /// How long a command waits for a promotion, which may need a new relay first.
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,23 +25,23 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_PERIOD: Duration = Duration::from_millis(50);
 
 /// Returns the status of an instance. The error is the text of the reply.
-pub(crate) async fn ask_status(node: &Node, member: &Member) -> Result<InstanceStatus, String> {
+pub(crate) async fn fetch_status(node: &Node, member: &Member) -> Result<InstanceStatus, String> {
     let target = &member.target;
-    let caller = Caller::new(target.clone(), member.password.clone());
-    let answer = node.ask(caller, &["TANDEM", "STATUS"]).await;
+    let mut caller = Caller::new(target.clone(), member.password.clone());
+    let answer = caller.status(&node.instance, REQUEST_TIMEOUT).await;
     let answer = answer.map_err(|error| format!("ERR {target} does not answer: {error}"))?;
-    status(&answer).ok_or_else(|| format!("ERR {target} is no Tandem server"))
+    answer.ok_or_else(|| format!("ERR {target} is not a Tandem server"))
 }
 
 /// Returns the status of the server in this node.
 async fn own_status(node: &Node) -> Result<InstanceStatus, String> {
-    ask_status(node, &Member::new(node.own().server(), None)).await
+    fetch_status(node, &Member::new(node.own().server(), None)).await
 }
 
 /// Runs `ADD` for a member.
 pub(crate) async fn add(node: &Node, id: u32, member: Member) -> Outcome {
     let registry = node.latest().await?.registry;
-    let (target, found) = (&member.target, ask_status(node, &member).await?);
+    let (target, found) = (&member.target, fetch_status(node, &member).await?);
     if found.server_id != id {
         return Err(format!(
             "ERR {target} has server_id {}; start it with `server-id {id}`, or use COPY if it is a replica",
@@ -71,10 +71,10 @@ pub(crate) async fn add(node: &Node, id: u32, member: Member) -> Outcome {
     node.change(&change).await
 }
 
-/// Refuses an instance that has replicated with another data set than the one whose records the hub holds.
-fn check_data_set(own: &InstanceStatus, target: &Target, found: &InstanceStatus) -> Outcome {
-    let mut lives = own.databases.iter().flat_map(|one| &one.version_vector);
-    let is_bound = lives.any(|life| life.server_id != own.server_id);
+/// Refuses an instance that has replicated with a different data set than the hub.
+fn check_data_set(own: &InstanceStatus, target: &Address, found: &InstanceStatus) -> Outcome {
+    let mut origins = own.databases.iter().flat_map(|one| &one.version_vector);
+    let is_bound = origins.any(|origin| origin.server_id != own.server_id);
     let has_replicated = found.members.len() > 1 || found.role == Role::Replica;
     if is_bound && has_replicated && found.cluster_id != own.cluster_id {
         return Err(format!(
@@ -84,7 +84,7 @@ fn check_data_set(own: &InstanceStatus, target: &Target, found: &InstanceStatus)
     Ok(())
 }
 
-fn check_eligible(target: &Target, found: &InstanceStatus) -> Outcome {
+fn check_eligible(target: &Address, found: &InstanceStatus) -> Outcome {
     match &found.not_eligible_reason {
         Some(reason) => Err(format!(
             "ERR {target} cannot be promoted: {reason}; give another replica"
@@ -93,32 +93,31 @@ fn check_eligible(target: &Target, found: &InstanceStatus) -> Outcome {
     }
 }
 
-/// Whether the master of a member answers within some seconds. One that refuses the password does.
+/// Whether the master of a member answers within [`OFFLINE_AFTER`]. Rejecting the password counts as an answer.
 async fn is_online(node: &Node, id: u32, member: &Member) -> bool {
     let deadline = Instant::now() + OFFLINE_AFTER;
     while Instant::now() < deadline {
-        let caller = Caller::new(member.target.clone(), member.password.clone());
-        match node.ask(caller, &["TANDEM", "STATUS"]).await {
-            Ok(answer) => {
-                let found = status(&answer);
+        let mut caller = Caller::new(member.target.clone(), member.password.clone());
+        match caller.status(&node.instance, REQUEST_TIMEOUT).await {
+            Ok(found) => {
                 return found.is_none_or(|found| found.server_id == id && is_writer(&found));
             }
-            Err(CallError::Refused { .. }) => return true,
-            Err(_) => sleep(ASK_TIMEOUT / 5).await,
+            Err(error) if error.refusal().is_some() => return true,
+            Err(_) => sleep(REQUEST_TIMEOUT / 5).await,
         }
     }
     false
 }
 
-/// Runs `TRANSFER`: the identity of a member goes to one of its replicas, which is promoted if it was not yet.
-pub(crate) async fn transfer(node: &Node, id: u32, target: Target) -> Outcome {
+/// Runs `TRANSFER`: makes a replica the master of its member, and promotes it if necessary.
+pub(crate) async fn transfer(node: &Node, id: u32, target: Address) -> Outcome {
     let registry = node.latest().await?.registry;
-    let present = registry.transferable(id);
-    let present = present.ok_or_else(|| not_found("server_id", id))?;
-    if is_online(node, id, present).await {
+    let current = registry.transferable(id);
+    let current = current.ok_or_else(|| not_found("server_id", id))?;
+    if is_online(node, id, current).await {
         return Err(format!("ERR server_id {id} is online, could not transfer"));
     }
-    let found = ask_status(node, &Member::new(target.clone(), present.password.clone())).await?;
+    let found = fetch_status(node, &Member::new(target.clone(), current.password.clone())).await?;
     if found.server_id != id {
         return Err(format!(
             "ERR {target} belongs to server_id {}; give an instance of server_id {id}",
@@ -132,7 +131,7 @@ pub(crate) async fn transfer(node: &Node, id: u32, target: Target) -> Outcome {
         target: target.clone(),
     };
     node.change_by(|registry| match registry.transferable(id) {
-        Some(now) if now.target != present.target && now.target != target => Err(format!(
+        Some(now) if now.target != current.target && now.target != target => Err(format!(
             "ERR server_id {id} was transferred to {} meanwhile; nothing was changed",
             now.target
         )),
@@ -142,7 +141,7 @@ pub(crate) async fn transfer(node: &Node, id: u32, target: Target) -> Outcome {
     await_master(node, id, &target).await
 }
 
-/// Runs `COPY`: a replica of a member becomes a member of its own.
+/// Runs `COPY`: makes a replica of a member a separate member.
 pub(crate) async fn copy(node: &Node, source: u32, id: u32, member: Member) -> Outcome {
     let change = Change::Add {
         id,
@@ -155,7 +154,7 @@ pub(crate) async fn copy(node: &Node, source: u32, id: u32, member: Member) -> O
     if !registry.with_leaving().any(is_other) {
         registry.check(&change)?;
     }
-    let (target, found) = (&member.target, ask_status(node, &member).await?);
+    let (target, found) = (&member.target, fetch_status(node, &member).await?);
     if found.server_id != id && (found.server_id != source || is_writer(&found)) {
         return Err(format!("ERR {target} is no replica of server_id {source}"));
     }
@@ -173,7 +172,7 @@ pub(crate) async fn copy(node: &Node, source: u32, id: u32, member: Member) -> O
 }
 
 /// Waits until the instance at `target` is the master of a member.
-async fn await_master(node: &Node, id: u32, target: &Target) -> Outcome {
+async fn await_master(node: &Node, id: u32, target: &Address) -> Outcome {
     let deadline = Instant::now() + PROMOTION_TIMEOUT;
     loop {
         let is_late = Instant::now() >= deadline;
@@ -183,7 +182,7 @@ async fn await_master(node: &Node, id: u32, target: &Target) -> Outcome {
         let member = member.ok_or_else(|| {
             format!("ERR another command has changed server_id {id} meanwhile; see INFO")
         })?;
-        if let Ok(found) = ask_status(node, member).await {
+        if let Ok(found) = fetch_status(node, member).await {
             // A relay of an earlier release expects the command to promote the replica, and records nothing.
             let is_mixed = node.others().iter().any(|one| one.accepted.is_none());
             if found.server_id == id && is_writer(&found) {
@@ -191,7 +190,7 @@ async fn await_master(node: &Node, id: u32, target: &Target) -> Outcome {
                     return Ok(());
                 }
             } else if is_mixed {
-                promote_from_here(node, registry.clone(), (id, found)).await;
+                promote_without_relay(node, registry.clone(), (id, found)).await;
             }
         }
         if is_late {
@@ -204,7 +203,11 @@ async fn await_master(node: &Node, id: u32, target: &Target) -> Outcome {
     }
 }
 
-async fn promote_from_here(node: &Node, mut registry: Registry, replica: (u32, InstanceStatus)) {
+async fn promote_without_relay(
+    node: &Node,
+    mut registry: Registry,
+    replica: (u32, InstanceStatus),
+) {
     let (id, found) = replica;
     let Some(member) = registry.members.get_mut(&id) else {
         return;
@@ -213,10 +216,10 @@ async fn promote_from_here(node: &Node, mut registry: Registry, replica: (u32, I
     member.promotes.get_or_insert(found.server_id);
     let answers = BTreeMap::from([(member.target.clone(), found)]);
     let round = Round::new(node.own().server(), &registry, answers);
-    give(node, promote(&round, id)).await;
+    send(node, promote(&round, id)).await;
 }
 
-/// Number of records of a member that one instance holds and another one lacks.
+/// Returns the number of records of a member that `held` has and `other` lacks.
 fn missing(held: &InstanceStatus, other: &InstanceStatus, server_id: u32) -> u64 {
     let rows = held.rows_to_compare(other);
     let rows = rows.filter(|(row, _)| row.server_id == server_id);
@@ -224,7 +227,7 @@ fn missing(held: &InstanceStatus, other: &InstanceStatus, server_id: u32) -> u64
         .sum()
 }
 
-/// Runs `REMOVE` for a member. The removal of a member that does not answer stays open, and `INFO` shows it.
+/// Runs `REMOVE` for a member. If the member does not answer, its removal stays pending, and `INFO` shows it.
 pub(crate) async fn remove(node: &Node, id: u32, is_forced: bool) -> Outcome {
     let registry = node.latest().await?.registry;
     if !registry.with_leaving().any(|(known, _)| known == id) {
@@ -257,9 +260,9 @@ pub(crate) async fn remove(node: &Node, id: u32, is_forced: bool) -> Outcome {
 }
 
 /// Runs `ADD` for a node.
-pub(crate) async fn add_node(node: &Node, address: Target) -> Outcome {
+pub(crate) async fn add_node(node: &Node, address: Address) -> Outcome {
     let latest = node.latest().await?;
-    let found = node.look(&address).await;
+    let found = node.probe(&address).await;
     let found = found.map_err(|error| error.to_string())?;
     let added = HubNode {
         address,
@@ -269,7 +272,7 @@ pub(crate) async fn add_node(node: &Node, address: Target) -> Outcome {
         // A later version from another hub would replace the registry of this one.
         let mut is_foreign = found.belongs || found.accepted > Some(latest.ballot);
         if !is_foreign && found.records > 0 {
-            let theirs = ask_status(node, &Member::new(added.server(), None)).await?;
+            let theirs = fetch_status(node, &Member::new(added.server(), None)).await?;
             is_foreign = theirs.cluster_id != node.instance.meta().cluster_id;
         }
         if is_foreign {
@@ -288,7 +291,7 @@ pub(crate) async fn add_node(node: &Node, address: Target) -> Outcome {
 }
 
 /// Runs `REMOVE` for a node.
-pub(crate) async fn remove_node(node: &Node, address: Target) -> Outcome {
+pub(crate) async fn remove_node(node: &Node, address: Address) -> Outcome {
     node.latest().await?;
     node.change(&Change::RemoveNode { address }).await
 }

@@ -24,7 +24,6 @@ mod eval;
 mod failover;
 mod flow;
 mod functions;
-mod import;
 mod keyspace;
 mod latency;
 mod memory;
@@ -36,6 +35,7 @@ mod saving;
 mod scripting;
 mod stale_writes;
 mod store_errors;
+mod tandem;
 mod throttling;
 mod transaction;
 mod wait;
@@ -386,9 +386,8 @@ fn elsewhere(
         Id::Save | Id::BgSave | Id::BgRewriteAof | Id::LastSave => {
             Ok(saving::run(server, spec.id, args, reply))
         }
-        Id::Tandem if bulk::has(args[1]) => Ok(bulk::run(server, session, args)),
-        Id::Tandem if args[1].eq_ignore_ascii_case(b"rw") => Ok(rw::run(server, &args[2..], reply)),
-        Id::SlaveOf | Id::ReplicaOf | Id::Tandem | Id::Role | Id::Failover | Id::Dup => {
+        Id::Tandem => Ok(tandem::run(server, session, args, reply)),
+        Id::SlaveOf | Id::ReplicaOf | Id::Role | Id::Failover | Id::Dup => {
             Ok(replication::run(server, spec.id, args, reply))
         }
         _ => admin::run(server, session, spec.id, args, reply, turn),

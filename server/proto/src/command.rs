@@ -18,7 +18,7 @@ pub use describe::{answer_command, refuse_arity, refuse_subcommand, refuse_unkno
 pub use flags::Flags;
 pub use group::Group;
 pub use index::lookup;
-pub use keys::{Access, KeySpec, Place};
+pub use keys::{Access, KeyPosition, KeySpec};
 pub use named::Named;
 pub use subcommand::{Chosen, Subcommand};
 pub use table::{CommandId, CommandSpec, all};

@@ -19,7 +19,7 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
-use tandem_node::instance::identity::Target;
+use tandem_proto::Address;
 
 const KEEPS_CHANGES: &str = "a chosen version contains all changes that were chosen before";
 const READS_LATEST: &str = "no majority confirms an outdated version";
@@ -30,7 +30,7 @@ const FAILING_MACHINE: usize = 2;
 const SPARE_MACHINE: usize = 3;
 const ID_AFTER_LOSS: u64 = 9;
 
-/// What a proposal does to the nodes.
+/// The change that a proposal makes to the set of nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Intent {
     Keep,
@@ -43,7 +43,7 @@ enum Intent {
     Remove(usize),
 }
 
-/// A rule of the protocol that a test takes out.
+/// A rule of the protocol that a test can disable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rule {
     /// A node accepts nothing below its promise.
@@ -117,7 +117,7 @@ enum Event {
 }
 
 struct Hub {
-    /// For each proposal in the order of the ballots, what it may do.
+    /// The possible intents of each proposal, in the order of the ballots.
     proposals: Vec<Vec<Intent>>,
     /// Number of proposals that run at the same time.
     running_max: usize,
@@ -126,7 +126,7 @@ struct Hub {
 }
 
 fn node(machine: usize) -> HubNode {
-    let address = Target {
+    let address = Address {
         host: String::new(),
         port: machine as u16,
     };
@@ -143,7 +143,7 @@ impl Hub {
 
     fn change(&self, running: (usize, Option<&Change>), registry: &mut Registry) -> Outcome {
         let (number, change) = running;
-        let mark = Member::new(Target::default(), None);
+        let mark = Member::new(Address::default(), None);
         registry.members.insert(number as u32, mark);
         if self.lacks(Rule::JointUntilChosen) {
             registry.former_nodes.clear();
@@ -220,11 +220,11 @@ impl Hub {
         running.proposal.record(id, answer);
         running.waiting.retain(|other| *other != id);
         if is_accept && let Some(version) = self.step(&mut running.clone()) {
-            let place = state
+            let index = state
                 .chosen
                 .binary_search_by_key(&version.ballot, |one| one.ballot);
-            if let Err(place) = place {
-                state.chosen.insert(place, Shared::new(version));
+            if let Err(index) = index {
+                state.chosen.insert(index, Shared::new(version));
             }
         }
         if !is_accept && running.waiting.is_empty() {

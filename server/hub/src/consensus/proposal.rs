@@ -1,4 +1,4 @@
-//! The side of the protocol that proposes: from the answers so far to the next question, or to the result.
+//! The proposer: derives the next question, or the result, from the answers so far.
 
 use super::voter::{Answer, Ballot, Question, Version};
 use crate::registry::{Nodes, Outcome, Registry};
@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 pub(crate) enum NotChosen {
     /// Too few of the nodes answer. Nothing was changed.
     NoMajority { reachable: usize, count: usize },
-    /// Another proposal with this round came in between. Nothing was changed.
-    Outpaced(u64),
-    /// Only some nodes may have accepted it. A later proposal completes it, or not.
+    /// A proposal with this higher round has intervened. Nothing was changed.
+    Preempted(u64),
+    /// Some nodes may have accepted it. A later proposal may or may not complete it.
     Unknown,
 }
 
@@ -30,14 +30,14 @@ pub(crate) struct Proposal {
     ballot: Ballot,
     /// The latest version that was found; in the accept phase, the proposed one.
     latest: Version,
-    /// Whether the nodes that answer replace the others if they are no majority.
+    /// Whether the nodes that answer replace the others if they are a minority.
     is_forced: bool,
     /// Nodes that were asked for a promise.
     asked: BTreeSet<u64>,
     /// Nodes that have promised; in the accept phase, those that have accepted.
     agreed: BTreeSet<u64>,
     /// Highest round that a node has promised to another proposal.
-    outpaced: Option<u64>,
+    preempted: Option<u64>,
     /// Outcome of the change. It is set when the accept phase begins.
     outcome: Option<Outcome>,
 }
@@ -54,12 +54,12 @@ impl Proposal {
             is_forced: false,
             asked: BTreeSet::new(),
             agreed: BTreeSet::new(),
-            outpaced: None,
+            preempted: None,
             outcome: None,
         }
     }
 
-    /// Lets the proposal drop the nodes that do not answer. This gives up changes that only they have accepted.
+    /// Lets the proposal drop the nodes that do not answer. Changes that only those have accepted are lost.
     pub(crate) fn forced(self, is_forced: bool) -> Self {
         Self { is_forced, ..self }
     }
@@ -76,11 +76,11 @@ impl Proposal {
             Answer::Accepted => {
                 self.agreed.insert(id);
             }
-            Answer::Refused(higher) => self.outpaced = self.outpaced.max(Some(higher.round)),
+            Answer::Refused(higher) => self.preempted = self.preempted.max(Some(higher.round)),
         }
     }
 
-    /// Decides what follows from the answers so far.
+    /// Returns the next step, given the answers so far.
     pub(super) fn step(&mut self, change: &impl Fn(&mut Registry) -> Outcome) -> Step {
         if let Some(outcome) = &self.outcome {
             let is_chosen = self.latest.registry.is_decided_by(&self.agreed);
@@ -98,8 +98,8 @@ impl Proposal {
             return Step::Ask(Question::Prepare(self.ballot), unasked);
         }
         if let Some((reachable, count)) = registry.minority(&self.agreed) {
-            if let Some(round) = self.outpaced {
-                return Step::Done(Err(NotChosen::Outpaced(round)));
+            if let Some(round) = self.preempted {
+                return Step::Done(Err(NotChosen::Preempted(round)));
             }
             registry.former_nodes.clear();
             registry.nodes.retain(|id, _| self.agreed.contains(id));
@@ -111,7 +111,7 @@ impl Proposal {
         self.latest = Version { ballot, registry };
         self.asked.clear();
         self.agreed.clear();
-        self.outpaced = None;
+        self.preempted = None;
         self.outcome = Some(outcome);
         Step::Ask(Question::Accept(self.latest.clone()), voters)
     }

@@ -1,5 +1,5 @@
-//! The file of a node: what it has promised, and what it knows to be chosen. It is small and seldom changes, so it
-//! is replaced as a whole.
+//! The durable state of a node: its promises, and the latest version that it knows to be chosen. The file is small and
+//! rarely changes, so it is replaced as a whole.
 
 use super::voter::{Answer, Ballot, Question, Version, Voter};
 use anyhow::Context as _;
@@ -11,20 +11,20 @@ use tandem_node::base::random::random_u64;
 use tandem_store::disk::Disk;
 use tokio::task::block_in_place;
 
-/// The file.
+/// A [`Voter`] that is written to disk with every change.
 pub(crate) struct Storage {
     path: PathBuf,
     disk: Arc<dyn Disk>,
-    kept: Mutex<Voter>,
+    voter: Mutex<Voter>,
 }
 
 impl Storage {
-    /// Reads the file, or begins one.
+    /// Reads the file, or creates it.
     pub(crate) fn open(path: &Path, disk: Arc<dyn Disk>) -> anyhow::Result<Self> {
         let bytes = disk
             .read(path)
             .with_context(|| format!("failed to read `{}`", path.display()))?;
-        let kept = match bytes {
+        let voter = match bytes {
             Some(bytes) => serde_json::from_slice(&bytes).with_context(|| {
                 format!(
                     "failed to decode `{}`; remove it, start again, and run `ADD HOST:PORT` for this node on \
@@ -37,9 +37,9 @@ impl Storage {
         let storage = Self {
             path: path.to_owned(),
             disk,
-            kept: Mutex::new(kept),
+            voter: Mutex::new(voter),
         };
-        // The id is durable before another node hears it.
+        // The id must be durable before another node learns it.
         storage
             .change(|_| ())
             .with_context(|| format!("failed to write `{}`", path.display()))?;
@@ -48,45 +48,45 @@ impl Storage {
 
     /// Id of the node.
     pub(crate) fn node(&self) -> u64 {
-        self.kept.lock().node
+        self.voter.lock().node
     }
 
     /// The latest version that is known to be chosen; `None` before the node belongs to a hub.
     pub(crate) fn chosen(&self) -> Option<Version> {
-        self.kept.lock().chosen.clone()
+        self.voter.lock().chosen.clone()
     }
 
     /// The version that this node has accepted last. It may not be chosen.
     pub(crate) fn accepted(&self) -> Option<Version> {
-        self.kept.lock().acceptor.accepted.clone()
+        self.voter.lock().acceptor.accepted.clone()
     }
 
-    /// Notes a version that was chosen.
+    /// Records a chosen version.
     pub(crate) fn learn(&self, version: &Version) -> io::Result<()> {
         let known = self.chosen();
         if known.is_some_and(|known| known.ballot >= version.ballot) {
             return Ok(());
         }
-        self.change(|kept| kept.learn(version.clone()))
+        self.change(|voter| voter.learn(version.clone()))
     }
 
-    /// Answers a question for the node `to`; on disk first. `None` if this is another node.
+    /// Answers a question for the node `to`, once the new state is durable. Returns `None` if this is another node.
     pub(crate) fn answer(&self, to: u64, question: Question) -> io::Result<Option<Answer>> {
-        self.change(|kept| kept.answer(to, question))
+        self.change(|voter| voter.answer(to, question))
     }
 
     /// Reserves a ballot.
     pub(crate) fn reserve(&self, above: u64) -> io::Result<Ballot> {
-        self.change(|kept| kept.reserve(above))
+        self.change(|voter| voter.reserve(above))
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut Voter) -> T) -> io::Result<T> {
-        let mut kept = self.kept.lock();
-        let mut next = kept.clone();
+        let mut voter = self.voter.lock();
+        let mut next = voter.clone();
         let outcome = change(&mut next);
         let bytes = serde_json::to_vec_pretty(&next)?;
         block_in_place(|| self.disk.replace(&self.path, &bytes))?;
-        *kept = next;
+        *voter = next;
         Ok(outcome)
     }
 }

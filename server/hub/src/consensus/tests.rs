@@ -1,4 +1,4 @@
-//! Proposals at random: several at a time, lost messages, nodes that come and go. No acknowledged change is lost.
+//! Random concurrent proposals, with lost messages and changing nodes. No acknowledged change may be lost.
 
 use super::voter::Voter;
 use super::*;
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tandem_node::instance::identity::Target;
+use tandem_proto::Address;
 
 struct World {
     acceptors: BTreeMap<u64, Mutex<Voter>>,
@@ -34,7 +34,7 @@ impl World {
         self.random.lock().u64(..bound)
     }
 
-    async fn pass(&self) -> Option<()> {
+    async fn transmit(&self) -> Option<()> {
         for _ in 0..self.below(6) {
             tokio::task::yield_now().await;
         }
@@ -45,15 +45,15 @@ impl World {
 
 impl Voters for World {
     async fn ask(&self, id: u64, _: &HubNode, question: Question) -> Option<Answer> {
-        self.pass().await?;
+        self.transmit().await?;
         let answer = self.acceptors.get(&id)?.lock().answer(id, question);
-        self.pass().await?;
+        self.transmit().await?;
         answer
     }
 }
 
 fn node(id: u64) -> HubNode {
-    let address = Target {
+    let address = Address {
         host: "h".to_owned(),
         port: id as u16,
     };
@@ -73,7 +73,7 @@ fn three_nodes() -> Version {
     }
 }
 
-/// Changes of one node, which learns of others' only now and then.
+/// Proposes random changes from one node, which learns the changes of the others only occasionally.
 async fn administer(
     world: Arc<World>,
     own: u64,
@@ -124,7 +124,7 @@ async fn administer(
                 }
             }
             // Nothing was changed: the same change can be proposed again.
-            Err(NotChosen::Outpaced(round)) => above = round,
+            Err(NotChosen::Preempted(round)) => above = round,
             Err(_) => number += 1,
         }
     }
@@ -153,14 +153,14 @@ async fn run(seed: u64) -> usize {
         acknowledged.extend(one.await.expect("does not panic"));
     }
     world.loss.store(0, Ordering::Relaxed);
-    // Whatever a node knew last, it finds all that was ever acknowledged.
+    // Even from a stale version, a proposal finds every acknowledged change.
     let latest = shared.lock().clone();
     for known in [formed, latest] {
         let mut above = 0;
         let last = loop {
             match propose(&*world, world.begin(1, &known, above), |_| Ok(())).await {
                 Ok((last, _)) => break last,
-                Err(NotChosen::Outpaced(round)) => above = round,
+                Err(NotChosen::Preempted(round)) => above = round,
                 Err(error) => panic!("seed {seed}: {error:?}"),
             }
         };
@@ -189,7 +189,7 @@ async fn no_acknowledged_change_is_lost() {
 }
 
 #[tokio::test]
-async fn a_minority_changes_nothing_and_says_so() {
+async fn a_minority_fails_without_changing_anything() {
     let world = World::new([1], 0);
     let refused = propose(&world, world.begin(1, &three_nodes(), 0), |_| Ok(())).await;
     let (reachable, count) = (1, 3);

@@ -1,9 +1,9 @@
-//! The side of the protocol that answers: the messages, and the state that a node keeps on disk.
+//! The voter: the messages of the protocol, and the state that a node keeps on disk.
 
 use crate::registry::Registry;
 use serde::{Deserialize, Serialize};
 
-/// Order of proposals.
+/// A number that orders proposals.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -31,7 +31,7 @@ impl Version {
     }
 }
 
-/// Question of a node that proposes.
+/// A request of a proposer.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Question {
     /// Promise to accept nothing below this ballot.
@@ -40,7 +40,7 @@ pub(crate) enum Question {
     Accept(Version),
 }
 
-/// Answer of a node.
+/// The reply of a voter.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Answer {
     /// It promises, and has accepted this version last.
@@ -108,7 +108,7 @@ impl Voter {
         *promised
     }
 
-    /// Notes a version that was chosen, unless a later one is known.
+    /// Records a chosen version, unless a later one is known.
     pub(super) fn learn(&mut self, mut version: Version) {
         match &self.chosen {
             Some(known) if known.ballot >= version.ballot => return,

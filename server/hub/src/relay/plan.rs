@@ -1,31 +1,31 @@
-//! The planner of the relay: from the status of all instances to commands. Each round looks at everything, so a
-//! command that was lost is given again.
+//! The planner of the relay, which derives commands from the status of all instances. Each round checks every goal, so
+//! a lost command is sent again.
 //!
-//! 1. The own server writes, under an epoch above all others of the hub.
+//! 1. The local server is the primary of the hub, with the highest epoch.
 //! 2. The servers of the other nodes follow it.
 //! 3. All instances know all members.
 //! 4. The replica that `TRANSFER` or `COPY` has named becomes a master, and replaced masters follow it.
-//! 5. The members exchange their writes with the relay, each once the others know it.
-//! 6. A member that leaves hands its writes over.
+//! 5. The members exchange their writes with the relay, each as soon as all instances list it.
+//! 6. A leaving member hands over its last writes.
 //!
-//! The registry of a node without a majority may be outdated. Such a relay links the members, but promotes and
-//! removes none, and leaves their lists alone.
+//! The registry of a node without a majority may be outdated. Such a relay links the members, but does not promote or
+//! remove any, and does not change their member_lists of members.
 
 mod masters;
 mod round;
 
 pub(crate) use masters::promote;
 pub(crate) use round::is_writer;
-pub use round::{Order, Round};
+pub use round::{Command, Order, Round};
 
 use crate::registry::Member;
-use round::{peer_links, source, tandem};
+use round::{peer_links, source};
 use std::collections::{BTreeMap, BTreeSet};
-use tandem_config::Secret;
-use tandem_node::instance::identity::Target;
+use tandem_proto::Address;
+use tandem_proto::admin::{AdminCommand, Peer};
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, LinkStatus};
 
-/// Plans the next commands. Those for one instance are to be given in this order.
+/// Plans the next commands. Those for the same instance must be sent in this order.
 pub fn plan(round: &Round) -> Vec<Order> {
     let Some(Some(own)) = round.hub.get(&round.own) else {
         return Vec::new();
@@ -35,7 +35,7 @@ pub fn plan(round: &Round) -> Vec<Order> {
     }
     let mut orders = replicas(round, own);
     orders.extend(siblings(round));
-    orders.extend(lists(round, own));
+    orders.extend(member_lists(round, own));
     orders.extend(masters::plan(round));
     orders.extend(peers(round, own));
     orders.extend(resyncs(round));
@@ -43,7 +43,7 @@ pub fn plan(round: &Round) -> Vec<Order> {
     orders
 }
 
-/// Promotes the own server if it does not write, or if another one of the hub may.
+/// Promotes the local server if it is not the primary, or if another server of the hub may have a competing claim.
 fn promotion(round: &Round, own: &InstanceStatus) -> Option<Order> {
     let others = || {
         round
@@ -51,38 +51,40 @@ fn promotion(round: &Round, own: &InstanceStatus) -> Option<Order> {
             .filter(|(target, _)| **target != round.own)
     };
     let claims = round.answering().map(|(_, status)| status.epoch);
-    let lives = round.lives(own.server_id).map(|life| life.epoch);
-    let highest = lives.chain(claims).max().unwrap_or(0);
-    let is_rivalled = others().any(|(_, other)| is_writer(other) && other.epoch >= own.epoch);
-    if is_writer(own) && own.epoch >= highest && !is_rivalled {
+    let origins = round.origins(own.server_id).map(|origin| origin.epoch);
+    let highest = origins.chain(claims).max().unwrap_or(0);
+    let is_contested = others().any(|(_, other)| is_writer(other) && other.epoch >= own.epoch);
+    if is_writer(own) && own.epoch >= highest && !is_contested {
         return None;
     }
-    let from = others().flat_map(|(target, _)| ["FROM".to_owned(), target.to_string()]);
-    let words = std::iter::once((highest + 1).to_string()).chain(from);
-    Some(round.order(&round.own, tandem("PROMOTE", words)))
+    let promote = AdminCommand::Promote {
+        epoch: highest + 1,
+        from: others().map(|(target, _)| target.clone()).collect(),
+        timeout: None,
+    };
+    Some(round.order(&round.own, promote))
 }
 
-/// Has the servers of the other nodes follow the own one.
+/// Makes the servers of the other nodes follow the local one.
 fn replicas(round: &Round, own: &InstanceStatus) -> Vec<Order> {
     let follows = |status: &InstanceStatus| {
         let mut links = status.links.iter();
-        let is_own =
+        let is_local =
             |link: &LinkStatus| link.kind == LinkKind::Replica && source(link) == round.own;
-        links.any(is_own) && !is_writer(status) && status.epoch >= own.epoch
+        links.any(is_local) && !is_writer(status) && status.epoch >= own.epoch
     };
     let not_following = round.answering();
     let not_following =
         not_following.filter(|(target, status)| **target != round.own && !follows(status));
     let order = |(target, _)| {
-        let Target { host, port } = &round.own;
-        let words = [own.epoch.to_string(), host.clone(), port.to_string()];
-        round.order(target, tandem("FOLLOW", words))
+        let (epoch, primary) = (own.epoch, round.own.clone());
+        round.order(target, AdminCommand::Follow { epoch, primary })
     };
     not_following.map(order).collect()
 }
 
-/// Tells the servers of the hub which of them there are, as soon as all answer: what another one alone may hold
-/// is waited for.
+/// Sends the instance ids of the hub to its servers. It waits until all of them answer, because a missing one may be
+/// the only holder of some records.
 fn siblings(round: &Round) -> Vec<Order> {
     if !round.is_confirmed || round.hub.values().any(Option::is_none) {
         return Vec::new();
@@ -96,18 +98,16 @@ fn siblings(round: &Round) -> Vec<Order> {
         known.collect::<BTreeSet<_>>() == ids
     };
     let order = |(target, _)| {
-        round.order(
-            target,
-            tandem("INSTANCES", ids.iter().map(|id| (*id).clone())),
-        )
+        let ids = ids.iter().copied().cloned().collect();
+        round.order(target, AdminCommand::Instances(ids))
     };
     let unaware = round.answering().filter(|(_, status)| !knows(status));
     unaware.map(order).collect()
 }
 
-/// Sends the server ids of the data set to all instances. An id stays on the lists until its removal is agreed and
-/// complete: without it, the instances would clean up what they need to merge its writes.
-fn lists(round: &Round, own: &InstanceStatus) -> Vec<Order> {
+/// Sends the server ids of the data set to all instances. An id stays listed until its removal is agreed and complete;
+/// otherwise the instances would collect metadata that they need to merge its writes.
+fn member_lists(round: &Round, own: &InstanceStatus) -> Vec<Order> {
     let known = round.members.keys().copied().chain([own.server_id]);
     let mut listed: BTreeSet<u32> = known.chain(round.listed()).collect();
     if round.is_confirmed {
@@ -119,32 +119,37 @@ fn lists(round: &Round, own: &InstanceStatus) -> Vec<Order> {
     });
     let mut orders = Vec::new();
     for (target, status) in round.answering().chain(members) {
-        let told: BTreeSet<u32> = status.members.iter().copied().collect();
-        let gone: Vec<u32> = told.difference(&listed).copied().collect();
+        let current: BTreeSet<u32> = status.members.iter().copied().collect();
+        let gone: Vec<u32> = current.difference(&listed).copied().collect();
         orders.extend(gone.iter().map(|id| remove(round, target, *id, true)));
-        if gone.is_empty() && told != listed {
-            let ids = listed.iter().map(u32::to_string);
-            orders.push(round.order(target, tandem("MEMBERS", ids)));
+        if gone.is_empty() && current != listed {
+            let ids = listed.iter().copied().collect();
+            orders.push(round.order(target, AdminCommand::Members(ids)));
         }
     }
     orders
 }
 
-fn remove(round: &Round, to: &Target, id: u32, is_forced: bool) -> Order {
-    let force = (is_forced && *to == round.own).then(|| "FORCE".to_owned());
+fn remove(round: &Round, to: &Address, server_id: u32, is_forced: bool) -> Order {
+    let is_forced = is_forced && *to == round.own;
     round.order(
         to,
-        tandem("REMOVE", [id.to_string()].into_iter().chain(force)),
+        AdminCommand::Remove {
+            server_id,
+            is_forced,
+        },
     )
 }
 
-/// Has the own server fetch the last writes of each member that leaves, and refuse it from then on. This needs the
-/// link, which a new relay makes first.
+/// Makes the local server fetch the last writes of each leaving member, and refuse it from then on. This needs the link
+/// with the member, which a new relay creates first.
 fn removals(round: &Round, own: &InstanceStatus) -> Vec<Order> {
     let mut orders = Vec::new();
     for (id, (leaving, status)) in round.leaving.iter().filter(|_| round.is_confirmed) {
         if let Some(status) = status.as_ref().filter(|status| is_writer(status)) {
-            let demote = tandem("DEMOTE", [status.epoch.to_string()]);
+            let demote = AdminCommand::Demote {
+                epoch: status.epoch,
+            };
             orders.push(round.order(&leaving.member.target, demote));
         }
         if peer_links(own).any(|link| link.server_id == *id) {
@@ -154,18 +159,18 @@ fn removals(round: &Round, own: &InstanceStatus) -> Vec<Order> {
     orders
 }
 
-/// Has the members merge the data of the relay if its log cannot serve them. This also happens to a member that was
-/// never away: data that the relay has merged from another member is not in its log.
+/// Makes the members merge the data of the relay if its log cannot serve them. This can also happen to a member that
+/// was never away, because data that the relay has merged from another member is not in its log.
 fn resyncs(round: &Round) -> Vec<Order> {
     let is_lost = |link: &LinkStatus| link.state == LinkState::LostPlace;
     let lost = round.present();
     let lost = lost.filter(|(_, _, status)| round.merges && peer_links(status).any(is_lost));
-    lost.map(|(_, member, _)| round.order(&member.target, tandem("RESYNC", [])))
+    lost.map(|(_, member, _)| round.order(&member.target, AdminCommand::Resync { server_id: None }))
         .collect()
 }
 
-/// Whether a member may exchange writes: all instances know it and belong to one data set. The hub agrees on the id
-/// of the data set with one member, and the others take that.
+/// Whether a member may exchange writes: all instances list it and belong to one data set. The hub first agrees on the
+/// cluster id with one member, and the other members adopt it.
 fn may_exchange(round: &Round, own: &InstanceStatus, id: u32) -> bool {
     let mut members = round.present();
     let is_agreed = members.any(|(_, _, status)| status.cluster_id == own.cluster_id);
@@ -178,7 +183,7 @@ fn may_exchange(round: &Round, own: &InstanceStatus, id: u32) -> bool {
 
 /// Links the relay with each member.
 fn peers(round: &Round, own: &InstanceStatus) -> Vec<Order> {
-    let linked: BTreeMap<Target, u32> = peer_links(own)
+    let linked: BTreeMap<Address, u32> = peer_links(own)
         .map(|link| (source(link), link.server_id))
         .collect();
     let mut wanted = BTreeMap::new();
@@ -211,29 +216,23 @@ fn peers(round: &Round, own: &InstanceStatus) -> Vec<Order> {
         }
     }
     let is_settled = wanted.keys().eq(linked.keys());
-    let words = wanted
+    let peers = wanted
         .into_iter()
-        .flat_map(|(target, (id, password))| words_of(&target, id, password.as_ref()));
-    let words = tandem("PEERS", words);
-    // A password that has changed is told, too.
-    if !is_settled || words != round.told {
-        orders.push(round.order(&round.own, words));
+        .map(|(target, (server_id, password))| Peer {
+            target,
+            server_id,
+            password,
+        });
+    let peers: Vec<Peer> = peers.collect();
+    // The status does not show passwords, so a changed one is detected by the last command.
+    if !is_settled || round.sent_peers.as_ref() != Some(&peers) {
+        orders.push(round.order(&round.own, AdminCommand::Peers(peers)));
     }
     orders
 }
 
-fn words_of(target: &Target, id: u32, password: Option<&Secret>) -> Vec<String> {
-    let mut words = vec![target.host.clone(), target.port.to_string(), id.to_string()];
-    words.extend(
-        password
-            .into_iter()
-            .flat_map(|password| ["AUTH".to_owned(), password.expose().to_owned()]),
-    );
-    words
-}
-
-/// Links a member with the relay, unless it has a link with another server of the hub and no majority says that
-/// this one relays.
+/// Links a member with the relay. Without a majority, it leaves alone a member that streams from another server of the
+/// hub.
 fn member_peer(
     round: &Round,
     own: &InstanceStatus,
@@ -245,8 +244,12 @@ fn member_peer(
     let is_served =
         links.any(|link| link.server_id == own.server_id && link.state == LinkState::Streaming);
     let is_due = !is_linked && (round.is_confirmed || !is_served);
-    let words = words_of(&round.own, own.server_id, round.password.as_ref());
-    is_due.then(|| round.order(&member.target, tandem("PEERS", words)))
+    let relay = Peer {
+        target: round.own.clone(),
+        server_id: own.server_id,
+        password: round.password.clone(),
+    };
+    is_due.then(|| round.order(&member.target, AdminCommand::Peers(vec![relay])))
 }
 
 #[cfg(test)]

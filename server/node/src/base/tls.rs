@@ -4,18 +4,13 @@
 //! Invalid files are ignored with a warning.
 
 use parking_lot::{Mutex, RwLock};
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig,
-    SignatureScheme,
-};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tandem_client::tls::{InvalidIdentity, client_config};
 use tandem_config::{AuthClients, Config};
 
 /// Reason why certificates cannot be used.
@@ -39,14 +34,8 @@ pub enum TlsError {
         expected: &'static str,
     },
     /// Certificate, key and CA do not match.
-    #[error("certificate, key or CA cannot be used: {0}")]
-    Rejected(String),
-}
-
-impl From<rustls::Error> for TlsError {
-    fn from(error: rustls::Error) -> Self {
-        Self::Rejected(error.to_string())
-    }
+    #[error(transparent)]
+    Rejected(#[from] InvalidIdentity),
 }
 
 /// The active certificates.
@@ -174,7 +163,7 @@ fn certificates(
 
 impl Identity {
     fn new(files: Files, config: &Config) -> Result<Self, TlsError> {
-        let rejected = |error: &dyn std::error::Error| TlsError::Rejected(error.to_string());
+        let rejected = |error: &dyn std::error::Error| InvalidIdentity(error.to_string());
         let chain = certificates(
             CERTIFICATE_KEY,
             config.tls_cert_file.as_ref(),
@@ -218,7 +207,7 @@ impl Identity {
         let links = if files.authorities.is_some() {
             Some(Links {
                 accept: accepting(AuthClients::Yes)?,
-                dial: dial(chain.clone(), key.clone_key(), &roots)?,
+                dial: client_config(chain.clone(), key.clone_key(), Arc::clone(&roots))?,
             })
         } else {
             None
@@ -228,85 +217,5 @@ impl Identity {
             links,
             files,
         })
-    }
-}
-
-/// Returns the configuration of connections to instances: they show the certificate, and accept every instance
-/// whose certificate one of the authorities has signed.
-///
-/// # Errors
-/// Fails if certificate, key and authorities cannot be used together.
-pub fn dial(
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
-    authorities: &Arc<RootCertStore>,
-) -> Result<Arc<ClientConfig>, TlsError> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = AnyHost::new(Arc::clone(authorities), &provider)?;
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier))
-        .with_client_auth_cert(chain, key)?;
-    Ok(Arc::new(config))
-}
-
-/// Accepts every certificate that is signed by the CA, whatever host it names, because the
-/// addresses of instances change. Redis does the same.
-#[derive(Debug)]
-struct AnyHost(Arc<WebPkiServerVerifier>);
-
-impl AnyHost {
-    fn new(roots: Arc<RootCertStore>, provider: &Arc<CryptoProvider>) -> Result<Self, TlsError> {
-        WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(provider))
-            .build()
-            .map(Self)
-            .map_err(|error| TlsError::Rejected(error.to_string()))
-    }
-}
-
-impl ServerCertVerifier for AnyHost {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        // The name is verified last, so this error means that everything else is valid.
-        match self
-            .0
-            .verify_server_cert(certificate, intermediates, name, ocsp, now)
-        {
-            Err(rustls::Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => Ok(ServerCertVerified::assertion()),
-            other => other,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.0
-            .verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.0
-            .verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
     }
 }

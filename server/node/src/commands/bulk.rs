@@ -6,44 +6,27 @@ use crate::notify::unblock::serve_received;
 use crate::replication::backup::{Transfer, database};
 use crate::state::server::Server;
 use crate::state::session::Session;
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::Result;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tandem_link::backup::Restored;
+use tandem_proto::admin::BulkCommand;
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_proto::status::{DIGEST_SLICES, SYSTEM_DATABASE};
 use tandem_store::hash::{SHARDS, SLICES};
 
-const NAMES: [&[u8]; 5] = [
-    b"backup",
-    b"restore",
-    b"digest",
-    b"slicedigests",
-    b"keydigests",
-];
-const USAGE: &str = "use TANDEM BACKUP db, RESTORE db saved-db bytes, DIGEST [db], SLICEDIGESTS db slice... or \
-                     KEYDIGESTS db slice";
-
 const _: () = assert!(DIGEST_SLICES == SHARDS * SLICES && SYSTEM_DATABASE == tandem_store::SYSTEM);
 
-pub(super) fn has(subcommand: &[u8]) -> bool {
-    NAMES
-        .iter()
-        .any(|name| name.eq_ignore_ascii_case(subcommand))
-}
-
-pub(super) fn run(server: &Arc<Server>, session: &mut Session, args: &[&[u8]]) -> Flow {
+pub(super) fn run(server: &Arc<Server>, session: &mut Session, command: BulkCommand) -> Flow {
     let (server, transfer) = (
         Arc::clone(server),
         Arc::clone(session.transfer.get_or_insert_default()),
     );
-    let name = args[1].to_ascii_lowercase();
-    let words: Vec<Vec<u8>> = args[2..].iter().map(|word| word.to_vec()).collect();
     Flow::Elsewhere(Box::pin(async move {
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, Protocol::Resp2);
         if let Err(error) =
-            tokio::task::block_in_place(|| answer(&server, &transfer, (&name, &words), &mut reply))
+            tokio::task::block_in_place(|| answer(&server, &transfer, command, &mut reply))
         {
             reply.rewind(0);
             reply.error_display(format_args!("ERR {error}"));
@@ -55,36 +38,41 @@ pub(super) fn run(server: &Arc<Server>, session: &mut Session, args: &[&[u8]]) -
 fn answer(
     server: &Server,
     transfer: &Mutex<Transfer>,
-    command: (&[u8], &[Vec<u8>]),
+    command: BulkCommand,
     reply: &mut Reply<'_>,
 ) -> Result<()> {
     let instance = &server.instance;
     let hex = |digest: u128| format!("{digest:032x}");
     match command {
-        (b"backup", [db]) => reply.bulk(&transfer.lock().read(instance, number(db)?)?),
-        (b"restore", [db, saved, piece]) => {
+        BulkCommand::Backup { database: db } => reply.bulk(&transfer.lock().read(instance, db)?),
+        BulkCommand::Restore {
+            database: db,
+            saved_database,
+            piece,
+        } => {
             match transfer
                 .lock()
-                .write(instance, (number(saved)?, number(db)?), piece)?
+                .write(instance, (saved_database, db), &piece)?
             {
                 Restored::Partly => reply.bulk(b"more"),
                 Restored::Already => reply.bulk(b"present"),
                 Restored::Completely => {
-                    serve_received(instance, &server.frontend, database(instance, number(db)?)?)?;
+                    serve_received(instance, &server.frontend, database(instance, db)?)?;
                     reply.bulk(b"done");
                 }
             }
         }
-        (b"digest", db @ ([] | [_])) => {
-            let found = instance
-                .store
-                .get(db.first().map_or(Ok(0), |db| number(db))?);
+        BulkCommand::Digest { database: db } => {
+            let found = instance.store.get(db);
             let digest = found
                 .map(|one| one.digest(instance.clock.now()))
                 .transpose()?;
             reply.bulk(hex(digest.unwrap_or_default().0).as_bytes());
         }
-        (b"slicedigests", [db, slices @ ..]) if slices.len() <= DIGEST_SLICES => {
+        BulkCommand::SliceDigests {
+            database: db,
+            slices,
+        } => {
             reply.array(slices.len());
             for slice in slices {
                 let mut sum = 0u128;
@@ -94,7 +82,10 @@ fn answer(
                 reply.bulk(hex(sum).as_bytes());
             }
         }
-        (b"keydigests", [db, slice]) => {
+        BulkCommand::KeyDigests {
+            database: db,
+            slice,
+        } => {
             let mut all = Vec::new();
             digest_slice(instance, db, slice, |key, digest| {
                 all.extend([key.to_vec(), hex(digest).into()]);
@@ -104,33 +95,18 @@ fn answer(
                 reply.bulk(&word);
             }
         }
-        _ => bail!(USAGE),
     }
     Ok(())
 }
 
 fn digest_slice(
     instance: &Instance,
-    db: &[u8],
-    slice: &[u8],
+    db: u32,
+    slice: usize,
     each: impl FnMut(&[u8], u128),
 ) -> Result<()> {
-    let slice = number(slice)? as usize;
-    ensure!(
-        slice < DIGEST_SLICES,
-        "a database has {DIGEST_SLICES} slices"
-    );
-    let db = number(db)?;
-    ensure!(db < instance.store.count(), "database {db} does not exist");
     if let Some(found) = instance.store.get(db) {
         found.digest_slice(slice, instance.clock.now(), each)?;
     }
     Ok(())
-}
-
-fn number(word: &[u8]) -> Result<u32> {
-    str::from_utf8(word)
-        .ok()
-        .and_then(|word| word.parse().ok())
-        .context(USAGE)
 }

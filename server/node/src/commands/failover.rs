@@ -2,24 +2,25 @@
 //!
 //! ```text
 //! waiting-for-sync       a replica is chosen and receives all records; reads continue
-//! failover-in-progress   this instance ends its life; the replica gets the last record and is promoted
+//! failover-in-progress   this instance stops writing; the replica gets the last record and is promoted
 //! ```
 //!
-//! After an abort or a failure before the promotion, this instance writes again under a new life. No
-//! records are lost by `FORCE`: the new primary fetches what it lacks from here.
+//! After an abort or a failure before the promotion, this instance resumes writing under a new origin. `FORCE` loses no
+//! records: the new primary fetches what it lacks from this instance.
 
-use crate::instance::caller::{CallError, ask_status, call};
+use crate::instance::caller::{ask_status, call};
 use crate::instance::identity::{Meta, Peer, Target};
 use crate::state::server::Server;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, ReceiverStatus};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 /// Interval at which the replica's progress is checked.
-const LOOK_PERIOD: Duration = Duration::from_millis(2);
+const POLL_PERIOD: Duration = Duration::from_millis(2);
 /// Timeout for the last records and the promotion.
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the choice of a replica, and for a candidate's answer about its priority.
@@ -28,18 +29,18 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Arguments of `FAILOVER`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Request {
+pub(super) struct Request {
     /// The replica to promote. If it is `None`, the replica with the smallest lag is chosen, then
     /// the one with the lowest `replica-priority`. Replicas with priority 0 are excluded.
-    pub target: Option<Target>,
+    pub(super) target: Option<Target>,
     /// Whether to promote the replica after the timeout although it lacks records.
-    pub force: bool,
+    pub(super) force: bool,
     /// Longest pause of writes; `None` for no limit.
-    pub timeout: Option<Duration>,
+    pub(super) timeout: Option<Duration>,
 }
 
 /// Starts a failover. Writes are paused from now on.
-pub fn begin(server: &Arc<Server>, request: &Request) -> Result<(), &'static str> {
+pub(super) fn begin(server: &Arc<Server>, request: &Request) -> Result<(), &'static str> {
     if !server.instance.is_writable() {
         return Err("ERR FAILOVER is not valid when server is a replica.");
     }
@@ -150,7 +151,7 @@ async fn choose_best(server: &Server, deadline: Option<Instant>) -> Result<Chose
         if Instant::now() >= deadline || server.failover.is_aborted() {
             return Err("no eligible replica answered in time");
         }
-        sleep(LOOK_PERIOD * 50).await;
+        sleep(POLL_PERIOD * 50).await;
     }
 }
 
@@ -180,15 +181,16 @@ async fn hand_over(
     let before = server.instance.meta();
     server.instance.suspend();
     let last_records = Instant::now() + PROMOTION_TIMEOUT;
-    let complete = synced && wait_for_sync(server, &chosen.instance_id, Some(last_records)).await;
+    let is_complete =
+        synced && wait_for_sync(server, &chosen.instance_id, Some(last_records)).await;
     let aborted = server.failover.is_aborted();
-    let outcome = if aborted || !(complete || is_forced) {
+    let outcome = if aborted || !(is_complete || is_forced) {
         Err("aborted, or the replica has not received the last records".to_owned())
     } else {
         promote(server, target, before.epoch + 1).await
     };
     match outcome {
-        Ok(epoch) => settle(server, target, &before, epoch, begun).await,
+        Ok(epoch) => complete(server, target, &before, epoch, begun).await,
         Err(reason) => resume(server, target, &before, &reason),
     }
 }
@@ -204,33 +206,44 @@ async fn wait_for_sync(server: &Server, instance_id: &str, deadline: Option<Inst
         if over || server.failover.is_aborted() {
             return false;
         }
-        sleep(LOOK_PERIOD).await;
+        sleep(POLL_PERIOD).await;
     }
 }
 
 /// Promotes the replica. If the reply is lost, checks whether the promotion has succeeded.
 async fn promote(server: &Server, target: &Target, epoch: u64) -> Result<u64, String> {
-    let number = epoch.to_string();
+    let command = AdminCommand::Promote {
+        epoch,
+        from: Vec::new(),
+        timeout: None,
+    };
     let deadline = Instant::now() + PROMOTION_TIMEOUT;
     let mut reason = String::new();
     while Instant::now() < deadline {
-        let words = ["TANDEM", "PROMOTE", &number];
-        match call(&server.instance, target, &words, PROMOTION_TIMEOUT).await {
+        match call(&server.instance, target, &command, PROMOTION_TIMEOUT).await {
             Ok(_) => return Ok(epoch),
-            Err(CallError::Refused { text, .. }) => return Err(text),
-            Err(error) => reason = error.to_string(),
+            Err(error) => match error.refusal() {
+                Some(text) => return Err(text.to_owned()),
+                None => reason = error.to_string(),
+            },
         }
-        let status = ask_status(&server.instance, target, LOOK_PERIOD * 100).await;
+        let status = ask_status(&server.instance, target, POLL_PERIOD * 100).await;
         if status.is_some_and(|status| status.writable && status.epoch == epoch) {
             return Ok(epoch);
         }
-        sleep(LOOK_PERIOD * 50).await;
+        sleep(POLL_PERIOD * 50).await;
     }
     Err(reason)
 }
 
 /// Completes the failover: this instance follows the new primary, which takes over the peers.
-async fn settle(server: &Arc<Server>, target: &Target, before: &Meta, epoch: u64, begun: Instant) {
+async fn complete(
+    server: &Arc<Server>,
+    target: &Target,
+    before: &Meta,
+    epoch: u64,
+    begun: Instant,
+) {
     let followed = match server.links() {
         Some(links) => links
             .follow(epoch, target.clone())
@@ -247,16 +260,18 @@ async fn settle(server: &Arc<Server>, target: &Target, before: &Meta, epoch: u64
         "failover complete"
     );
     if !before.peers.is_empty() {
-        introduce(server, target, before).await;
+        update_peers(server, target, before).await;
     }
 }
 
-/// Tells the new primary its peers, and each peer the address of the new primary.
-async fn introduce(server: &Server, target: &Target, before: &Meta) {
-    let members = before.members.iter().map(ToString::to_string);
+/// Sends the peers to the new primary, and the address of the new primary to each peer.
+async fn update_peers(server: &Server, target: &Target, before: &Meta) {
     let mut commands = vec![
-        (target.clone(), tandem("MEMBERS", members)),
-        (target.clone(), tandem("PEERS", words_of(&before.peers))),
+        (
+            target.clone(),
+            AdminCommand::Members(before.members.clone()),
+        ),
+        (target.clone(), AdminCommand::Peers(before.peers.clone())),
     ];
     for peer in &before.peers {
         let status = ask_status(&server.instance, &peer.target, ASK_TIMEOUT).await;
@@ -278,33 +293,17 @@ async fn introduce(server: &Server, target: &Target, before: &Meta) {
             server_id: before.server_id,
             password: None,
         });
-        commands.push((peer.target.clone(), tandem("PEERS", words_of(&theirs))));
+        commands.push((peer.target.clone(), AdminCommand::Peers(theirs)));
     }
-    for (whom, words) in commands {
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        if let Err(error) = call(&server.instance, &whom, &words, PROMOTION_TIMEOUT).await {
+    for (to, command) in commands {
+        if let Err(error) = call(&server.instance, &to, &command, PROMOTION_TIMEOUT).await {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
-                "failed to tell a peer the address of the new primary; set it there with TANDEM \
+                "failed to send the new primary's address to a peer; set it there with TANDEM \
                  PEERS"
             );
         }
     }
-}
-
-fn tandem(subcommand: &str, words: impl IntoIterator<Item = String>) -> Vec<String> {
-    let command = ["TANDEM", subcommand].map(str::to_owned);
-    command.into_iter().chain(words).collect()
-}
-
-fn words_of(peers: &[Peer]) -> impl Iterator<Item = String> {
-    peers.iter().flat_map(|peer| {
-        let Target { host, port } = &peer.target;
-        let password = peer.password.as_ref();
-        let password = password.map(|password| ["AUTH".to_owned(), password.expose().to_owned()]);
-        let words = [host.clone(), port.to_string(), peer.server_id.to_string()];
-        words.into_iter().chain(password.into_iter().flatten())
-    })
 }
 
 fn resume(server: &Server, target: &Target, before: &Meta, reason: &str) {

@@ -1,24 +1,25 @@
-//! Commands for roles, links and acknowledgements.
+//! `ROLE`, `REPLICAOF`, `FAILOVER` and `DUP`: the commands for roles and links, except [`TANDEM`](super::tandem).
 
 use super::failover::Request;
 use super::flow::Flow;
 use super::{duplication, failover};
-use crate::base::inbox::Message;
-use crate::base::machine::uptime_ms;
 use crate::import::control::Control;
 use crate::import::error::ImportError;
-use crate::instance::identity::{Peer, StoredRole, Target};
+use crate::instance::identity::{StoredRole, Target};
 use crate::instance::import_state::Phase;
-use crate::replication::{Links, removal};
+use crate::replication::Links;
 use crate::report::info;
 use crate::state::server::Server;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use tandem_config::{Secret, is_host};
+use std::time::Duration;
+use tandem_config::is_host;
 use tandem_proto::command::CommandId;
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::Reply;
-use tandem_proto::status::{LinkKind, LinkState, SERVER_ID_MAX};
+use tandem_proto::status::{LinkKind, LinkState};
+
+/// Reply to a command that needs the links before they have started.
+pub(super) const LINKS_NOT_UP: &str = "LOADING links are not up yet; try again";
 
 pub(super) fn run(
     server: &Arc<Server>,
@@ -27,12 +28,11 @@ pub(super) fn run(
     reply: &mut Reply<'_>,
 ) -> Flow {
     let Some((links, gateway)) = server.links().zip(server.gateway()) else {
-        reply.error("LOADING links are not up yet; try again");
+        reply.error(LINKS_NOT_UP);
         return Flow::Next;
     };
     match id {
         CommandId::Role => role(server, links, reply),
-        CommandId::Tandem => return tandem(server, links, args, reply),
         CommandId::Dup => return duplication::run(gateway, args, reply),
         CommandId::Failover => failover(server, args, reply),
         _ => {
@@ -87,11 +87,11 @@ fn role(server: &Server, links: &Links, reply: &mut Reply<'_>) {
         Some(LinkState::Connecting) => "connecting",
         Some(LinkState::LostPlace | LinkState::Refused) | None => "connect",
     };
-    let nowhere = Target {
+    let unknown = Target {
         host: String::new(),
         port: 0,
     };
-    replica_role(&meta.follow.unwrap_or(nowhere), state, held, reply);
+    replica_role(&meta.follow.unwrap_or(unknown), state, held, reply);
 }
 
 fn replica_role(primary: &Target, state: &str, offset: u64, reply: &mut Reply<'_>) {
@@ -103,7 +103,7 @@ fn replica_role(primary: &Target, state: &str, offset: u64, reply: &mut Reply<'_
     reply.integer(offset as i64);
 }
 
-/// FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]
+/// `FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]`
 fn failover(server: &Arc<Server>, args: &[&[u8]], reply: &mut Reply<'_>) {
     if let [_, word] = args
         && word.eq_ignore_ascii_case(b"abort")
@@ -165,7 +165,8 @@ fn port(word: &[u8]) -> Option<u16> {
         .filter(|port| *port > 0)
 }
 
-fn settle<E: std::fmt::Display>(result: Result<(), E>, reply: &mut Reply<'_>) {
+/// Replies `OK`, or with the error.
+pub(super) fn ok_or_error<E: std::fmt::Display>(result: Result<(), E>, reply: &mut Reply<'_>) {
     match result {
         Ok(()) => reply.ok(),
         Err(error) => reply.error_display(error),
@@ -180,12 +181,12 @@ fn slaveof(server: &Arc<Server>, links: &Links, args: &[&[u8]], reply: &mut Repl
         && args[2].eq_ignore_ascii_case(b"one")
     {
         if is_importing {
-            return settle(
+            return ok_or_error(
                 import.cut_over(false).map_err(ImportError::into_reply),
                 reply,
             );
         }
-        return settle(links.slaveof_no_one(), reply);
+        return ok_or_error(links.slaveof_no_one(), reply);
     }
     let force = match args.get(3) {
         None => false,
@@ -198,207 +199,10 @@ fn slaveof(server: &Arc<Server>, links: &Links, args: &[&[u8]], reply: &mut Repl
                 import.interrupt();
             }
             let started = import.replicate(Target { host, port });
-            settle(started.map_err(ImportError::into_reply), reply);
+            ok_or_error(started.map_err(ImportError::into_reply), reply);
         }
-        (Some(host), Some(port)) => settle(links.slaveof(&host, port, force), reply),
+        (Some(host), Some(port)) => ok_or_error(links.slaveof(&host, port, force), reply),
         (None, _) => reply.error("ERR Invalid master host"),
         (_, None) => reply.error("ERR Invalid master port"),
     }
-}
-
-fn tandem(server: &Arc<Server>, links: &Arc<Links>, args: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
-    let sub = args[1].to_ascii_lowercase();
-    let number = |word: &[u8]| parse_i64(word).and_then(|n| u64::try_from(n).ok());
-    match (sub.as_slice(), &args[2..]) {
-        (b"status", [option]) if option.eq_ignore_ascii_case(b"full") => {
-            let status = crate::report::status::full_status(server, links);
-            reply.bulk(&serde_json::to_vec(&status).unwrap_or_default());
-        }
-        (b"status", words) => status(server, links, words, reply),
-        (b"promote", [epoch, rest @ ..]) => match number(epoch) {
-            Some(epoch) => return promote(server, links, epoch, rest),
-            None => reply.error("ERR epoch is not a number"),
-        },
-        (b"demote", [epoch]) => {
-            let epoch = number(epoch).unwrap_or(0);
-            let result = server.instance.stop_writing(|meta| {
-                meta.epoch = meta.epoch.max(epoch);
-                meta.role = StoredRole::Waiting;
-            });
-            settle(result.map_err(|error| format!("ERR {error}")), reply);
-        }
-        (b"follow", [epoch, from, to]) => match (number(epoch), host(from), port(to)) {
-            (Some(epoch), Some(host), Some(port)) => {
-                settle(links.follow(epoch, Target { host, port }), reply);
-            }
-            _ => reply.error("ERR use TANDEM FOLLOW epoch host port"),
-        },
-        (b"peer", [none]) if none.eq_ignore_ascii_case(b"none") => {
-            settle(links.set_peers(Vec::new()), reply);
-        }
-        (b"peer", words @ [_, _, _]) | (b"peers", words) => {
-            let own = server.instance.meta().server_id;
-            match peers(words, own) {
-                Ok(peers) => settle(links.set_peers(peers), reply),
-                Err(refusal) => reply.error(&refusal),
-            }
-        }
-        (b"remove", [id, rest @ ..]) => {
-            let is_forced = match rest {
-                [] => false,
-                [word] if word.eq_ignore_ascii_case(b"force") => true,
-                _ => {
-                    reply.error("ERR use TANDEM REMOVE server-id [FORCE]");
-                    return Flow::Next;
-                }
-            };
-            match server_id(id) {
-                Ok(id) => return remove(server, links, id, is_forced),
-                Err(refusal) => reply.error(&refusal),
-            }
-        }
-        (b"import", words) => settle(super::import::run(server, words), reply),
-        (b"resync", []) => settle(links.resync(None), reply),
-        (b"resync", [id]) => match server_id(id) {
-            Ok(id) => settle(links.resync(Some(id)), reply),
-            Err(refusal) => reply.error(&refusal),
-        },
-        (b"members", ids) => {
-            let ids: Vec<u32> = ids.iter().filter_map(|id| number(id)).map(|id| id as u32).collect();
-            let result = server.instance.update(|meta| meta.members = ids);
-            settle(result.map_err(|error| format!("ERR {error}")), reply);
-        }
-        (b"instances", ids) => {
-            let ids: Vec<String> = ids.iter().map(|id| text(id)).collect();
-            let result = links.set_siblings(&ids);
-            settle(result.map_err(|error| format!("ERR {error}")), reply);
-        }
-        (b"disconnect", []) => {
-            server.send_all(&|| Message::Disconnect);
-            reply.ok();
-        }
-        _ => reply.error(
-            "ERR unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, RESYNC, INSTANCES, DISCONNECT, RW, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, RESTORE, IMPORT",
-        ),
-    }
-    Flow::Next
-}
-
-/// `TANDEM STATUS [PROBE hang-timeout-ms]`. The operator marks its probes, which show that it reaches this instance.
-fn status(server: &Server, links: &Links, words: &[&[u8]], reply: &mut Reply<'_>) {
-    if !words.is_empty() {
-        let timeout_ms = match words {
-            [word, ms] if word.eq_ignore_ascii_case(b"probe") => parse_i64(ms),
-            _ => None,
-        };
-        let Some(timeout_ms @ 100..=86_400_000) = timeout_ms else {
-            return reply.error(
-                "ERR use TANDEM STATUS [FULL | PROBE hang-timeout-ms], with at least 100 ms",
-            );
-        };
-        let tenure = &server.instance.tenure;
-        tenure.with(|it| it.probed(timeout_ms as u64, uptime_ms()));
-    }
-    let status = crate::report::status::status(server, links);
-    reply.bulk(&serde_json::to_vec(&status).unwrap_or_default());
-}
-
-fn server_id(word: &[u8]) -> Result<u32, String> {
-    let id = parse_i64(word).and_then(|id| u32::try_from(id).ok());
-    id.filter(|id| (1..=SERVER_ID_MAX).contains(id))
-        .ok_or_else(|| {
-            format!(
-                "ERR `{}` is not a server id; give a number from 1 to {SERVER_ID_MAX}",
-                text(word).escape_default()
-            )
-        })
-}
-
-/// Parses host, port and server id of each peer, and optionally its password.
-fn peers(mut words: &[&[u8]], own: u32) -> Result<Vec<Peer>, String> {
-    let mut peers = Vec::new();
-    while !words.is_empty() {
-        let [at, to, id, rest @ ..] = words else {
-            return Err("ERR use TANDEM PEERS [host port server-id [AUTH password]]...".to_owned());
-        };
-        let server_id = server_id(id)?;
-        if server_id == own {
-            return Err(format!(
-                "ERR server id {own} is this group's own; name the other groups only"
-            ));
-        }
-        let target = Target {
-            host: host(at).ok_or("ERR Invalid master host")?,
-            port: port(to).ok_or("ERR Invalid master port")?,
-        };
-        let (password, rest) = match rest {
-            [word, password, rest @ ..] if word.eq_ignore_ascii_case(b"auth") => {
-                (Secret::new(&text(password)), rest)
-            }
-            rest => (None, rest),
-        };
-        words = rest;
-        peers.push(Peer {
-            target,
-            server_id,
-            password,
-        });
-    }
-    Ok(peers)
-}
-
-/// Fetches the records that only the group has, then removes it.
-fn remove(server: &Arc<Server>, links: &Arc<Links>, server_id: u32, is_forced: bool) -> Flow {
-    let (server, links) = (Arc::clone(server), Arc::clone(links));
-    Flow::Elsewhere(Box::pin(async move {
-        match removal::remove(&server.instance, &links, server_id, is_forced).await {
-            Ok(()) => b"+OK\r\n".to_vec(),
-            Err(refusal) => format!("-{refusal}\r\n").into_bytes(),
-        }
-    }))
-}
-
-/// Default timeout for collecting records before a promotion.
-const PROMOTION_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Collects the records of the named instances, then accepts writes.
-fn promote(server: &Arc<Server>, links: &Arc<Links>, epoch: u64, words: &[&[u8]]) -> Flow {
-    let mut targets = Vec::new();
-    let mut deadline = PROMOTION_TIMEOUT;
-    for pair in words.chunks(2) {
-        let [word, value] = pair else { continue };
-        if word.eq_ignore_ascii_case(b"from")
-            && let Some((host, to)) = text(value).rsplit_once(':')
-            && let Ok(port) = to.parse()
-        {
-            targets.push(Target {
-                host: host.to_owned(),
-                port,
-            });
-        } else if word.eq_ignore_ascii_case(b"timeout") {
-            deadline = Duration::from_millis(parse_i64(value).unwrap_or(1000).max(0) as u64);
-        }
-    }
-    let (server, links) = (Arc::clone(server), Arc::clone(links));
-    Flow::Elsewhere(Box::pin(async move {
-        let begun = Instant::now();
-        let collected = if targets.is_empty() {
-            0
-        } else {
-            links.collect(targets, deadline).await.records
-        };
-        match server.instance.become_writer(epoch) {
-            Ok(origin) => {
-                let body = serde_json::json!({
-                    "epoch": epoch,
-                    "incarnation": format!("{:016x}", origin.incarnation),
-                    "collected_records": collected,
-                    "elapsed_ms": begun.elapsed().as_millis() as u64,
-                })
-                .to_string();
-                format!("${}\r\n{body}\r\n", body.len()).into_bytes()
-            }
-            Err(error) => format!("-{error}\r\n").into_bytes(),
-        }
-    }))
 }

@@ -1,4 +1,6 @@
-//! A blocking connection to the source that can be cancelled, and sends heartbeats while it is read.
+//! The replication link to the source: a blocking, cancellable connection that sends heartbeats while it is read. It
+//! cannot use [`tandem_client::Connection`], because the source sends empty lines, a raw snapshot and a stream of
+//! commands instead of one reply for each request.
 
 use crate::instance::import_state::Source;
 use crate::instance::socket::Socket;

@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_client::{Connection, Error as ClientError};
 use tandem_config::BootRole;
+use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::LinkState;
-use tandem_proto::value::encode_command;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio_util::sync::CancellationToken;
 
 /// File with the source of the running import. Unlike the marker, it is not replicated: it contains a password.
@@ -92,7 +92,7 @@ impl<'s> Control<'s> {
             .run()
         };
         let thread = std::thread::Builder::new().name("tandem-import".to_owned());
-        // It loads the functions of the source.
+        // The import loads the functions of the source.
         let thread = thread.stack_size(tandem_script::STACK_BYTES);
         let thread = thread.spawn(follow).map_err(ImportError::System)?;
         *self.task = Some(Task { cancel, thread });
@@ -260,27 +260,28 @@ fn promote(server: &Arc<Server>, generation: u64, target: Target) -> Result<(), 
 
 /// Whether a server does not know the command `TANDEM`.
 ///
-/// Valkey tells that only after `AUTH`. The password is sent only to such a server: Tandem and Redis reject an
+/// Valkey reveals that only after `AUTH`. The password is sent only to such a server: Tandem and Redis reject an
 /// unknown command without it.
-async fn is_redis(instance: &Instance, target: &Target) -> io::Result<bool> {
+async fn is_redis(instance: &Instance, target: &Target) -> Result<bool, ClientError> {
     let is_encrypted = instance.config.read().tls_replication;
     let socket = socket::dial(instance, (&target.host, target.port), is_encrypted).await?;
-    let mut socket = BufReader::new(socket.take(4 << 10));
-    let mut ask = async |words: &[&str]| {
-        let mut line = String::new();
-        let request = encode_command(words);
-        socket.get_mut().get_mut().write_all(&request).await?;
-        socket.read_line(&mut line).await.map(|_| line)
+    // Only the error replies matter, so a long status need not be read.
+    let mut connection = Connection::new(socket).with_reply_bytes_max(4 << 10);
+    let mut error_of = async |args: &[&str]| match connection.call(args, PROBE_TIMEOUT).await {
+        Err(ClientError::Refused(text)) => Ok(text),
+        result => result.map(|_| String::new()),
     };
-    if ask(&["TANDEM-PROBE"]).await?.starts_with("-NOAUTH")
+    if error_of(&["TANDEM-PROBE"]).await?.starts_with("NOAUTH")
         && let Some(password) = instance.password_of(target)
     {
         let user = instance.config.read().masteruser.clone();
         match &user {
-            Some(user) => ask(&["AUTH", user, password.expose()]).await?,
-            None => ask(&["AUTH", password.expose()]).await?,
+            Some(user) => error_of(&["AUTH", user, password.expose()]).await?,
+            None => error_of(&["AUTH", password.expose()]).await?,
         };
     }
-    let answer = ask(&["TANDEM", "STATUS"]).await?;
-    Ok(answer.starts_with("-ERR unknown command"))
+    let reply = connection
+        .call(&AdminCommand::Status.to_args(), PROBE_TIMEOUT)
+        .await;
+    Ok(matches!(reply, Err(ClientError::Refused(text)) if text.starts_with("ERR unknown command")))
 }

@@ -4,7 +4,7 @@
 //! started manually resumes its last role, unless another instance has claimed that role since, or
 //! `replicaof` has a new value.
 
-use super::caller::call;
+use super::caller::Caller;
 use super::identity::{Meta, Peer, StoredRole, Target};
 use super::role::RoleError;
 use super::state::Instance;
@@ -14,7 +14,7 @@ use tandem_config::BootRole;
 use tandem_proto::status::{InstanceStatus, LinkState};
 use tandem_store::log::is_want_of_space;
 
-/// Timeout for questions to other instances.
+/// Timeout for status requests to other instances.
 const TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval at which a writer with incomplete data checks whether it has been repaired.
 const REPAIR_LOOK: Duration = Duration::from_millis(200);
@@ -156,8 +156,8 @@ fn take_configuration(instance: &Arc<Instance>) -> std::io::Result<()> {
     })
 }
 
-/// Returns an epoch of the own group that is higher than the own one, if a reachable instance knows
-/// one, and that instance.
+/// Asks the reachable instances for a higher epoch of this group than the local one. Returns the highest, with the
+/// instance that knows it.
 async fn higher_claim(instance: &Arc<Instance>, meta: &Meta) -> Option<(u64, Target)> {
     let siblings = meta.siblings.iter().filter_map(|one| one.target.clone());
     let peers = meta.peers.iter().map(|peer| peer.target.clone());
@@ -166,8 +166,9 @@ async fn higher_claim(instance: &Arc<Instance>, meta: &Meta) -> Option<(u64, Tar
         .map(|target| {
             let instance = Arc::clone(instance);
             tokio::spawn(async move {
-                let words = ["TANDEM", "STATUS"];
-                let answer = call(&instance, &target, &words, TIMEOUT).await;
+                let answer = Caller::new(target.clone(), None)
+                    .status(&instance, TIMEOUT)
+                    .await;
                 (target, answer)
             })
         })
@@ -178,13 +179,11 @@ async fn higher_claim(instance: &Arc<Instance>, meta: &Meta) -> Option<(u64, Tar
             continue;
         };
         let status = match answer {
-            Ok(value) => value
-                .as_bytes()
-                .and_then(|bytes| serde_json::from_slice::<InstanceStatus>(bytes).ok()),
+            Ok(status) => status,
             Err(error) => {
                 tracing::info!(
                     error = &error as &dyn std::error::Error,
-                    "not asked for claims"
+                    "failed to check an instance for a higher epoch"
                 );
                 None
             }

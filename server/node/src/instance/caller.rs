@@ -1,171 +1,137 @@
-//! Commands to other instances, through their client port.
+//! Sends commands to the client port of other instances, with the certificates and passwords of this one.
 
-use std::io;
+use std::fmt;
 use std::time::Duration;
-use tandem_proto::error::ProtocolError;
+use tandem_client::{Connection, Error};
+use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::InstanceStatus;
-use tandem_proto::value::{Value, decode, encode_command_into};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::{Instant, timeout_at};
+use tandem_proto::{Secret, Value};
 
 use super::identity::Target;
 use super::socket;
-use super::socket::Socket;
 use super::state::Instance;
-use tandem_config::Secret;
 
-/// Largest accepted reply, in bytes.
-const ANSWER_BYTES_MAX: usize = 16 << 20;
+/// Largest accepted reply.
+const REPLY_BYTES_MAX: usize = 16 << 20;
 
-/// Reason why a call failed.
+/// Failure of a command to another instance. The message includes the cause, because it is used in error replies.
 #[derive(Debug, thiserror::Error)]
-pub enum CallError {
-    /// The connection failed.
-    #[error("failed to ask {target}: {source}")]
-    Io { target: Target, source: io::Error },
-    /// The instance has not answered in time.
-    #[error("{0} does not answer in time")]
-    Late(Target),
-    /// The answer is not a valid reply.
-    #[error("{target} does not speak RESP: {source}")]
-    Protocol {
-        target: Target,
-        source: ProtocolError,
-    },
-    /// The reply is an error.
-    #[error("{target} answered: {text}")]
-    Refused { target: Target, text: String },
+pub struct CallError {
+    target: Target,
+    cause: Error,
 }
 
-/// Sends a command over a new connection. An error reply becomes [`CallError::Refused`].
+impl CallError {
+    /// Returns the error reply, if the instance sent one.
+    pub fn refusal(&self) -> Option<&str> {
+        match &self.cause {
+            Error::Refused(text) | Error::WrongPassword(text) => Some(text),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for CallError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { target, cause } = self;
+        match cause {
+            Error::Refused(text) | Error::WrongPassword(text) => {
+                write!(f, "{target} answered: {text}")
+            }
+            Error::Timeout(_) => write!(f, "{target} does not answer in time"),
+            Error::Protocol(_) => write!(f, "{target} does not speak RESP: {cause}"),
+            Error::Io(_) | Error::TooLong(_) => write!(f, "failed to ask {target}: {cause}"),
+        }
+    }
+}
+
+/// Sends a command over a new connection.
 pub(crate) async fn call(
     instance: &Instance,
     target: &Target,
-    words: &[&str],
+    command: &AdminCommand,
     timeout: Duration,
 ) -> Result<Value, CallError> {
-    Caller::new(target.clone(), None)
-        .call(instance, words, timeout)
-        .await
+    let mut caller = Caller::new(target.clone(), None);
+    caller.call(instance, &command.to_args(), timeout).await
 }
 
-/// Returns the `TANDEM STATUS` of an instance.
+/// Fetches the status of an instance over a new connection; `None` after any failure.
 pub(crate) async fn ask_status(
     instance: &Instance,
     target: &Target,
     timeout: Duration,
 ) -> Option<InstanceStatus> {
-    let answer = call(instance, target, &["TANDEM", "STATUS"], timeout)
-        .await
-        .ok()?;
-    serde_json::from_slice(answer.as_bytes()?).ok()
+    let mut caller = Caller::new(target.clone(), None);
+    caller.status(instance, timeout).await.ok()?
 }
 
-/// A connection to the client port of another instance. It is opened for the first command, and kept until one
-/// fails.
+/// A client for another instance. It connects for the first command, and again after the connection has closed.
+#[derive(Debug)]
 pub struct Caller {
     target: Target,
     password: Option<Secret>,
-    socket: Option<Socket>,
-}
-
-impl std::fmt::Debug for Caller {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Caller").field(&self.target).finish()
-    }
+    connection: Option<Connection>,
 }
 
 impl Caller {
-    /// Creates a closed connection. Without a password, `instance` provides the one for this address.
+    /// Creates a client without connecting. Without a `password`, it uses the one that the calling instance has for
+    /// `target`.
     pub fn new(target: Target, password: Option<Secret>) -> Self {
         Self {
             target,
             password,
-            socket: None,
+            connection: None,
         }
     }
 
-    /// Sends a command. `instance` provides the certificates. An error reply becomes [`CallError::Refused`].
+    /// Sends a command on behalf of `instance`. `timeout` includes connecting.
     pub async fn call(
         &mut self,
         instance: &Instance,
-        words: &[&str],
+        args: &[impl AsRef<[u8]>],
         timeout: Duration,
     ) -> Result<Value, CallError> {
-        let deadline = Instant::now() + timeout;
-        timeout_at(deadline, self.ask(instance, words))
-            .await
-            .map_err(|_| CallError::Late(self.target.clone()))?
+        let result = tokio::time::timeout(timeout, self.send(instance, args, timeout)).await;
+        let result = result.unwrap_or(Err(Error::Timeout(timeout)));
+        let target = self.target.clone();
+        result.map_err(|cause| CallError { target, cause })
     }
 
-    async fn ask(&mut self, instance: &Instance, words: &[&str]) -> Result<Value, CallError> {
-        let target = &self.target;
-        let failed = |source| CallError::Io {
-            target: target.clone(),
-            source,
-        };
-        let refused = |text| CallError::Refused {
-            target: target.clone(),
-            text,
-        };
-        let mut bytes = Vec::new();
-        // Taken out: the answer to a command that is given up must not be read as that to the next one.
-        let (mut socket, password) = if let Some(socket) = self.socket.take() {
-            (socket, None)
-        } else {
-            // Use TLS if the plaintext port is disabled.
-            let is_encrypted = instance.config.read().port == 0;
-            let address = (&*target.host, target.port);
-            let socket = socket::dial(instance, address, is_encrypted).await;
-            let password = self.password.clone();
-            let password = password.or_else(|| instance.password_of(target));
-            (socket.map_err(failed)?, password)
-        };
-        if let Some(password) = &password {
-            encode_command_into(["AUTH", password.expose()], &mut bytes);
-        }
-        encode_command_into(words, &mut bytes);
-        socket.write_all(&bytes).await.map_err(failed)?;
-        let mut input = Vec::new();
-        if password.is_some() {
-            match next(&mut socket, &mut input, target).await? {
-                // A server without a password says so, and answers all the same.
-                Value::Error(text) if text.starts_with("WRONGPASS") => return Err(refused(text)),
-                _ => {}
-            }
-        }
-        let answer = next(&mut socket, &mut input, target).await?;
-        self.socket = Some(socket);
-        match answer {
-            Value::Error(text) => Err(refused(text)),
-            value => Ok(value),
-        }
+    /// Sends `TANDEM STATUS`. Returns `None` if the reply is not a status.
+    pub async fn status(
+        &mut self,
+        instance: &Instance,
+        timeout: Duration,
+    ) -> Result<Option<InstanceStatus>, CallError> {
+        let reply = self
+            .call(instance, &AdminCommand::Status.to_args(), timeout)
+            .await?;
+        Ok(reply
+            .as_bytes()
+            .and_then(|json| serde_json::from_slice(json).ok()))
     }
-}
 
-async fn next(
-    socket: &mut Socket,
-    input: &mut Vec<u8>,
-    target: &Target,
-) -> Result<Value, CallError> {
-    let failed = |source| CallError::Io {
-        target: target.clone(),
-        source,
-    };
-    loop {
-        let decoded = decode(input).map_err(|source| CallError::Protocol {
-            target: target.clone(),
-            source,
-        })?;
-        if let Some((value, used)) = decoded {
-            input.drain(..used);
-            return Ok(value);
+    async fn send(
+        &mut self,
+        instance: &Instance,
+        args: &[impl AsRef<[u8]>],
+        timeout: Duration,
+    ) -> Result<Value, Error> {
+        if let Some(connection) = self.connection.as_mut().filter(|one| one.is_open()) {
+            return connection.call(args, timeout).await;
         }
-        if input.len() > ANSWER_BYTES_MAX {
-            return Err(failed(io::Error::other("the answer is too long")));
-        }
-        if socket.read_buf(input).await.map_err(failed)? == 0 {
-            return Err(failed(io::ErrorKind::UnexpectedEof.into()));
-        }
+        // Use TLS if the plaintext port is disabled.
+        let is_encrypted = instance.config.read().port == 0;
+        let Target { host, port } = &self.target;
+        let socket = socket::dial(instance, (host, *port), is_encrypted).await?;
+        let password = self
+            .password
+            .clone()
+            .or_else(|| instance.password_of(&self.target));
+        let password = password.as_ref().map(Secret::expose);
+        let connection = Connection::new(socket).with_reply_bytes_max(REPLY_BYTES_MAX);
+        let connection = self.connection.insert(connection);
+        connection.call_with_password(password, args, timeout).await
     }
 }

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tandem_config::{DoubleMasterPeer, Secret};
 use tandem_merge::Origin;
 use tandem_proto::status::{Role, Route};
 use tandem_store::disk::Disk;
@@ -27,27 +26,7 @@ pub enum StoredRole {
 }
 
 pub use tandem_proto::Address as Target;
-
-/// A group that this group exchanges writes with.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Peer {
-    /// Address of its master.
-    pub target: Target,
-    pub server_id: u32,
-    /// Its password, if it differs from `masterauth`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub password: Option<Secret>,
-}
-
-impl From<DoubleMasterPeer> for Peer {
-    fn from(peer: DoubleMasterPeer) -> Self {
-        Self {
-            target: peer.address,
-            server_id: peer.server_id,
-            password: None,
-        }
-    }
-}
+pub use tandem_proto::admin::Peer;
 
 /// Another instance of the own group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,10 +2,9 @@
 
 use super::state::Instance;
 use crate::base::tls::Links;
-use rustls::pki_types::ServerName;
 use std::io;
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
+use tokio_rustls::{TlsAcceptor, TlsStream};
 use tokio_util::either::Either;
 
 /// A connection between two instances.
@@ -21,8 +20,7 @@ fn certificates(instance: &Instance) -> io::Result<Links> {
 
 fn failed(error: &io::Error) -> io::Error {
     let text = format!(
-        "TLS handshake failed: {error}; both sides need TLS, and certificates of the same \
-                 CA"
+        "TLS handshake failed: {error}; both sides need TLS, and certificates of the same CA"
     );
     io::Error::new(error.kind(), text)
 }
@@ -51,14 +49,11 @@ pub async fn dial(
     is_encrypted: bool,
 ) -> io::Result<Socket> {
     let certificates = is_encrypted.then(|| certificates(instance)).transpose()?;
-    let socket = TcpStream::connect((host, port)).await?;
-    socket.set_nodelay(true)?;
+    let socket = tandem_client::connect((host, port)).await?;
     let Some(certificates) = certificates else {
         return Ok(Either::Left(socket));
     };
-    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    let connector = TlsConnector::from(certificates.dial);
-    let session = connector.connect(name, socket).await;
+    let session = tandem_client::tls::handshake(certificates.dial, host, socket).await;
     Ok(Either::Right(
         session.map_err(|error| failed(&error))?.into(),
     ))

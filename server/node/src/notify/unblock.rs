@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_execute::{Env, execute};
 use tandem_merge::{EffectWriter, Kind};
-use tandem_proto::command::{CommandId, CommandSpec, Group, Place};
+use tandem_proto::command::{CommandId, CommandSpec, Group, KeyPosition};
 use tandem_proto::reply::Reply;
 use tandem_store::{Database, Locked, LockedView, Receipt, StoreError};
 
@@ -55,18 +55,18 @@ pub fn fails_on_removal(spec: &CommandSpec) -> bool {
 
 /// Reduces the keys of a blocking command to one. The target of a move is kept.
 fn narrow<'a>(spec: &CommandSpec, args: &[&'a [u8]], key: &'a [u8]) -> Vec<&'a [u8]> {
-    match spec.keys.first().map(|keys| keys.place) {
-        Some(Place::Range {
+    match spec.keys.first().map(|keys| keys.position) {
+        Some(KeyPosition::Range {
             first, last: -2, ..
         }) => {
             let (head, tail) = (&args[..first.into()], &args[args.len() - 1..]);
             [head, &[key], tail].concat()
         }
-        Some(Place::Counted { count }) => {
+        Some(KeyPosition::Counted { count }) => {
             let (count, keys) = (usize::from(count), spec.keys_in(args).count());
             [&args[..count], &[b"1", key], &args[count + 1 + keys..]].concat()
         }
-        Some(Place::Halved { .. }) => {
+        Some(KeyPosition::FirstHalf { .. }) => {
             let count = spec.keys_in(args).count();
             let first = args.len() - 2 * count;
             let at = spec.keys_in(args).position(|one| one == key).unwrap_or(0);

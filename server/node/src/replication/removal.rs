@@ -7,6 +7,7 @@ use crate::instance::caller::{ask_status, call};
 use crate::instance::identity::Peer;
 use std::time::Duration;
 use tandem_merge::{Origin, Origins, VersionVector};
+use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::{DatabaseStatus, InstanceStatus};
 use tokio::task::block_in_place;
 use tokio::time::timeout;
@@ -59,8 +60,9 @@ async fn collect_writes(instance: &Instance, links: &Links, peer: &Peer) -> Resu
         return Err(lost(&format!("is server id {} now", status.server_id)));
     }
     if status.writable {
-        let epoch = status.epoch.to_string();
-        let demote = ["TANDEM", "DEMOTE", &epoch];
+        let demote = AdminCommand::Demote {
+            epoch: status.epoch,
+        };
         let demoted = call(instance, target, &demote, ASK_TIMEOUT).await;
         demoted.map_err(|error| lost(&format!("did not stop writing: {error}")))?;
         status = ask().await.ok_or_else(|| lost("does not answer"))?;
@@ -89,10 +91,10 @@ async fn collect_writes(instance: &Instance, links: &Links, peer: &Peer) -> Resu
     ))
 }
 
-/// Number of a database, with the origins and the version vector that an instance has of it.
+/// The number of a database, with its origins and version vector on another instance.
 type Held = (u32, Origins, VersionVector);
 
-/// Returns what an instance has according to its status.
+/// Returns the version vectors in the status of an instance.
 fn held_by(status: &InstanceStatus) -> Vec<Held> {
     let held = |database: &DatabaseStatus| {
         let (mut origins, mut vv) = (Origins::default(), VersionVector::new());

@@ -1,6 +1,6 @@
 //! The replies of `COMMAND` and its subcommands, generated from the table.
 
-use super::keys::{KeySpec, Place, legacy_range};
+use super::keys::{KeyPosition, KeySpec, legacy_range};
 use super::{Access, Category, Chosen, CommandId, CommandSpec, Flags, Named, all, lookup, syntax};
 use crate::glob;
 use crate::reply::Reply;
@@ -154,36 +154,39 @@ fn write_info(named: Named, reply: &mut Reply<'_>) {
 
 /// Writes key specifications: flags, where the search begins, how the keys are found from there.
 fn write_key_specifications(keys: &[KeySpec], reply: &mut Reply<'_>) {
-    let count = |keys: &KeySpec| match keys.place {
-        Place::Behind { words, .. } => words.len(),
-        Place::Range { .. } | Place::Counted { .. } | Place::Halved { .. } | Place::Content => 1,
+    let count = |keys: &KeySpec| match keys.position {
+        KeyPosition::AfterKeyword { words, .. } => words.len(),
+        KeyPosition::Range { .. }
+        | KeyPosition::Counted { .. }
+        | KeyPosition::FirstHalf { .. }
+        | KeyPosition::Indirect => 1,
     };
     reply.array(keys.iter().map(count).sum());
-    for KeySpec { place, access } in keys {
+    for KeySpec { position, access } in keys {
         let at = |index: u8| (index, None);
-        match *place {
-            Place::Range { first, last, step } => {
+        match *position {
+            KeyPosition::Range { first, last, step } => {
                 // `lastkey` is relative to the first key, or to the end if it is negative.
                 let last = if last < 0 { last } else { last - first as i8 };
                 let numbers = [("lastkey", last), ("keystep", step as i8), ("limit", 0)];
                 write_key_specification(*access, at(first), "range", numbers, reply);
             }
-            Place::Counted { count } => {
+            KeyPosition::Counted { count } => {
                 let numbers = [("keynumidx", 0), ("firstkey", 1), ("keystep", 1)];
                 write_key_specification(*access, at(count), "keynum", numbers, reply);
             }
-            Place::Behind { words, from } => {
+            KeyPosition::AfterKeyword { words, from } => {
                 let numbers = [("lastkey", 0), ("keystep", 1), ("limit", 0)];
                 for word in words {
                     let begin = (from, Some(*word));
                     write_key_specification(*access, begin, "range", numbers, reply);
                 }
             }
-            Place::Halved { word, from } => {
+            KeyPosition::FirstHalf { word, from } => {
                 let numbers = [("lastkey", -1), ("keystep", 1), ("limit", 2)];
                 write_key_specification(*access, (from, Some(word)), "range", numbers, reply);
             }
-            Place::Content => write_unknown_keys(*access, reply),
+            KeyPosition::Indirect => write_unknown_keys(*access, reply),
         }
     }
 }

@@ -60,7 +60,7 @@ impl Access {
 
 /// The position of keys among the arguments. The name of the command has index 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place {
+pub enum KeyPosition {
     /// At every `step`-th index from `first` to `last`, both inclusive. A negative `last` counts from
     /// the end: -1 is the last argument.
     Range {
@@ -77,35 +77,35 @@ pub enum Place {
         count: u8,
     },
     /// After the last occurrence of one of these keywords.
-    Behind {
+    AfterKeyword {
         /// The keywords.
         words: &'static [&'static str],
         /// Index at which the search starts.
         from: u8,
     },
     /// The first half of the arguments after this keyword.
-    Halved {
+    FirstHalf {
         /// The keyword.
         word: &'static str,
         /// Index at which the search starts.
         from: u8,
     },
     /// Not among the arguments: their names are derived from the contents of other keys.
-    Content,
+    Indirect,
 }
 
 /// A key specification: a group of keys that a command accesses in the same way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeySpec {
     /// Their position among the arguments.
-    pub place: Place,
+    pub position: KeyPosition,
     /// How the command uses them.
     pub access: Access,
 }
 
 const fn range(first: u8, last: i8, step: u8, access: Access) -> KeySpec {
     KeySpec {
-        place: Place::Range { first, last, step },
+        position: KeyPosition::Range { first, last, step },
         access,
     }
 }
@@ -133,7 +133,7 @@ pub(super) const fn pairs(first: u8, access: Access) -> KeySpec {
 /// The keys after the argument at `count`, which gives their number.
 pub(super) const fn counted(count: u8, access: Access) -> KeySpec {
     KeySpec {
-        place: Place::Counted { count },
+        position: KeyPosition::Counted { count },
         access,
     }
 }
@@ -145,7 +145,7 @@ pub(super) const fn after_keyword(
     access: Access,
 ) -> KeySpec {
     KeySpec {
-        place: Place::Behind { words, from },
+        position: KeyPosition::AfterKeyword { words, from },
         access,
     }
 }
@@ -153,7 +153,7 @@ pub(super) const fn after_keyword(
 /// The first half of the arguments after a keyword. The search starts at `from`.
 pub(super) const fn first_half(word: &'static str, from: u8, access: Access) -> KeySpec {
     KeySpec {
-        place: Place::Halved { word, from },
+        position: KeyPosition::FirstHalf { word, from },
         access,
     }
 }
@@ -161,7 +161,7 @@ pub(super) const fn first_half(word: &'static str, from: u8, access: Access) -> 
 /// Keys whose names are derived from the contents of other keys.
 pub(super) const fn indirect(access: Access) -> KeySpec {
     KeySpec {
-        place: Place::Content,
+        position: KeyPosition::Indirect,
         access,
     }
 }
@@ -203,8 +203,8 @@ impl KeySpec {
     /// Returns the indexes of these keys in `args`. Invalid arguments may yield none.
     #[inline]
     pub fn indexes(&self, args: &[&[u8]]) -> StepBy<Range<usize>> {
-        let (first, end, step) = match self.place {
-            Place::Range { first, last, step } => {
+        let (first, end, step) = match self.position {
+            KeyPosition::Range { first, last, step } => {
                 let end = if last < 0 {
                     (args.len() + 1).saturating_sub(usize::from(last.unsigned_abs()))
                 } else {
@@ -212,22 +212,22 @@ impl KeySpec {
                 };
                 (usize::from(first), end, usize::from(step))
             }
-            Place::Counted { count } => {
+            KeyPosition::Counted { count } => {
                 let first = usize::from(count) + 1;
                 let stated = args.get(first - 1).and_then(|text| parse_i64(text));
                 let stated = stated.and_then(|count| usize::try_from(count).ok());
                 let end = stated.and_then(|count| first.checked_add(count));
                 (first, end.filter(|end| *end <= args.len()).unwrap_or(0), 1)
             }
-            Place::Behind { words, from } => {
+            KeyPosition::AfterKeyword { words, from } => {
                 let found = find_after_keyword(words, from.into(), args);
                 (found, found + usize::from(found > 0), 1)
             }
-            Place::Halved { word, .. } => {
+            KeyPosition::FirstHalf { word, .. } => {
                 let first = find_streams(word, args);
                 (first, first + (args.len() - first) / 2, 1)
             }
-            Place::Content => (0, 0, 1),
+            KeyPosition::Indirect => (0, 0, 1),
         };
         (first..end.max(first)).step_by(step)
     }
@@ -241,7 +241,7 @@ pub(super) const fn only_key(keys: &[KeySpec]) -> u8 {
     match keys {
         [
             KeySpec {
-                place: Place::Range { first, last, step },
+                position: KeyPosition::Range { first, last, step },
                 ..
             },
         ] => match *last {
@@ -258,7 +258,7 @@ pub(super) const fn only_key(keys: &[KeySpec]) -> u8 {
 pub(super) const fn legacy_range(keys: &[KeySpec]) -> ((u8, i8, u8), bool) {
     if let [
         KeySpec {
-            place: Place::Range { first, last, step },
+            position: KeyPosition::Range { first, last, step },
             ..
         },
     ] = keys
@@ -267,8 +267,8 @@ pub(super) const fn legacy_range(keys: &[KeySpec]) -> ((u8, i8, u8), bool) {
     }
     let (mut found, mut leaves_out, mut at) = ((0, 0, 0), false, 0);
     while at < keys.len() {
-        match keys[at].place {
-            Place::Range {
+        match keys[at].position {
+            KeyPosition::Range {
                 first,
                 last,
                 step: 1,

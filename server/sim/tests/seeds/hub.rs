@@ -6,17 +6,18 @@ use crate::dial::address;
 use std::collections::BTreeMap;
 use tandem_hub::{Change, HubNode, Member, Order, Registry, Round};
 use tandem_proto::Address;
+use tandem_proto::admin::Peer;
 use tandem_proto::status::InstanceStatus;
 
-/// The part of its loop that a node is in.
+/// The phase of a node's loop.
 #[derive(Debug)]
 pub(crate) enum Phase {
-    /// Until this time.
+    /// Sleeps until this time.
     Sleep(u64),
-    /// Waits for the status of these instances, and has that of the others.
-    Look(Vec<(usize, CallId)>, BTreeMap<Address, InstanceStatus>),
-    /// Waits for the replies to these orders, and has seen the others succeed.
-    Give(Box<Round>, Vec<(Order, Option<CallId>)>, Vec<Order>),
+    /// The pending status requests, and the replies so far.
+    Observe(Vec<(usize, CallId)>, BTreeMap<Address, InstanceStatus>),
+    /// The round, its pending orders, and those that have succeeded.
+    Send(Box<Round>, Vec<(Order, Option<CallId>)>, Vec<Order>),
 }
 
 #[derive(Debug)]
@@ -26,10 +27,10 @@ pub(crate) struct Node {
     pub(crate) relays: Option<u64>,
     /// When it last saw another relay, or started.
     pub(crate) relayed_ms: Option<u64>,
-    /// When it last told each member to resync.
+    /// When it last sent `TANDEM RESYNC` to each member.
     pub(crate) resyncs_ms: BTreeMap<Address, u64>,
-    /// The last `TANDEM PEERS` that it gave its own server.
-    pub(crate) told: Vec<String>,
+    /// The peers that it last sent to its server.
+    pub(crate) sent_peers: Option<Vec<Peer>>,
     /// Whether its last round had no orders.
     pub(crate) is_idle: bool,
 }
@@ -41,7 +42,7 @@ impl Node {
             relays: None,
             relayed_ms: None,
             resyncs_ms: BTreeMap::new(),
-            told: Vec::new(),
+            sent_peers: None,
             is_idle: false,
         }
     }
@@ -81,14 +82,14 @@ impl Hub {
         }
     }
 
-    /// Notes that the process of an instance has ended.
+    /// Resets the node of an instance whose process has ended.
     pub(crate) fn ended(&mut self, at: usize) {
         if let Some(node) = self.nodes.get_mut(at) {
             *node = Node::new();
         }
     }
 
-    /// Whether one node relays, and has nothing to order.
+    /// Whether exactly one node relays, and has no orders to send.
     pub(crate) fn is_idle(&self) -> bool {
         let mut relays = self.nodes.iter().filter(|node| node.relays.is_some());
         relays.next().is_some_and(|relay| relay.is_idle) && relays.next().is_none()

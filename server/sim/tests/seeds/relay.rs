@@ -1,4 +1,4 @@
-//! The loop of a hub node around the real relay plan: look at all instances, plan, and give the orders.
+//! The loop of a hub node around the real relay planner: observe all instances, plan, and send the orders.
 
 use crate::call::{CallId, Command};
 use crate::dial::{address, index};
@@ -6,13 +6,13 @@ use crate::failure::Failure;
 use crate::hub::{Hub, Phase};
 use crate::world::World;
 use std::collections::BTreeMap;
-use std::str::FromStr;
 use std::time::Duration;
-use tandem_hub::{Candidate, Member, Order, Round, has_to_relay, plan};
+use tandem_hub::{Candidate, Member, Order, Round, plan, should_relay};
 use tandem_proto::Address;
+use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::InstanceStatus;
 
-// The times of `server/hub`.
+// The periods and timeouts of `server/hub`.
 const PERIOD_MS: u64 = 200;
 const ASK_TIMEOUT_MS: u64 = 500;
 const ORDER_TIMEOUT_MS: u64 = 3_000;
@@ -39,7 +39,7 @@ impl World {
         let sleep = Phase::Sleep(now_ms + PERIOD_MS);
         Ok(match phase {
             Phase::Sleep(until_ms) if now_ms < until_ms => phase,
-            Phase::Sleep(_) if self.takes_turn(hub, at) => {
+            Phase::Sleep(_) if self.decide_relay(hub, at) => {
                 let former = hub.registry.members.values().flat_map(Member::replaced);
                 let members = hub.registry.with_leaving().map(|(_, one)| &one.target);
                 let all =
@@ -50,10 +50,10 @@ impl World {
                         self.call((at, to), vec![Command::Status], ASK_TIMEOUT_MS),
                     )
                 };
-                Phase::Look(all.map(ask).collect(), BTreeMap::new())
+                Phase::Observe(all.map(ask).collect(), BTreeMap::new())
             }
             Phase::Sleep(_) => sleep,
-            Phase::Look(mut asked, mut answers) => {
+            Phase::Observe(mut asked, mut answers) => {
                 asked.retain(|(to, call)| {
                     let outcome = self.calls.poll(*call, now_ms);
                     let is_open = outcome.is_none();
@@ -65,23 +65,23 @@ impl World {
                 if asked.is_empty() {
                     self.plan_orders(hub, at, answers)
                 } else {
-                    Phase::Look(asked, answers)
+                    Phase::Observe(asked, answers)
                 }
             }
-            Phase::Give(round, orders, mut given) => {
-                let orders = self.give(at, orders, &mut given)?;
+            Phase::Send(round, orders, mut succeeded) => {
+                let orders = self.send_orders(at, orders, &mut succeeded)?;
                 if !orders.is_empty() {
-                    return Ok(Phase::Give(round, orders, given));
+                    return Ok(Phase::Send(round, orders, succeeded));
                 }
-                for order in &given {
-                    if order.sets_peers_of(&round.own) {
-                        hub.nodes[at].told.clone_from(&order.words);
-                    } else if order.words[1] == "RESYNC" {
+                for order in &succeeded {
+                    if let Some(peers) = order.peers_for(&round.own) {
+                        hub.nodes[at].sent_peers = Some(peers.to_vec());
+                    } else if order.is_resync() {
                         hub.nodes[at].resyncs_ms.insert(order.to.clone(), now_ms);
                     }
                 }
                 if self.has_majority(hub, at) {
-                    for change in round.completed(&given) {
+                    for change in round.completed(&succeeded) {
                         let applied = hub.registry.apply(&change);
                         self.say(|| format!("{change:?}: {applied:?}"));
                     }
@@ -97,7 +97,7 @@ impl World {
     }
 
     /// Decides whether a node relays, by the hub's own rule.
-    fn takes_turn(&mut self, hub: &mut Hub, at: usize) -> bool {
+    fn decide_relay(&mut self, hub: &mut Hub, at: usize) -> bool {
         let candidate = |node: usize| {
             let instance = &self.instances[node];
             let is_fit = self.can_reach(at, node) && instance.obstacle().is_none();
@@ -120,11 +120,11 @@ impl World {
             .unwrap_or(self.now_ms);
         node.relayed_ms = Some(relayed_ms);
         let silence = Duration::from_millis(self.now_ms - relayed_ms);
-        let is_relay = own.is_some_and(|own| has_to_relay(&own, &others, silence));
+        let is_relay = own.is_some_and(|own| should_relay(&own, &others, silence));
         let has_changed = is_relay != node.relays.is_some();
         node.relays = is_relay.then_some(self.instances[at].identity.epoch);
         if has_changed {
-            (node.told, node.is_idle) = (Vec::new(), false);
+            (node.sent_peers, node.is_idle) = (None, false);
             let name = self.name(at);
             self.say(|| format!("{name} relays: {is_relay}"));
         }
@@ -140,38 +140,35 @@ impl World {
         let mut round = Round::new(address(at), &hub.registry, answers);
         (round.is_confirmed, round.merges) = (self.has_majority(hub, at), true);
         let node = &mut hub.nodes[at];
-        round.told.clone_from(&node.told);
+        round.sent_peers.clone_from(&node.sent_peers);
         node.resyncs_ms
             .retain(|_, at_ms| self.now_ms < *at_ms + RESYNC_PAUSE_MS);
         let mut orders = plan(&round);
         node.is_idle = orders.is_empty() && round.completed(&[]).is_empty();
-        orders.retain(|order| match order.words[1].as_str() {
-            "RESYNC" => !node.resyncs_ms.contains_key(&order.to),
-            // Simulated instances have no configuration file.
-            verb => verb != "REWRITE",
-        });
+        orders.retain(|order| !order.is_resync() || !node.resyncs_ms.contains_key(&order.to));
+        // Simulated instances have no configuration file.
+        orders.retain(|order| order.command != tandem_hub::Command::RewriteConfig);
         let orders = orders.into_iter().map(|order| (order, None));
-        Phase::Give(Box::new(round), orders.collect(), Vec::new())
+        Phase::Send(Box::new(round), orders.collect(), Vec::new())
     }
 
-    /// Gives each instance its orders one after the other. Returns those that have not ended.
-    fn give(
+    /// Sends the orders, in sequence to each instance. Returns those that have not finished.
+    fn send_orders(
         &mut self,
         at: usize,
         orders: Vec<(Order, Option<CallId>)>,
-        given: &mut Vec<Order>,
+        succeeded: &mut Vec<Order>,
     ) -> Result<Vec<(Order, Option<CallId>)>, Failure> {
         let mut open: Vec<(Order, Option<CallId>)> = Vec::new();
         for (order, mut call) in orders {
             if call.is_none() && open.iter().all(|(earlier, _)| earlier.to != order.to) {
                 let to = index(order.to.port);
-                let words: Vec<&str> = order.words.iter().map(String::as_str).collect();
-                let unknown = || Failure::new("unknown order", words.join(" "));
-                let command = parse(&words).ok_or_else(unknown)?;
+                let unknown = || Failure::new("unknown order", format!("{:?}", order.command));
+                let command = simulated(&order.command).ok_or_else(unknown)?;
                 call = Some(self.call((at, to), vec![command], ORDER_TIMEOUT_MS));
             }
             match call.and_then(|call| self.calls.poll(call, self.now_ms)) {
-                Some(Ok(_)) => given.push(order),
+                Some(Ok(_)) => succeeded.push(order),
                 Some(Err(_)) => {}
                 None => open.push((order, call)),
             }
@@ -180,39 +177,34 @@ impl World {
     }
 }
 
-/// Reads an order of the relay.
-fn parse(words: &[&str]) -> Option<Command> {
-    let instance = |port: &str| Some(index(port.rsplit(':').next()?.parse().ok()?));
-    Some(match words.strip_prefix(&["TANDEM"])? {
-        ["PROMOTE", epoch, from @ ..] => Command::Promote {
-            epoch: epoch.parse().ok()?,
-            from: (from.chunks(2).map(|pair| instance(pair.get(1)?))).collect::<Option<_>>()?,
+/// Converts a command of the relay; `None` if the simulator does not support it.
+fn simulated(command: &tandem_hub::Command) -> Option<Command> {
+    let tandem_hub::Command::Admin(command) = command.clone() else {
+        return None;
+    };
+    Some(match command {
+        AdminCommand::Promote { epoch, from, .. } => Command::Promote {
+            epoch,
+            from: from.iter().map(|address| index(address.port)).collect(),
         },
-        ["DEMOTE", epoch] => Command::Demote {
-            epoch: number(epoch)?,
+        AdminCommand::Demote { epoch } => Command::Demote { epoch },
+        AdminCommand::Follow { epoch, primary } => Command::Follow {
+            epoch,
+            primary: index(primary.port),
         },
-        ["FOLLOW", epoch, _, port] => Command::Follow {
-            epoch: epoch.parse().ok()?,
-            primary: instance(port)?,
-        },
-        ["PEERS", peers @ ..] => {
-            let peer = |words: &[&str]| Some((instance(words.get(1)?)?, number(words.get(2)?)?));
-            Command::Peers(peers.chunks(3).map(peer).collect::<Option<_>>()?)
+        AdminCommand::Peers(peers) => {
+            let peers = peers
+                .iter()
+                .map(|peer| (index(peer.target.port), peer.server_id));
+            Command::Peers(peers.collect())
         }
-        ["MEMBERS", ids @ ..] => {
-            Command::Members(ids.iter().map(|id| number(id)).collect::<Option<_>>()?)
-        }
-        ["INSTANCES", ids @ ..] => {
-            Command::Instances(ids.iter().map(ToString::to_string).collect())
-        }
-        ["REMOVE", id] => Command::Remove {
-            server_id: number(id)?,
-        },
-        ["RESYNC"] => Command::Mend,
+        AdminCommand::Members(ids) => Command::Members(ids),
+        AdminCommand::Instances(ids) => Command::Instances(ids),
+        AdminCommand::Remove {
+            server_id,
+            is_forced: false,
+        } => Command::Remove { server_id },
+        AdminCommand::Resync { server_id: None } => Command::Mend,
         _ => return None,
     })
-}
-
-fn number<T: FromStr>(word: &str) -> Option<T> {
-    word.parse().ok()
 }

@@ -1,18 +1,18 @@
-//! Commands that give each member exactly one master. Every step follows from the status of the instance, so another
-//! relay can continue after any of them.
+//! Plans the commands that leave each member with exactly one master. Every step follows from the status of the
+//! instance, so another relay can resume after any of them.
 
-use super::round::{Order, Round, held, is_writer, peer_links, tandem};
-use tandem_node::instance::identity::Target;
+use super::round::{Command, Order, Round, held, is_writer, peer_links};
+use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::{InstanceStatus, Role, VvRow};
 
 /// Plans the commands for all members.
 pub(super) fn plan(round: &Round) -> Vec<Order> {
-    let mut orders = superseded(round);
+    let mut orders = redirect_replaced(round);
     if round.is_confirmed {
         orders.extend(round.members.keys().flat_map(|id| promote(round, *id)));
-        orders.extend(emptied(round));
-        orders.extend(outdated(round));
-        orders.extend(separated(round));
+        orders.extend(raise_epochs(round));
+        orders.extend(demote_outdated(round));
+        orders.extend(forget_copies(round));
     }
     orders
 }
@@ -26,17 +26,17 @@ pub(crate) fn promote(round: &Round, id: u32) -> Vec<Order> {
     let Some((status, source)) = status.zip(member.promotes) else {
         return Vec::new();
     };
-    let words = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
-    let set_id = |id: u32| words(&format!("CONFIG SET server-id {id}"));
-    // A server without a configuration file refuses this.
-    let rewrite = || words("CONFIG REWRITE");
     let commands = match status.role {
         // A replica takes the server id of its master, so a copy stops following first.
-        Role::Replica if source != id => vec![tandem("DEMOTE", [status.epoch.to_string()])],
+        Role::Replica if source != id => vec![demotion(status)],
         // Its configuration may name the new id already, and setting a key to its present value has no effect.
-        Role::Waiting if status.server_id != id => vec![set_id(source), set_id(id), rewrite()],
+        Role::Waiting if status.server_id != id => vec![
+            Command::SetServerId(source),
+            Command::SetServerId(id),
+            Command::RewriteConfig,
+        ],
         Role::Replica | Role::Waiting if round.is_listed_by_all(id) => {
-            let rewrite = (source != id).then(rewrite);
+            let rewrite = (source != id).then_some(Command::RewriteConfig);
             [promotion(round, status)]
                 .into_iter()
                 .chain(rewrite)
@@ -44,44 +44,56 @@ pub(crate) fn promote(round: &Round, id: u32) -> Vec<Order> {
         }
         _ => Vec::new(),
     };
-    let order = |words| round.order(&member.target, words);
+    let order = |command| round.order(&member.target, command);
     commands.into_iter().map(order).collect()
 }
 
-/// Returns the command that makes an instance write above all known lives of its member.
-fn promotion(round: &Round, status: &InstanceStatus) -> Vec<String> {
-    let lives = round.lives(status.server_id).map(|life| life.epoch);
-    let highest = lives.fold(status.epoch, u64::max);
-    tandem("PROMOTE", [(highest + 1).to_string()])
+/// Returns the command that promotes an instance above the epochs of all known origins of its member.
+fn promotion(round: &Round, status: &InstanceStatus) -> Command {
+    let origins = round.origins(status.server_id).map(|origin| origin.epoch);
+    let highest = origins.fold(status.epoch, u64::max);
+    Command::Admin(AdminCommand::Promote {
+        epoch: highest + 1,
+        from: Vec::new(),
+        timeout: None,
+    })
 }
 
-/// Raises the epoch of a master that has lost its disk. It can close the lives of its predecessor only from above.
-fn emptied(round: &Round) -> Vec<Order> {
+fn demotion(status: &InstanceStatus) -> Command {
+    Command::Admin(AdminCommand::Demote {
+        epoch: status.epoch,
+    })
+}
+
+/// Raises the epoch of a master that has lost its disk, because it can close the origins of its predecessor only from a
+/// higher epoch.
+fn raise_epochs(round: &Round) -> Vec<Order> {
     let orders = round.present().filter_map(|(id, member, status)| {
-        let is_forgotten = |life: &VvRow| {
-            life.epoch >= status.epoch
-                && !held(status).any(|own| own.incarnation == life.incarnation)
+        let is_forgotten = |origin: &VvRow| {
+            origin.epoch >= status.epoch
+                && !held(status).any(|own| own.incarnation == origin.incarnation)
         };
         let is_new = is_writer(status) && peer_links(status).next().is_none();
-        (is_new && round.lives(id).any(is_forgotten))
+        (is_new && round.origins(id).any(is_forgotten))
             .then(|| round.order(&member.target, promotion(round, status)))
     });
     orders.collect()
 }
 
-/// Stops a master whose successor the registry has forgotten, as after `RECOVER` on a stale node.
-fn outdated(round: &Round) -> Vec<Order> {
+/// Demotes a master whose successor is missing from the registry, as after `RECOVER` on a stale node.
+fn demote_outdated(round: &Round) -> Vec<Order> {
     let orders = round.present().filter_map(|(id, member, status)| {
         let is_linked = is_writer(status) && peer_links(status).next().is_some();
-        let is_replaced = round.lives(id).any(|life| life.epoch > status.epoch);
-        let demote = || round.order(&member.target, tandem("DEMOTE", [status.epoch.to_string()]));
+        let is_replaced = round.origins(id).any(|origin| origin.epoch > status.epoch);
+        let demote = || round.order(&member.target, demotion(status));
         (is_linked && is_replaced).then(demote)
     });
     orders.collect()
 }
 
-/// Tells a master that a replica has become another member. It would wait for the records of that replica.
-fn separated(round: &Round) -> Vec<Order> {
+/// Makes a master forget a replica that has become another member. Otherwise it would wait for the records of that
+/// replica.
+fn forget_copies(round: &Round) -> Vec<Order> {
     let is_master = |id: &&String| {
         let mut members = round.present();
         members.any(|(_, _, other)| other.instance_id == **id && is_writer(other))
@@ -89,22 +101,21 @@ fn separated(round: &Round) -> Vec<Order> {
     let orders = round.present().filter_map(|(_, member, status)| {
         let siblings = status.siblings.iter();
         let (gone, rest): (Vec<_>, Vec<_>) = siblings.partition(is_master);
-        let words = tandem("INSTANCES", rest.into_iter().cloned());
-        (!gone.is_empty()).then(|| round.order(&member.target, words))
+        let command = AdminCommand::Instances(rest.into_iter().cloned().collect());
+        (!gone.is_empty()).then(|| round.order(&member.target, command))
     });
     orders.collect()
 }
 
-/// Has a former master that has returned follow the one that took its place. It refuses an outdated command,
-/// because that has a lower epoch.
-fn superseded(round: &Round) -> Vec<Order> {
+/// Makes a replaced master that has returned follow its successor. An outdated command is harmless, because the
+/// instance rejects its lower epoch.
+fn redirect_replaced(round: &Round) -> Vec<Order> {
     let returned = round.returned.iter();
     let orders = returned.filter_map(|(former, id)| {
         let (member, status) = round.members.get(id)?;
         let status = status.as_ref().filter(|status| is_writer(status))?;
-        let Target { host, port } = &member.target;
-        let words = [status.epoch.to_string(), host.clone(), port.to_string()];
-        Some(round.order(former, tandem("FOLLOW", words)))
+        let (epoch, primary) = (status.epoch, member.target.clone());
+        Some(round.order(former, AdminCommand::Follow { epoch, primary }))
     });
     orders.collect()
 }

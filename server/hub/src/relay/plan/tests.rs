@@ -1,12 +1,13 @@
 use super::*;
 use crate::registry::{Change, Leaving, Registry};
 use serde_json::json;
+use tandem_proto::Secret;
 use tandem_proto::status::Role;
 
 const HUB_ID: u32 = 100;
 
-fn at(port: u16) -> Target {
-    Target {
+fn at(port: u16) -> Address {
+    Address {
         host: "h".to_owned(),
         port,
     }
@@ -31,19 +32,19 @@ fn link(kind: &str, port: u16, server_id: u32) -> LinkStatus {
     serde_json::from_value(value).unwrap()
 }
 
-/// Gives an instance the records of a life.
+/// Gives an instance a record of an origin.
 fn hold(status: &mut InstanceStatus, server_id: u32, epoch: u64) {
-    let life = json!({
+    let origin = json!({
         "server_id": server_id, "epoch": epoch, "incarnation": format!("{server_id}-{epoch}"), "high": 1, "holes": [],
     });
     let value =
-        json!({"database": 0, "version_vector": [life], "segment": 0, "offset": 0, "keys": 0});
+        json!({"database": 0, "version_vector": [origin], "segment": 0, "offset": 0, "keys": 0});
     status
         .databases
         .push(serde_json::from_value(value).unwrap());
 }
 
-/// Two nodes, of which the first relays for two members, and nothing is left to do.
+/// Returns a round with nothing to do: two nodes, of which the first relays for two members.
 fn settled() -> Round {
     let members = [1, 2, HUB_ID];
     let mut relay = status(HUB_ID, "double_master", 5, &members);
@@ -60,14 +61,16 @@ fn settled() -> Round {
         let member = Member::new(at(id as u16), Secret::new(&format!("p{id}")));
         (id, (member, Some(status)))
     };
+    let peer = |server_id: u32| Peer {
+        target: at(server_id as u16),
+        server_id,
+        password: Secret::new(&format!("p{server_id}")),
+    };
     Round {
         own: at(71),
         password: Secret::new("hub"),
         is_confirmed: true,
-        told: "TANDEM PEERS h 1 1 AUTH p1 h 2 2 AUTH p2"
-            .split(' ')
-            .map(str::to_owned)
-            .collect(),
+        sent_peers: Some(vec![peer(1), peer(2)]),
         merges: false,
         returned: BTreeMap::new(),
         copies: BTreeMap::new(),
@@ -99,12 +102,22 @@ impl Round {
     }
 }
 
+fn line(order: &Order) -> String {
+    String::from_utf8(order.command.to_args().join(&b' ')).unwrap()
+}
+
 fn planned(change: impl FnOnce(&mut Round)) -> Vec<String> {
     let mut round = settled();
     change(&mut round);
     let orders = plan(&round).into_iter();
     orders
-        .map(|order| format!("{}: {}", order.to, order.words[1..].join(" ")))
+        .map(|order| {
+            format!(
+                "{}: {}",
+                order.to,
+                line(&order).trim_start_matches("TANDEM ")
+            )
+        })
         .collect()
 }
 
@@ -114,7 +127,7 @@ fn nothing_is_done_when_all_is_settled() {
 }
 
 #[test]
-fn the_own_server_writes_above_every_other_claim() {
+fn the_local_server_is_promoted_above_every_other_epoch() {
     let promotion = |epoch: u64| vec![format!("h:71: PROMOTE {epoch} FROM h:72")];
     assert_eq!(
         planned(|round| round.own_status().role = Role::Replica),
@@ -129,14 +142,14 @@ fn the_own_server_writes_above_every_other_claim() {
 }
 
 #[test]
-fn another_node_that_does_not_follow_is_told_to() {
+fn other_nodes_are_made_to_follow_the_relay() {
     let follow = ["h:72: FOLLOW 5 h 71"];
     assert_eq!(planned(|round| round.other().links.clear()), follow);
     assert_eq!(planned(|round| round.other().epoch = 4), follow);
 }
 
 #[test]
-fn a_new_member_is_linked_when_everybody_knows_it() {
+fn a_new_member_is_linked_once_all_instances_list_it() {
     let add = |round: &mut Round| {
         let member = Member::new(at(3), None);
         let new = status(3, "primary", 1, &[]);
@@ -166,7 +179,7 @@ fn a_new_member_is_linked_when_everybody_knows_it() {
 }
 
 #[test]
-fn members_meet_one_after_the_other_until_they_agree_on_the_data_set() {
+fn only_one_member_is_linked_until_the_cluster_id_is_agreed() {
     let first = planned(|round| {
         round.own_status().links.clear();
         for id in [1, 2] {
@@ -259,7 +272,7 @@ fn a_copy_is_continued_from_any_step() {
         *status = Some(found.clone()).filter(|_| server_id == 2);
         round.copies.extend((server_id == 1).then_some((2, found)));
         let orders = promote(&round, 2).into_iter();
-        let orders: Vec<String> = orders.map(|order| order.words.join(" ")).collect();
+        let orders: Vec<String> = orders.map(|order| line(&order)).collect();
         (orders.join("; "), round.completed(&[]).len())
     };
     let rename = "CONFIG SET server-id 1; CONFIG SET server-id 2; CONFIG REWRITE";
@@ -270,7 +283,7 @@ fn a_copy_is_continued_from_any_step() {
         (2, "waiting", &[], "", 0),
         (2, "waiting", &[2], "TANDEM PROMOTE 5; CONFIG REWRITE", 0),
         (2, "primary", &[2], "", 1),
-        // A person has made it the master of its source.
+        // An administrator has promoted it under the server id of its source.
         (1, "primary", &[], "", 0),
     ];
     for (id, role, members, orders, completed) in cases {
@@ -286,7 +299,7 @@ fn a_master_forgets_a_replica_that_has_become_a_member() {
 }
 
 #[test]
-fn a_master_that_lost_its_disk_writes_above_its_predecessor() {
+fn a_master_that_lost_its_disk_gets_a_higher_epoch() {
     let emptied = planned(|round| {
         hold(round.own_status(), 2, 3);
         round.member(2).links.clear();
@@ -295,7 +308,7 @@ fn a_master_that_lost_its_disk_writes_above_its_predecessor() {
 }
 
 #[test]
-fn a_member_that_lost_its_place_merges_if_the_hub_does() {
+fn a_member_behind_the_log_resyncs_if_the_hub_merges() {
     for (merges, wanted) in [(true, vec!["h:1: RESYNC"]), (false, vec![])] {
         let lost = planned(|round| {
             round.merges = merges;
@@ -336,7 +349,7 @@ fn a_member_that_is_away_keeps_its_link() {
 }
 
 #[test]
-fn another_password_of_a_member_is_told() {
+fn a_changed_password_of_a_member_is_sent() {
     let changed = planned(|round| {
         let (member, _) = round.members.get_mut(&2).unwrap();
         member.password = Secret::new("new");
@@ -345,7 +358,7 @@ fn another_password_of_a_member_is_told() {
 }
 
 #[test]
-fn a_former_master_that_returns_follows_the_present_one() {
+fn a_former_master_that_returns_follows_the_current_one() {
     let returned = planned(|round| {
         round.members.get_mut(&2).unwrap().0.former = Some(at(9));
         round.returned.insert(at(9), 2);
@@ -354,7 +367,7 @@ fn a_former_master_that_returns_follows_the_present_one() {
 }
 
 #[test]
-fn a_replaced_master_is_redirected_unless_it_follows_the_present_one_or_is_copied() {
+fn a_replaced_master_is_redirected_unless_it_follows_the_current_one_or_is_copied() {
     let mut registry = Registry::default();
     let member = Member {
         earlier: vec![at(7), at(8)],

@@ -1,0 +1,185 @@
+//! `TANDEM`: parses the subcommand, and runs those for the status, roles, links and imports.
+
+use super::flow::Flow;
+use super::replication::{LINKS_NOT_UP, ok_or_error};
+use super::{bulk, rw};
+use crate::base::inbox::Message;
+use crate::base::machine::uptime_ms;
+use crate::import::control::Control;
+use crate::import::error::ImportError;
+use crate::instance::identity::{StoredRole, Target};
+use crate::instance::import_state::Source;
+use crate::replication::{Links, removal};
+use crate::report::status::{full_status, status};
+use crate::state::server::Server;
+use crate::state::session::Session;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tandem_proto::admin::{AdminCommand, Context, ImportCommand, ParseError, Peer};
+use tandem_proto::reply::Reply;
+use tandem_proto::status::InstanceStatus;
+
+/// Default timeout for collecting records before a promotion.
+const PROMOTION_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) fn run(
+    server: &Arc<Server>,
+    session: &mut Session,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+) -> Flow {
+    use AdminCommand as Command;
+    use ParseError::{BulkUsage, NoSuchDatabase, NoSuchSlice, RwUsage};
+    let instance = &server.instance;
+    let context = Context {
+        server_id: instance.meta().server_id,
+        database_count: instance.store.count(),
+    };
+    // Only `RW` and the bulk subcommands work before the links have started.
+    match (Command::parse(&args[1..], context), server.links()) {
+        (Ok(Command::Bulk(command)), _) => return bulk::run(server, session, command),
+        (Ok(Command::Rw(command)), _) => return rw::run(server, Ok(command), reply),
+        (Err(RwUsage), _) => return rw::run(server, Err(RwUsage), reply),
+        (Err(error @ (BulkUsage | NoSuchSlice | NoSuchDatabase(_))), _) | (Err(error), Some(_)) => {
+            reply.error_display(error);
+        }
+        (_, None) => reply.error(LINKS_NOT_UP),
+        (Ok(Command::Status), Some(links)) => json(&status(server, links), reply),
+        (Ok(Command::FullStatus), Some(links)) => json(&full_status(server, links), reply),
+        (Ok(Command::Probe { hang_timeout_ms }), Some(links)) => {
+            instance
+                .tenure
+                .with(|it| it.probed(hang_timeout_ms, uptime_ms()));
+            json(&status(server, links), reply);
+        }
+        (
+            Ok(Command::Promote {
+                epoch,
+                from,
+                timeout,
+            }),
+            Some(links),
+        ) => {
+            return promote(
+                server,
+                links,
+                epoch,
+                from,
+                timeout.unwrap_or(PROMOTION_TIMEOUT),
+            );
+        }
+        (Ok(Command::Demote { epoch }), _) => {
+            let result = instance.stop_writing(|meta| {
+                meta.epoch = meta.epoch.max(epoch);
+                meta.role = StoredRole::Waiting;
+            });
+            stored(result, reply);
+        }
+        (Ok(Command::Follow { epoch, primary }), Some(links)) => {
+            ok_or_error(links.follow(epoch, primary), reply);
+        }
+        (Ok(Command::Peer { address, server_id }), Some(links)) => {
+            let peer = Peer {
+                target: address,
+                server_id,
+                password: None,
+            };
+            ok_or_error(links.set_peers(vec![peer]), reply);
+        }
+        (Ok(Command::Peers(peers)), Some(links)) => ok_or_error(links.set_peers(peers), reply),
+        (Ok(Command::Members(ids)), _) => stored(instance.update(|meta| meta.members = ids), reply),
+        (
+            Ok(Command::Remove {
+                server_id,
+                is_forced,
+            }),
+            Some(links),
+        ) => return remove(server, links, server_id, is_forced),
+        (Ok(Command::Resync { server_id }), Some(links)) => {
+            ok_or_error(links.resync(server_id), reply);
+        }
+        (Ok(Command::Instances(ids)), Some(links)) => stored(links.set_siblings(&ids), reply),
+        (Ok(Command::Disconnect), _) => {
+            server.send_all(&|| Message::Disconnect);
+            reply.ok();
+        }
+        (Ok(Command::Import(command)), _) => ok_or_error(
+            import(server, command).map_err(ImportError::into_reply),
+            reply,
+        ),
+    }
+    Flow::Next
+}
+
+fn json(status: &InstanceStatus, reply: &mut Reply<'_>) {
+    reply.bulk(&serde_json::to_vec(status).unwrap_or_default());
+}
+
+/// Replies to a command that has written the identity file.
+fn stored(result: io::Result<()>, reply: &mut Reply<'_>) {
+    ok_or_error(result.map_err(|error| format!("ERR {error}")), reply);
+}
+
+fn import(server: &Arc<Server>, command: ImportCommand) -> Result<(), ImportError> {
+    let mut control = Control::lock(server);
+    match command {
+        ImportCommand::Start {
+            source,
+            replaces,
+            is_encrypted,
+            credentials,
+        } => {
+            let source = Source {
+                target: source,
+                credentials: Some(credentials),
+                is_encrypted,
+            };
+            control.start(source, replaces)
+        }
+        ImportCommand::Stop { is_forced } => control.cut_over(is_forced),
+    }
+}
+
+/// Fetches the records that only the group has, then removes it.
+fn remove(server: &Arc<Server>, links: &Arc<Links>, server_id: u32, is_forced: bool) -> Flow {
+    let (server, links) = (Arc::clone(server), Arc::clone(links));
+    Flow::Elsewhere(Box::pin(async move {
+        match removal::remove(&server.instance, &links, server_id, is_forced).await {
+            Ok(()) => b"+OK\r\n".to_vec(),
+            Err(refusal) => format!("-{refusal}\r\n").into_bytes(),
+        }
+    }))
+}
+
+/// Collects the records of the instances in `from`, then accepts writes.
+fn promote(
+    server: &Arc<Server>,
+    links: &Arc<Links>,
+    epoch: u64,
+    from: Vec<Target>,
+    timeout: Duration,
+) -> Flow {
+    let (server, links) = (Arc::clone(server), Arc::clone(links));
+    Flow::Elsewhere(Box::pin(async move {
+        let begun = Instant::now();
+        let collected = if from.is_empty() {
+            0
+        } else {
+            links.collect(from, timeout).await.records
+        };
+        match server.instance.become_writer(epoch) {
+            Ok(origin) => {
+                let body = serde_json::json!({
+                    "epoch": epoch,
+                    "incarnation": format!("{:016x}", origin.incarnation),
+                    "collected_records": collected,
+                    "elapsed_ms": begun.elapsed().as_millis() as u64,
+                })
+                .to_string();
+                format!("${}\r\n{body}\r\n", body.len()).into_bytes()
+            }
+            Err(error) => format!("-{error}\r\n").into_bytes(),
+        }
+    }))
+}
