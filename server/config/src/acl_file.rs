@@ -1,4 +1,4 @@
-//! Reads `aclfile`, and decides who may define the default user.
+//! Reads `aclfile`, and decides whether that file may define the default user.
 
 use crate::{BootRole, Config, text};
 use std::collections::BTreeMap;
@@ -55,7 +55,7 @@ impl Config {
     pub(crate) fn implies_default_user(&self, user: &User) -> bool {
         let accepted = self.passwords().map(|one| one.expose().as_bytes());
         let accepted = accepted.filter(|password| user.accepts(password)).count();
-        // An operator changes the password, after which the definition would stop the next start.
+        // The operator changes the password, after which a stale definition would prevent the next start.
         let has_same_passwords =
             self.boot_role == BootRole::Auto && accepted > 0 && accepted >= user.hashes().len();
         user.is_unrestricted() && (user.is_open() || has_same_passwords)

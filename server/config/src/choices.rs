@@ -58,11 +58,11 @@ pub enum LogLevel {
     Nothing,
 }
 
-/// Service manager that is told when the server is ready.
+/// Service manager to notify when the server is ready.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Supervised {
     No,
-    /// The one that the environment shows, if any.
+    /// Detected from the environment.
     Auto,
     Systemd,
     Upstart,

@@ -83,7 +83,7 @@ pub enum ConfigError {
         /// Known key with a similar name.
         nearest: Option<&'static str>,
     },
-    /// The key of another server must not be ignored, because that would be dangerous.
+    /// The key belongs to another server, and ignoring it would be dangerous.
     #[error("{}`{key}` is not supported: {reason}", at(origin))]
     UnsupportedKey {
         origin: Origin,
@@ -153,7 +153,7 @@ pub enum ConfigError {
     /// Settings contradict each other.
     #[error("{}{problem}; {remedy}", at(origin))]
     Combination {
-        /// Location of one of them.
+        /// Location of one of the settings.
         origin: Origin,
         /// Description that names the keys.
         problem: String,
@@ -182,11 +182,10 @@ fn listed(errors: &[ConfigError]) -> String {
     errors.iter().map(line).collect()
 }
 
-/// Reason why a `CONFIG SET` was rejected. The message begins with the words of Redis, which tools
-/// and users search for.
+/// Reason why a `CONFIG SET` was rejected. The message begins with Redis's wording, which tools and users search for.
 #[derive(Debug, Error)]
 pub struct SetError {
-    /// Key as the client has written it.
+    /// The key as the client spelled it.
     pub argument: String,
     pub reason: Box<ConfigError>,
 }

@@ -14,7 +14,7 @@ pub(crate) enum Treatment {
     Advice,
     /// Logged with its reason, because the server behaves differently from what was asked for.
     Warned,
-    /// Stops the start.
+    /// Prevents the server from starting.
     Refused,
 }
 

@@ -21,21 +21,21 @@ pub fn is_key(key: &str) -> bool {
     keys::find(&key).is_some() || DIRECTIVES.contains(&key.as_str())
 }
 
-/// Reason why a program that contains a server refuses a setting.
+/// Reason why a program that embeds a server rejects a setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeyRefusal {
-    /// The value.
+    /// The value is invalid.
     Value {
         /// The part that is wrong, without any password.
         found: String,
         /// The expected value: the end of a sentence that begins with "give".
         expected: String,
     },
-    /// The key, with what to do instead.
+    /// The key is not allowed. The text says what to do instead.
     Key(&'static str),
 }
 
-/// Takes a key with its value, or returns `None` if the key is one of the server.
+/// Handles a key and its value for the embedding program. Returns `None` if the key belongs to the server.
 pub type TakeKey<'a> = dyn FnMut(&str, &str) -> Option<Result<(), KeyRefusal>> + 'a;
 
 impl Config {
@@ -44,8 +44,8 @@ impl Config {
         Self::default().load_over(args, &mut |_, _| None)
     }
 
-    /// Loads the same for a program that contains a server: over other defaults, and with keys of
-    /// its own, which `take` recognizes.
+    /// Like [`Config::load`], for a program that embeds a server: `self` supplies the defaults, and `take` handles the
+    /// program's additional keys.
     pub fn load_over(self, args: &[String], take: &mut TakeKey<'_>) -> Result<Self, ConfigError> {
         let invocation = source::from_arguments(args)?;
         let mut assembly = Assembly::new(self);
@@ -64,7 +64,7 @@ impl Config {
         assembly.finish()
     }
 
-    /// Parses a file's text and arguments. Of other files, it reads only the included ones.
+    /// Parses the text of a file and the arguments. Reads no other files except included ones.
     pub fn parse(file: Option<(&Path, &str)>, args: &[String]) -> Result<Self, ConfigError> {
         let mut assembly = Assembly::new(Self::default());
         let mut settings = Vec::new();
@@ -118,7 +118,7 @@ impl Assembly {
         }
         self.judge_unused();
         let origin = |key: &str| self.applied.get(key).map(|one| one.origin.clone());
-        // A setting that is missing because of an error is not a second error.
+        // A setting that is missing because of an earlier error is not reported again.
         let is_new = |error: &ConfigError| !self.failed.iter().any(|key| error.is_about(key));
         let contradictions = check::check(&self.config, &origin);
         self.errors
@@ -147,7 +147,7 @@ impl Assembly {
             self.users.push(setting);
         } else {
             runtime::find_foreign(&setting)?;
-            // Each module has a line of its own.
+            // Every `loadmodule` line is reported, not only the last one.
             self.unused
                 .retain(|one| one.key != setting.key || one.key == "loadmodule");
             self.unused.push(setting);
@@ -183,7 +183,7 @@ impl Assembly {
         }
     }
 
-    /// Completes the configuration with the files of this machine, and checks them.
+    /// Reads and checks the local files that the configuration refers to.
     fn inspect_machine(&mut self) {
         self.resolve_paths();
         self.errors.extend(secret_files::read_all(&mut self.config));

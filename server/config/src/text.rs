@@ -1,5 +1,4 @@
-//! Decodes text files as editors save them. Other bytes than ASCII stay as they are, so that a
-//! comment can be in any encoding.
+//! Decodes text files as editors save them. Non-ASCII bytes are preserved, so a comment can be in any encoding.
 
 use std::io;
 use std::path::Path;

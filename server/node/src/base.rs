@@ -1,4 +1,5 @@
-//! Building blocks that know nothing of an instance: clocks, memory limits, certificates, and the inbox of an I/O thread.
+//! Building blocks that do not depend on the instance: clocks, memory limits, certificates, and the inbox of an I/O
+//! thread.
 
 pub mod inbox;
 pub mod listener;

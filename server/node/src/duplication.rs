@@ -3,7 +3,7 @@
 //! ```text
 //! supervise ─ plan ─▶ connect: dial or listen, TLS ─┬─▶ control: summaries and positions, one per cluster
 //!     │                                             └─▶ data ─ tunnel: one per database and direction
-//!     └─▶ group: the report of the own group
+//!     └─▶ group: the report of the local group
 //! ```
 //!
 //! One side opens all connections, so the other needs no route to it.

@@ -4,8 +4,9 @@
 //! control ─▶ follow ─ connection ─┬─ snapshot ─┬─▶ writer ─▶ ordinary records ─▶ replicas, other masters
 //!                                 └─ replay ───┘
 //! ```
-//! The importing instance remains a master of its data set. A replicated marker (`state.rs`) tells all masters to
-//! refuse the writes of clients and to keep expired keys, because only Redis decides what is written and removed.
+//! The importing instance remains a master of its data set. A replicated marker (see `instance::import_state`)
+//! tells all masters to refuse the writes of clients and to keep expired keys, because only Redis decides what is
+//! written and removed.
 //!
 //! The position in the stream is kept in memory only. After a restart the import begins with a new snapshot, so no
 //! command is ever applied twice.

@@ -8,7 +8,7 @@
 //! notify        pub/sub, keyspace events, tracking, MONITOR, blocked clients
 //! replication   links to other instances
 //! duplication   the gateway to other clusters
-//! state         what commands work on: server, sessions, turns, scripts
+//! state         shared state: server, sessions, turns, scripts
 //! import        replication from Redis, and RDB files
 //! report        INFO, TANDEM STATUS, metrics and probes
 //! commands      admission and execution of commands

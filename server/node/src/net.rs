@@ -1,7 +1,7 @@
 //! Client connections. Each I/O thread has its own event loop and runs commands to completion.
 //!
 //! ```text
-//! a turn:  poll ─▶ read ─▶ parse ─▶ dispatch … (every readable connection)
+//! a turn:  poll ─▶ read ─▶ parse ─▶ execute … (every readable connection)
 //!               ─▶ log.flush once for all writes of the turn ─▶ write replies
 //! ```
 //!

@@ -1,5 +1,5 @@
-//! Everything that a client receives without asking again: messages, keyspace events, invalidations, `MONITOR` lines
-//! and the replies of blocking commands.
+//! Data that is pushed to clients: messages, keyspace events, invalidations, `MONITOR` lines and the replies of
+//! blocking commands.
 
 pub mod blocked;
 mod frontend;

@@ -2,8 +2,8 @@
 //! + 2000.
 //!
 //! ```text
-//! dialer ─▶ receive ─▶ apply: `ReceiverSession`     (this instance pulls)
-//!      accept ─▶ send: `SourceSession`             (others pull from here)
+//! dialer ─▶ receive ─▶ apply    `ReceiverSession`: this instance pulls
+//! accept ─▶ send                `SourceSession`: others pull from here
 //! ```
 //!
 //! The crate `tandem_link` contains the protocol. This module contains sockets, timers and

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use tandem_acl::{DefaultChannels, User};
 
-/// Place where a user is defined.
+/// Where a user is defined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Source {
     Configuration,

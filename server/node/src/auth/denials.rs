@@ -7,8 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use tandem_proto::command::Named;
 use tandem_proto::reply::Reply;
 
-/// An attempt is added to an equal one among this many entries, if that is at most this old. As in
-/// Redis.
+/// As in Redis, an attempt is merged into an equal one among this many newest entries, unless that entry is too old.
 const GROUPED_ENTRIES: usize = 10;
 const GROUPED_MS: u64 = 60_000;
 /// Longest text that is kept, in bytes.

@@ -8,8 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Number of failures of an address without a delay, and the time after which one of them is
-/// forgotten.
+/// Number of failures per address that cause no delay.
 const FREE: u32 = 10;
 const COST: Duration = Duration::from_secs(1);
 /// Longest delay.
@@ -21,7 +20,7 @@ const ADDRESSES_MAX: usize = 4_096;
 #[derive(Debug, Default)]
 pub struct Failures {
     count: AtomicU64,
-    /// Time at which the failures of an address are forgotten.
+    /// Time by which all failures of an address have expired.
     paid: Mutex<HashMap<IpAddr, Instant>>,
     log: LogLimiter,
 }
@@ -47,7 +46,7 @@ impl Failures {
             paid.retain(|_, paid| *paid > now);
         }
         if paid.len() >= ADDRESSES_MAX {
-            // The failures come from too many addresses to be told apart, so all are delayed.
+            // Too many addresses have failed to track each one, so all are delayed.
             return DELAY_MAX;
         }
         let paid = paid.entry(network_of(address)).or_insert(now);

@@ -42,11 +42,11 @@ struct Place {
     address: IpAddr,
     /// Whether the connection is exempt from being closed.
     is_identified: bool,
-    /// Dropping this tells the connection that it has lost its place.
+    /// Dropping the sender evicts the connection.
     _gone: oneshot::Sender<()>,
 }
 
-/// The place of a connection, released when dropped.
+/// A connection's slot in the limiter, released on drop.
 #[derive(Debug)]
 pub(crate) struct Seat {
     newcomers: Arc<Newcomers>,
@@ -107,7 +107,7 @@ impl Newcomers {
 }
 
 impl Seat {
-    /// Runs `work`. Returns `None` if the connection loses its place before that is done.
+    /// Runs `work`. Returns `None` if the connection is evicted first.
     pub(crate) async fn hold<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
@@ -116,7 +116,7 @@ impl Seat {
         }
     }
 
-    /// Marks the connection as authenticated, so that it keeps its place.
+    /// Marks the connection as authenticated, which exempts it from eviction.
     pub(crate) fn identified(&self) {
         let mut list = self.newcomers.list.lock();
         let mut places = list.places.iter_mut();
@@ -159,7 +159,7 @@ mod tests {
     }
 
     async fn is_gone(seat: &mut Seat) -> bool {
-        // Completed work takes precedence over a lost place.
+        // Completed work takes precedence over eviction.
         assert_eq!(seat.hold(ready(1)).await, Some(1));
         let look = seat.hold(pending::<()>());
         tokio::time::timeout(std::time::Duration::ZERO, look)

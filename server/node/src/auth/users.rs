@@ -97,7 +97,7 @@ impl Users {
         self.generation.load(Ordering::Acquire)
     }
 
-    /// Sets the function that is called after each change, once.
+    /// Registers the callback for changes of users. Only the first call has an effect.
     pub fn set_on_change(&self, notify: Box<dyn Fn() + Send + Sync>) {
         drop(self.on_change.set(notify));
     }
@@ -203,7 +203,7 @@ impl Users {
         }
     }
 
-    /// Does the same while [`KEY`] is locked.
+    /// Like [`Self::load_stored`], for a caller that has locked [`KEY`].
     pub fn load_locked(&self, locked: &mut Locked<'_>) -> Result<(), StoreError> {
         let table = self.table.read();
         let is_outdated = table.is_outdated.as_ref();
@@ -225,7 +225,7 @@ impl Users {
         Ok(())
     }
 
-    /// Loads what has changed. Called once per second.
+    /// Reloads the sources that have changed. Called once per second.
     pub fn refresh(&self, config: &Config, store: &Store, now: Stamp) {
         let file = self.load_file(config).map_err(|error| error.to_string());
         let stored = self

@@ -17,15 +17,15 @@ pub const INBOX: Token = Token(usize::MAX);
 pub enum Message {
     /// An accepted connection.
     Connection(TcpStream, Entrance),
-    /// The reply of a command that was carried out elsewhere, and the writes that it acknowledges.
+    /// The reply of a command that ran on another thread, and the writes that it acknowledges.
     Reply(Ticket, Vec<u8>, Vec<Write>),
     /// The encoded command of a blocked client, to be run again from the start.
     Repeat(Ticket, Vec<u8>),
-    /// A message for those who listen to its channel.
+    /// A published message and its subscribers.
     Publication(Arc<Publication>, Arc<Vec<Ticket>>),
-    /// A command to be shown to a client that has sent `MONITOR`.
+    /// A `MONITOR` line for a client.
     Shown(Ticket, Arc<[u8]>),
-    /// Invalidations wait in the mailbox of a connection.
+    /// The mailbox of a connection has pending invalidations.
     Invalidated(Ticket),
     /// Closes the connection with this id (`CLIENT KILL`).
     Kill(u64),
@@ -97,7 +97,7 @@ impl Inbox {
         self.stalls_at_ms.store(at_ms, Ordering::Relaxed);
     }
 
-    /// Whether the worker is stalled, or was a moment ago. It may not know which of its clients have left.
+    /// Whether the worker is stalled or has just been, in which case it may have missed disconnects.
     pub fn has_stalled(&self, now_ms: u64) -> bool {
         now_ms > self.stalls_at_ms.load(Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! Available memory, and its distribution.
+//! The available memory, and how the budget is divided.
 
 mod cgroup;
 mod pressure;
@@ -121,7 +121,7 @@ pub(crate) fn eviction_target(total: u64, resident: u64) -> u64 {
     usual - excess.min(usual / 8 * 7)
 }
 
-/// Returns how many bytes of objects a full resync may change before it writes them to its tree.
+/// Returns how many bytes of modified objects a full resync may buffer before it writes them to its side tree.
 pub(crate) fn side_bytes(total: u64) -> usize {
     (total / 8).clamp(4 << 20, 64 << 20) as usize
 }

@@ -28,7 +28,7 @@ impl Subscriptions {
         &self.0[topic as usize]
     }
 
-    /// Returns the number of subscriptions in replies to `SUBSCRIBE` or `SSUBSCRIBE`.
+    /// Returns the subscription count that a reply to `SUBSCRIBE` or `SSUBSCRIBE` reports.
     pub fn count_beside(&self, topic: Topic) -> usize {
         match topic {
             Topic::ShardChannel => self.of(topic).len(),
@@ -78,7 +78,7 @@ impl Publication {
         }
     }
 
-    /// Returns the name in the subscription.
+    /// Returns the channel or pattern that the recipients subscribed to.
     fn heard_by(&self) -> &[u8] {
         match self.topic {
             Topic::Pattern => &self.pattern,

@@ -61,7 +61,7 @@ impl Writes {
         self.add(Write::new(database, receipt));
     }
 
-    /// The same for one that another thread has made.
+    /// Records a write that another thread made for this connection.
     #[inline]
     pub fn add(&mut self, write: Write) {
         self.has_unsent = true;

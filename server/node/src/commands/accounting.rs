@@ -8,7 +8,7 @@ use crate::stats::latency::Event;
 use std::time::Duration;
 use tandem_proto::command::{CommandId, Flags, Named};
 
-/// Smallest threshold of the slow log at which quick commands are not timed one by one.
+/// Lowest slow log threshold at which quick commands are still timed in batches.
 const QUICK_MAX: Duration = Duration::from_millis(1);
 
 /// Counts a command, and records it for `SLOWLOG` and `LATENCY` if it was slow.

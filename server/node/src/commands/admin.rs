@@ -16,8 +16,8 @@ use tandem_store::StoreError;
 const NO_SWAPDB: &str = "ERR SWAPDB is not supported, because each database has its own log; let \
                          clients SELECT the other database, or RENAME keys in a transaction";
 
-/// Whether a command may run on an administrator's place: administrative commands, and those that
-/// client libraries send first.
+/// Whether a command may run in a reserved administrator slot: administrative commands, and those that client libraries
+/// send on connecting.
 pub(super) fn serves_administrator(server: &Server, session: &Session, spec: &CommandSpec) -> bool {
     use CommandId as Id;
     let looks_after =

@@ -1,9 +1,9 @@
-//! Several commands as one: what EXEC and scripts run. They run in isolation, and each database takes one record.
+//! Atomic execution for `EXEC` and scripts. The commands run in isolation and write one record per database.
 //!
 //! ```text
-//! steps ─ needs ─▶ lock ─▶ run each on drafts ─▶ commit ─▶ messages, events, waiting clients
+//! steps ─ needs ─▶ lock ─▶ run each on drafts ─▶ commit ─▶ messages, events, blocked clients
 //!                   ▲              │
-//!                   └── whole ◀────┘ a script asks for a key that is not locked: all begins again
+//!                   └── whole ◀────┘ a script needs a key that is not locked: restart
 //! ```
 
 mod locks;
@@ -37,25 +37,25 @@ use tandem_proto::command::{CommandId, Named};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_store::{Locked, LockedView, StoreError};
 
-/// How the commands ended.
+/// Outcome of an atomic run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Ended {
-    /// All have run, and what they wrote is committed.
+    /// All commands ran, and their writes are committed.
     Done,
-    /// A watched key was changed before: none has run.
+    /// A watched key was modified, so no command ran.
     Changed,
-    /// A script runs longer than other clients are to wait for it. Nothing was written.
+    /// A script exceeded the busy threshold. Nothing was written.
     Slow,
 }
 
-/// Why they end before the last one is through.
+/// Reason why a run stops early.
 #[derive(Debug)]
 pub(super) enum Stop {
     /// The store failed.
     Failed(StoreError),
-    /// A script asks for what is not locked.
+    /// A script needs keys that are not locked.
     Reach(Needs<'static>),
-    /// A script takes too long.
+    /// A script reached its time limit.
     Slow,
 }
 
@@ -65,24 +65,24 @@ impl From<StoreError> for Stop {
     }
 }
 
-/// Runs a script, or a command about scripts.
+/// Runs a script, or a command that manages scripts.
 pub(super) type RunScript =
     fn(&mut Running<'_, '_, '_, '_>, Step<'_>, &mut Reply<'_>) -> Result<(), Stop>;
 
-/// Commands that are to run as one.
+/// Commands that run atomically.
 pub(super) struct Bundle<'q> {
     pub(super) steps: &'q [Step<'q>],
     pub(super) watched: &'q Watches,
     /// Locks that are needed in addition to the keys of the commands.
     pub(super) needs: Needs<'q>,
-    /// Whether they are of a transaction, which counts them here.
+    /// Whether the commands belong to a transaction, in which case this module updates their statistics.
     pub(super) is_transaction: bool,
 }
 
-/// Encoded replies by the number of their step.
+/// Encoded replies by step index.
 type Answers = BTreeMap<usize, Vec<u8>>;
 
-/// Runs commands as one, and writes a reply for each.
+/// Runs commands atomically and writes a reply for each.
 pub(super) fn run(
     server: &Arc<Server>,
     session: &mut Session,
@@ -138,7 +138,7 @@ pub(super) fn run(
         };
         break (locks, written, outbox);
     };
-    // All databases take their record, or none does.
+    // Either all databases commit their record, or none does.
     for (number, effects) in &written {
         if let Some(locked) = locks.get(number) {
             locked.admits(effects)?;
@@ -154,14 +154,14 @@ pub(super) fn run(
     for outgoing in &outbox {
         outgoing.send(server);
     }
-    // From the last database on: only what is locked behind the others may be locked again.
+    // Descending order: serving blocked clients may relock a database, which is safe only for the highest one held.
     while let Some((number, locked)) = locks.pop_last() {
         super::waiters::serve_waiting(server, database(server, number)?, locked, turn);
     }
     Ok(Ended::Done)
 }
 
-/// Whether any key was changed since it is watched. One that was flushed or has expired shows by its absence.
+/// Whether a watched key was modified. A flushed or expired key is detected by its absence.
 fn is_changed(watched: &Watches, views: &[LockedView<'_, '_>]) -> bool {
     watched.iter().any(|((database, key), watch)| {
         let differs = |view: &LockedView<'_, '_>| view.is_shown(key) != watch.was_shown;
@@ -212,7 +212,7 @@ fn finish(drafts: BTreeMap<u32, Draft<'_>>) -> Vec<(u32, EffectWriter)> {
     drafts.into_iter().map(finish).collect()
 }
 
-/// Answers what asks about the server, before anything is locked.
+/// Answers the commands that query the server, before any lock is taken.
 fn answer_aside(
     server: &Arc<Server>,
     session: &mut Session,
@@ -257,7 +257,7 @@ fn ask_server(
     Ok(())
 }
 
-/// Commands that run as one.
+/// State of an atomic run.
 pub(super) struct Running<'r, 'q, 'l, 'd> {
     pub(super) server: &'r Arc<Server>,
     pub(super) session: &'r mut Session,
@@ -302,7 +302,7 @@ impl Running<'_, '_, '_, '_> {
         }
     }
 
-    /// A step that no record can hold refuses all.
+    /// Fails the whole run if a step's changes do not fit in a record.
     fn check_size(&self) -> Result<(), Stop> {
         match self.drafts.values().find_map(Draft::refused) {
             Some(TooLarge { bytes }) => Err(StoreError::TooLarge { bytes }.into()),
@@ -310,7 +310,7 @@ impl Running<'_, '_, '_, '_> {
         }
     }
 
-    /// Carries out a command that a script asks for, if all is locked that it needs.
+    /// Runs a command for a script, provided that its keys are locked.
     pub(super) fn call(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), Stop> {
         let is_plain = manner(step.spec.id) == Some(Manner::Data)
             && !matches!(step.spec.id, CommandId::Copy | CommandId::Move)
@@ -334,7 +334,7 @@ impl Running<'_, '_, '_, '_> {
         self.run_step(step, reply)
     }
 
-    /// Carries out a command, and notes its events.
+    /// Runs a command and collects its keyspace events.
     fn run_step(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), Stop> {
         self.check_size()?;
         if self.session.tracking.is_some() && caching::reads(step.spec) {
@@ -392,7 +392,7 @@ impl Running<'_, '_, '_, '_> {
         Ok(())
     }
 
-    /// Notes a message, which is sent once everything is written.
+    /// Queues a message, which is published after the commit.
     fn publish(&mut self, topic: Topic, step: Step<'_>, reply: &mut Reply<'_>) {
         let (channel, payload) = (step.args[1], step.args[2]);
         let listeners = self.server.frontend.pubsub.reached(topic, channel);

@@ -1,4 +1,4 @@
-//! The interpreter of a thread, and scripts that are new to it.
+//! Creates a thread's interpreter and compiles new scripts.
 
 use crate::base::random::random_u64;
 use crate::base::version::REDIS_VERSION;
@@ -9,7 +9,7 @@ use crate::state::turn::Turn;
 use std::sync::Arc;
 use tandem_script::Script;
 
-/// Returns the interpreter of a thread, which is made when it is needed first.
+/// Returns the thread's interpreter, creating it on first use.
 ///
 /// # Errors
 /// Returns the error reply if memory is short.
@@ -22,7 +22,7 @@ pub(super) fn interpreter(turn: &mut Turn) -> Result<&mut Interpreter, String> {
     Ok(turn.interpreter.insert(made))
 }
 
-/// Compiles a script, and adds it to those that are known.
+/// Compiles a script and adds it to the script cache.
 ///
 /// # Errors
 /// Returns the error reply if the script is invalid.

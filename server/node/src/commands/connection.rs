@@ -59,7 +59,7 @@ pub(super) fn run(
     Flow::Next
 }
 
-/// The database that SELECT names.
+/// Parses the argument of `SELECT`.
 pub(super) fn chosen_database(word: &[u8], count: u32) -> Result<u32, String> {
     let (least, most) = (i32::MIN, i32::MAX);
     match parse_i64(word).map(i32::try_from) {

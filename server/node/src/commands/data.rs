@@ -17,7 +17,7 @@ use tandem_store::{Database, Locked, LockedView, Receipt, StoreError};
 
 /// Number of bytes read or written above which a command does not count as quick.
 const QUICK_BYTES_MAX: usize = 64 << 10;
-/// The same for the number of arguments.
+/// Number of arguments above which a command does not count as quick.
 const QUICK_ARGS_MAX: usize = 64;
 
 /// Returns the session's database, which is opened on first use.

@@ -56,8 +56,8 @@ pub(super) fn run(gateway: &Arc<Gateway>, args: &[&[u8]], reply: &mut Reply<'_>)
     Flow::Next
 }
 
-/// Refuses a write command in a database that another cluster writes, even if it would change nothing.
-/// Commands that may write to another database are left to the store, which has the last word.
+/// Refuses a write command in a database that another cluster writes, even if it would change nothing. Commands that
+/// may write to another database are left to the store, which checks again.
 #[cold]
 pub(super) fn refuses_write(
     server: &Server,
@@ -136,7 +136,7 @@ fn detail(one: &DuplicationStatus) -> String {
     .to_string()
 }
 
-/// The remaining arguments. Errors never repeat one, because it may be a key.
+/// The remaining arguments. Errors never quote an argument, because it may be a secret key.
 struct Words<'a>(std::slice::Iter<'a, &'a [u8]>);
 
 type Parsed<T> = Result<T, &'static str>;

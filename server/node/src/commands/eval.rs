@@ -1,4 +1,4 @@
-//! EVAL, FCALL and their relatives: scripts, whose commands run as one.
+//! `EVAL`, `FCALL` and their variants. The commands of a script run atomically.
 
 mod background;
 mod growth;

@@ -3,15 +3,15 @@
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
-/// A command that waits for content in keys.
+/// A command that is blocked on keys.
 #[derive(Debug)]
 pub struct Wait {
     /// Database of the keys.
     pub database: u32,
     pub keys: Vec<Vec<u8>>,
-    /// Place in the queues of the keys.
+    /// Position in the wait queues of the keys.
     pub place: u64,
-    /// Timeout; `None` for none.
+    /// When the command times out; `None` for never.
     pub deadline: Option<Instant>,
 }
 
@@ -26,9 +26,9 @@ pub enum Flow {
     Close,
     /// Waits for the reply of a job.
     Elsewhere(Job),
-    /// Waits for the reply of a script that runs on the scripts' thread.
+    /// Waits for a reply that another thread sends to the worker's inbox.
     Apart,
-    /// Waits for content in keys.
+    /// Blocks until one of the keys has data.
     Blocked(Wait),
     /// Discards all replies and closes, because the reply exceeds its limit.
     Abort,

@@ -1,4 +1,4 @@
-//! FUNCTION: libraries of functions.
+//! `FUNCTION` and its subcommands.
 
 use super::compile::interpreter;
 use super::data::{commit, database};
@@ -18,10 +18,10 @@ use tandem_proto::reply::Reply;
 use tandem_script::Library;
 use tandem_store::{SYSTEM, StoreError};
 
-/// How long the text of a library may run: it only registers functions. As in Redis.
+/// Time limit for loading a library, whose code only registers functions. As in Redis.
 const LOAD_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Carries out a subcommand.
+/// Runs a subcommand of `FUNCTION`.
 pub(super) fn run(
     server: &Arc<Server>,
     session: &mut Session,
@@ -81,18 +81,18 @@ pub(super) fn run(
 enum Change<'a> {
     Load {
         libraries: Vec<Library>,
-        /// Whether they may take the place of others with the same names.
+        /// Whether existing libraries with the same names are replaced.
         replaces: bool,
-        /// Whether all others go.
+        /// Whether all existing libraries are removed.
         flushes: bool,
-        /// Whether the name of the library is the answer.
+        /// Whether the reply is the name of the library.
         is_named: bool,
     },
     Delete(&'a [u8]),
     Flush,
 }
 
-/// Runs the text of a library, to learn of its functions.
+/// Runs the code of a library to discover its functions.
 fn load(code: &[u8], turn: &mut Turn) -> Result<Library, String> {
     let interpreter = interpreter(turn)?;
     interpreter.set_limit(Limit::At(Instant::now() + LOAD_TIMEOUT));
@@ -194,7 +194,7 @@ fn apply(
     Ok(())
 }
 
-/// Checks a change against what is there, in the words of Redis.
+/// Checks a change for conflicts with the loaded libraries. The errors are those of Redis.
 fn check(change: &Change<'_>, present: &Libraries) -> Result<(), String> {
     match change {
         Change::Flush => Ok(()),

@@ -1,4 +1,4 @@
-//! Whether a command waits until CLIENT PAUSE is over.
+//! Decides which commands `CLIENT PAUSE` delays.
 
 use super::atomic::Step;
 use super::{acl, eval};
@@ -34,7 +34,7 @@ pub(super) fn has_to_wait(
     }
 }
 
-/// Whether a command writes or publishes. A script does unless it says that it does not.
+/// Whether a command writes or publishes. A script counts as writing unless it declares otherwise.
 pub(super) fn writes(
     server: &Server,
     spec: &'static CommandSpec,

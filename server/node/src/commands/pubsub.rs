@@ -55,7 +55,7 @@ fn publish(server: &Server, topic: Topic, args: &[&[u8]], reply: &mut Reply<'_>)
     reply.integer(listeners as i64);
 }
 
-/// Where a command publishes; `None` for one that does not.
+/// Returns the kind of channel that a command publishes to, if any.
 pub(super) fn published_by(id: CommandId) -> Option<Topic> {
     match id {
         CommandId::Publish => Some(Topic::Channel),

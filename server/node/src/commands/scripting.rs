@@ -1,4 +1,4 @@
-//! SCRIPT: the scripts that are known, and the one that runs.
+//! `SCRIPT` and its subcommands, and the rules that apply while a script is busy.
 
 use super::compile::{add, interpreter};
 use crate::state::server::Server;
@@ -16,7 +16,7 @@ pub(super) fn busy_reason(is_function: bool) -> &'static str {
     }
 }
 
-/// Whether a command runs while others are told that a script runs: what ends it, and what needs no data.
+/// Whether a command is allowed while a script is busy: commands that stop the script, and those that need no data.
 pub(super) fn runs_while_busy(id: CommandId, args: &[&[u8]]) -> bool {
     use CommandId as Id;
     let asks_for = |words: &[&str]| {
@@ -41,7 +41,7 @@ pub(super) fn runs_while_busy(id: CommandId, args: &[&[u8]]) -> bool {
     }
 }
 
-/// Ends the script that runs for long; everything that it has written is dropped.
+/// Kills the busy script and discards its writes.
 pub(super) fn kill(server: &Server, is_function: bool, reply: &mut Reply<'_>) {
     match server.scripts.busy() {
         None => reply.error("NOTBUSY No scripts in execution right now."),

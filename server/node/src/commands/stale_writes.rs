@@ -1,4 +1,4 @@
-//! Judges a write whose request may have waited while this instance was unreachable.
+//! Decides whether to run a write that may have been queued while this instance was unreachable.
 
 use super::pause::has_to_wait;
 use crate::base::machine::uptime_ms;
@@ -13,7 +13,7 @@ use tandem_proto::command::CommandSpec;
 pub(super) const DISCARDED: &str = "TRYAGAIN the write was not run, because it may have waited while this instance was unreachable; \
     connect again and repeat it";
 
-/// Returns the fate of a command of a connection in doubt, or in a turn that has stalled.
+/// Returns the verdict on a command whose connection is in doubt, or whose turn has stalled.
 #[cold]
 pub(super) fn judge(
     server: &Server,

@@ -4,7 +4,7 @@ use tandem_proto::reply::Reply;
 use tandem_store::StoreError;
 use tandem_store::log::LogError;
 
-/// Writes what a client is told when the store fails.
+/// Writes the error reply for a failure of the store.
 pub(super) fn refuse(error: &StoreError, reply: &mut Reply<'_>) {
     match error {
         StoreError::Log(LogError::Full) => reply.error(

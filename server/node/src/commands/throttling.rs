@@ -1,4 +1,4 @@
-//! Applies the rate limits to a command. One that has to wait comes here a second time.
+//! Applies the rate limits to a command. A delayed command is checked a second time when it is retried.
 
 use super::pause;
 use crate::base::machine::uptime_ms;

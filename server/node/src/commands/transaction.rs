@@ -142,7 +142,7 @@ fn exec(
             "multi",
         )?;
         if has_role_change && (step.spec.is_write() || runs_script(step.spec.id)) {
-            // The role would change first, whatever the order.
+            // The role change would take effect first, regardless of its position in the queue.
             Err("a change of the role beside writes or scripts; send it by itself".into())
         } else if step.spec.is_write() {
             server.accepts_writes()

@@ -20,7 +20,7 @@ const CLIENT_PERIOD: Duration = Duration::from_millis(100);
 struct Request {
     /// Last write of the connection to each database; empty if there is none.
     writes: SmallVec<[Write; 1]>,
-    /// Whether the own log has to be synced.
+    /// Whether the local log has to be synced.
     local: bool,
     /// Number of required replicas.
     replicas: usize,
@@ -29,7 +29,7 @@ struct Request {
 }
 
 impl Request {
-    /// Returns whether the own log is synced (0 or 1), and the number of replicas.
+    /// Returns whether the local log is synced (0 or 1), and the number of replicas.
     fn count(&self, server: &Server) -> (usize, usize) {
         let Some(links) = server.links() else {
             return (0, 0);

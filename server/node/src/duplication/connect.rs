@@ -31,7 +31,7 @@ const PURPOSE_BYTES_MAX: usize = 4 << 10;
 #[derive(Serialize, Deserialize)]
 enum Purpose {
     Control,
-    /// A session, in the terms of the accepting side.
+    /// A replication session, described from the accepting side.
     Data {
         database: u32,
         target: u32,
@@ -79,7 +79,7 @@ impl Ends {
     }
 }
 
-/// Repeats an attempt for ever.
+/// Repeats an attempt forever.
 async fn repeat<F: Future<Output = ()>>(attempt: impl Fn() -> F) {
     let mut backoff = Backoff::default();
     loop {

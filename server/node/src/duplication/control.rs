@@ -19,7 +19,8 @@ const REPORT_PERIOD: Duration = Duration::from_millis(200);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time that a refused gateway has to read the reason.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Interval between corrections of the own summary. Two gateways of one cluster would outbid each other at once.
+/// Interval between corrections of the local summary. Without it, two gateways of one cluster would overwrite each
+/// other in a tight loop.
 const CORRECTION_PERIOD: Duration = Duration::from_secs(1);
 const REPORT_BYTES_MAX: usize = 16 << 20;
 

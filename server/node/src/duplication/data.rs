@@ -27,9 +27,9 @@ use tokio::io::DuplexStream;
 use tokio::task::block_in_place;
 
 const PIPE_BYTES: usize = 256 << 10;
-/// On a line with a limit, pings must not queue behind much data.
+/// Size of the pipe on a rate-limited connection. It is small so that pings do not queue behind data.
 const PACED_PIPE_BYTES: usize = 4 << 10;
-/// Batches per second on a line with a limit.
+/// Batches per second on a rate-limited connection.
 const PACED_BATCHES: u64 = 10;
 
 /// Runs a session until it fails or the plan ends it.
@@ -145,7 +145,7 @@ async fn send(gateway: &Gateway, flow: &Flow, pace: Pace, mut pipe: DuplexStream
     bail!("{} has ended the session; see its status", flow.remote)
 }
 
-/// Decides between the log and a copy.
+/// Chooses between a partial and a full resync.
 fn answer(gateway: &Gateway, flow: &Flow, hello: &Hello) -> Result<WelcomeDatabase> {
     let instance = &gateway.shared.instance;
     let (store, catalog) = (&instance.store, instance.catalog.known());

@@ -19,9 +19,9 @@ use tokio::sync::watch;
 
 /// Largest number of samples from which the lag of a duplication is computed.
 const SAMPLES_MAX: usize = 256;
-/// Age of its last report from which commands treat a cluster as disconnected.
+/// Age of the last report above which commands treat a cluster as disconnected.
 const REPORT_AGE_MAX_MS: u64 = 2_000;
-/// Lag from which a switchover is refused. Clients would have no writer for about that long.
+/// Lag above which a switchover is refused. Clients would have no writer for about that long.
 const SWITCHOVER_LAG_MAX_MS: u64 = 2_000;
 
 /// The duplications of an instance. It has connections only while it is the gateway of its cluster.
@@ -51,9 +51,9 @@ pub(super) struct Plan {
 /// State of the control connection to a cluster.
 #[derive(Debug, Default)]
 pub(super) struct Contact {
-    /// Its last report. The connection owns it, so it ends with the connection.
+    /// The cluster's last report. The connection owns it, so it is dropped with the connection.
     pub(super) holdings: Live<Holdings>,
-    /// Uptime at that report.
+    /// Uptime at the last report.
     pub(super) heard_ms: u64,
     /// Why the last attempt has failed.
     pub(super) failure: String,
@@ -70,12 +70,12 @@ pub(super) struct Sessions {
     pub(super) backlog: Backlog,
     /// Full resync that the last incoming session has found necessary.
     pub(super) requested_resync: Option<FullMode>,
-    /// Earlier contents of the database that the other cluster has not reached, with their uptimes.
+    /// Past frontiers of the database that the other cluster has not reached, each with the uptime of its sample.
     pub(super) samples: VecDeque<(u64, Place)>,
 }
 
 impl Sessions {
-    /// Adds a sample of the own database, and drops those that the other cluster has reached.
+    /// Samples the local frontier, and drops the samples that the other cluster has reached.
     pub(super) fn sample(&mut self, here: &Place, there: &Place) {
         if self.samples.len() >= SAMPLES_MAX {
             self.samples = self.samples.drain(..).step_by(2).collect();
@@ -85,7 +85,7 @@ impl Sessions {
         self.observe(there);
     }
 
-    /// Notes what has arrived in the other cluster.
+    /// Records the frontier of the other cluster.
     pub(super) fn observe(&mut self, there: &Place) {
         self.traffic.skipped_records += self.backlog.observe(there);
     }
@@ -114,7 +114,7 @@ impl Gateway {
         command: Command,
     ) -> Result<Result<Option<u64>, CommandError>, StoreError> {
         let mut facts = self.facts();
-        // A switchover must not begin on the word of a gateway that has just stopped answering.
+        // A switchover must not rely on the report of a gateway that has just stopped answering.
         for (name, contact) in &*self.contacts.lock() {
             if uptime_ms() - contact.heard_ms > REPORT_AGE_MAX_MS {
                 facts.remotes.remove(name);

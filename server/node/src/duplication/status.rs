@@ -1,4 +1,4 @@
-//! The status of duplications: what the catalog says, and what the connections add to it.
+//! The status of duplications, combined from the catalog and the live connections.
 
 use super::gateway::Gateway;
 use crate::base::machine::now;
@@ -55,7 +55,7 @@ impl Gateway {
         })
     }
 
-    /// Whether this instance is the one that talks to other clusters.
+    /// Whether this instance is currently its cluster's gateway.
     pub(crate) fn is_on_duty(&self) -> bool {
         let gateway = self.shared.instance.catalog.known().gateway;
         self.shared

@@ -40,7 +40,7 @@ async fn supervise(gateway: Arc<Gateway>) {
                 "failed to update the duplications"
             ),
         }
-        // A handshake describes one life of this instance and one run of its data.
+        // A handshake is valid for one origin of this instance and one run of its data.
         let life = shared.own().map(|own| (own, shared.endpoint.run()));
         let remotes = gateway.plan.borrow().remotes.clone();
         let is_dialled = remotes.values().any(|remote| remote.addresses.is_empty());

@@ -1,4 +1,4 @@
-//! A set of tasks that follows a set of keys.
+//! A set of tasks that is kept in sync with a set of keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::task::JoinSet;

@@ -22,7 +22,7 @@ use tokio_rustls::TlsStream;
 /// An authenticated connection to another cluster.
 pub(super) type Line = TlsStream<TcpStream>;
 
-/// Sends a frame. Returns its size on the line.
+/// Sends a frame. Returns its size on the wire.
 pub(super) async fn send(
     line: &mut (impl AsyncWrite + Unpin),
     payload: &[u8],
@@ -53,7 +53,7 @@ pub(super) async fn receive(
     lz4_flex::decompress(block, size).map_err(anyhow::Error::msg)
 }
 
-/// Connects a session with the line until either ends. Only a failure of the line is an error.
+/// Relays between a session and the connection until either ends. Only a failure of the connection is an error.
 pub(super) async fn run(
     gateway: &Gateway,
     flow: &Flow,

@@ -110,7 +110,7 @@ impl<'s> Writer<'s> {
         effects: &EffectWriter,
     ) -> Result<(), ImportError> {
         self.commit(&mut locked, effects)?;
-        // Only clients that read are served, and they are answered at once.
+        // Only blocked readers are served, and they are answered immediately.
         let (database, ready) = (self.database(locked.number())?, locked.take_ready());
         serve(
             &self.server.instance,

@@ -1,5 +1,5 @@
-//! The catalog of duplications as a hash in the system database, which is replicated within the
-//! cluster and never sent to another one. Reading it closes and opens databases as it says.
+//! The catalog of duplications as a hash in the system database, which is replicated within the cluster and never sent
+//! to another one. Reading the catalog closes and opens databases accordingly.
 
 use parking_lot::Mutex;
 use std::sync::Arc;

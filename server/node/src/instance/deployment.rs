@@ -1,4 +1,4 @@
-//! Keeps a copy of a data directory away from its original.
+//! Isolates a copied data directory from its original.
 //!
 //! An operator names the *deployment* that an instance belongs to: namespace and name of the resource, or the
 //! directory of `tandem local`. The data directory stores that name, so a copy finds another one there. It then

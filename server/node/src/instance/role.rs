@@ -105,7 +105,7 @@ impl Instance {
         self.become_writer(epoch)
     }
 
-    /// Whether the instance has records of a life that no settled record has closed.
+    /// Whether the instance has records of an origin that no settled record has closed.
     fn is_open(&self, life: &Origin) -> bool {
         self.store.opened().any(|database| {
             let commit = database.commit();
@@ -125,7 +125,7 @@ impl Instance {
         stored
     }
 
-    /// Follows a primary of the own group.
+    /// Follows a primary of the local group.
     pub fn follow(&self, epoch: u64, target: Target) -> Result<(), RoleError> {
         let seen = self.meta.read().epoch;
         if epoch < seen {
@@ -147,8 +147,8 @@ impl Instance {
         self.store.end_life();
     }
 
-    /// Joins another group, or changes the server id of the own group. A writer begins a new life.
-    /// `replicas` are the instances of the old group that join the new one, too.
+    /// Joins another group, or changes the server id of the local group. A writer begins a new origin. `replicas` are
+    /// the instances of the old group that join the new one, too.
     pub fn join_group(&self, server_id: u32, replicas: &[String]) -> Result<(), RoleError> {
         let was_writer = self.is_writable();
         let epoch = self

@@ -57,7 +57,8 @@ impl SharedRouting {
         result
     }
 
-    /// Notes whether this instance is a primary. Otherwise it serves no client of the port, who would only get errors.
+    /// Records whether this instance is a primary. A non-primary serves no clients on the port, since they would only
+    /// get errors.
     pub(crate) fn set_primary(&self, is_primary: bool) {
         let mut state = self.state.lock();
         state.is_primary = is_primary;

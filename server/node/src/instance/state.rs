@@ -55,7 +55,7 @@ pub struct Instance {
     pub(super) writable: AtomicBool,
     /// Whether the cluster has other groups.
     has_members: AtomicBool,
-    /// Part of the incarnation; never 0.
+    /// A non-zero number derived from the incarnation.
     life: AtomicU32,
     /// Incremented by every change of role, peers or primary, so that links notice it.
     generation: AtomicU64,
@@ -159,7 +159,7 @@ impl Instance {
             StoredRole::Writer => marker.map(|marker| marker.source),
             StoredRole::Waiting => config.replicaof.take(),
         };
-        // A configuration with both is refused. The stored role lasts without the key.
+        // A configuration with both is invalid. The stored role persists without the key.
         config.replicaof = primary.filter(|_| config.double_master().is_none());
         config
     }
@@ -195,8 +195,8 @@ impl Instance {
         self.has_members.load(Ordering::Relaxed) || self.catalog.is_in_use()
     }
 
-    /// Where another group writes to the same data, a number that tells this life of the writer from others;
-    /// else 0.
+    /// Returns a number that distinguishes the current origin from other writers, or 0 if no other group writes to the
+    /// data set.
     #[inline]
     pub fn life(&self) -> u32 {
         if self.is_shared() {
@@ -271,7 +271,7 @@ impl Instance {
         self.changed.notify_waiters();
     }
 
-    /// Sets the other instances of the own group. Instances that are not listed no longer exist.
+    /// Sets the other instances of the local group. Instances that are not listed no longer exist.
     pub fn set_siblings(&self, ids: &[String]) -> io::Result<()> {
         self.update(|meta| {
             let own = meta.instance_id.clone();
@@ -289,7 +289,7 @@ impl Instance {
         })
     }
 
-    /// Adds or updates the address of another instance of the own group.
+    /// Adds or updates the address of another instance of the local group.
     pub fn meet(&self, instance_id: &str, target: Target) -> io::Result<()> {
         let sibling = Sibling {
             instance_id: instance_id.to_owned(),

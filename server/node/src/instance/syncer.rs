@@ -57,7 +57,8 @@ impl Syncer {
     /// Starts a sync ahead of the timer if a log has grown by a step.
     pub fn note_growth(&self, store: &Store) {
         if self.has_step(store) {
-            // Not a request: one made during a sync would start another one for a few bytes.
+            // Wake the thread without setting `wanted`: a request during a sync would start another one for a few
+            // bytes.
             let _wanted = self.wanted.lock();
             self.signal.notify_one();
         }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! dirty      0 ── ¼ of the budget: a checkpoint begins, which makes them clean, if ¾ are in use ── ½: in any case
-//! in memory  0 ───────────────────── 1: clean and cold ones are forgotten ── 1¼
+//! in memory  0 ───────────────────── 1: clean and cold ones are evicted ── 1¼
 //!                                       writers slow down, the more the further it is exceeded
 //! ```
 

@@ -163,7 +163,7 @@ fn retention(server: &Server) -> Retention {
     }
 }
 
-/// Stores the other instances of the own group that are linked.
+/// Stores the addresses of the linked instances of the local group.
 fn meet_siblings(server: &Server) {
     let Some(links) = server.links() else { return };
     let meta = server.instance.meta();

@@ -1,5 +1,5 @@
 //! Removal of expired keys by the writer. A key is removed with an ordinary record as soon as no
-//! write to it from before its expiry can arrive any more (MODEL.md, rule 11). Contributions to
+//! write to it from before its expiry can arrive any more (merge model, rule 11). Contributions to
 //! counters that are no longer valid are removed without a record (rule 9). Replicas hide expired
 //! keys but never remove them.
 
@@ -24,8 +24,8 @@ const BATCH_KEYS: usize = 64;
 const GRACE_MS: u64 = 5_000;
 /// Time after the expiry at which a key that an absent member may need is moved to disk.
 const AWAY_MS: u64 = 10_000;
-/// Interval at which remaining keys are checked again: the first value after news from other
-/// members, the second in any case.
+/// Intervals at which retained keys are checked again: the first applies after other members have made progress, the
+/// second in any case.
 const RECALL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 /// Additional interval per remaining key, which limits the checks to a hundredth of a core.
 const RECALL_KEY: Duration = Duration::from_micros(30);
@@ -46,11 +46,11 @@ pub struct Swept {
 /// Removes expired keys, one database at a time.
 #[derive(Debug, Default)]
 pub struct Sweeper {
-    /// Shard at which the next round begins, so that all get their share.
+    /// Shard at which the next round begins, so that no shard starves.
     hand: usize,
     /// Earliest and latest time of the next check of remaining keys, by database.
     recalls: HashMap<u32, (Instant, Instant)>,
-    /// Lives that wait for another instance of their group, and since when, by database.
+    /// Origins that wait for another instance of their group, and since when, by database.
     unsettled: HashMap<u32, Vec<(Origin, Instant)>>,
 }
 
@@ -124,7 +124,7 @@ impl Sweeper {
         self.note_unsettled(database, members, now);
     }
 
-    /// Notes since when lives are known not to be settled. A restart begins the wait again.
+    /// Records when each origin was first seen unsettled. A restart resets the wait.
     fn note_unsettled(&mut self, database: &Database, members: &[u32], now: Instant) {
         let commit = database.commit();
         let lives = commit.history.unsettled_lives(commit.own(), members);
@@ -137,13 +137,13 @@ impl Sweeper {
     }
 }
 
-/// Context for decisions about keys.
+/// Decides which expired keys of one database may be removed, and removes them.
 struct Judge<'a> {
     database: &'a Database,
     notifier: &'a Notifier,
     meta: &'a Meta,
     members: Vec<u32>,
-    /// Lives that have waited for an instance of their group for longer than the absence bound.
+    /// Origins that have waited for an instance of their group for longer than the absence bound.
     overdue: Vec<Origin>,
     now: Stamp,
     absence_ms: u64,
@@ -240,7 +240,7 @@ impl Judge<'_> {
         Ok(())
     }
 
-    /// Returns the lives that have to confirm an expiry.
+    /// Returns the origins that have to confirm an expiry.
     fn sweep_of<'c>(&self, commit: &'c Commit) -> Sweep<'c> {
         let group = self.meta.server_id;
         let is_presumed_settled = |life: Origin| {

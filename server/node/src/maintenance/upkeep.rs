@@ -70,7 +70,7 @@ impl Checkpoints {
         Arc::strong_count(&self.queue) > 1
     }
 
-    /// Has these databases written in order, instead of those that are left.
+    /// Replaces the queue with these databases, which are checkpointed in order.
     pub(super) fn begin<'d>(&mut self, databases: impl Iterator<Item = &'d Arc<Database>>) {
         let waiting = databases.filter(|one| !one.is_checkpointing());
         *self.queue.lock() = waiting.cloned().collect();

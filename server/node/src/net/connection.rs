@@ -68,7 +68,7 @@ impl Input {
     }
 }
 
-/// A connection.
+/// A client connection, owned by one worker.
 #[derive(Debug)]
 #[expect(
     clippy::struct_excessive_bools,
@@ -91,7 +91,7 @@ pub(crate) struct Connection {
     pub is_withheld: bool,
     /// Whether the connection is in its worker's list of waiting connections.
     pub is_parked: bool,
-    /// Uptime at which the worker last looked at the connection; 0 for a new one.
+    /// Uptime at which the worker last checked the connection for stalls; 0 for a new one.
     pub reviewed_ms: u64,
     input: Input,
     /// Whether `input` is the shared buffer.
@@ -143,7 +143,7 @@ impl Connection {
         self.hold != Hold::Open || self.is_withheld
     }
 
-    /// Whether its client has left a write behind that waits only for its verdict. The connection has to last
+    /// Whether the client has closed its end while one of its writes awaits a verdict. The connection must stay open
     /// until then, and must not provoke a reset by sending earlier replies.
     #[inline]
     pub(crate) fn awaits_verdict(&self, server: &Server) -> bool {

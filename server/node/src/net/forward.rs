@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 /// Longest wait of a new connection for a holder.
 const WAIT_MAX: Duration = Duration::from_secs(5);
-/// Time after which no more requests are forwarded. The client connects again, by then directly as a rule.
+/// Time after which no more requests are forwarded. The client then reconnects, usually directly to the holder.
 const FORWARD_MAX: Duration = Duration::from_secs(2);
 /// Timeout for reaching the holder, and for its last replies.
 const HOLDER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -9,7 +9,7 @@ use crate::state::turn::Turn;
 use std::time::Duration;
 use tandem_link::tenure::Doubt;
 
-/// The times of one thread. Each thread has its own, because a disk can stall one while the others answer probes.
+/// Stall detection for one thread. It is per thread because a disk can stall one thread while the others answer probes.
 #[derive(Debug)]
 pub(super) struct StallWatch {
     /// Start of the current turn, by a clock that also runs while the machine is suspended.

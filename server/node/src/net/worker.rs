@@ -25,7 +25,7 @@ use tandem_proto::resp::Limits;
 
 /// Interval at which idle times and limits are checked.
 const HOUSEKEEPING: Duration = Duration::from_secs(1);
-/// Idle time after which a client on an administrator's place is disconnected.
+/// Idle time after which a client in a reserved administrator slot is disconnected.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a client that has closed its end can wait for a reply. It may only have finished
 /// sending.
@@ -164,7 +164,7 @@ impl Worker {
     fn drain_inbox(&mut self) -> bool {
         let mut stop = false;
         let messages = self.inbox.take();
-        // Before any publication is delivered to a user that has lost its channel.
+        // Runs first, so that no message is delivered to a user who has lost access to its channel.
         self.review_users();
         for message in messages {
             match message {
@@ -315,7 +315,7 @@ impl Worker {
         self.connections.get_mut(ticket.slot)
     }
 
-    /// A wait for content is over. While a script has the keys locked, they are told later.
+    /// Removes a finished wait from the queues of its keys. The removal is deferred while a script holds the locks.
     fn forget_wait(&mut self, ticket: Ticket, wait: Wait) {
         if let Some(end) = wait.deadline {
             self.deadlines.remove(&(end, ticket));
@@ -409,7 +409,7 @@ impl Worker {
             self.deadlines.insert((end, connection.session.ticket()));
         }
         if connection.wait.is_some() && connection.may_be_gone(bytes_max) {
-            // The reply that it waits for might not be delivered.
+            // The reply that the client waits for might never be delivered.
             self.close(slot);
             return;
         }
@@ -562,12 +562,12 @@ impl Worker {
     }
 }
 
-/// Reply to blocked clients when the writer's role is lost, in the words of Redis.
+/// Redis's reply to blocked clients when the instance stops being a primary.
 const ROLE_LOST: &[u8] =
     b"-UNBLOCKED force unblock from blocking operation, instance state changed \
     (master -> replica?)\r\n";
 
-/// Takes a client off the keys that it waited for.
+/// Removes a client from the wait queues of its keys.
 fn end_wait(server: &Server, wait: &Wait) {
     if let Some(database) = server.instance.store.get(wait.database) {
         database.end_wait(&wait.keys, wait.place);

@@ -1,6 +1,6 @@
 //! Clients whose command waits for content in keys: `BLPOP`, `BZPOPMIN` and similar commands.
 //!
-//! Whatever removes a client from this table has to answer it: a write to the key, the client's
+//! The code that removes a client from this table answers it: a write to the key, the client's
 //! worker when its timeout expires, `CLIENT UNBLOCK`, or the end of the connection.
 
 use crate::auth::account::Account;
@@ -59,7 +59,7 @@ impl Request {
         reply
     }
 
-    /// Has the worker run the command again, with all checks of a new one. Its timeout starts again.
+    /// Makes the worker run the command again, with all the checks of a new command. Its timeout restarts.
     pub fn repeat(&self) {
         let mut request = Vec::new();
         encode_command_into(&self.args, &mut request);

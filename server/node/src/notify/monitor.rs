@@ -1,4 +1,4 @@
-//! `MONITOR`: shows all commands to clients.
+//! `MONITOR`: streams executed commands to clients.
 
 use crate::base::inbox::{Inbox, Message, Ticket};
 use parking_lot::Mutex;
@@ -33,13 +33,13 @@ impl Observers {
         self.are_any.store(!clients.is_empty(), Ordering::Relaxed);
     }
 
-    /// Whether there is any such client.
+    /// Whether any client is monitoring.
     #[inline]
     pub fn are_any(&self) -> bool {
         self.are_any.load(Ordering::Relaxed)
     }
 
-    /// Shows a command to these clients.
+    /// Sends a command to the monitoring clients.
     #[cold]
     pub fn show(&self, database: u32, by: impl Display, args: &[&[u8]]) {
         let line: Arc<[u8]> = line(database, by, args).into_bytes().into();

@@ -1,7 +1,7 @@
 //! Subscriptions of all clients, and the delivery of messages.
 //!
 //! ```text
-//! PUBLISH ─ table ─▶ one message a worker, with its listeners ─▶ their replies
+//! PUBLISH ─ table ─▶ one message per worker, with its subscribers ─▶ their replies
 //! ```
 //! The table is locked while a message is distributed, so that all subscribers receive messages in
 //! the same order.
@@ -134,7 +134,7 @@ impl PubSub {
         count
     }
 
-    /// How many clients a message to a channel would reach.
+    /// Returns the number of clients that a message to a channel would reach.
     pub fn reached(&self, topic: Topic, channel: &[u8]) -> usize {
         let mut count = self.listener_count(topic, channel);
         if topic == Topic::Channel && self.names.load(Ordering::Acquire) > 0 {

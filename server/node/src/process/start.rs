@@ -60,7 +60,7 @@ pub struct Running {
     _claim: Claim,
 }
 
-/// Marks of the process that uses a data directory. The lock is released last.
+/// The lock and files that mark a data directory as in use. The lock is released last.
 struct Claim {
     _pid_file: Option<PidFile>,
     _lock: std::fs::File,
@@ -80,7 +80,7 @@ impl Running {
 
     /// Starts a server on a simulated machine.
     pub fn start_on(mut config: Config, machine: Machine) -> anyhow::Result<Self> {
-        // New files, also those of the storage engine, are only readable for the own user.
+        // New files, including those of the storage engine, are accessible to their owner only.
         rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
         if config.disable_thp {
             memory::disable_huge_pages();
@@ -290,7 +290,7 @@ fn serve(
     let mut serving = Vec::new();
     for (poll, inbox) in inbox_polls {
         let server = Arc::clone(&server);
-        // Made on its own thread, where its Lua interpreter has to stay.
+        // The worker is created on its thread, because its Lua interpreter is not `Send`.
         let serve = move || Worker::new(poll, inbox, server).run();
         serving.push(spawn("tandem-io", serve)?);
     }
@@ -342,7 +342,7 @@ async fn wait_for_stop(server: &Server) -> anyhow::Result<()> {
     use tokio::signal::unix::{SignalKind, signal};
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    // Only now, so that a signal in response leads to an orderly shutdown.
+    // Readiness is reported after the signal handlers are installed, so that a signal leads to an orderly shutdown.
     let config = server.instance.config.read().clone();
     service::report_ready(&config);
     tokio::select! {

@@ -109,8 +109,8 @@ async fn serve(
     attend(shared, &settings, socket, &Arc::new(hello), &answer, host).await
 }
 
-/// Answer to a receiver. `cluster_id` is the data set that this instance belongs to; the receiver
-/// of a handover may be told another one.
+/// Answer to a receiver. `cluster_id` is the data set that this instance belongs to; the welcome of a handover may name
+/// another one.
 struct Answer {
     welcome: Welcome,
     cluster_id: String,
@@ -308,7 +308,7 @@ async fn no_longer_welcome(shared: &Shared, hello: &Hello, answer: &Answer) -> S
         if meta.server_id != answer.welcome.server_id {
             return format!("its server id is {} now", meta.server_id);
         }
-        // The hello is old. What was agreed on since then is not a reason to refuse it.
+        // The hello is outdated. Agreements made since then are no reason to refuse it.
         let now = Hello {
             cluster_id: meta.cluster_id.clone(),
             epoch: 0,

@@ -105,7 +105,7 @@ impl Links {
         Ok(())
     }
 
-    /// Runs `TANDEM FOLLOW`: follows a primary of the own group.
+    /// Runs `TANDEM FOLLOW`: follows a primary of the local group.
     pub fn follow(&self, epoch: u64, target: Target) -> Result<(), CommandError> {
         if self.is_self(&target) {
             return Err(CommandError::Itself);

@@ -14,7 +14,7 @@ use tandem_proto::status::{LinkKind, LinkState};
 /// Returns the links that the instance should have.
 fn wanted(shared: &Shared) -> Vec<Wanted> {
     let meta = shared.instance.meta();
-    // A life since the last handshake may have left records that the source does not have.
+    // An origin begun since the last handshake may have records that the source lacks.
     let (incarnation, run) = (meta.incarnation, shared.endpoint.run());
     let primary = |target| Wanted {
         kind: LinkKind::Replica,

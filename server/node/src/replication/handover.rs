@@ -1,4 +1,4 @@
-//! Handover: fetches records that only other instances of the own group have.
+//! Handover: fetches records that only other instances of the local group have.
 
 use super::receive;
 use super::shared::Shared;

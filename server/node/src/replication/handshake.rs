@@ -116,7 +116,7 @@ pub(crate) struct Agreed {
     pub(crate) adoption: Adoption,
 }
 
-/// What the receiver stores after the handshake: its data set and its group.
+/// The data set and group that the receiver stores after the handshake.
 #[derive(Debug)]
 pub(crate) struct Adoption {
     kind: LinkKind,

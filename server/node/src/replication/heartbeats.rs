@@ -1,6 +1,5 @@
-//! Heartbeats: empty records that show other members that a writer is alive, written only when some
-//! member needs one. Settled heartbeats close the group's earlier lives (MODEL.md, rules 10 and
-//! 11).
+//! Heartbeats: empty records that show other members that a writer is alive, written only when some member needs one.
+//! Settled heartbeats close the group's earlier origins (merge model, rules 10 and 11).
 
 use super::links::Links;
 use crate::instance::Instance;
@@ -25,7 +24,7 @@ impl Counts {
         self.heartbeats.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of lives that were closed.
+    /// Returns the number of origins that were closed.
     pub fn closed(&self) -> u64 {
         self.closed.load(Ordering::Relaxed)
     }
@@ -53,8 +52,8 @@ pub fn write(instance: &Instance, links: &Links, awaited: &BTreeSet<u32>, counts
             let is_awaited = own.is_some_and(|own| history.is_settlement_awaited(own));
             let is_unsettled = own.is_some_and(|own| !history.is_settled(own));
             drop(commit);
-            // No expired key is removed before this life has settled. That is done ahead of the
-            // expiry, because an instance of the group may be away by then.
+            // No expired key is removed before this origin has settled. It settles ahead of the expiry, because an
+            // instance of the group may be absent by then.
             let is_alone = meta.siblings.is_empty() && !instance.is_shared();
             let holds_up_expiry = is_unsettled && !is_alone && database.cells.has_expiries();
             (closes, is_awaited || holds_up_expiry)
@@ -96,11 +95,10 @@ fn write_heartbeat(
     database.flush(receipt.lsn)
 }
 
-/// Returns lives that this group has to close: previous lives of this instance, with any server id,
-/// lives of the group with a lower epoch, and lives of groups that were removed here, unless they
-/// know of the removal. The server id alone is not sufficient, because another group with the same
-/// id may write a life with the current epoch. All records of a removed group came through this
-/// instance.
+/// Returns the origins that this group has to close: previous origins of this instance, with any server id; origins of
+/// the group with a lower epoch; and origins of groups that were removed here, unless they know of the removal. The
+/// server id alone is not sufficient, because another group with the same id may write under the current epoch. All
+/// records of a removed group came through this instance.
 fn closable(commit: &Commit, meta: &Meta, removed: &Removed, database: u32) -> Vec<Origin> {
     let history = &commit.history;
     let Some(own) = commit.own() else {

@@ -148,7 +148,7 @@ impl Links {
         self.is_so_of_replica(instance_id, Receiver::is_within)
     }
 
-    /// Returns false if the replica is not linked.
+    /// Evaluates a predicate on a linked replica. Returns false if the replica is not linked.
     fn is_so_of_replica(
         &self,
         instance_id: &str,
@@ -211,14 +211,14 @@ impl Links {
         self.shared.review_reservations()
     }
 
-    /// Sets the other instances of the own group. Instances that are not listed no longer exist.
+    /// Sets the other instances of the local group. Instances that are not listed no longer exist.
     pub fn set_siblings(&self, ids: &[String]) -> io::Result<()> {
         self.shared.instance.set_siblings(ids)?;
         self.shared.endpoint.reservations.retain_replicas(ids);
         Ok(())
     }
 
-    /// Fetches records that only these instances of the own group have, until the deadline.
+    /// Fetches records that only these instances of the local group have, until the deadline.
     pub async fn collect(&self, targets: Vec<Target>, deadline: Duration) -> Collected {
         handover::collect(&self.shared, targets, Instant::now() + deadline).await
     }

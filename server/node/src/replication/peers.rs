@@ -70,8 +70,8 @@ impl Links {
         Ok(())
     }
 
-    /// Removes a group from the data set. Returns whether it was a peer. If so, it is refused from
-    /// now on, also after a failover, and this group closes its lives.
+    /// Removes a group from the data set. Returns whether it was a peer. If so, it is refused from now on, also after a
+    /// failover, and this group closes its origins.
     pub async fn remove(&self, server_id: u32) -> Result<bool, CommandError> {
         let shared = &self.shared;
         let meta = shared.instance.meta();
@@ -118,7 +118,7 @@ impl Links {
         }
     }
 
-    /// Writes a record to each database. Returns the places after them.
+    /// Writes a heartbeat to each database. Returns the resulting frontiers.
     fn write_heartbeats(&self) -> Result<BTreeMap<u32, Place>, StoreError> {
         let instance = &self.shared.instance;
         let mut behind = BTreeMap::new();

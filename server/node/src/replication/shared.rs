@@ -133,7 +133,7 @@ impl Shared {
         reservations::review(&self.instance, &self.endpoint, &receivers)
     }
 
-    /// Returns the life under which this instance writes.
+    /// Returns the origin under which this instance writes.
     pub(crate) fn own(&self) -> Option<Origin> {
         let meta = self.instance.meta();
         self.instance.is_writable().then_some(Origin {

@@ -36,7 +36,7 @@ pub(crate) struct Dial {
     pub(crate) wanted: Wanted,
     /// Full resync that was requested.
     pub(crate) requested_resync: Mutex<Option<FullMode>>,
-    /// Whether a person has requested the link.
+    /// Whether an administrator requested the link.
     pub(crate) by_hand: AtomicBool,
     shown: Mutex<Shown>,
     pub(crate) counts: Arc<Counts>,
@@ -158,8 +158,7 @@ impl Dial {
         (shown.instance_id == instance_id).then_some(shown.run)
     }
 
-    /// Whether this is an active link to a peer with the given server id that is another instance
-    /// than the given one, and whose epoch is at least as high.
+    /// Whether this is an active link to a different instance with the same server id and at least the same epoch.
     pub(crate) fn is_linked_to_other(&self, server_id: u32, instance_id: &str, epoch: u64) -> bool {
         let shown = self.shown.lock();
         self.wanted.kind == LinkKind::Peer

@@ -280,7 +280,7 @@ fn about_tandem(server: &Server, out: &mut String) {
     field(out, "records_received_twice", duplicates);
     let heartbeats = server.upkeep.counts.heartbeats();
     field(out, "heartbeats_written", heartbeats);
-    // Its deprecated name.
+    // The deprecated name of the previous field.
     field(out, "marks_written", heartbeats);
     field(out, "lives_closed", server.upkeep.counts.closed());
     let skew = server.upkeep.skew_ms.load(Ordering::Relaxed);

@@ -1,9 +1,8 @@
-//! The table of connected clients, for CLIENT LIST, CLIENT KILL and INFO.
+//! The table of connected clients, for `CLIENT LIST`, `CLIENT KILL` and `INFO`.
 //!
-//! Administrators have a few places beyond `maxclients`. An operator that restarts must be able to
-//! reach a full server, or it would replace a healthy one. Such a place does not serve data
-//! commands, so other clients gain nothing from it, and idle occupants are disconnected when it is
-//! needed.
+//! A few slots beyond `maxclients` are reserved for administrators. An operator that restarts must be able to reach a
+//! full server, or it would replace a healthy one. A reserved slot serves no data commands, so other clients gain
+//! nothing from it, and its idle occupant is disconnected when the slot is needed.
 
 use crate::base::inbox::{Inbox, Message, Ticket};
 use crate::notify::tracking::{Mailbox, Mode, Tracking};
@@ -16,7 +15,7 @@ use std::time::{Duration, Instant};
 use tandem_acl::DEFAULT_USER;
 use tandem_proto::command::Named;
 
-/// Places for administrators beyond `maxclients`.
+/// Number of slots beyond `maxclients` that are reserved for administrators.
 pub const ADMIN_PLACES: usize = 16;
 /// Idle time after which an administrator can be disconnected for another one.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -174,26 +173,26 @@ impl Client {
     }
 }
 
-/// Commands that a client may run.
+/// The kind of slot that a client occupies, which determines the commands that it may run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
     /// All commands.
     Ordinary,
-    /// Only administrative commands, because all ordinary places are taken.
+    /// Only administrative commands, because all ordinary slots are taken.
     Administrator,
 }
 
 #[derive(Debug, Default)]
 struct Table {
     clients: BTreeMap<u64, Client>,
-    /// Clients on administrators' places: whether the client has run an administrative command, and
-    /// the time of the last one or of the connection.
+    /// Clients in reserved slots: whether the client has run an administrative command, and the time of the last one or
+    /// of the connection.
     administrators: BTreeMap<u64, (bool, Instant)>,
 }
 
 impl Table {
-    /// Frees an administrator's place if all are taken. Clients that never ran an administrative
-    /// command are disconnected first, then the one that has been idle longest.
+    /// Frees a reserved slot if all are taken. Clients that never ran an administrative command are disconnected first,
+    /// then the one that has been idle longest.
     fn make_room(&mut self) -> bool {
         if self.administrators.len() < ADMIN_PLACES {
             return true;
@@ -239,8 +238,8 @@ impl Default for Writers {
 }
 
 impl Clients {
-    /// Registers a connection. Returns its id and place, or `None` if there are `max` clients and
-    /// no administrator's place can be freed.
+    /// Registers a connection. Returns its id and kind of slot, or `None` if there are `max` clients and no reserved
+    /// slot can be freed.
     pub fn enter(
         &self,
         address: Address,
@@ -309,7 +308,7 @@ impl Clients {
         }
     }
 
-    /// Records that a client on an administrator's place has run an administrative command.
+    /// Records that a client in a reserved slot has run an administrative command.
     pub fn administers(&self, id: u64) {
         if let Some(seen) = self.table.lock().administrators.get_mut(&id) {
             *seen = (true, Instant::now());

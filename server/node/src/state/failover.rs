@@ -1,4 +1,4 @@
-//! State of a `FAILOVER`, which the module `switchover` carries out.
+//! State of a `FAILOVER`. `commands::failover` runs it.
 
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};

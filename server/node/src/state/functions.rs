@@ -1,9 +1,9 @@
-//! Libraries of functions: kept as a hash in the database of the server's own, so that they are replicated,
-//! merged and recovered as data is.
+//! Function libraries. They are stored as a hash in the system database, so that they are replicated, merged and
+//! recovered like data.
 //!
 //! ```text
 //! FUNCTION LOAD ─▶ library name → text, in database 256 ◀─ records of other instances
-//!                              │ a watch tells that it was changed
+//!                              │ a watch signals the change
 //!                              ▼
 //!                  functions by name, for FCALL
 //! ```
@@ -17,23 +17,21 @@ use tandem_merge::{Kind, Stamp};
 use tandem_script::{Function, Library, digest};
 use tandem_store::{Locked, SYSTEM, Store, StoreError};
 
-/// The key of the hash.
+/// Key of the hash in the system database.
 pub const KEY: &[u8] = b"functions";
 
 /// A library that is loaded.
 #[derive(Debug)]
 pub struct KnownLibrary {
-    /// It.
     pub library: Library,
-    /// Whether one of its functions has asked for keys that were not named: its database is locked as a whole
-    /// from the start.
+    /// Whether one of its functions has accessed undeclared keys. If so, calls lock the whole database up front.
     pub reaches_out: AtomicBool,
 }
 
-/// All libraries at a moment.
+/// A snapshot of all libraries.
 #[derive(Debug, Default, Clone)]
 pub struct Libraries {
-    /// By name.
+    /// Libraries by name.
     pub all: BTreeMap<String, Arc<KnownLibrary>>,
     /// Names of libraries by the lower-case names of their functions.
     functions: BTreeMap<String, String>,
@@ -52,12 +50,12 @@ impl Libraries {
         Some((Arc::clone(known), function.clone()))
     }
 
-    /// How many functions there are.
+    /// Returns the number of functions in all libraries.
     pub fn function_count(&self) -> usize {
         self.functions.len()
     }
 
-    /// A function of a library that another library has.
+    /// Returns a function of `library` whose name another library already uses.
     pub fn taken<'l>(&self, library: &'l Library) -> Option<&'l str> {
         let mut names = library.functions.iter().map(|one| one.name.as_str());
         names.find(|name| {
@@ -66,7 +64,7 @@ impl Libraries {
         })
     }
 
-    /// Adds a library that was not called yet, in place of one with the same name.
+    /// Adds a newly loaded library, replacing one with the same name.
     pub fn add_new(&mut self, library: Library) {
         self.functions.retain(|_, owner| *owner != library.name);
         self.add(Arc::new(KnownLibrary {
@@ -75,8 +73,8 @@ impl Libraries {
         }));
     }
 
-    /// Adds a library. Of two that have the same function, the one whose name comes first keeps it: two masters
-    /// can load both at the same time.
+    /// Adds a library. If two libraries define the same function, the one whose name sorts first wins. This can happen
+    /// when two masters load them concurrently.
     fn add(&mut self, known: Arc<KnownLibrary>) {
         let name = &known.library.name;
         for function in &known.library.functions {
@@ -97,7 +95,7 @@ impl Libraries {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Set when the hash is changed; `None`: it was never read.
+    /// Set when the hash changes; `None` before it is first read.
     is_changed: Option<Arc<AtomicBool>>,
     libraries: Arc<Libraries>,
 }
@@ -107,12 +105,12 @@ struct State {
 pub struct Functions(RwLock<State>);
 
 impl Functions {
-    /// The libraries as they were read last.
+    /// Returns the cached libraries, which may be outdated.
     pub fn known(&self) -> Arc<Libraries> {
         Arc::clone(&self.0.read().libraries)
     }
 
-    /// The libraries as they are.
+    /// Returns the current libraries, reloading them if the hash has changed.
     pub fn present(
         &self,
         store: &Store,
@@ -132,7 +130,7 @@ impl Functions {
         self.read(&mut database.lock_one(KEY, now)?, interpreter)
     }
 
-    /// The same for one who has the key locked.
+    /// Returns the current libraries, for a caller that has locked [`KEY`].
     pub fn read(
         &self,
         locked: &mut Locked<'_>,
@@ -158,7 +156,7 @@ impl Functions {
             }
             match interpreter.machine.load(&code) {
                 Ok(library) => libraries.add_new(library),
-                // It could be loaded where it comes from.
+                // The library loaded successfully on the instance that wrote it.
                 Err(error) => tracing::error!(
                     library = &*name,
                     error = &error as &dyn std::error::Error,

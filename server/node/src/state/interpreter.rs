@@ -1,4 +1,4 @@
-//! The Lua interpreter of a thread, and when the script that it runs has to end.
+//! A thread's Lua interpreter, and the time limit of its scripts.
 
 use crate::base::memory;
 use std::cell::RefCell;
@@ -12,20 +12,20 @@ use tandem_script::Machine;
 const MEMORY_BYTES_MIN: u64 = 32 << 20;
 const MEMORY_BYTES_MAX: u64 = 1 << 30;
 
-/// When a script has to end.
+/// When a script is interrupted.
 #[derive(Debug, Clone, Default)]
 pub enum Limit {
-    /// When it is through.
+    /// The script runs to completion.
     #[default]
     Never,
     /// At this time.
     At(Instant),
-    /// When a client asks for it.
+    /// When the flag is set by `SCRIPT KILL` or `FUNCTION KILL`.
     Asked(Arc<AtomicBool>),
 }
 
 impl Limit {
-    /// Whether it has to end now.
+    /// Whether the script must be interrupted now.
     pub fn is_reached(&self) -> bool {
         match self {
             Self::Never => false,
@@ -38,18 +38,18 @@ impl Limit {
 /// The interpreter of a thread.
 #[derive(Debug)]
 pub struct Interpreter {
-    /// It.
     pub machine: Machine,
-    /// The number of SCRIPT FLUSH commands that it knows of.
+    /// Number of `SCRIPT FLUSH` commands that this interpreter has applied.
     pub flushes: u64,
     limit: Rc<RefCell<Limit>>,
 }
 
 impl Interpreter {
-    /// Makes one. `version` is that of Redis which scripts are told, `seed` that of their random numbers.
+    /// Creates an interpreter. `version` is the Redis version that scripts see, and `seed` seeds their random numbers.
     ///
     /// # Errors
-    /// Memory is short.
+    ///
+    /// Fails if memory cannot be allocated.
     pub fn new(version: &str, seed: u64) -> anyhow::Result<Self> {
         let limit = Rc::new(RefCell::new(Limit::Never));
         let asked = Rc::clone(&limit);
@@ -57,14 +57,14 @@ impl Interpreter {
         let is_over = move || asked.borrow().is_reached();
         let machine = Machine::new(version, seed, bytes_max as usize, is_over);
         Ok(Self {
-            // The error cannot leave its thread.
+            // The error is not `Send`, so only its text is kept.
             machine: machine.map_err(|error| anyhow::anyhow!("{error}"))?,
             flushes: 0,
             limit,
         })
     }
 
-    /// Sets when scripts have to end from now on.
+    /// Sets the limit for subsequent scripts.
     pub fn set_limit(&self, limit: Limit) {
         *self.limit.borrow_mut() = limit;
     }

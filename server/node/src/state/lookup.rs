@@ -12,7 +12,7 @@ use tandem_store::hash::hash_key;
 pub struct Ahead {
     /// Row in the command table; `None` if the command does not exist.
     pub spec: Option<&'static CommandSpec>,
-    /// Hash of the key, if there is exactly one; of a script, that of its first key or argument.
+    /// Hash of the key, if there is exactly one. For a script, the hash of its first key or argument.
     pub hash: Option<u64>,
 }
 

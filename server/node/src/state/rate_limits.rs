@@ -60,7 +60,7 @@ impl RateLimits {
 }
 
 impl Meter {
-    /// Judges a command by the usage before it, so that one larger than the limit can pass.
+    /// Checks the usage before the command, so that a command larger than the limit can still pass.
     fn add(&mut self, amount: u64, second: u64) -> Option<Penalty> {
         if second > self.second {
             (self.second, self.used) = (second, 0);

@@ -1,10 +1,10 @@
-//! The scripts that clients have sent, and the one that other clients wait for.
+//! The script cache, and the state of a busy script.
 //!
 //! ```text
 //! EVAL ─▶ on the client's own I/O thread ─▶ reply
-//!            │ after busy-reply-threshold: its writes are dropped, and it begins again
+//!            │ after busy-reply-threshold: its writes are dropped, and it restarts
 //!            ▼
-//!         on the scripts' thread, while others are told -BUSY ─▶ reply, or SCRIPT KILL
+//!         on the script thread, while others get -BUSY ─▶ reply, or SCRIPT KILL
 //! ```
 
 use super::turn::Turn;
@@ -17,34 +17,32 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tandem_script::{Digest, Script};
 
-/// Scripts that are kept of those that only EVAL has brought, as in Redis 7.4.
+/// Largest number of cached scripts that came from `EVAL` rather than `SCRIPT LOAD`, as in Redis 7.4.
 const EVALUATED_MAX: usize = 500;
 
-/// A script that clients have sent.
+/// A cached script.
 #[derive(Debug)]
 pub struct KnownScript {
-    /// It.
     pub script: Script,
-    /// Whether it has asked for keys that were not named: its database is locked as a whole from the start.
+    /// Whether the script has accessed undeclared keys. If so, it locks the whole database up front.
     pub reaches_out: AtomicBool,
-    /// Whether SCRIPT LOAD has brought it, so that it stays until SCRIPT FLUSH.
+    /// Whether `SCRIPT LOAD` added the script, which keeps it until `SCRIPT FLUSH`.
     is_loaded: AtomicBool,
-    /// When it ran last, as a count of runs.
+    /// Logical time of the last run, for eviction.
     used: AtomicU64,
 }
 
-/// A script that runs while other clients are told so.
+/// A script that has exceeded the busy threshold.
 #[derive(Debug)]
 pub struct BusyScript {
     /// The digest of the script, or the name of the function.
     pub name: String,
-    /// Whether FCALL has called it.
+    /// Whether it is a function, called by `FCALL`.
     pub is_function: bool,
     /// The command with its arguments.
     pub command: Vec<Vec<u8>>,
-    /// When it began.
     pub started: Instant,
-    /// Set when it has to end.
+    /// Set to interrupt the script.
     pub is_killed: Arc<AtomicBool>,
 }
 
@@ -59,7 +57,7 @@ pub struct Scripts {
     flushes: AtomicU64,
     busy: Mutex<Option<Arc<BusyScript>>>,
     is_busy: AtomicBool,
-    /// Milliseconds after which others are told; 0: never.
+    /// The busy threshold in milliseconds; 0 for none.
     threshold_ms: AtomicU64,
     jobs: OnceLock<Sender<Job>>,
 }
@@ -88,7 +86,7 @@ impl Scripts {
         self.known.read().contains_key(digest)
     }
 
-    /// Adds a script. One that only EVAL has brought is forgotten when there are many.
+    /// Caches a script. Scripts from `EVAL` are evicted when there are too many.
     pub fn add(&self, script: Script, is_loaded: bool) -> Arc<KnownScript> {
         let mut known = self.known.write();
         if let Some(found) = known.get(&script.digest) {
@@ -113,18 +111,18 @@ impl Scripts {
         added
     }
 
-    /// Forgets all scripts.
+    /// Empties the cache.
     pub fn flush(&self) {
         self.known.write().clear();
         self.flushes.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// How often that has happened.
+    /// Returns the number of flushes.
     pub fn flushes(&self) -> u64 {
         self.flushes.load(Ordering::Relaxed)
     }
 
-    /// How many scripts are known, and the bytes of their texts.
+    /// Returns the number of cached scripts and their total size in bytes.
     pub fn size(&self) -> (usize, usize) {
         let known = self.known.read();
         let bytes = known.values().map(|one| one.script.body.len()).sum();
@@ -137,7 +135,7 @@ impl Scripts {
         self.threshold_ms.store(ms, Ordering::Relaxed);
     }
 
-    /// After which time others are told.
+    /// Returns the run time after which other clients get `BUSY`.
     pub fn threshold(&self) -> Option<Duration> {
         let ms = self.threshold_ms.load(Ordering::Relaxed);
         (ms > 0).then(|| Duration::from_millis(ms))
@@ -149,7 +147,7 @@ impl Scripts {
         self.is_busy.load(Ordering::Relaxed)
     }
 
-    /// That script.
+    /// Returns the script that has exceeded the busy threshold, if any.
     pub fn busy(&self) -> Option<Arc<BusyScript>> {
         self.busy.lock().clone()
     }
@@ -160,7 +158,7 @@ impl Scripts {
         *self.busy.lock() = busy;
     }
 
-    /// Runs a job on the scripts' thread, behind those that are there. The thread ends with the server.
+    /// Queues a job for the script thread, which ends with the server.
     pub fn run_apart(
         &self,
         register: impl FnOnce() -> Arc<CommandCounts>,

@@ -37,7 +37,7 @@ use tandem_store::disk::{Disk, RealDisk};
 /// Size of messages that wait for a worker above which publishing clients are throttled.
 const PUBLICATION_BYTES_MAX: usize = 32 << 20;
 
-/// How often it is looked whether all workers have begun a new turn.
+/// Interval for polling whether all workers have begun a new turn.
 const WORKERS_PERIOD: Duration = Duration::from_micros(100);
 
 /// State that all client sessions share.
@@ -235,7 +235,7 @@ impl Server {
         self.judge_writes(self.instance.import.is_active())
     }
 
-    /// Does the same for changes of users, which an import does not replace.
+    /// Checks whether changes of users are accepted. Unlike writes, they are allowed during an import.
     pub fn accepts_user_changes(&self) -> Result<(), String> {
         self.judge_writes(false)
     }
@@ -365,8 +365,8 @@ impl Server {
         }
     }
 
-    /// Changes the server id. If possible, the lives of the group are closed first, because
-    /// afterwards only those of this instance are recognised.
+    /// Changes the server id. If possible, the origins of the group are closed first, because afterwards only those of
+    /// this instance are recognised.
     fn join_group(&self, server_id: u32) -> Result<(), RoleError> {
         let mut replicas = Vec::new();
         if let Some(links) = self.links() {
@@ -507,7 +507,7 @@ impl Server {
         }
     }
 
-    /// Sends a message to one worker after the other.
+    /// Sends a message to the next worker, in round-robin order.
     pub(crate) fn send_next(&self, message: Message) {
         let next = self.assigned.fetch_add(1, Ordering::Relaxed);
         self.inboxes[next % self.inboxes.len()].send(message);
@@ -532,7 +532,7 @@ impl Server {
         });
     }
 
-    /// Waits until each worker has begun a new turn, or `is_over` says that this is of no use any more.
+    /// Waits until each worker has begun a new turn, or until `is_over` returns true.
     pub(crate) fn await_workers(&self, is_over: impl Fn() -> bool) {
         let turned = Arc::new(AtomicUsize::new(0));
         self.send_all(&|| Message::Echo(Arc::clone(&turned)));

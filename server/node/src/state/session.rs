@@ -99,7 +99,7 @@ pub struct Session {
     pub inbox: Arc<Inbox>,
     /// Index of the connection in the worker's table.
     pub slot: usize,
-    /// Commands that the client may run.
+    /// The kind of slot, which determines the commands that the client may run.
     pub place: Place,
     pub peer: SocketAddr,
     /// Name set by `CLIENT SETNAME`.
@@ -319,7 +319,7 @@ impl Session {
         takes
     }
 
-    /// Notes that it writes.
+    /// Records that the client has sent a write.
     #[inline]
     pub fn writes_now(&mut self, server: &Server) {
         if !self.has_written {
@@ -328,8 +328,8 @@ impl Session {
         }
     }
 
-    /// The same client for a command that runs on another thread: what it listens to, watches and has queued
-    /// stays here.
+    /// Returns a copy of the session for a command that runs on another thread. Subscriptions, watches and the queued
+    /// transaction are not copied.
     #[must_use]
     pub fn for_elsewhere(&self) -> Self {
         Self {
@@ -425,7 +425,7 @@ impl Session {
     }
 }
 
-/// Error of protected mode, in the words of Redis.
+/// Redis's error for protected mode.
 const DENIED: &str = "-DENIED Redis is running in protected mode because protected mode is enabled and no \
     password is set for the default user. In this mode connections are only accepted from the loopback \
     interface. If you want to connect from external computers to Redis you may adopt one of the following \
@@ -443,7 +443,7 @@ pub fn refuse_denied(mut socket: std::net::TcpStream) {
     drop(socket.write_all(DENIED.as_bytes()));
 }
 
-/// Error for too many clients, in the words of Redis.
+/// Redis's error for too many clients.
 pub const FULL: &str = "ERR max number of clients reached";
 
 /// Rejects a client because there are too many.

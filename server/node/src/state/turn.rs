@@ -38,7 +38,7 @@ pub struct Turn {
     pub now: Stamp,
     /// Unix milliseconds of the wall clock, read at the same time.
     pub wall_ms: u64,
-    /// Number of this life, as in [`Instance::life`](crate::instance::Instance::life).
+    /// Tag of the current origin; see [`Instance::life`](crate::instance::Instance::life).
     pub life: u32,
     /// Buffer for the effects of a command.
     pub effects: EffectWriter,
@@ -74,12 +74,12 @@ pub struct Turn {
     pub is_quick: bool,
     /// Random generator for commands such as `RANDOMKEY`. Not for secrets.
     pub random: fastrand::Rng,
-    /// For scripts, once there was one.
+    /// The Lua interpreter, created on first use.
     pub interpreter: Option<Interpreter>,
 }
 
 impl Turn {
-    /// One that writes nothing yet.
+    /// Creates the state of a turn without writes.
     pub(crate) fn new(counts: Arc<CommandCounts>) -> Self {
         Self {
             counts,

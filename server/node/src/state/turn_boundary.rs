@@ -1,10 +1,10 @@
-//! Beginning and end of a turn: on I/O threads, and on the one that runs long scripts.
+//! The start and end of a turn, on I/O threads and on the script thread.
 
 use super::server::Server;
 use super::turn::Turn;
 use std::time::Instant;
 
-/// Takes over the present and the settings.
+/// Reads the clocks and the settings for a turn.
 pub(crate) fn begin_turn(server: &Server, turn: &mut Turn) {
     let present = server.instance.clock.present();
     (turn.now, turn.wall_ms) = (present.now, present.wall_ms);
@@ -16,8 +16,8 @@ pub(crate) fn begin_turn(server: &Server, turn: &mut Turn) {
     turn.request_bytes_max = server.request_bytes_max();
 }
 
-/// Writes the logs once for everything, then answers the clients that waited for what was written. Returns
-/// how many bytes there were.
+/// Flushes the logs once for all writes of the turn, then answers the blocked clients that these writes served. Returns
+/// the number of bytes written.
 pub(crate) fn write_logs(server: &Server, turn: &mut Turn) -> u64 {
     let mut written = 0;
     for (number, lsn) in std::mem::take(&mut turn.touched) {

@@ -1,4 +1,4 @@
-//! Controls the maintenance thread, and holds what it has measured.
+//! Controls the maintenance thread, and holds its measurements.
 
 use crate::replication::heartbeats::Counts;
 use parking_lot::{Condvar, Mutex};

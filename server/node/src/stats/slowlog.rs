@@ -45,7 +45,7 @@ fn shown(args: &[&[u8]]) -> Vec<Vec<u8>> {
         .any(|name| is(0, name));
     let sets_keys = is(0, "config") && is(1, "set");
     let mut is_behind_option = is(0, "auth") || is(0, "acl") || is(0, "dup");
-    // The remark about omitted arguments replaces one of them.
+    // The note about omitted arguments counts as one of them.
     let count = if args.len() > ARGS_MAX {
         ARGS_MAX - 1
     } else {

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 /// Largest excess as a fraction of the budget. Writers are almost stopped there.
 const EXCESS_PART: u64 = 4;
-/// Fraction of the budget after whose writing the memory is checked at once.
+/// Fraction of the budget that, once written, triggers an immediate memory check.
 const LOOK_PART: u64 = 16;
-/// Fraction of the budget after whose writing the writers wait for that check. On a busy machine they could
-/// otherwise write a whole budget before its thread runs.
+/// Fraction of the budget that, once written, makes writers wait for the check. On a busy machine they could otherwise
+/// write a whole budget before the checking thread runs.
 const WAIT_PART: u64 = 8;
 
 /// Write rate in bytes per millisecond at half of the largest excess.
@@ -40,7 +40,7 @@ pub(crate) struct Pressure {
     /// Bytes written since the last check, and the number that triggers the next one.
     written: AtomicU64,
     look_after: AtomicU64,
-    /// The number from which on writers wait for it.
+    /// Number of written bytes at which writers wait for the next check.
     wait_after: AtomicU64,
     looked: Condvar,
     state: Mutex<State>,
@@ -154,13 +154,12 @@ impl Pressure {
         self.look_after.store(look_after, Ordering::Relaxed);
         let wait_after = (budget / WAIT_PART).max(1);
         self.wait_after.store(wait_after, Ordering::Relaxed);
-        // Under the lock, so that no writer misses it.
+        // Notify under the lock, so that no writer misses the wake-up.
         let _state = self.state.lock();
         self.looked.notify_all();
     }
 
-    /// Ends a check and sets the write rate. `lag` is how far compactions are behind, and the
-    /// largest value.
+    /// Ends a check and sets the write rate. `lag` is the compaction backlog and its limit.
     pub(crate) fn found(&self, held: u64, budget: u64, lag: (usize, usize)) {
         self.held.store(held, Ordering::Relaxed);
         let for_memory = rate(held.saturating_sub(budget), budget / EXCESS_PART);

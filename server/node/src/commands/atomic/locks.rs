@@ -11,9 +11,9 @@ use tandem_proto::command::CommandId;
 #[derive(Debug, Default)]
 pub(super) struct Need<'k> {
     pub(super) keys: BTreeSet<&'k [u8]>,
-    /// All keys, whatever their names.
+    /// Whether the whole database is locked.
     pub(super) whole: bool,
-    /// Everything is removed: what contributed to counters has to be known.
+    /// Whether the database is flushed, which requires knowing the contributors of its counters.
     pub(super) flushed: bool,
 }
 
@@ -32,7 +32,7 @@ impl<'k> Needs<'k> {
         self.0.entry(database).or_default().whole = true;
     }
 
-    /// Adds what a command needs.
+    /// Adds the locks that a command needs.
     pub(super) fn add(&mut self, step: Step<'k>, server: &Server) {
         let number = step.database;
         match step.spec.id {
@@ -72,7 +72,7 @@ impl<'k> Needs<'k> {
         }
     }
 
-    /// Whether all that others need is among it.
+    /// Whether these locks include all of `others`.
     pub(super) fn cover(&self, others: &Needs<'_>) -> bool {
         others.0.iter().all(|(number, need)| {
             self.0.get(number).is_some_and(|held| {
@@ -83,7 +83,7 @@ impl<'k> Needs<'k> {
         })
     }
 
-    /// Whether the keys of a command on named keys are among it. Most commands of a script ask for no more.
+    /// Whether these locks include the keys that a command names. This is the fast path for the commands of a script.
     #[inline]
     pub(super) fn cover_keys(&self, step: Step<'_>) -> bool {
         self.0.get(&step.database).is_some_and(|held| {
@@ -92,7 +92,7 @@ impl<'k> Needs<'k> {
         })
     }
 
-    /// The same without names: the databases as a whole.
+    /// Replaces the locks on keys with locks on their whole databases.
     pub(super) fn widened(self) -> Needs<'static> {
         let widen = |(number, need): (u32, Need<'_>)| {
             let widened = Need {
@@ -105,7 +105,7 @@ impl<'k> Needs<'k> {
         Needs(self.0.into_iter().map(widen).collect())
     }
 
-    /// Adds what turned out to be needed.
+    /// Adds locks that a script turned out to need.
     pub(super) fn extend(&mut self, more: Needs<'static>) {
         for (number, need) in more.0 {
             let held = self.0.entry(number).or_default();

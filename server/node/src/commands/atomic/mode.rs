@@ -1,29 +1,29 @@
-//! How a command is carried out that runs together with others.
+//! Classifies commands by how they run inside a transaction or script.
 
 use tandem_execute::is_data_command;
 use tandem_proto::command::{CommandId, Group};
 
-/// How a command is carried out.
+/// How a command runs inside a transaction or script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Manner {
-    /// On its keys.
+    /// Operates on the keys that it names.
     Data,
-    /// It removes everything.
+    /// Removes all keys.
     Flush,
-    /// It asks about all keys, which needs the whole database locked.
+    /// Reads the keyspace, which requires locking the whole database.
     AllKeys,
-    /// It asks about the server, and would lock what is locked already: it is answered before that.
+    /// Queries the server. It runs before the locks are taken, because it would otherwise deadlock on them.
     Aside,
-    /// It concerns the connection.
+    /// Reads or changes the state of the connection.
     Connection,
-    /// It publishes or subscribes.
+    /// Publishes or subscribes.
     PubSub,
-    /// It runs other commands, or is about scripts.
+    /// Runs or manages scripts.
     Script,
 }
 
-/// Returns how a command is carried out; `None` for those that cannot be queued, which have
-/// [`Flags::NO_MULTI`](tandem_proto::command::Flags::NO_MULTI), and for those that run at once.
+/// Returns the mode of a command. Returns `None` for commands that run immediately, and for those with
+/// [`Flags::NO_MULTI`](tandem_proto::command::Flags::NO_MULTI).
 pub(crate) fn manner(id: CommandId) -> Option<Manner> {
     use CommandId as Id;
     Some(match id {
@@ -66,13 +66,13 @@ pub(crate) fn changes_role(id: CommandId) -> bool {
     matches!(id, SlaveOf | ReplicaOf | Failover)
 }
 
-/// Whether a command runs others.
+/// Whether a command runs a script or function.
 pub(crate) fn runs_script(id: CommandId) -> bool {
     use CommandId::{Eval, EvalRo, EvalSha, EvalShaRo, FCall, FCallRo};
     matches!(id, Eval | EvalRo | EvalSha | EvalShaRo | FCall | FCallRo)
 }
 
-/// Whether a command reads keys that other keys name: SORT with a pattern.
+/// Whether the keys that a command reads depend on stored data, as for `SORT` with a pattern.
 pub(super) fn names_by_content(id: CommandId, args: &[&[u8]]) -> bool {
     let has_star = |arg: &&[u8]| arg.contains(&b'*');
     matches!(id, CommandId::Sort | CommandId::SortRo) && args[2..].iter().any(has_star)

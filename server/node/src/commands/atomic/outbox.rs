@@ -7,13 +7,13 @@ use crate::state::server::Server;
 /// A message or an event.
 #[derive(Debug)]
 pub(super) enum Outgoing {
-    /// Something happened to a key.
+    /// A keyspace event.
     Event {
         database: u32,
         event: Event,
         key: Vec<u8>,
     },
-    /// PUBLISH or SPUBLISH.
+    /// A message of `PUBLISH` or `SPUBLISH`.
     Message {
         database: u32,
         topic: Topic,
@@ -31,7 +31,7 @@ impl Outgoing {
         }
     }
 
-    /// Tells those who listen, here and at other instances.
+    /// Delivers the notification to subscribers on this and other instances.
     pub(super) fn send(&self, server: &Server) {
         match self {
             Self::Event {

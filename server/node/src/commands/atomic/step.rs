@@ -22,7 +22,7 @@ pub(super) fn copies_across(step: Step<'_>) -> bool {
         .is_some_and(|target| i64::from(target) != i64::from(step.database))
 }
 
-/// Runs such a command.
+/// Runs a `COPY` or `MOVE` into another database.
 pub(super) fn copy_step(
     drafts: &mut BTreeMap<u32, Draft<'_>>,
     step: Step<'_>,

@@ -1,4 +1,4 @@
-//! A script that takes long: it runs on a thread of its own, while other clients are told so.
+//! Runs a slow script on the script thread, while other clients get `BUSY`.
 
 use super::run::run_alone;
 use crate::base::inbox::Message;
@@ -21,7 +21,7 @@ use tandem_proto::command::{CommandId, CommandSpec};
 use tandem_proto::reply::Reply;
 use tandem_script::digest;
 
-/// Has a script run again from its beginning. The reply comes by the inbox of the client's worker.
+/// Restarts a script on the script thread. The reply arrives through the inbox of the client's worker.
 pub(super) fn begin(
     server: &Arc<Server>,
     session: &Session,
@@ -63,7 +63,7 @@ fn run(
         "slow script: other clients are refused until it ends; SCRIPT KILL or FUNCTION KILL ends it"
     );
     server.scripts.set_busy(Some(Arc::clone(&busy)));
-    // From then on no worker waits for a lock that the script has.
+    // After this, no worker can block on a lock that the script holds.
     server.await_workers(|| is_killed.load(Ordering::Relaxed));
     begin_turn(server, turn);
     let args: Vec<&[u8]> = busy.command.iter().map(Vec::as_slice).collect();
@@ -101,7 +101,7 @@ fn run(
     session.inbox.send(message);
 }
 
-/// The digest of a script, or the name of a function.
+/// Returns the digest of a script or the name of a function.
 fn name_of(id: CommandId, word: &[u8]) -> String {
     let name = match id {
         CommandId::Eval | CommandId::EvalRo => &digest(word),

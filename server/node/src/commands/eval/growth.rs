@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 /// Interval between two measurements. Shorter scripts are never measured.
 const PERIOD: Duration = Duration::from_millis(10);
-/// Growth that is too much on any machine: enough for the largest record of the smallest keys.
+/// Absolute limit of the growth. It suffices for the largest record, even one of very small keys.
 const GROWTH_BYTES_MAX: u64 = 4 << 30;
 
 /// Watches the resident memory of the process while a script runs.
@@ -19,7 +19,7 @@ pub(super) struct Growth {
 }
 
 impl Growth {
-    /// Returns the growth in bytes if it is too much.
+    /// Returns the growth in bytes if it exceeds the limit.
     pub(super) fn excess(&mut self, now: Instant) -> Option<u64> {
         if now < *self.next.get_or_insert(now + PERIOD) {
             return None;

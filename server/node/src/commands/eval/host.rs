@@ -12,16 +12,16 @@ use tandem_script::{Host, LogLevel};
 use tandem_store::StoreError;
 use tandem_store::hash::KEY_BYTES_MAX;
 
-/// Runs the commands of a script.
+/// The server's side of `redis.call` and the other callbacks of a script.
 pub(super) struct ScriptHost<'h, 'r, 'q, 'l, 'd> {
     running: &'h mut Running<'r, 'q, 'l, 'd>,
-    /// The database that it has selected.
+    /// The database that the script has selected.
     database: u32,
     is_read_only: bool,
     /// Declared keys, which are tracked from the first read on, because clients cache results under them.
     untracked: &'h [&'h [u8]],
     growth: Growth,
-    /// Why it was told to end.
+    /// Why the script was stopped.
     pub(super) stop: Option<Stop>,
 }
 
@@ -41,7 +41,7 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
         }
     }
 
-    /// Why a command is refused before it runs, in the order and the words of Redis (`scriptCall`).
+    /// Returns the error that rejects a command, with the order of checks and the wording of Redis's `scriptCall`.
     fn refusal(&mut self, named: Named, args: &[&[u8]]) -> Option<String> {
         let (server, spec) = (self.running.server, named.spec);
         if spec.flags.contains(Flags::NOSCRIPT) || manner(spec.id).is_none() {

@@ -23,7 +23,7 @@ pub(super) enum Body {
 }
 
 impl Body {
-    /// Whether it has asked for keys that were not named.
+    /// Returns the flag that records whether the code has accessed undeclared keys.
     pub(super) fn reaches_out(&self) -> &AtomicBool {
         match self {
             Self::Script(known) => &known.reaches_out,
@@ -31,7 +31,7 @@ impl Body {
         }
     }
 
-    /// Its flags; `None` for a script without.
+    /// Returns the declared flags; `None` for a script that declares none.
     pub(super) fn flags(&self) -> Option<ScriptFlags> {
         match self {
             Self::Script(known) => known.script.flags,
@@ -39,7 +39,7 @@ impl Body {
         }
     }
 
-    /// Finds what a command runs, if it is known.
+    /// Looks up the code of a command, without compiling anything.
     pub(super) fn known(server: &Server, step: Step<'_>) -> Option<Self> {
         let named = step.args[1];
         let digest: Digest = match step.spec.id {
@@ -56,7 +56,7 @@ impl Body {
         server.scripts.find(&digest).map(Self::Script)
     }
 
-    /// The same; compiles a script that is new.
+    /// Looks up the code of a command, and compiles a script that is not cached.
     fn find(
         server: &Server,
         interpreter: &mut Interpreter,
@@ -86,12 +86,12 @@ pub(super) struct Invocation<'q> {
     pub(super) body: Body,
     pub(super) keys: &'q [&'q [u8]],
     pub(super) arguments: &'q [&'q [u8]],
-    /// Whether it may not write: it says so, or the command does.
+    /// Whether writes are forbidden, by the script's flags or by a `_RO` command.
     pub(super) is_read_only: bool,
 }
 
 impl<'q> Invocation<'q> {
-    /// Reads a command, and checks what can be known before it runs. A script without flags is checked
+    /// Parses a command and performs the checks that are possible before it runs. A script without flags is checked
     /// command by command.
     pub(super) fn read(
         server: &Server,
@@ -100,7 +100,7 @@ impl<'q> Invocation<'q> {
         now: Stamp,
     ) -> Result<Self, String> {
         let is_function = matches!(step.spec.id, CommandId::FCall | CommandId::FCallRo);
-        // Redis looks for a function first, and for a script last.
+        // Redis looks up a function before it checks the arguments, and a script afterwards.
         let function = if is_function {
             Some(Body::find(server, interpreter, step, now)?)
         } else {

@@ -1,4 +1,4 @@
-//! Runs scripts as one of several commands, or alone.
+//! Runs a script, alone or inside a transaction.
 
 use super::host::ScriptHost;
 use super::invocation::{Body, Invocation};
@@ -17,7 +17,7 @@ use tandem_proto::reply::Reply;
 use tandem_script::{Script, ScriptFlags};
 use tandem_store::StoreError;
 
-/// Lets scripts run as long as other clients wait without being told.
+/// Limits the run time of scripts to the busy threshold.
 pub(crate) fn set_limit(server: &Server, turn: &mut Turn) {
     // Without an interpreter, the script itself is refused.
     if let Ok(interpreter) = interpreter(turn) {
@@ -49,7 +49,7 @@ pub(super) fn run_alone(
     atomic::run(server, session, bundle, run_script, reply, turn)
 }
 
-/// Whether a script or a function says that it writes nothing.
+/// Whether a script or function declares that it does not write.
 pub(crate) fn only_reads(server: &Server, step: Step<'_>, turn: &mut Turn) -> bool {
     if step.spec.id == CommandId::FCall {
         // The libraries may have changed since the last call.
@@ -70,7 +70,7 @@ pub(crate) fn only_reads(server: &Server, step: Step<'_>, turn: &mut Turn) -> bo
     flags.is_some_and(|flags| flags.contains(ScriptFlags::NO_WRITES))
 }
 
-/// Databases that scripts will lock as a whole, because they did so before.
+/// Returns the databases to lock as a whole, because their scripts have accessed undeclared keys before.
 pub(crate) fn reached_by(server: &Server, steps: &[Step<'_>]) -> Needs<'static> {
     let mut needs = Needs::default();
     for step in steps.iter().filter(|step| runs_script(step.spec.id)) {
@@ -82,7 +82,7 @@ pub(crate) fn reached_by(server: &Server, steps: &[Step<'_>]) -> Needs<'static> 
     needs
 }
 
-/// Runs a script as one of several commands, or a command about scripts.
+/// Runs a step that invokes or manages scripts.
 pub(crate) fn run_script(
     running: &mut Running<'_, '_, '_, '_>,
     step: Step<'_>,
@@ -94,7 +94,7 @@ pub(crate) fn run_script(
         return Ok(());
     }
     if server.observers.are_any() {
-        // Before the commands that it runs.
+        // `MONITOR` shows the script before its commands.
         let observers = &server.observers;
         observers.show(step.database, running.session.peer, step.args);
     }

@@ -51,7 +51,7 @@ pub(super) fn run(
     Ok(Flow::Next)
 }
 
-/// Starts the flush in the background. The reply comes by the inbox of the client's worker.
+/// Starts the flush in the background. The reply arrives through the inbox of the client's worker.
 fn run_apart(server: &Arc<Server>, session: &Session, databases: Vec<Arc<Database>>) {
     let (ticket, inbox) = (session.ticket(), Arc::clone(&session.inbox));
     let shared = Arc::clone(server);

@@ -1,4 +1,4 @@
-//! The metrics. Names, units and labels are stable. A test compares them with docs/metrics.md.
+//! The metrics. Names, units and labels are stable. A test compares them with the manual.
 
 use super::exposition::Page;
 use super::subject::Subject;

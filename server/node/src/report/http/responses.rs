@@ -136,9 +136,8 @@ fn readiness(subject: &Subject) -> Result<&'static str, String> {
     serves(&server)
 }
 
-/// A primary remains ready while it rejects writes for a temporary reason (too few replicas, a full
-/// disk), so that clients can read and see the error.
-/// by itself (too few replicas, a full disk): its reads, and its error, must remain in reach.
+/// A primary remains ready while it rejects writes for a temporary reason (too few replicas, a full disk), so that
+/// clients can still read and see the error.
 fn serves(server: &Server) -> Result<&'static str, String> {
     if let Some(reason) = server.accepting.failure(Duration::ZERO) {
         return Err(format!("connections are not accepted: {reason}"));

@@ -12,7 +12,7 @@ pub(super) fn field(out: &mut String, name: &str, value: impl std::fmt::Display)
     let _ = write!(out, "{name}:{value}\r\n");
 }
 
-/// Formats a size in bytes as Redis does for people.
+/// Formats a size in Redis's human-readable notation.
 pub(super) fn human(bytes: u64) -> String {
     const UNITS: [(u64, &str); 4] = [
         (1 << 40, "T"),
