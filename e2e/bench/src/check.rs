@@ -1,4 +1,4 @@
-//! Whether a server holds what was loaded into it.
+//! Loads keys into a server, and checks that it still has them.
 
 use anyhow::{Context, Result, ensure};
 use tandem_proto::Value;
@@ -8,15 +8,15 @@ use super::request::{Operation, Order, Requests, Values, key_name};
 use super::server::Server;
 use tandem_e2e::client::Client;
 
-/// Keys whose values are compared.
+/// Number of keys whose values are compared.
 const SAMPLES: usize = 1000;
 
-/// Loads `count` keys by plain SET, each once; gives SETs a second.
+/// Loads `count` keys with one SET each, and returns the SETs per second.
 pub fn load_keys(server: &Server, count: u64, value_bytes: usize) -> Result<f64> {
     load_range(server, Operation::Set, 0..count, value_bytes)
 }
 
-/// Loads a range of numbers, each once; gives commands a second.
+/// Loads each number of a range once, and returns the commands per second.
 pub fn load_range(
     server: &Server,
     operation: Operation,
@@ -26,7 +26,7 @@ pub fn load_range(
     load_each(server, &Requests::new(operation, value_bytes), numbers)
 }
 
-/// Sends the request of each number once; gives commands a second.
+/// Sends one request for each number, and returns the commands per second.
 pub fn load_each(
     server: &Server,
     requests: &Requests,
@@ -43,14 +43,14 @@ pub fn load_each(
     Ok(load.run().with_context(|| server.name())?.rate())
 }
 
-/// Gives the number of keys.
+/// Returns the number of keys.
 pub fn key_count(client: &mut Client) -> Result<u64> {
     let reply = client.ask(["DBSIZE"])?;
     let count = reply.as_integer().context("DBSIZE is no number")?;
     Ok(count as u64)
 }
 
-/// Compares a thousand random values of `count` loaded keys with what was loaded.
+/// Compares a thousand random values of the `count` loaded keys with the values that were written.
 pub fn samples_are_whole(client: &mut Client, count: u64, values: &Values) -> Result<()> {
     let mut random = fastrand::Rng::with_seed(count);
     let sample: Vec<u64> = (0..SAMPLES).map(|_| random.u64(..count)).collect();
@@ -72,7 +72,7 @@ pub fn samples_are_whole(client: &mut Client, count: u64, values: &Values) -> Re
     Ok(())
 }
 
-/// Reads all `count` loaded keys; gives GETs a second, or the number of keys that are gone.
+/// Reads all `count` loaded keys and returns the GETs per second. Fails if keys are missing.
 pub fn read_all(server: &Server, count: u64) -> Result<f64> {
     let requests = Requests::new(Operation::Get, 0);
     let load = Load {

@@ -62,8 +62,8 @@ pub fn run(settings: &Settings, table: &mut Table) {
     }
 }
 
-/// Gives the bytes by which `count` requests increase the resident memory. Some more
-/// are sent before, so that the buffers of log and connections have their size.
+/// Returns the bytes by which `count` requests increase the resident memory. A warm-up first grows the buffers of the
+/// log and the connections to their final size.
 fn growth(settings: &Settings, kind: Kind, requests: &Requests, count: u64) -> Result<u64> {
     settings.ensure_time()?;
     let server = Server::start(settings, kind, Fsync::Everysec)?;

@@ -21,7 +21,7 @@ enum Access {
     Add,
     /// This command reads random ones.
     Read(&'static str),
-    /// This command uses one up.
+    /// This command removes one element.
     Take(&'static str),
 }
 
@@ -68,10 +68,10 @@ const CASES: &[(&str, &str, Access)] = &[
     ("SETBIT, bitmaps of 250 B", "SETBIT bit:#### 1~~~ 1", Update),
 ];
 
-/// Elements that are there at least while a command is measured.
+/// Minimum number of elements while a command is measured.
 const ELEMENTS: u64 = 400_000;
 
-/// Measures each case at each pipeline.
+/// Measures each case at each pipeline depth.
 pub fn run(settings: &Settings, table: &mut Table) {
     for case in CASES.iter().filter(|case| settings.wants_row(case.0)) {
         if let Err(error) = measure(settings, *case, table) {
@@ -80,7 +80,7 @@ pub fn run(settings: &Settings, table: &mut Table) {
     }
 }
 
-/// Gives the number of requests per round.
+/// Returns the number of requests per round.
 fn round_size(settings: &Settings, pipeline: usize) -> u64 {
     pipeline.min(10) as u64 * if settings.quick { 20_000 } else { 100_000 }
 }
@@ -112,7 +112,7 @@ fn measure(
     let cpu = || anyhow::Ok((cpu_seconds(redis.id())?, cpu_seconds(tandem.id())?));
     for &pipeline in &settings.pipeline {
         let (count_max, mut pairs) = (round_size(settings, pipeline), Vec::new());
-        // Taken over all rounds, so that background work between them counts.
+        // CPU time is measured across all rounds, to include background work between them.
         let before = cpu()?;
         for _ in 0..settings.rounds {
             let order = match access {

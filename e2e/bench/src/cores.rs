@@ -1,21 +1,21 @@
-//! Which processor cores the two sides have: the load the last one, servers all others. Both
-//! servers are treated alike, and neither loses time to the load beside it.
+//! CPU affinity: the load generator runs on the last core, and the servers on all others. Both servers get the same
+//! cores, and neither competes with the load generator.
 
 use std::sync::LazyLock;
 
 use anyhow::{Context, Result};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
-/// Who runs.
+/// The kind of process that is pinned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
-    /// This program.
+    /// The load generator, which is this program.
     Load,
-    /// A server; threads and children inherit what the thread that starts them has.
+    /// A server. It inherits the affinity of the thread that starts it.
     Server,
 }
 
-/// The cores that this program was given, in order.
+/// The cores that this program may use, in order.
 static GIVEN: LazyLock<Vec<usize>> = LazyLock::new(|| {
     let given = sched_getaffinity(None).unwrap_or_default();
     (0..CpuSet::MAX_CPU)
@@ -23,8 +23,8 @@ static GIVEN: LazyLock<Vec<usize>> = LazyLock::new(|| {
         .collect()
 });
 
-/// Keeps this thread, and what it starts from now on, to the cores of a side. With one core there
-/// is nothing to choose.
+/// Pins this thread, and the threads and processes that it starts later, to the cores of `side`. Does nothing on a
+/// single core.
 pub fn keep_to(side: Side) -> Result<()> {
     let Some((last, others)) = GIVEN.split_last().filter(|(_, rest)| !rest.is_empty()) else {
         return Ok(());

@@ -1,11 +1,11 @@
-//! Where and with what was measured: the head of the report.
+//! The header of the report, which describes the machine and the programs.
 
 use std::path::Path;
 use std::process::Command;
 
 use super::settings::Settings;
 
-/// Gives the head of the report; what cannot be found out is said to be unknown.
+/// Returns the header of the report. Facts that cannot be determined are shown as unknown.
 pub fn header(settings: &Settings) -> String {
     let tandem = settings.tandem_path().unwrap_or_default();
     let commit = output("git", &["rev-parse", "HEAD"]);
@@ -48,7 +48,7 @@ fn cpu_model() -> Option<String> {
     Some(line.split_once(':')?.1.trim().to_owned())
 }
 
-/// Gives the first line a program prints, if it prints one and succeeds.
+/// Returns the first line of a program's output, if the program succeeds.
 fn output(program: &str, args: &[&str]) -> Option<String> {
     let output = Command::new(program).args(args).output().ok()?;
     let text = String::from_utf8_lossy(&output.stdout);

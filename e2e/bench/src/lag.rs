@@ -1,7 +1,7 @@
-//! Section 3: how long a write takes to be seen on the other side, under load.
+//! Section 3: replication lag under load.
 //!
 //! ```text
-//! load ──20 k SET/s──▶ source ──link──▶ target ◀── GET, again and again
+//! load ──20 k SET/s──▶ source ──link──▶ target ◀── GET, polled
 //! probe ─── SET n ────▶   └──────── delay: from sending n until n is read ────────┘
 //! ```
 
@@ -18,20 +18,20 @@ use super::table::{Better, Table, percentile};
 use tandem_e2e::client::{Client, wait_for};
 use tandem_e2e::story::ports;
 
-/// Writes a second beside the probe.
+/// Background writes per second.
 const LOAD_RATE: f64 = 20_000.0;
-/// Bytes of the values of the load.
+/// Size of the values of the background writes.
 const VALUE_BYTES: usize = 100;
-/// The key of the probe, and the one that shows that a link is up.
+/// The key that the probe writes. It also serves to detect that a link is up.
 const PROBE_KEY: &str = "lag:probe";
 /// How long a link may take to come up.
 const LINK_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long one write may take to be seen.
+/// Timeout for one write to become visible on the target.
 const DELAY_MAX: Duration = Duration::from_secs(10);
-/// Pause between two reads of the probe, so that the probe is no load of its own.
+/// Pause between two reads of the probe key, so that polling adds no significant load.
 const READ_INTERVAL: Duration = Duration::from_micros(50);
 
-/// Measures a replica of each, and a double master beside Redis' replica.
+/// Measures a replica of each server, and compares a pair of masters with the Redis replica.
 pub fn run(settings: &Settings, table: &mut Table) {
     let redis = Pair::replica(settings, Kind::Redis);
     let replica = Pair::replica(settings, Kind::Tandem);
@@ -70,7 +70,7 @@ fn compare(
     table.add_measured(Better::Lower, &delays, &rounds);
 }
 
-/// A source and a target that follows it.
+/// A source, and a target that replicates from it.
 struct Pair {
     source: Server,
     target: Server,
@@ -115,7 +115,7 @@ impl Pair {
         Ok(pair)
     }
 
-    /// Waits until what is written on one side is seen on the other.
+    /// Waits until a write on one side is visible on the other.
     fn wait_for_link(&self, both_ways: bool) -> Result<()> {
         let mut ends = vec![(&self.source, &self.target)];
         if both_ways {
@@ -137,7 +137,7 @@ impl Pair {
         Ok(())
     }
 
-    /// Gives p50 and p99 in milliseconds.
+    /// Returns p50 and p99 in milliseconds.
     fn measure(&self, settings: &Settings, round: u64) -> Result<Vec<f64>> {
         settings.ensure_time()?;
         let stop = AtomicBool::new(false);
@@ -169,7 +169,7 @@ impl Pair {
             .to_vec())
     }
 
-    /// Probes for a time; gives the delays in microseconds.
+    /// Probes for `time`, and returns the delays in microseconds.
     fn probe(&self, time: Duration, round: u64) -> Result<Vec<u32>> {
         let mut writer = self.source.client()?;
         let mut reader = self.target.client()?;
@@ -192,7 +192,7 @@ impl Pair {
                 std::thread::sleep(READ_INTERVAL);
             }
             delays_us.push(u32::try_from(sent.elapsed().as_micros()).unwrap_or(u32::MAX));
-            // Not in step with the bursts of the load.
+            // Jitter keeps the probe from synchronising with the bursts of the load.
             std::thread::sleep(Duration::from_micros(500 + random.u64(..2000)));
         }
         Ok(delays_us)

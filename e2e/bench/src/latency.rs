@@ -118,7 +118,8 @@ pub fn run(settings: &Settings, table: &mut Table) {
     }
 }
 
-/// Measures a hash that is written to during a checkpoint. Redis has no limit, under which it would refuse the writes.
+/// Measures writes to a hash during a checkpoint. Redis runs without a memory limit, because it would reject the
+/// writes.
 fn measure_checkpoint(settings: &Settings, kind: Kind) -> Result<Vec<f64>> {
     settings.ensure_time()?;
     let limit = ["--maxmemory", "64mb"].map(str::to_owned);
@@ -166,8 +167,8 @@ fn measure(settings: &Settings, kind: Kind, case: &Case) -> Result<Vec<f64>> {
     Ok(figures)
 }
 
-/// Sends batches whose numbers are spread over all elements. Gives the median and the longest time of
-/// a batch in milliseconds.
+/// Sends batches whose numbers are spread over all elements. Returns the median and the longest time of a batch in
+/// milliseconds.
 fn time(
     stream: &mut TcpStream,
     line: &str,

@@ -19,63 +19,62 @@ use mio::{Events, Interest, Poll, Token};
 use super::request::{Order, Requests};
 use super::scan::ReplyScanner;
 
-/// Connections of a load that does not say otherwise.
+/// Default number of connections.
 pub const CONNECTIONS: usize = 50;
-/// Bytes taken in by one read.
+/// Size of the read buffer.
 const READ_BYTES: usize = 64 << 10;
-/// A server that is silent for so long is given up.
+/// The load fails if the server sends nothing for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// How precisely arrivals are timed; the timer of epoll has no finer step.
+/// Resolution of arrival times, which is that of the epoll timeout.
 const ARRIVAL_STEP: Duration = Duration::from_millis(1);
 
-/// What to send, how fast and how long. It ends when the first of its limits is reached; with none
-/// it would not end.
+/// The requests, rate and limits of a load. It ends at the first limit that it reaches, so it needs at least one.
 #[derive(Debug)]
 pub struct Load<'a> {
-    /// The server.
+    /// Address of the server.
     pub address: SocketAddr,
-    /// The requests.
+    /// Template of the requests.
     pub requests: &'a Requests,
-    /// Their numbers; ends the load if it ends.
+    /// Sequence of request numbers. The load ends when it is exhausted.
     pub order: Order,
-    /// Connections at once.
+    /// Number of concurrent connections.
     pub connections: usize,
     /// Requests per batch.
     pub pipeline: usize,
-    /// Most requests.
+    /// Maximum number of requests.
     pub count_max: u64,
-    /// Longest time.
+    /// Maximum duration.
     pub time_max: Option<Duration>,
-    /// Arrivals a second; `None`: as fast as replies come.
+    /// Arrivals per second, or `None` for a closed loop.
     pub rate: Option<f64>,
     /// Ends the load once set.
     pub stop: Option<&'a AtomicBool>,
 }
 
-/// What a load has seen.
+/// The measurements of a load.
 #[derive(Debug, Default)]
 pub struct LoadReport {
     /// Requests answered.
     pub requests: u64,
     /// Time from the first request to the last reply.
     pub elapsed: Duration,
-    /// Null replies among them.
+    /// Number of null replies.
     pub nulls: u64,
-    /// Microseconds from arrival to reply, of loads with a rate; in order of replies.
+    /// Microseconds from arrival to reply, in the order of the replies. Only for loads with a rate.
     pub latencies_us: Vec<u32>,
-    /// The longest of them by the second of the reply.
+    /// The highest latency of each second, by the time of the reply.
     pub worst_us: Vec<u32>,
 }
 
 impl LoadReport {
-    /// Gives requests a second.
+    /// Returns the requests per second.
     pub fn rate(&self) -> f64 {
         self.requests as f64 / self.elapsed.as_secs_f64().max(1e-9)
     }
 }
 
 impl<'a> Load<'a> {
-    /// Makes a load of fifty connections without limits.
+    /// Creates a load of fifty connections without limits.
     pub fn new(address: SocketAddr, requests: &'a Requests, order: Order) -> Self {
         Self {
             address,
@@ -90,7 +89,7 @@ impl<'a> Load<'a> {
         }
     }
 
-    /// Sends it and waits for all replies.
+    /// Sends the requests and waits for all replies.
     pub fn run(self) -> Result<LoadReport> {
         let address = self.address;
         Driver::new(self)
@@ -98,7 +97,7 @@ impl<'a> Load<'a> {
             .with_context(|| format!("the load on {address} failed"))
     }
 
-    /// Tells whether a limit is reached.
+    /// Whether a limit has been reached.
     fn is_over(&self, elapsed: Duration, sent: u64) -> bool {
         sent >= self.count_max
             || self.time_max.is_some_and(|time_max| elapsed >= time_max)
@@ -110,9 +109,9 @@ struct Connection {
     stream: TcpStream,
     scanner: ReplyScanner,
     out: Vec<u8>,
-    /// Bytes of `out` that the kernel took.
+    /// Bytes of `out` that have been written to the socket.
     written: usize,
-    /// Replies still to come.
+    /// Number of outstanding replies.
     waiting: u64,
     /// When the batch in flight arrived.
     arrived: Instant,
@@ -123,7 +122,7 @@ struct Driver<'a> {
     poll: Poll,
     connections: Vec<Connection>,
     idle: Vec<usize>,
-    /// Arrivals that no connection was free for.
+    /// Arrivals that are waiting for an idle connection.
     queue: VecDeque<Instant>,
     /// Arrivals so far.
     arrivals: u64,
@@ -205,7 +204,7 @@ impl<'a> Driver<'a> {
         Ok(self.report)
     }
 
-    /// Hands batches to idle connections; gives false when the numbers have ended.
+    /// Assigns batches to idle connections. Returns false once the request numbers are exhausted.
     fn issue(&mut self, now: Instant) -> Result<bool> {
         if let Some(rate) = self.load.rate {
             let due = ((now - self.start).as_secs_f64() * rate) as u64;
@@ -273,7 +272,7 @@ impl<'a> Driver<'a> {
 }
 
 impl Connection {
-    /// Writes what the kernel takes.
+    /// Writes as much as the socket accepts.
     fn write(&mut self) -> Result<()> {
         while self.written < self.out.len() {
             match self.stream.write(&self.out[self.written..]) {
@@ -286,7 +285,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Reads all that is there; gives the number of replies that ended.
+    /// Reads all available bytes, and returns the number of completed replies.
     fn read(&mut self, buffer: &mut [u8]) -> Result<u64> {
         let mut replies = 0;
         loop {
@@ -294,7 +293,7 @@ impl Connection {
                 Ok(0) => bail!("the server closed the connection"),
                 Ok(count) => {
                     replies += self.scanner.feed(&buffer[..count])?;
-                    // epoll(7): a read that was cut short has emptied a stream socket.
+                    // epoll(7): a short read means that a stream socket is drained.
                     if count < buffer.len() {
                         return Ok(replies);
                     }

@@ -1,4 +1,4 @@
-//! `bench`: Redis and Tandem side by side; the table row by row as it is measured.
+//! `bench`: compares Redis and Tandem, and prints each row of the table as soon as it is measured.
 
 use std::io::Write;
 

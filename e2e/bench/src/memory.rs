@@ -11,7 +11,7 @@ use super::usage::resident_bytes;
 
 /// Bytes of the values.
 const VALUE_BYTES: usize = 100;
-/// Writes after which the log is measured: few, so that nothing of it is purged yet.
+/// Number of writes after which the log is measured. It is small enough that no log has been purged yet.
 const LOGGED: u64 = 100_000;
 
 /// Measures strings, then hashes, each in fresh servers.

@@ -1,4 +1,4 @@
-//! A queue through ten million rounds of LPUSH and RPOP: time, memory and disk must stay level.
+//! Ten million rounds of LPUSH and RPOP on a queue, during which time, memory and disk usage should stay constant.
 
 use anyhow::Result;
 use tandem_e2e::story::ports;

@@ -1,4 +1,4 @@
-//! redis-benchmark, the load generator everybody knows. It is itself the limit at pipeline 1.
+//! redis-benchmark, as a reference load generator. At pipeline depth 1, it is itself the bottleneck.
 
 use std::process::Command;
 
@@ -8,7 +8,7 @@ use super::request::Operation;
 use super::server::Server;
 use super::settings::Settings;
 
-/// Gives requests a second by redis-benchmark, for SET and GET.
+/// Returns the requests per second that redis-benchmark measures for SET and GET.
 pub fn run(
     settings: &Settings,
     server: &Server,

@@ -1,5 +1,5 @@
-//! Requests as bytes: a template of fixed length, copied into a batch, with key, field and value
-//! patched in place. The value of a key follows from the key, so that a reader can check it.
+//! Encodes requests by copying a fixed-length template into a batch and patching key, field and value in place. Values
+//! are derived from their keys, so that a reader can verify them.
 
 use std::ops::Range;
 
@@ -9,9 +9,9 @@ use tandem_proto::value::encode_command;
 pub const KEY_BYTES: usize = 16;
 /// Fields of a hash.
 pub const FIELDS_PER_HASH: u64 = 10;
-/// Digits at the end of a key that name it.
+/// Number of digits at the end of a key that identify it.
 const KEY_DIGITS: usize = 12;
-/// Random bytes that values are cut from.
+/// Size of the pool of random bytes from which values are sliced.
 const POOL_BYTES: usize = 256 << 10;
 
 /// A command of the load.
@@ -29,7 +29,7 @@ pub enum Operation {
     HsetOne,
 }
 
-/// Values that are no two alike, and follow from a number.
+/// Distinct values, each derived from a number.
 #[derive(Debug)]
 pub struct Values {
     pool: Vec<u8>,
@@ -37,7 +37,7 @@ pub struct Values {
 }
 
 impl Values {
-    /// Makes values of `size` bytes.
+    /// Creates values of `size` bytes.
     pub fn new(size: usize) -> Self {
         let mut random = fastrand::Rng::with_seed(0x7a6e_d300);
         let printable = |bits: u64| b'!' + (bits % 90) as u8;
@@ -47,19 +47,19 @@ impl Values {
         Self { pool, size }
     }
 
-    /// Gives the value that belongs to number `index`.
+    /// Returns the value for number `index`.
     pub fn of(&self, index: u64) -> &[u8] {
         let at = (index.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40) as usize % POOL_BYTES;
         &self.pool[at..at + self.size]
     }
 
-    /// Gives the bytes of one value.
+    /// Returns the size of a value in bytes.
     pub fn size(&self) -> usize {
         self.size
     }
 }
 
-/// Gives the name of the key that a plain SET gives to number `index`.
+/// Returns the key that a plain SET writes for number `index`.
 pub fn key_name(index: u64) -> String {
     format!("key:{index:0KEY_DIGITS$}")
 }
@@ -145,19 +145,19 @@ fn patch_digits(digits: &mut [u8], mut number: u64) {
     }
 }
 
-/// Which numbers the requests of a load take.
+/// The sequence of request numbers of a load.
 #[derive(Debug, Clone)]
 pub enum Order {
     /// Each number from `next` up to `end`, exclusive, once.
     Each {
         /// The next number.
         next: u64,
-        /// The first number beyond.
+        /// The exclusive upper bound.
         end: u64,
     },
-    /// Any number below `below`, without end.
+    /// An endless sequence of random numbers less than `below`.
     Random {
-        /// The first number beyond.
+        /// The exclusive upper bound.
         below: u64,
         /// The generator.
         random: fastrand::Rng,
@@ -165,12 +165,12 @@ pub enum Order {
 }
 
 impl Order {
-    /// Takes each number below `end` once.
+    /// Yields each number less than `end` once.
     pub fn each(end: u64) -> Self {
         Self::Each { next: 0, end }
     }
 
-    /// Takes random numbers below `below`.
+    /// Yields random numbers less than `below`.
     pub fn random(below: u64, seed: u64) -> Self {
         Self::Random {
             below,
@@ -178,7 +178,7 @@ impl Order {
         }
     }
 
-    /// Gives the next number, `None` after the last.
+    /// Returns the next number, or `None` after the last.
     pub fn take(&mut self) -> Option<u64> {
         match self {
             Self::Each { next, end } if *next < *end => {
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn each_order_ends_and_random_order_stays_below() {
+    fn sequential_order_ends_and_random_order_stays_within_its_bound() {
         let mut order = Order::each(3);
         assert_eq!(
             std::iter::from_fn(|| order.take()).collect::<Vec<_>>(),

@@ -1,4 +1,4 @@
-//! Section 5: kill -9, start again on the same data, and what is there when.
+//! Section 5: the time from a restart after kill -9 until the data is readable.
 
 use std::time::{Duration, Instant};
 
@@ -13,10 +13,10 @@ use tandem_e2e::client::wait_for;
 
 /// Bytes of the values.
 const VALUE_BYTES: usize = 100;
-/// How long the data may take to be there.
+/// Timeout for the data to become readable.
 const READABLE_TIMEOUT: Duration = Duration::from_mins(5);
 
-/// Measures several kills on one data set; before each, every key is written once more.
+/// Measures several kills on one data set. Every key is rewritten before each kill.
 pub fn run(settings: &Settings, table: &mut Table) {
     let count = settings.key_count();
     let mut servers = KINDS.map(|kind| start(settings, kind));
@@ -45,7 +45,7 @@ pub fn run(settings: &Settings, table: &mut Table) {
 
 fn start(settings: &Settings, kind: Kind) -> Result<Server> {
     let port = tandem_e2e::story::ports::free()?;
-    // As Redis comes: the append-only file is rewritten when it has doubled.
+    // Redis keeps its default, and rewrites the append-only file when that has doubled.
     let more: Vec<String> = match kind {
         Kind::Redis => ["--auto-aof-rewrite-percentage", "100"]
             .map(str::to_owned)
@@ -55,7 +55,7 @@ fn start(settings: &Settings, kind: Kind) -> Result<Server> {
     Server::start_on(settings, kind, Fsync::Everysec, port, &more)
 }
 
-/// Gives milliseconds until PONG and until all is readable, and GETs a second over all keys.
+/// Returns the milliseconds until PONG and until all data is readable, and the GETs per second over all keys.
 fn measure(server: &mut Server, count: u64) -> Result<Vec<f64>> {
     load_keys(server, count, VALUE_BYTES)?;
     let values = Values::new(VALUE_BYTES);

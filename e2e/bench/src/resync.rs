@@ -21,19 +21,19 @@ use super::usage::PeakMemory;
 use tandem_e2e::client::{Client, wait_for};
 use tandem_e2e::story::{Instance, ports};
 
-/// Writes a second to each side that takes them.
+/// Writes per second to each writable side.
 const LOAD_RATE: f64 = 5_000.0;
 /// How long one resync may take.
 const RESYNC_TIMEOUT: Duration = Duration::from_mins(10);
-/// How much longer than the program one may take that has begun.
+/// How long a running resync may continue beyond the program's time limit.
 const RESYNC_GRACE: Duration = Duration::from_secs(20);
-/// Up to so many bytes a resync is repeated for the middle figure.
+/// Resyncs of up to this many bytes are repeated, to report a median.
 const REPEATED_BYTES_MAX: u64 = 200_000_000;
 const MB: f64 = 1e6;
-/// The delays that are told, with their names.
+/// The reported latency percentiles, with their names.
 const SHARES: [(f64, &str); 4] = [(0.5, "p50"), (0.99, "p99"), (0.999, "p99.9"), (1.0, "max")];
 
-/// What is moved, and how it is called.
+/// The data to transfer, and the name of its rows.
 struct Case<'s> {
     settings: &'s Settings,
     count: u64,
@@ -82,7 +82,7 @@ impl Case<'_> {
         table.add_own(&rows, &measured);
     }
 
-    /// Gives MB/s, delays in ms, and both peaks in MB.
+    /// Returns MB/s, latencies in ms, and the peak memory of both servers in MB.
     fn measure_replica(&self, kind: Kind) -> Result<Vec<f64>> {
         self.settings.ensure_time()?;
         let source = Server::start(self.settings, kind, Fsync::Everysec)?;
@@ -105,7 +105,7 @@ impl Case<'_> {
         Ok(figures)
     }
 
-    /// Gives MB/s, delays at the source and at the target in ms.
+    /// Returns MB/s, and the latencies at the source and at the target in ms.
     fn measure_pair(&self) -> Result<Vec<f64>> {
         self.settings.ensure_time()?;
         let ports = [ports::free()?, ports::free()?];
@@ -198,7 +198,7 @@ fn delay_rows(name: &str, side: &str) -> Vec<String> {
         .collect()
 }
 
-/// Makes `target` a replica of `source` and gives the time until it holds all and follows.
+/// Makes `target` a replica of `source`, and returns the time until it has all data and is streaming.
 fn become_replica(
     source: &Server,
     target: &Server,
@@ -221,8 +221,7 @@ fn become_replica(
     Ok(start.elapsed())
 }
 
-/// Names each to the other, asks for a merge of the source's state, and gives the time until that is
-/// in force.
+/// Makes the servers peers, requests a merge of the source's state, and returns the time until the merge is complete.
 fn become_peers(source: &Server, target: &Server, time_max: Duration) -> Result<Duration> {
     for (own, peer, peer_id) in [(source, target, "2"), (target, source, "1")] {
         let port = peer.port().to_string();

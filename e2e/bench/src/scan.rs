@@ -1,17 +1,17 @@
-//! The reply scanner of the load generator: counts RESP2 replies without building them. One per
-//! connection; it keeps what is unfinished.
+//! Counts RESP2 replies without decoding them. Each connection has a scanner, which keeps the state of an incomplete
+//! reply.
 
-/// Longest line that is waited for: an error's text.
+/// Maximum length of a buffered line, such as an error message.
 const LINE_BYTES_MAX: usize = 4 << 10;
 
-/// What was seen of one connection's replies.
+/// The scanning state of one connection.
 #[derive(Debug, Default)]
 pub struct ReplyScanner {
-    /// Bytes of a byte string, with its end of line, that are still to come.
+    /// Remaining bytes of a bulk string, including its CRLF.
     skip: usize,
-    /// Start of a line whose end has not come.
+    /// The beginning of an incomplete line.
     line: Vec<u8>,
-    /// Elements of unfinished arrays that are still to come.
+    /// Remaining elements of incomplete arrays.
     nested: usize,
     /// Null replies and empty arrays seen.
     pub nulls: u64,
@@ -26,16 +26,16 @@ pub enum ScanError {
         /// The error's text.
         text: String,
     },
-    /// The bytes are no reply.
+    /// The bytes are not valid RESP2.
     #[error("unexpected reply line `{line}`")]
     UnexpectedReply {
-        /// The line, up to its end.
+        /// The offending line.
         line: String,
     },
 }
 
 impl ReplyScanner {
-    /// Takes in the next bytes; gives the number of replies that ended in them.
+    /// Consumes the next bytes, and returns the number of replies that they complete.
     pub fn feed(&mut self, mut bytes: &[u8]) -> Result<u64, ScanError> {
         let mut replies = 0;
         loop {
@@ -71,13 +71,13 @@ impl ReplyScanner {
         }
     }
 
-    /// Notes the end of a value; gives 1 if a reply ends with it.
+    /// Records the end of a value. Returns 1 if that completes a reply.
     fn end_value(&mut self) -> u64 {
         self.nested = self.nested.saturating_sub(1);
         u64::from(self.nested == 0)
     }
 
-    /// Takes one whole line; gives 1 if a reply ends with it.
+    /// Consumes a complete line. Returns 1 if that completes a reply.
     fn take_line(&mut self, line: &[u8]) -> Result<u64, ScanError> {
         match *line {
             [b'+' | b':', .., b'\r', b'\n'] => Ok(self.end_value()),
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn error_reply_is_told_with_its_text() {
+    fn error_reply_is_reported_with_its_text() {
         let mut scanner = ReplyScanner::default();
         assert_eq!(scanner.feed(b"+OK\r\n-READONLY You"), Ok(1));
         let told = scanner.feed(b" can't\r\n").unwrap_err();

@@ -17,16 +17,16 @@ use tandem_e2e::story::ports;
 /// How long a start may take, recovery included.
 const START_TIMEOUT: Duration = Duration::from_mins(5);
 
-/// Which of the two.
+/// The server under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// The system's Redis.
     Redis,
-    /// Ours.
+    /// This project's server.
     Tandem,
 }
 
-/// The order within a pair of measurements.
+/// The order in which the servers are measured.
 pub const KINDS: [Kind; 2] = [Kind::Redis, Kind::Tandem];
 
 /// When the log is made durable.
@@ -39,7 +39,7 @@ pub enum Fsync {
 }
 
 impl Fsync {
-    /// Gives the value of `appendfsync`.
+    /// Returns the value of `appendfsync`.
     pub fn word(self) -> &'static str {
         match self {
             Self::Everysec => "everysec",
@@ -55,7 +55,7 @@ pub struct Server {
     port: u16,
     command: Vec<String>,
     is_pinned: bool,
-    // Before the directory: what runs ends before what it writes to goes.
+    // Declared before the directory, so that the process is killed before its files are removed.
     process: ServerProcess,
     directory: ScratchDirectory,
 }
@@ -66,7 +66,7 @@ impl Server {
         Self::start_on(settings, kind, fsync, ports::free()?, &[])
     }
 
-    /// As [`Self::start`], on a given port and with more arguments.
+    /// Like [`Self::start`], on a given port and with more arguments.
     pub fn start_on(
         settings: &Settings,
         kind: Kind,
@@ -96,8 +96,7 @@ impl Server {
             add(["--bind", "127.0.0.1"]);
             add(["--appendonly", "yes"]);
             add(["--save", ""]);
-            // No rewrite in the middle of a cell, and no wait for more replicas: both are to
-            // Redis' advantage.
+            // Disable rewrites during a measurement, and the wait for more replicas. Both settings favour Redis.
             add(["--auto-aof-rewrite-percentage", "0"]);
             add(["--repl-diskless-sync-delay", "0"]);
         } else {
@@ -118,7 +117,7 @@ impl Server {
         Ok(server)
     }
 
-    /// Ends the server with SIGKILL.
+    /// Kills the server with SIGKILL.
     pub fn kill(&mut self) {
         self.process.kill();
     }
@@ -129,7 +128,7 @@ impl Server {
         Ok(())
     }
 
-    /// Waits until PING is answered with PONG, or the process has ended.
+    /// Waits until the server answers PING with PONG, or exits.
     pub fn wait_until_it_answers(&mut self) -> Result<()> {
         let address = self.address();
         let what = format!("the first PONG of {:?}", self.kind);
@@ -150,27 +149,27 @@ impl Server {
         Ok(())
     }
 
-    /// Gives which of the two it is.
+    /// Returns whether this is Redis or Tandem.
     pub fn kind(&self) -> Kind {
         self.kind
     }
 
-    /// Gives its name, for errors.
+    /// Returns the name for error messages.
     pub fn name(&self) -> String {
         format!("{:?}", self.kind)
     }
 
-    /// Gives the client port.
+    /// Returns the client port.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Gives the client address.
+    /// Returns the client address.
     pub fn address(&self) -> SocketAddr {
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.port))
     }
 
-    /// Gives the process id.
+    /// Returns the process id.
     pub fn id(&self) -> u32 {
         self.process.id()
     }
@@ -180,7 +179,7 @@ impl Server {
         Client::connect(self.address())
     }
 
-    /// Gives the bytes in the log's files: Redis' append-only files, Tandem's `log` directories.
+    /// Returns the size of the log: the append-only files of Redis, or the `log` directories of Tandem.
     pub fn log_bytes(&self) -> Result<u64> {
         let name = match self.kind {
             Kind::Redis => "appendonlydir",
@@ -190,7 +189,7 @@ impl Server {
         directory_bytes(&data, &|path| path.iter().any(|part| part == name))
     }
 
-    /// Gives the bytes in all files of the data directory.
+    /// Returns the total size of the files in the data directory.
     pub fn data_bytes(&self) -> Result<u64> {
         directory_bytes(&self.directory.path().join("data"), &|_| true)
     }
@@ -217,7 +216,7 @@ fn directory_bytes(directory: &Path, counts: &dyn Fn(&Path) -> bool) -> Result<u
             .with_context(|| format!("failed to list `{}`", directory.display()))?;
         for entry in listed {
             let path = entry?.path();
-            // A file may go while we look.
+            // A file may be deleted during the walk.
             match std::fs::symlink_metadata(&path) {
                 Ok(met) if met.is_dir() => open.push(path),
                 Ok(met) if counts(&path) => bytes += met.len(),

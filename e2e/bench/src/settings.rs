@@ -1,4 +1,4 @@
-//! What the benchmark was asked to do.
+//! The command line of the benchmark.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ pub enum Section {
     Queue,
     /// Replication delay under load.
     Lag,
-    /// Full resync while written to.
+    /// Full resync under write load.
     Resync,
     /// Restart after kill -9.
     Restart,
@@ -47,13 +47,13 @@ pub struct Settings {
     /// Random keys [default: 1000000, with --quick 400000]
     #[arg(long)]
     pub keys: Option<u64>,
-    /// Shorter cells, fewer keys, no redis-benchmark beside the own load: the table of the docs
+    /// Shorter cells, fewer keys and no redis-benchmark, as for the table in the manual
     #[arg(long)]
     pub quick: bool,
-    /// Seconds after which nothing more is begun; what is left out says so [default: 3600, with --quick 720]
+    /// Seconds after which no measurement is started; skipped rows are marked [default: 3600, with --quick 720]
     #[arg(long)]
     pub time_max: Option<u64>,
-    /// Leaves servers and load to the scheduler; else the load has the last core and servers the others
+    /// Disables CPU pinning, which gives the last core to the load generator and the others to the servers
     #[arg(long)]
     pub no_pin: bool,
     /// Only this section; may be repeated
@@ -74,10 +74,10 @@ pub struct Settings {
     /// Bytes of the values in a full resync; may be repeated
     #[arg(long, default_values_t = [100, 1024])]
     pub resync_value: Vec<usize>,
-    /// Tells on the error output the longest delay of each second of a full resync, too
+    /// Also prints the highest latency of each second of a full resync to standard error
     #[arg(long)]
     pub verbose: bool,
-    /// Rounds per cell; the middle one counts
+    /// Rounds per cell; the median is reported
     #[arg(long, default_value_t = 3)]
     pub rounds: usize,
     /// When the program began.
@@ -86,27 +86,27 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Gives the number of random keys.
+    /// Returns the number of random keys.
     pub fn key_count(&self) -> u64 {
         let default = if self.quick { 400_000 } else { 1_000_000 };
         self.keys.unwrap_or(default).max(1000)
     }
 
-    /// Gives the number of random keys with values of a size: as many bytes at most as the usual
-    /// number of small ones, when it has to be quick.
+    /// Returns the number of random keys for values of this size. With `--quick`, they total no more bytes than the
+    /// usual number of small values.
     pub fn key_count_of(&self, value_bytes: usize) -> u64 {
         let is_big = self.quick && value_bytes > 500;
         self.key_count() / if is_big { 4 } else { 1 }
     }
 
-    /// Gives the time that is left.
+    /// Returns the remaining time.
     pub fn time_left(&self) -> Duration {
         let default = if self.quick { 720 } else { 3600 };
         let time_max = Duration::from_secs(self.time_max.unwrap_or(default));
         time_max.saturating_sub(self.started.elapsed())
     }
 
-    /// Refuses to begin anything more once the time is over.
+    /// Fails if the time limit has passed.
     pub fn ensure_time(&self) -> Result<()> {
         ensure!(
             !self.time_left().is_zero(),
@@ -115,22 +115,22 @@ impl Settings {
         Ok(())
     }
 
-    /// Gives the longest time one server spends in one cell of one round.
+    /// Returns the time limit for one server in one round of a cell.
     pub fn cell_time(&self) -> Duration {
         Duration::from_millis(if self.quick { 500 } else { 2000 })
     }
 
-    /// Tells whether a section was asked for.
+    /// Whether a section is selected.
     pub fn wants(&self, section: Section) -> bool {
         self.only.is_empty() || self.only.contains(&section)
     }
 
-    /// Tells whether a row was asked for.
+    /// Whether a row is selected.
     pub fn wants_row(&self, name: &str) -> bool {
         self.rows.is_empty() || self.rows.iter().any(|start| name.starts_with(start))
     }
 
-    /// Gives the server binary: as told, or the one beside this program.
+    /// Returns the path of the server binary. The default is next to this program.
     pub fn tandem_path(&self) -> Result<PathBuf> {
         if let Some(path) = &self.tandem {
             return Ok(path.clone());

@@ -1,4 +1,4 @@
-//! The one table, as markdown, row by row as it is measured.
+//! The table of results in Markdown, printed row by row.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -8,10 +8,10 @@ use anyhow::Result;
 const HEAD: &str = "| measure | Redis | Tandem | Tandem / Redis | better | ratio of each pair | \
     server CPU us per command: Redis, Tandem, ratio | \
     by redis-benchmark: Redis, Tandem, ratio |\n|---|--:|--:|--:|---|---|---|---|";
-/// Longest reason that is told in a cell; all of it is on the error output.
+/// Maximum length of a failure reason in a cell. Standard error has the full text.
 const REASON_CHARS_MAX: usize = 200;
 
-/// What the ratio should be.
+/// The direction in which a ratio favours Tandem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Better {
     /// Above 1.
@@ -20,22 +20,22 @@ pub enum Better {
     Lower,
 }
 
-/// One row: the same measure of both, pair by pair.
+/// One measure of both servers, with a pair of figures for each round.
 #[derive(Debug, Clone)]
 pub struct Row {
     /// What was measured, with its unit.
     pub measure: String,
-    /// What the ratio should be.
+    /// The direction in which the ratio favours Tandem.
     pub better: Better,
     /// Redis' and Tandem's figure in each round.
     pub pairs: Vec<(f64, f64)>,
     /// Processor microseconds per command of the server in each round, where that was measured.
     pub cpu_us: Vec<(f64, f64)>,
-    /// The same as `pairs` by redis-benchmark, where it was asked.
+    /// Like `pairs`, but measured by redis-benchmark, if that was run.
     pub reference: Vec<(f64, f64)>,
 }
 
-/// All rows, in the order measured, and what could not be measured.
+/// All rows in the order of measurement, including those that failed.
 #[derive(Debug, Default)]
 pub struct Table {
     lines: Vec<String>,
@@ -48,7 +48,7 @@ impl Table {
         self.push(row.line());
     }
 
-    /// Adds a row for what could not be measured.
+    /// Adds a row for a failed measurement.
     pub fn add_not_available(&mut self, measure: &str, error: &anyhow::Error) {
         self.push(format!(
             "| {measure} | | {} | | | | | |",
@@ -56,8 +56,8 @@ impl Table {
         ));
     }
 
-    /// Adds a row for each of `measures`: the figures of Redis and of Tandem, in that order, of
-    /// each round. Of a side that failed it tells the reason, and still shows the other.
+    /// Adds a row for each of `measures`, from the figures of Redis and Tandem, in that order, in each round. If one
+    /// server failed, the row shows the reason and the figure of the other.
     pub fn add_measured(
         &mut self,
         better: Better,
@@ -96,7 +96,7 @@ impl Table {
         }
     }
 
-    /// Adds a row for each of `measures` that Redis has nothing like, from the figures of each round.
+    /// Adds a row for each of `measures` that has no Redis equivalent, from the figures of each round.
     pub fn add_own(&mut self, measures: &[String], rounds: &[Result<Vec<f64>>]) {
         let failed = rounds.iter().find_map(|round| round.as_ref().err());
         let reason = failed.map(not_available);
@@ -108,7 +108,7 @@ impl Table {
         }
     }
 
-    /// Shows the head of the table; each row follows as soon as it is there.
+    /// Prints the header of the table. Each row is then printed when it is added.
     pub fn begin(&mut self) {
         self.is_shown = true;
         show(HEAD);
@@ -121,7 +121,7 @@ impl Table {
         self.lines.push(line);
     }
 
-    /// Gives the table.
+    /// Returns the whole table.
     pub fn markdown(&self) -> String {
         let mut out = format!("{HEAD}\n");
         for line in &self.lines {
@@ -156,13 +156,13 @@ impl Row {
     }
 }
 
-/// Writes a line at once; a reader that has gone away is no reason to stop measuring.
+/// Prints a line immediately. A closed pipe does not stop the benchmark.
 fn show(line: &str) {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{line}").and_then(|()| out.flush()).ok();
 }
 
-/// Writes both sides and the ratio, nothing if there is nothing.
+/// Formats both figures and their ratio, or nothing if there are no pairs.
 fn three(pairs: &[(f64, f64)]) -> String {
     if pairs.is_empty() {
         return String::new();
@@ -182,7 +182,7 @@ fn not_available(error: &anyhow::Error) -> String {
     }
 }
 
-/// Gives the middle of each side, and the middle of the ratios pair by pair.
+/// Returns the median of each side, and the median of the pairwise ratios.
 fn medians(pairs: &[(f64, f64)]) -> (f64, f64, f64) {
     (
         median(pairs.iter().map(|pair| pair.0)),
@@ -191,14 +191,14 @@ fn medians(pairs: &[(f64, f64)]) -> (f64, f64, f64) {
     )
 }
 
-/// Gives the middle figure, the upper one of an even number; NaN of none.
+/// Returns the median: the upper one for an even count, and NaN for no figures.
 pub fn median(figures: impl Iterator<Item = f64>) -> f64 {
     let mut sorted: Vec<f64> = figures.collect();
     sorted.sort_by(f64::total_cmp);
     sorted.get(sorted.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-/// Gives the figure that a share of all figures does not exceed; 0 of none.
+/// Returns the figure that `share` of all figures do not exceed, or 0 for no figures.
 pub fn percentile(figures: &mut [u32], share: f64) -> f64 {
     figures.sort_unstable();
     let last = figures.len().saturating_sub(1);
@@ -206,7 +206,7 @@ pub fn percentile(figures: &mut [u32], share: f64) -> f64 {
     figures.get(at.min(last)).copied().map_or(0.0, f64::from)
 }
 
-/// Writes a figure with the digits a reader needs.
+/// Formats a figure with a precision that suits its size.
 fn figure(value: f64) -> String {
     match value.abs() {
         magnitude if magnitude >= 1e6 => format!("{:.2} M", value / 1e6),
@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn row_shows_the_middle_pair() {
+    fn row_shows_the_medians() {
         let row = Row {
             measure: "SET".into(),
             better: Better::Higher,
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_side_tells_its_reason_beside_the_other() {
+    fn failed_side_shows_its_reason_next_to_the_other_figure() {
         let mut table = Table::default();
         let rounds = [[Ok(vec![20.0]), Err(anyhow::anyhow!("ERR a|b"))]];
         table.add_measured(Better::Lower, &["lag".into()], &rounds);
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn own_row_shows_the_middle_round() {
+    fn tandem_only_row_shows_the_median_round() {
         let mut table = Table::default();
         let rounds = [3.0, 1.0, 2.0].map(|figure| Ok(vec![figure]));
         table.add_own(&["merge".into()], &rounds);
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn percentile_is_a_figure_that_was_seen() {
+    fn percentile_is_one_of_the_samples() {
         let mut figures: Vec<u32> = (1..=100).rev().collect();
         assert!((percentile(&mut figures, 0.5) - 51.0).abs() < 1e-9);
         assert!((percentile(&mut figures, 0.99) - 100.0).abs() < 1e-9);

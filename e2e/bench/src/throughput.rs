@@ -1,5 +1,5 @@
-//! Section 1: SET, GET, INCR and HSET as fast as they go. Everything is loaded before it is
-//! measured, so that each cell works on keys that are there; loading is a row of its own.
+//! Section 1: maximum throughput of SET, GET, INCR and HSET. Keys are loaded first, so that each cell works on existing
+//! keys. Loading has a row of its own.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use super::usage::cpu_seconds;
 
 /// Bytes of the values that are measured.
 const VALUE_BYTES: [usize; 2] = [100, 1024];
-/// Longest time to load one kind of key into one server; a slow disk gets fewer keys.
+/// Time limit for loading one kind of key into one server. On a slow disk, fewer keys are loaded.
 const PRELOAD_TIME: Duration = Duration::from_mins(2);
 
-/// Measures all cells. What fails ends the cells that share its servers, and is a row.
+/// Measures all cells. A failure is reported as a row, and skips the remaining cells that use the same servers.
 pub fn run(settings: &Settings, table: &mut Table) {
     for fsync in [Fsync::Everysec, Fsync::Always] {
         for value_bytes in VALUE_BYTES {
@@ -78,7 +78,7 @@ struct Figures {
 }
 
 impl Group<'_> {
-    /// Numbers that an operation takes: hashes get their ten fields from the same number of cells.
+    /// Returns how many request numbers an operation uses. Each field of a hash has a number of its own.
     fn numbers(&self, operation: Operation) -> u64 {
         let keys = self.settings.key_count_of(self.value_bytes);
         match operation {
@@ -180,7 +180,7 @@ impl Group<'_> {
     }
 }
 
-/// Runs a load and gives its rate, and the server's processor time per command.
+/// Runs a load, and returns its rate and the server's CPU time per command.
 fn measure(load: Load<'_>, server: &Server) -> Result<(LoadReport, Figures)> {
     let before = cpu_seconds(server.id())?;
     let report = load.run().with_context(|| server.name())?;

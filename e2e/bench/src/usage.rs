@@ -1,15 +1,15 @@
-//! What a process has used, as the kernel tells it under `/proc`.
+//! CPU and memory usage of a process, from `/proc`.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-/// Ticks a second of the times in `/proc/PID/stat` (`USER_HZ`, 100 on all that runs here; proc(5)).
+/// Ticks per second in `/proc/PID/stat`: `USER_HZ`, which is 100 on all supported platforms (proc(5)).
 const TICKS_PER_SECOND: f64 = 100.0;
-/// Time between two looks at a process' children: the look itself takes the process' memory lock.
+/// Interval between samples of the child processes. Sampling takes the memory lock of the process.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Gives the processor seconds a process has used, ended threads included.
+/// Returns the CPU seconds of a process, including those of threads that have exited.
 pub fn cpu_seconds(pid: u32) -> Result<f64> {
     let path = format!("/proc/{pid}/stat");
     let text = std::fs::read_to_string(&path).with_context(|| format!("failed to read {path}"))?;
@@ -24,12 +24,12 @@ pub fn cpu_seconds(pid: u32) -> Result<f64> {
     Ok(ticks.iter().sum::<f64>() / TICKS_PER_SECOND)
 }
 
-/// Gives the bytes a process has resident.
+/// Returns the resident memory of a process in bytes.
 pub fn resident_bytes(pid: u32) -> Result<u64> {
     kib_field(&format!("/proc/{pid}/status"), "VmRSS")
 }
 
-/// The most memory a process and its children have had resident since the watch began.
+/// The peak resident memory of a process and its children since [`Self::watch`].
 #[derive(Debug)]
 pub struct PeakMemory {
     pid: u32,
@@ -38,7 +38,7 @@ pub struct PeakMemory {
 }
 
 impl PeakMemory {
-    /// Begins at the present use: `5` resets the kernel's own mark (proc(5)).
+    /// Starts from the current usage: writing `5` resets the kernel's high-water mark (proc(5)).
     pub fn watch(pid: u32) -> Result<Self> {
         let path = format!("/proc/{pid}/clear_refs");
         std::fs::write(&path, "5").with_context(|| format!("failed to write {path}"))?;
@@ -49,8 +49,8 @@ impl PeakMemory {
         })
     }
 
-    /// Looks at children, who share pages with the process (Redis forks for a full resync); to be
-    /// called often, it looks ten times a second.
+    /// Samples the children, which share pages with the process (Redis forks for a full resync). Call it often; it
+    /// samples at most ten times per second.
     pub fn look(&mut self) {
         if self
             .looked
@@ -69,13 +69,13 @@ impl PeakMemory {
             return;
         }
         let all = children.into_iter().chain([self.pid]);
-        // A child may have ended since.
+        // A child may have exited in the meantime.
         let shares =
             all.filter_map(|pid| kib_field(&format!("/proc/{pid}/smaps_rollup"), "Pss").ok());
         self.with_children_bytes = self.with_children_bytes.max(shares.sum());
     }
 
-    /// Gives the peak.
+    /// Returns the peak.
     pub fn bytes(&self) -> Result<u64> {
         let own = kib_field(&format!("/proc/{}/status", self.pid), "VmHWM")?;
         Ok(own.max(self.with_children_bytes))
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn peak_stays_when_memory_is_given_back() {
+    fn peak_remains_after_memory_is_freed() {
         let pid = std::process::id();
         let peak = PeakMemory::watch(pid).unwrap();
         let before = resident_bytes(pid).unwrap();

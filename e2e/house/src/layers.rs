@@ -24,7 +24,7 @@ pub struct Upward {
 /// For each file of a library, the files that it uses.
 type Graph = BTreeMap<String, BTreeSet<String>>;
 
-/// Number of re-exports that are followed before they are taken for a cycle.
+/// Number of re-exports that are followed before a cycle is assumed.
 const HOPS_MAX: usize = 16;
 
 /// Returns a finding for each import cycle that remains without the `upward` imports, and for each of those that is
@@ -108,7 +108,7 @@ fn uses(modules: &BTreeMap<String, &Module>, name: &str, module: &Module) -> BTr
     targets.filter(|target| target != name).collect()
 }
 
-/// Returns the file that defines what `path`, written in file `from`, names. `None` for other crates.
+/// Returns the file that defines the item which `path` names in file `from`. `None` for other crates.
 fn resolve(
     modules: &BTreeMap<String, &Module>,
     from: &str,

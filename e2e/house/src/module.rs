@@ -19,7 +19,7 @@ pub struct Module {
     pub imports: BTreeMap<String, Segments>,
     /// Paths in code and in private `use` declarations.
     pub paths: BTreeSet<Segments>,
-    /// Number of inline modules around what is read now.
+    /// Number of inline modules around the current item.
     depth: usize,
 }
 
@@ -146,7 +146,7 @@ impl<'f> Visit<'f> for Module {
         visit::visit_path(self, path);
     }
 
-    /// Arguments of a macro are read where they are expressions, as in `format!` or `assert_eq!`.
+    /// Visits the arguments of a macro if they are expressions, as in `format!` or `assert_eq!`.
     fn visit_macro(&mut self, call: &'f syn::Macro) {
         self.visit_path(&call.path);
         if let Ok(arguments) = call.parse_body_with(Punctuated::<Expr, Token![,]>::parse_terminated)
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn declared_modules_are_told_from_inline_ones() {
+    fn declared_modules_are_distinguished_from_inline_ones() {
         let module =
             Module::parse("mod a; #[cfg(test)] mod b; #[path = \"x/y.rs\"] mod c; mod d {}")
                 .unwrap();

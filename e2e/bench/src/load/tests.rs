@@ -3,7 +3,7 @@ use super::*;
 use std::net::TcpListener;
 use std::thread::JoinHandle;
 
-/// Answers each request with `reply`; requests are told apart by their first byte.
+/// Answers each request with `reply`. It recognises a request by its first byte.
 fn responder(connections: usize, reply: &'static [u8]) -> (SocketAddr, JoinHandle<u64>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -50,7 +50,7 @@ fn each_request_is_sent_and_answered_once() {
 }
 
 #[test]
-fn load_with_a_rate_takes_its_time_and_measures_each_request() {
+fn rate_limited_load_is_paced_and_records_each_latency() {
     let (address, server) = responder(4, b":1\r\n");
     let requests = Requests::new(Operation::Incr, 0);
     let load = Load {
