@@ -19,8 +19,7 @@
 //! clients   writers to each service, and how long each was away
 //! ```
 //!
-//! `TANDEM_CLUSTER=all` runs all stories, and `TANDEM_CLUSTER=1` the few that CI runs, whose names begin with
-//! `ci_`. Without the variable, each story reports that it was skipped, whatever `KUBECONFIG` says.
+//! Without `TANDEM_CLUSTER=1`, a story fails before it sends any request, whatever `KUBECONFIG` says.
 
 mod access;
 pub mod clients;

@@ -6,9 +6,11 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+use tandem_testing::client::wait_for;
 
 /// Processes and directories to clean up on an early exit.
 struct Live {
@@ -107,6 +109,24 @@ impl ServerProcess {
             child,
             log: log.to_owned(),
         })
+    }
+
+    /// Attaches strace with `options` to all threads of the process `pid`.
+    pub fn trace(pid: u32, options: &[&str], log: &Path) -> Result<Self> {
+        let mut command = Command::new("strace");
+        command.args(["-f", "-p", &pid.to_string()]).args(options);
+        let mut tracer = Self::spawn(&mut command, log).context("this test needs strace")?;
+        let is_attached = wait_for("strace attaching", Duration::from_mins(1), || {
+            let has_ended = tracer.ended().is_some();
+            let is_attached = std::fs::read_to_string(log)?.contains("attached");
+            Ok((is_attached || has_ended).then_some(is_attached))
+        })?;
+        ensure!(
+            is_attached,
+            "strace failed to attach; run as root or set kernel.yama.ptrace_scope to 0: {}",
+            tracer.last_output()
+        );
+        Ok(tracer)
     }
 
     /// Gives the process id.

@@ -131,7 +131,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ),
     ("tandem-bench", &["tandem-proto", "tandem-e2e"]),
     ("tandem-house", &[]),
-    ("tandem-testing", &[]),
+    ("tandem-testing", &["tandem-proto"]),
 ];
 
 /// Crates that take time, randomness and files as arguments.

@@ -10,8 +10,7 @@ use kube::{Client, Config};
 
 use super::program;
 
-/// Set to 1 for the few stories that CI runs, to `all` for all of them; a cluster is made where
-/// `KUBECONFIG` names none. Without this variable, no test uses a cluster.
+/// Set to 1 to let tests use a cluster. They start one unless `KUBECONFIG` names one.
 const CLUSTER_VARIABLE: &str = "TANDEM_CLUSTER";
 /// An image that the nodes have or can pull, instead of one built from this tree.
 const IMAGE_VARIABLE: &str = "TANDEM_IMAGE";
@@ -39,19 +38,18 @@ impl std::fmt::Debug for Cluster {
 }
 
 impl Cluster {
-    /// Whether the stories that CI runs are asked for.
-    pub fn is_asked_for() -> bool {
-        std::env::var_os(CLUSTER_VARIABLE).is_some_and(|value| value == "1")
-            || Self::all_is_asked_for()
-    }
-
-    /// Whether all stories are asked for.
-    pub fn all_is_asked_for() -> bool {
-        std::env::var_os(CLUSTER_VARIABLE).is_some_and(|value| value == "all")
+    /// Fails unless the developer has asked for a cluster. `--ignored` and `KUBECONFIG` are not enough, because
+    /// either may be given for another purpose.
+    pub(super) fn ensure_requested() -> Result<()> {
+        ensure!(
+            std::env::var_os(CLUSTER_VARIABLE).is_some_and(|value| value == "1"),
+            "this story needs a cluster: set {CLUSTER_VARIABLE}=1 to use the one in KUBECONFIG, or else to start one"
+        );
+        Ok(())
     }
 
     /// Gives the cluster; the first call brings it up when it is not.
-    pub fn get() -> Result<&'static Self> {
+    pub(super) fn get() -> Result<&'static Self> {
         static CLUSTER: OnceLock<Result<Cluster, String>> = OnceLock::new();
         CLUSTER
             .get_or_init(|| Self::bring_up().map_err(|error| format!("{error:#}")))
@@ -125,6 +123,15 @@ impl Cluster {
         ensure!(
             self.is_own(),
             "this story changes nodes, so it needs a cluster that the tests have created: unset KUBECONFIG"
+        );
+        Ok(())
+    }
+
+    /// Fails unless stories can reach pods and volumes, and inject faults.
+    pub fn ensure_built_in(&self) -> Result<()> {
+        ensure!(
+            self.is_built_in,
+            "this story needs the built-in cluster: unset KUBECONFIG and set TANDEM_CLUSTER_WITH=built-in"
         );
         Ok(())
     }

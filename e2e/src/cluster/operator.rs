@@ -249,7 +249,7 @@ fn chart(name: &str) -> String {
     root().join("charts").join(name).display().to_string()
 }
 
-/// Where helm is; the first time on a machine builds it.
+/// Returns the path of helm, and builds it if it is not installed.
 fn helm() -> Result<PathBuf> {
     let printed = program::run("build", &["helm"], BUILD_LIMIT)?;
     let folder = printed.lines().last().context("no folder was printed")?;

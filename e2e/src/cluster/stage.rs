@@ -4,7 +4,6 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::fs::File;
-use std::io::Write as _;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
@@ -41,23 +40,10 @@ pub struct Stage {
 
 impl Stage {
     /// Waits for its turn and begins, in a new namespace where only restricted pods are admitted.
-    /// `None`, and a line that says so, unless all stories on a cluster are asked for.
-    pub fn begin(name: &'static str) -> Result<Option<Self>> {
-        Self::begin_if(name, Cluster::all_is_asked_for(), "TANDEM_CLUSTER=all")
-    }
-
-    /// As [`Self::begin`], for the few stories that CI runs.
-    pub fn begin_smoke(name: &'static str) -> Result<Option<Self>> {
-        Self::begin_if(name, Cluster::is_asked_for(), "TANDEM_CLUSTER=1")
-    }
-
-    fn begin_if(name: &'static str, is_asked_for: bool, how: &str) -> Result<Option<Self>> {
-        if !is_asked_for {
-            let line = format!("story {name}: SKIPPED, it needs a cluster: set {how}, as root\n");
-            std::io::stderr().write_all(line.as_bytes()).ok();
-            return Ok(None);
-        }
-        let story = Story::begin(name);
+    /// Fails before any request unless the developer has asked for a cluster.
+    pub fn begin(name: &str) -> Result<Self> {
+        Cluster::ensure_requested()?;
+        let story = Story::begin();
         let turn = take_turn()?;
         let stage = Self {
             cluster: Cluster::get()?,
@@ -70,7 +56,7 @@ impl Stage {
         stage.heal_all()?;
         stage.uncordon_all()?;
         stage.create_namespace()?;
-        Ok(Some(stage))
+        Ok(stage)
     }
 
     /// Returns a stage of the same story in another new namespace.
@@ -300,7 +286,7 @@ mod tests {
 
     #[test]
     fn a_storys_name_becomes_part_of_a_namespaces() {
-        assert_eq!(slug("AT-01: a pod, killed!"), "at-01--a-pod--killed");
+        assert_eq!(slug("TLS: a pod, killed!"), "tls--a-pod--killed");
         assert_eq!(slug(&"x".repeat(80)).len(), 30);
     }
 }

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Set to 1 for the sizes that the acceptance list names; a tenth of them otherwise.
+/// Set to 1 for the full sizes of data; stories use a tenth of them otherwise.
 const FULL_VARIABLE: &str = "TANDEM_FULL";
 
 static TURN: Mutex<()> = Mutex::new(());
@@ -13,17 +13,17 @@ static TURN: Mutex<()> = Mutex::new(());
 /// A running story; no other one of this program runs meanwhile.
 #[derive(Debug)]
 pub struct Story {
-    name: &'static str,
+    name: String,
     begun: Instant,
     _turn: MutexGuard<'static, ()>,
 }
 
 impl Story {
-    /// Waits for its turn and begins.
-    pub fn begin(name: &'static str) -> Self {
+    /// Waits for its turn and begins, under the name of the running test.
+    pub fn begin() -> Self {
         let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
         Self {
-            name,
+            name: tandem_testing::child::test_name(),
             begun: Instant::now(),
             _turn: turn,
         }

@@ -24,8 +24,9 @@ fn the_chart_has_the_generated_definitions() {
 }
 
 #[test]
+#[ignore = "needs helm"]
 fn a_rendered_definition_is_the_generated_one_with_labels() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     let rendered = documents(&helm.template("charts/tandem-crds", &[]));
     let generated = documents(&read("crds/doublemasters.yaml"));
     let rendered = object(&rendered, "CustomResourceDefinition", NAME);
@@ -38,8 +39,9 @@ fn a_rendered_definition_is_the_generated_one_with_labels() {
 }
 
 #[test]
+#[ignore = "needs helm"]
 fn an_uninstall_keeps_definitions_unless_it_is_told_otherwise() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     let policy = |further: &[&str]| {
         let rendered = documents(&helm.template("charts/tandem-crds", further));
         object(&rendered, "CustomResourceDefinition", NAME)["metadata"]["annotations"].clone()

@@ -1,6 +1,6 @@
 //! The real helm.
 
-use std::path::{Path, PathBuf};
+use std::ffi::OsString;
 use std::process::{Command, Output};
 
 use tandem_e2e::cluster::Cluster;
@@ -10,45 +10,13 @@ use super::files::root;
 /// Version that charts are rendered for.
 const KUBERNETES: &str = "1.36.3";
 
-/// The program, wherever it is.
-fn find() -> Option<PathBuf> {
-    if let Some(given) = std::env::var_os("HELM") {
-        return Some(given.into());
-    }
-    let on_path = std::env::split_paths(&std::env::var_os("PATH")?)
-        .map(|folder| folder.join("helm"))
-        .find(|program| program.is_file());
-    on_path.or_else(built)
-}
-
-/// The one that the test cluster built for itself.
-fn built() -> Option<PathBuf> {
-    let cache = std::env::var_os("TANDEM_CLUSTER_CACHE").map(PathBuf::from);
-    let cache = cache
-        .or_else(|| Some(Path::new(&std::env::var_os("HOME")?).join(".cache/tandem-cluster")))?;
-    std::fs::read_dir(cache)
-        .ok()?
-        .flatten()
-        .filter(|entry| entry.file_name().to_string_lossy().starts_with("helm-"))
-        .map(|entry| entry.path().join("helm"))
-        .find(|program| program.is_file())
-}
-
-/// Helm, or a loud word and `None`. Where a cluster was asked for, its absence is a failure.
-pub(crate) fn helm() -> Option<Helm> {
-    let program = find();
-    if program.is_none() {
-        assert!(
-            std::env::var_os("TANDEM_CLUSTER").is_none(),
-            "TANDEM_CLUSTER is set and there is no helm: run e2e/cluster/build"
-        );
-        eprintln!("SKIPPED, there is no helm: set HELM, or run e2e/cluster/build");
-    }
-    program.map(Helm)
+/// Returns the program in `HELM`, or else the one on `PATH`.
+pub(crate) fn helm() -> Helm {
+    Helm(std::env::var_os("HELM").unwrap_or_else(|| "helm".into()))
 }
 
 /// The program.
-pub(crate) struct Helm(PathBuf);
+pub(crate) struct Helm(OsString);
 
 impl Helm {
     fn run(&self, words: &[&str]) -> Output {
@@ -57,7 +25,7 @@ impl Helm {
             .current_dir(root())
             .env("HELM_CONFIG_HOME", std::env::temp_dir())
             .output()
-            .unwrap()
+            .expect("failed to run helm: install it, or set HELM")
     }
 
     /// Output of a command that has to succeed.

@@ -1,6 +1,5 @@
 //! The charts, the alert rules, the dashboard and the pages that describe what is on Kubernetes hold what
-//! they say. What needs helm says so loudly where it is not there: `HELM`, the PATH, or the programs that
-//! `e2e/cluster/build` made.
+//! they say.
 
 #![expect(
     clippy::unwrap_used,

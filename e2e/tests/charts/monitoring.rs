@@ -168,8 +168,9 @@ fn panels_of_the_dashboard_are_distinct_and_do_not_overlap() {
 }
 
 #[test]
+#[ignore = "needs helm"]
 fn the_chart_renders_rules_and_dashboard_as_they_are() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     let words = [
         "--set",
         "prometheusRule.enabled=true,dashboard.enabled=true,podMonitor.enabled=true",
@@ -199,8 +200,9 @@ fn the_chart_renders_rules_and_dashboard_as_they_are() {
 }
 
 #[test]
+#[ignore = "needs helm"]
 fn service_monitors_are_an_alternative_to_pod_monitors() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     let enable = "--set=serviceMonitor.enabled=true";
     let rendered = documents(&helm.template("charts/tandem", &[enable]));
     let service = object(&rendered, "Service", "tandem-metrics");

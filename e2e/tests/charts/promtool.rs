@@ -1,7 +1,6 @@
 //! Alerts and dashboard queries, checked by `promtool` if it is installed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
 use std::process::Command;
 
 use serde::Deserialize;
@@ -48,16 +47,11 @@ impl Case {
 fn promtool(verb: &str, content: &Value) {
     let file = tempfile::NamedTempFile::new().unwrap();
     serde_json::to_writer_pretty(&file, content).unwrap();
-    let output = match Command::new("promtool")
+    let output = Command::new("promtool")
         .args([verb, "rules"])
         .arg(file.path())
         .output()
-    {
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            return eprintln!("SKIPPED, there is no promtool: install Prometheus");
-        }
-        output => output.unwrap(),
-    };
+        .expect("failed to run promtool: install Prometheus");
     let text = [output.stdout, output.stderr].concat();
     assert!(
         output.status.success(),
@@ -67,6 +61,7 @@ fn promtool(verb: &str, content: &Value) {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn every_alert_fires_and_stays_silent_as_its_cases_say() {
     let cases: Vec<Case> = serde_saphyr::from_str(&read(CASES)).unwrap();
     let tested: BTreeSet<&str> = cases.iter().map(|case| case.alert.as_str()).collect();
@@ -82,6 +77,7 @@ fn every_alert_fires_and_stays_silent_as_its_cases_say() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn every_query_of_the_dashboard_parses() {
     let text = read(DASHBOARD)
         .replace("$__rate_interval", "2m")

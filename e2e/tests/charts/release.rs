@@ -106,11 +106,10 @@ impl Release<'_> {
 }
 
 #[test]
+#[ignore = "needs a cluster and helm"]
 fn upgrade_rollback_and_uninstall_of_the_operator_touch_no_instance() -> Result<()> {
-    let Some(stage) = Stage::begin("charts: life of a release")? else {
-        return Ok(());
-    };
-    let Some(helm) = helm() else { return Ok(()) };
+    let stage = Stage::begin("charts: life of a release")?;
+    let helm = helm();
     let release = Release {
         stage: &stage,
         helm,

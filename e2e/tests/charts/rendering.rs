@@ -10,16 +10,18 @@ use super::helm::{Helm, helm};
 const FIXTURES: &[&str] = &["default", "namespaced", "everything"];
 
 #[test]
+#[ignore = "needs helm"]
 fn both_charts_pass_the_linter() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     for chart in ["charts/tandem", "charts/tandem-crds"] {
         helm.succeed(&["lint", "--strict", "--kube-version", "1.36.3", chart]);
     }
 }
 
 #[test]
+#[ignore = "needs helm"]
 fn the_chart_renders_to_its_fixtures() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     for name in FIXTURES {
         let folder = "charts/tandem/fixtures";
         let values = format!("{folder}/{name}.values.yaml");
@@ -46,8 +48,9 @@ fn pod(documents: &[Value]) -> &Value {
 }
 
 #[test]
+#[ignore = "needs helm"]
 fn the_operator_runs_restricted() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     for name in FIXTURES {
         let values = format!("charts/tandem/fixtures/{name}.values.yaml");
         let rendered = documents(&helm.template("charts/tandem", &["--values", &values]));
@@ -68,8 +71,9 @@ fn the_operator_runs_restricted() {
 }
 
 #[test]
+#[ignore = "needs helm"]
 fn a_digest_wins_over_a_tag_and_is_what_instances_run() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     let digest = format!("sha256:{}", "a1".repeat(32));
     let set = format!("image.digest={digest}");
     let rendered =
@@ -100,8 +104,9 @@ fn rendered_with(helm: &Helm, values: &Value, further: &[&str]) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "needs helm"]
 fn values_are_accepted_in_the_forms_that_other_charts_use() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     let values = json!({
         "enabled": true,
         "image.tag": 20_270_101,
@@ -139,8 +144,9 @@ fn values_are_accepted_in_the_forms_that_other_charts_use() {
 }
 
 #[test]
+#[ignore = "needs helm"]
 fn every_object_takes_the_common_labels_and_annotations() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     let values = json!({"commonLabels.team": "shop", "commonAnnotations.owner": "ann"});
     for name in FIXTURES {
         let file = format!("--values=charts/tandem/fixtures/{name}.values.yaml");
@@ -158,8 +164,9 @@ fn every_object_takes_the_common_labels_and_annotations() {
 }
 
 #[test]
+#[ignore = "needs helm"]
 fn the_user_is_left_to_openshift_or_can_be_chosen() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     let user = |values: Value, further: &[&str]| {
         let rendered = rendered_with(&helm, &values, further);
         let is_passed_on = pod(&rendered)
@@ -187,8 +194,9 @@ fn the_user_is_left_to_openshift_or_can_be_chosen() {
 }
 
 #[test]
+#[ignore = "needs helm"]
 fn wrong_values_are_refused_by_name() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     for (set, named) in [
         ("replcas=3", "replcas"),
         ("replicas=two", "/replicas"),

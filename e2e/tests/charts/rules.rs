@@ -96,8 +96,9 @@ fn no_rule_has_a_wildcard_or_a_right_to_grant_rights() {
 }
 
 #[test]
+#[ignore = "needs helm"]
 fn for_all_namespaces_there_is_one_cluster_role() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     let rendered = documents(&helm.template("charts/tandem", &[]));
     let role = object(&rendered, "ClusterRole", "tandem-system-tandem");
     let mut wanted = stated().as_array().unwrap().clone();
@@ -113,8 +114,9 @@ fn for_all_namespaces_there_is_one_cluster_role() {
 }
 
 #[test]
+#[ignore = "needs helm"]
 fn in_namespaced_mode_only_nodes_are_read_across_namespaces() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     let namespaced = ["--set", "watchNamespaces={red,blue}"];
     let rendered = documents(&helm.template("charts/tandem", &namespaced));
     let of_cluster: Vec<&Value> = rendered

@@ -191,10 +191,9 @@ fn changed(path: &[&str], value: Value) -> Value {
 }
 
 #[test]
-fn api_each_rule_refuses_what_it_is_for_and_nothing_else() {
-    let Some(stage) = Stage::begin("api rules").unwrap() else {
-        return;
-    };
+#[ignore = "needs a cluster"]
+fn each_validation_rule_refuses_its_case_and_nothing_else() {
+    let stage = Stage::begin("api rules").unwrap();
     stage
         .apply(include_str!("../../../crds/doublemasters.yaml"))
         .unwrap();
@@ -355,10 +354,9 @@ fn older_definition() -> String {
 }
 
 #[test]
-fn api_a_resource_that_is_older_than_a_rule_for_names_can_be_changed() {
-    let Some(stage) = Stage::begin("api older names").unwrap() else {
-        return;
-    };
+#[ignore = "needs a cluster"]
+fn a_resource_that_is_older_than_a_rule_for_names_can_be_changed() {
+    let stage = Stage::begin("api older names").unwrap();
     let endpoint = Endpoint::new(&stage);
     stage.apply(&older_definition()).unwrap();
     let limit = std::time::Duration::from_secs(30);

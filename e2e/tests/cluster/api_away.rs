@@ -13,10 +13,9 @@ use super::roll_watch::lives;
 const AWAY: Duration = Duration::from_secs(20);
 
 #[test]
-fn api_away_and_rights_taken_cost_no_write_and_are_made_up_for() {
-    let Some(stage) = Stage::begin("api away").unwrap() else {
-        return;
-    };
+#[ignore = "needs a cluster"]
+fn an_api_outage_and_revoked_permissions_cost_no_write() {
+    let stage = Stage::begin("api away").unwrap();
     let operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
     let before = lives(&stage);

@@ -33,10 +33,9 @@ spec:
 ";
 
 #[test]
-fn as_run_a_pair_survives_a_bad_neighbour_lost_secrets_and_an_orphaning_delete() {
-    let Some(stage) = Stage::begin("as run").unwrap() else {
-        return;
-    };
+#[ignore = "needs a cluster"]
+fn a_pair_survives_a_bad_neighbour_lost_secrets_and_an_orphaning_delete() {
+    let stage = Stage::begin("as run").unwrap();
     install_definitions(&stage).unwrap();
     stage.apply(UNDECODABLE).unwrap();
     let operator = Operator::install_with(&stage, &["replicas=1"]).unwrap();
@@ -182,16 +181,13 @@ fn forgetful_proxy(original: &Path, copy: &Path) -> Result<Arc<AtomicU32>> {
 }
 
 #[test]
-fn as_run_failover_and_watches_recover_from_silent_connections() {
+#[ignore = "needs a cluster"]
+fn failover_and_watches_recover_from_silent_connections() {
     const LIMIT: Duration = Duration::from_secs(45);
-    let Some(stage) = Stage::begin("silent connections").unwrap() else {
-        return;
-    };
+    let stage = Stage::begin("silent connections").unwrap();
     let cluster = stage.cluster();
-    let Some(original) = cluster.kubeconfig().filter(|_| cluster.is_built_in()) else {
-        stage.says("SKIPPED: this cluster's pods are not reached from here");
-        return;
-    };
+    cluster.ensure_built_in().unwrap();
+    let original = cluster.kubeconfig().unwrap();
     install_definitions(&stage).unwrap();
     let directory = tempfile::tempdir().unwrap();
     let kubeconfig = directory.path().join("kubeconfig");

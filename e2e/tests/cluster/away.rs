@@ -25,6 +25,7 @@ fn wait_for_its_own_resume(endpoint: Instance, incarnation: &str) -> Result<()> 
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_killed_master_serves_again_by_itself_while_there_is_no_operator() {
     with_pair("no operator", |stage, operator, pair| {
         let before = pair.writer().unwrap();
@@ -53,6 +54,7 @@ fn a_killed_master_serves_again_by_itself_while_there_is_no_operator() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn an_api_server_that_is_away_is_no_outage_even_when_a_master_is_killed_meanwhile() {
     with_pair("API server away", |stage, operator, pair| {
         let before = pair.writer().unwrap();
@@ -82,6 +84,7 @@ fn an_api_server_that_is_away_is_no_outage_even_when_a_master_is_killed_meanwhil
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_leader_that_goes_in_the_middle_of_a_failover_leaves_one_epoch_and_no_second_master() {
     with_pair("leader change in a failover", |stage, operator, pair| {
         let before = pair.writer().unwrap();
@@ -97,6 +100,7 @@ fn a_leader_that_goes_in_the_middle_of_a_failover_leaves_one_epoch_and_no_second
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn two_operators_by_mistake_do_not_make_two_masters() {
     with_pair("two operators", |stage, _, pair| {
         let mistaken = Operator::install_another(stage, "tandem-second").unwrap();
@@ -111,6 +115,7 @@ fn two_operators_by_mistake_do_not_make_two_masters() {
 
 /// It wakes up with steps in its hands that another one has done meanwhile.
 #[test]
+#[ignore = "needs a cluster"]
 fn a_leader_that_hangs_in_a_failover_is_replaced_and_harms_nothing_when_it_goes_on() {
     with_pair("hung leader", |stage, operator, pair| {
         let before = pair.writer().unwrap();
@@ -160,6 +165,7 @@ fn one_master_each(pair: &Pair) {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_paused_pair_is_left_as_it_is_and_heals_when_it_goes_on() {
     with_pair("pause", |stage, _, pair| {
         let before = pair.writer().unwrap();

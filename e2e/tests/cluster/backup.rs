@@ -12,10 +12,9 @@ use tandem_e2e::cluster::{Clients, Operator, Pair, Stage, wait_until};
 use super::support::SOME;
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_deleted_resource_is_restored_from_its_backups() {
-    let Some(stage) = Stage::begin("backup").unwrap() else {
-        return;
-    };
+    let stage = Stage::begin("backup").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let claim = json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"},

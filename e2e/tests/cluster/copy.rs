@@ -53,14 +53,10 @@ fn write(pair: &Pair, key: &str) -> Result<Vec<String>> {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_copy_in_a_second_namespace_does_not_join_its_original() {
-    let Some(here) = Stage::begin("restored copy").unwrap() else {
-        return;
-    };
-    if !here.cluster().is_built_in() {
-        here.says("SKIPPED: this cluster's volumes are not reached from here");
-        return;
-    }
+    let here = Stage::begin("restored copy").unwrap();
+    here.cluster().ensure_built_in().unwrap();
     let there = here.second_namespace().unwrap();
     let _operators =
         [&here, &there].map(|stage| Operator::install_with(stage, &["replicas=1"]).unwrap());

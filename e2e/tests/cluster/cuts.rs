@@ -10,6 +10,7 @@ use tandem_e2e::cluster::{Operator, Pair, Stage, wait_until};
 use super::support::{SOME, pass, replicas_of, shrug_off, survive, with_pair};
 
 #[test]
+#[ignore = "needs a cluster"]
 fn masters_that_cannot_reach_each_other_both_write_and_are_equal_afterwards() {
     with_pair("cut between the masters", |stage, _, pair| {
         let (a, b) = (pair.master("a").unwrap(), pair.master("b").unwrap());
@@ -61,6 +62,7 @@ fn conflicting(number: usize) -> Vec<Vec<&'static str>> {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_flapping_link_between_the_masters_is_no_reason_for_a_failover() {
     with_pair("flapping link", |stage, _, pair| {
         let (a, b) = (pair.master("a").unwrap(), pair.master("b").unwrap());
@@ -85,6 +87,7 @@ fn cut_from_operators(stage: &Stage, operator: &Operator, pod: &str) -> anyhow::
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_master_that_only_the_operator_cannot_reach_keeps_its_role() {
     with_pair("cut from the operator", |stage, operator, pair| {
         let writer = pair.writer().unwrap();
@@ -99,6 +102,7 @@ fn a_master_that_only_the_operator_cannot_reach_keeps_its_role() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn an_unreachable_master_is_replaced_though_it_hears_all() {
     with_pair("cut one way", |stage, operator, pair| {
         let before = pair.writer().unwrap();
@@ -121,6 +125,7 @@ fn an_unreachable_master_is_replaced_though_it_hears_all() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_slow_replica_is_no_reason_to_fence_its_master() {
     with_pair("slow replica", |stage, _, pair| {
         let slot = pair.writer().unwrap().slot;
@@ -141,10 +146,9 @@ fn a_slow_replica_is_no_reason_to_fence_its_master() {
 
 /// So little log is kept that the other side has to take the whole state.
 #[test]
+#[ignore = "needs a cluster"]
 fn a_pair_whose_log_is_gone_takes_each_others_whole_state_and_loses_nothing() {
-    let Some(stage) = Stage::begin("log retention overrun").unwrap() else {
-        return;
-    };
+    let stage = Stage::begin("log retention overrun").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let mut spec = usual_spec();
     spec["config"] = json!({"binlog-file-size": "1mb", "binlog-size-max": "4mb"});

@@ -21,10 +21,9 @@ const AT_BJ: &str = "dm-tj";
 const AT_TJ: &str = "dm-bj";
 
 #[test]
+#[ignore = "needs a cluster"]
 fn two_namespaces_share_their_data_and_move_the_writer() {
-    let Some(here) = Stage::begin("P3, P5, P19, P20, P24, H28").unwrap() else {
-        return;
-    };
+    let here = Stage::begin("duplication").unwrap();
     let there = here.second_namespace().unwrap();
     let operators =
         [&here, &there].map(|stage| Operator::install_with(stage, &["replicas=1"]).unwrap());
@@ -41,7 +40,7 @@ fn two_namespaces_share_their_data_and_move_the_writer() {
     let begun = Instant::now();
     invite(&here, &there, "dm --as bj --to tj --writer bj").unwrap();
     wait_for_writer(&bj, &tj, "bj").unwrap();
-    here.says(format_args!("P3: copied after {:.1?}", begun.elapsed()));
+    here.says(format_args!("copied after {:.1?}", begun.elapsed()));
     let at_tj = writers("tj", &tj).unwrap();
     let before = copies(&tj).unwrap();
 
@@ -76,7 +75,7 @@ fn renew(bj: &Pair, tj: &Pair) -> Result<()> {
         Ok(())
     })?;
     bj.stage()
-        .says(format_args!("P24: new key after {:.1?}", begun.elapsed()));
+        .says(format_args!("new key after {:.1?}", begun.elapsed()));
     Ok(())
 }
 
@@ -115,7 +114,7 @@ fn switch_over(bj: &Pair, tj: &Pair, at_bj: &Writers, at_tj: &Writers) -> Result
     edit(here, &json!({"writer": "tj"}))?;
     at_tj.wait_for_more(1)?;
     here.says(format_args!(
-        "P19: tj writes {:.1?} after the edit",
+        "tj writes {:.1?} after the edit",
         begun.elapsed()
     ));
     ensure!(
@@ -135,7 +134,7 @@ fn switch_over(bj: &Pair, tj: &Pair, at_bj: &Writers, at_tj: &Writers) -> Result
     edit(here, &json!({"writer": "bj", "force": true}))?;
     at_bj.wait_for_more(1)?;
     here.says(format_args!(
-        "P20: bj writes {:.1?} after `force`",
+        "bj writes {:.1?} after `force`",
         begun.elapsed()
     ));
     at_tj.wait_for_more(SOME)?;

@@ -26,10 +26,9 @@ const LINK_PORT: u16 = 8379;
 const METRICS_PORT: u16 = 9121;
 
 #[test]
+#[ignore = "needs a cluster"]
 fn with_tls_nothing_is_readable_and_a_renewed_certificate_cuts_no_link() {
-    let Some(stage) = Stage::begin("TLS").unwrap() else {
-        return;
-    };
+    let stage = Stage::begin("TLS").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let authority = Authority::new().unwrap();
     let ports = &[CLIENT_PORT, LINK_PORT, METRICS_PORT];
@@ -91,10 +90,9 @@ fn with_tls_nothing_is_readable_and_a_renewed_certificate_cuts_no_link() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_hub_relays_encrypted_writes() {
-    let Some(stage) = Stage::begin("TLS with a hub").unwrap() else {
-        return;
-    };
+    let stage = Stage::begin("TLS with a hub").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let authority = Authority::new().unwrap();
     let hub: Hub = start(&stage, &authority, spec_of(&MEMBERS)).unwrap();

@@ -22,6 +22,7 @@ const VALUE: usize = 20_000;
 const BATCH: usize = 25;
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_replica_whose_volume_is_full_blocks_no_writes_and_goes_on_when_it_grows() {
     with_pair("volume full, replica", |stage, _, pair| {
         let slot = pair.writer().unwrap().slot;
@@ -71,6 +72,7 @@ fn a_replica_whose_volume_is_full_blocks_no_writes_and_goes_on_when_it_grows() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_master_whose_volume_is_full_is_left_by_rw_and_writes_again_when_it_grows() {
     with_pair("volume full, master", |stage, _, pair| {
         let master = writer_with_small_volume(stage, pair).unwrap();

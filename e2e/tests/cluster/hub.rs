@@ -1,5 +1,4 @@
 //! A hub and its members on several nodes: instances are lost, members come and go, everything is replaced.
-//! `docs/operations/hub-stories.md` numbers these stories and says what was measured.
 
 mod losses;
 mod membership;
@@ -16,9 +15,7 @@ use super::support::SOME;
 
 /// Runs a story with two operators, and three members with a hub.
 fn with_hub(name: &'static str, story: impl FnOnce(&Stage, &Operator<'_>, &Hub<'_>)) {
-    let Some(stage) = Stage::begin(name).unwrap() else {
-        return;
-    };
+    let stage = Stage::begin(name).unwrap();
     let operator = Operator::install(&stage).unwrap();
     let hub = Hub::start(&stage, &spec_of(&MEMBERS)).unwrap();
     story(&stage, &operator, &hub);
@@ -27,7 +24,7 @@ fn with_hub(name: &'static str, story: impl FnOnce(&Stage, &Operator<'_>, &Hub<'
 /// Breaks the master of the hub, `before`, while clients write to every member; `heal` follows once the hub has
 /// a master again. Writes must pass from one member to another again within `bound`. Nothing is lost, and no
 /// member needs a full resync.
-fn survive(
+pub(crate) fn survive(
     hub: &Hub<'_>,
     what: &str,
     [from, to]: [&str; 2],

@@ -17,6 +17,7 @@ const WRITERS: usize = 8;
 const STEPS: u64 = 10;
 
 #[test]
+#[ignore = "needs a cluster"]
 fn an_old_master_that_took_ten_thousand_writes_alone_brings_all_of_them_back() {
     with_pair("late return with its own writes", |stage, _, pair| {
         let old = pair.writer().unwrap();

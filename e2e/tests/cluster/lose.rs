@@ -14,6 +14,7 @@ use super::roll_volumes::identities;
 use super::support::{SOME, replicas_of, survive, with_pair};
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_killed_master_of_each_slot_loses_nothing() {
     with_pair("kill -9 of each master", |stage, _, pair| {
         for slot in ["a", "b", "a"] {
@@ -31,6 +32,7 @@ fn a_killed_master_of_each_slot_loses_nothing() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_deleted_pod_of_a_master_loses_nothing() {
     with_pair("pod delete", |stage, _, pair| {
         for (what, grace) in [("pod delete, grace 0", Some(0)), ("pod delete", None)] {
@@ -42,6 +44,7 @@ fn a_deleted_pod_of_a_master_loses_nothing() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_master_killed_in_the_same_second_as_the_operator_is_replaced() {
     with_pair("kill -9 of master and operator", |stage, operator, pair| {
         let before = pair.writer().unwrap();
@@ -56,6 +59,7 @@ fn a_master_killed_in_the_same_second_as_the_operator_is_replaced() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_master_and_its_replica_deleted_at_once_come_back_while_the_peer_serves() {
     with_pair("both pods of a slot", |stage, _, pair| {
         let before = pair.writer().unwrap();
@@ -72,6 +76,7 @@ fn a_master_and_its_replica_deleted_at_once_come_back_while_the_peer_serves() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn both_masters_deleted_at_once_come_back_with_new_addresses() {
     with_pair("both masters' pods", |stage, _, pair| {
         let before = pair.writer().unwrap();
@@ -94,6 +99,7 @@ fn both_masters_deleted_at_once_come_back_with_new_addresses() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_master_lost_right_after_it_was_promoted_is_replaced_again() {
     with_pair("double failover", |stage, _, pair| {
         let first = pair.writer().unwrap();
@@ -121,6 +127,7 @@ fn a_master_lost_right_after_it_was_promoted_is_replaced_again() {
 
 /// Unreplicated writes are lost with the disk; those that its replica acknowledged survive.
 #[test]
+#[ignore = "needs a cluster"]
 fn a_master_that_comes_back_with_an_empty_directory_is_filled_not_followed() {
     with_pair("master back with an empty directory", |stage, _, pair| {
         let before = pair.writer().unwrap();
@@ -173,6 +180,7 @@ fn empty(folder: &std::path::Path) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn deleting_all_volume_claims_rebuilds_one_instance_at_a_time() {
     with_pair("all claims deleted", |stage, _, pair| {
         let clients = Clients::start(pair, "claim").unwrap();
@@ -190,6 +198,7 @@ fn deleting_all_volume_claims_rebuilds_one_instance_at_a_time() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_hung_master_is_replaced_and_is_a_replica_when_it_goes_on() {
     with_pair("SIGSTOP of a master", |stage, _, pair| {
         for seconds in [5, 20, 60] {

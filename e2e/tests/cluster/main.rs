@@ -1,4 +1,8 @@
-//! Stories on Kubernetes. They are skipped unless a cluster is requested.
+//! Stories on Kubernetes.
+//!
+//! ```text
+//! TANDEM_CLUSTER=1 cargo test --test cluster -- --ignored smoke::
+//! ```
 
 #![expect(
     clippy::unwrap_used,
@@ -11,11 +15,11 @@ mod api_away;
 mod as_run;
 mod away;
 mod backup;
-mod ci;
 mod copy;
 mod cuts;
 mod duplication;
 mod encryption;
+mod foreign_cluster;
 mod full;
 mod hub;
 mod image;

@@ -42,6 +42,7 @@ fn under_load(pair: &Pair, name: &str, work: impl FnOnce()) {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn fence_rebuild_and_hibernate_lose_nothing() {
     with_pair("fence, rebuild, hibernate", |stage, _, pair| {
         under_load(pair, "fence", || {
@@ -89,6 +90,7 @@ fn fence_rebuild_and_hibernate_lose_nothing() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn pause_resize_and_restart_lose_nothing() {
     with_pair("pause, resize, restart", |stage, _, pair| {
         under_load(pair, "pause", || {
@@ -140,6 +142,7 @@ fn pause_resize_and_restart_lose_nothing() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn an_autoscaler_moves_a_master_and_a_slow_etcd_does_not() {
     with_pair("autoscaler and slow etcd", |stage, _, pair| {
         let stutter = |_: &Clients| {
@@ -163,10 +166,9 @@ fn an_autoscaler_moves_a_master_and_a_slow_etcd_does_not() {
 }
 
 #[test]
-fn extras_connection_secret_report_and_page() {
-    let Some(stage) = Stage::begin("integration").unwrap() else {
-        return;
-    };
+#[ignore = "needs a cluster"]
+fn the_connection_secret_the_report_and_the_page_are_provided() {
+    let stage = Stage::begin("integration").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let set_password = |password: &str| {
         let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "own"}, "stringData": {"password": password}});

@@ -1,5 +1,5 @@
 //! How long clients of `-rw` and of a slot are without an answer, over repeated faults: printed, not
-//! asserted. `TANDEM_MEASURE=N TANDEM_CLUSTER=all cargo test -p tandem-e2e --test cluster measure`, with
+//! asserted. `TANDEM_MEASURE=N TANDEM_CLUSTER=1 cargo test --test cluster -- --ignored measure`, with
 //! `TANDEM_MEASURE_KIND='node loss'` for one kind alone.
 
 use std::time::Duration;
@@ -18,11 +18,11 @@ const COUNT_VARIABLE: &str = "TANDEM_MEASURE";
 const KIND_VARIABLE: &str = "TANDEM_MEASURE_KIND";
 
 #[test]
+#[ignore = "needs a cluster and TANDEM_MEASURE"]
 fn measure_outages() {
-    let count = std::env::var(COUNT_VARIABLE).map_or(0, |text| text.parse().unwrap());
-    if count == 0 {
-        return;
-    }
+    let count =
+        std::env::var(COUNT_VARIABLE).expect("set TANDEM_MEASURE to a number of repetitions");
+    let count: usize = count.parse().unwrap();
     with_pair("measured outages", |stage, operator, pair| {
         let kinds: [(&str, &dyn Fn() -> Outage); 6] = [
             ("process kill", &|| killed(stage, pair)),

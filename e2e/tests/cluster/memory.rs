@@ -13,10 +13,9 @@ const VALUE: usize = 10_000;
 const BATCH: usize = 100;
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_pair_takes_eight_times_its_memory_limit_without_a_restart() {
-    let Some(stage) = Stage::begin("memory limit").unwrap() else {
-        return;
-    };
+    let stage = Stage::begin("memory limit").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let mut spec = usual_spec();
     spec["resources"] = json!({"requests": {"memory": LIMIT}, "limits": {"memory": LIMIT}});

@@ -16,6 +16,7 @@ use super::support::{Outage, SOME, epochs, pass, survive, with_pair};
 const LATE: Duration = Duration::from_secs(12);
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_lost_node_is_replaced_and_its_tail_is_merged_when_it_returns() {
     with_pair("node loss", |stage, operator, pair| {
         let before = pair.writer().unwrap();
@@ -33,6 +34,7 @@ fn a_lost_node_is_replaced_and_its_tail_is_merged_when_it_returns() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_node_lost_with_the_writer_and_the_leading_operator_is_replaced() {
     with_pair("node and leader lost", |stage, operator, pair| {
         let leader = operator.leader().unwrap();
@@ -73,6 +75,7 @@ fn hand_over_to(pair: &Pair, slot: &str, name: &str) {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_node_without_network_is_replaced_and_what_it_took_is_merged() {
     with_pair("node without network", |stage, _, pair| {
         let before = pair.writer().unwrap();
@@ -84,6 +87,7 @@ fn a_node_without_network_is_replaced_and_what_it_took_is_merged() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn each_node_in_turn_is_drained_without_a_lost_write() {
     with_pair("drain of each node", |stage, _, pair| {
         for node in nodes(stage) {
@@ -93,6 +97,7 @@ fn each_node_in_turn_is_drained_without_a_lost_write() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn masters_on_one_node_part_and_its_writer_stays() {
     with_pair("masters on one node", |stage, _, pair| {
         let node = bring_together(pair);
@@ -194,6 +199,7 @@ pub(crate) fn drain_once(stage: &Stage, pair: &Pair, node: &str) -> Outage {
 
 /// A node that has lost the API server learns late that a service has moved.
 #[test]
+#[ignore = "needs a cluster"]
 fn a_switchover_refuses_no_write_while_a_node_still_sends_clients_to_the_old_master() {
     with_pair("switchover with late routes", |stage, _, pair| {
         let before = pair.writer().unwrap();
@@ -228,6 +234,7 @@ fn a_switchover_refuses_no_write_while_a_node_still_sends_clients_to_the_old_mas
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_switchover_that_is_asked_for_loses_nothing() {
     with_pair("switchover", |_, _, pair| {
         for slot in ["a", "b"] {

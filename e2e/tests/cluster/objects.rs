@@ -46,10 +46,9 @@ fn versions(stage: &Stage) -> Result<[Option<String>; 3]> {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn objects_of_others_are_left_alone_and_outlive_the_resource() {
-    let Some(stage) = Stage::begin("foreign objects").unwrap() else {
-        return;
-    };
+    let stage = Stage::begin("foreign objects").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     stage.apply(STRANGERS).unwrap();
     let before = versions(&stage).unwrap();
@@ -158,10 +157,9 @@ fn is_back(change: &Value, before: &Value, now: &Value) -> bool {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn objects_of_a_pair_come_back_whatever_is_done_to_them() {
-    let Some(stage) = Stage::begin("own objects").unwrap() else {
-        return;
-    };
+    let stage = Stage::begin("own objects").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
     let epochs = pair.status().unwrap().epochs;
@@ -210,10 +208,9 @@ fn objects_of_a_pair_come_back_whatever_is_done_to_them() {
 
 /// The namespace was never there for this operator, as for one that begins after it was deleted.
 #[test]
+#[ignore = "needs a cluster"]
 fn objects_are_kept_and_masters_replaced_while_another_namespace_is_gone() {
-    let Some(stage) = Stage::begin("namespace gone").unwrap() else {
-        return;
-    };
+    let stage = Stage::begin("namespace gone").unwrap();
     let gone = "extraArgs={--namespace,no-such-namespace}";
     let _operator = Operator::install_with(&stage, &[gone]).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
@@ -225,10 +222,9 @@ fn objects_are_kept_and_masters_replaced_while_another_namespace_is_gone() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn objects_that_hold_data_are_resized_and_deleted_only_as_far_as_it_is_safe() {
-    let Some(stage) = Stage::begin("sizes and unused volumes").unwrap() else {
-        return;
-    };
+    let stage = Stage::begin("sizes and unused volumes").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
     let resize = |size: &str| {

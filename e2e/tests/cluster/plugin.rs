@@ -15,10 +15,9 @@ use super::support::{SOME, replicas_of, survive};
 const LINE_LIMIT: Duration = Duration::from_mins(1);
 
 #[test]
-fn plugin_each_verb_does_what_it_says() {
-    let Some(stage) = Stage::begin("kubectl tandem").unwrap() else {
-        return;
-    };
+#[ignore = "needs a cluster"]
+fn each_verb_does_what_it_says() {
+    let stage = Stage::begin("kubectl tandem").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
 

@@ -38,10 +38,9 @@ fn wait_for(pair: &Pair, kind: &str, reason: &str, words: &str) -> FleetStatus {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_resource_and_its_backups_meet_policies_and_a_quota() {
-    let Some(stage) = Stage::begin("policies").unwrap() else {
-        return;
-    };
+    let stage = Stage::begin("policies").unwrap();
     apply_policies(&stage).unwrap();
     let values = [
         "enabled=true",
@@ -111,10 +110,9 @@ fn a_resource_and_its_backups_meet_policies_and_a_quota() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_resource_without_a_spec_can_be_labelled_and_consolidated() {
-    let Some(stage) = Stage::begin("consolidation").unwrap() else {
-        return;
-    };
+    let stage = Stage::begin("consolidation").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let head = "{apiVersion: tandem.dev/v1alpha1, kind: DoubleMaster, metadata: {name: dm}";
     let invalid = stage.apply(&format!(

@@ -29,14 +29,13 @@ use super::support::{SOME, pass};
 const QUIET: Duration = Duration::from_secs(5);
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_namespace_goes_with_its_pair_and_its_operator_while_clients_write() {
     for (name, policy) in [
         ("namespace goes, Retain", "Retain"),
         ("namespace goes, Delete", "Delete"),
     ] {
-        let Some(stage) = Stage::begin(name).unwrap() else {
-            return;
-        };
+        let stage = Stage::begin(name).unwrap();
         let _operator = Operator::install(&stage).unwrap();
         let mut spec = usual_spec();
         spec["reclaimPolicy"] = json!(policy);
@@ -80,10 +79,9 @@ fn volumes_of(stage: &Stage) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_resource_that_is_deleted_while_no_operator_runs_goes_as_its_policy_says() {
-    let Some(stage) = Stage::begin("operator deleted first").unwrap() else {
-        return;
-    };
+    let stage = Stage::begin("operator deleted first").unwrap();
     let operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
     let clients = Clients::start(&pair, "first").unwrap();

@@ -117,10 +117,9 @@ pub(crate) fn all_have(pair: &Pair, key: &str, value: &str) -> Result<()> {
 }
 
 #[test]
-fn roll_configuration_and_resources() {
-    let Some(stage) = Stage::begin("roll config").unwrap() else {
-        return;
-    };
+#[ignore = "needs a cluster"]
+fn changes_of_configuration_and_resources_are_rolled_out() {
+    let stage = Stage::begin("roll config").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
     let before = lives(&stage);
@@ -154,10 +153,9 @@ fn roll_configuration_and_resources() {
 }
 
 #[test]
-fn roll_an_image_and_stop_at_a_bad_one() {
-    let Some(stage) = Stage::begin("roll image").unwrap() else {
-        return;
-    };
+#[ignore = "needs a cluster"]
+fn a_new_image_is_rolled_out_and_a_bad_one_stops_the_rollout() {
+    let stage = Stage::begin("roll image").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
     let good = under_another_name(&stage);
@@ -212,10 +210,9 @@ fn roll_an_image_and_stop_at_a_bad_one() {
 }
 
 #[test]
-fn roll_the_operator_itself_restarts_nothing() {
-    let Some(stage) = Stage::begin("roll operator").unwrap() else {
-        return;
-    };
+#[ignore = "needs a cluster"]
+fn a_rollout_of_the_operator_restarts_no_instance() {
+    let stage = Stage::begin("roll operator").unwrap();
     let operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
     let clients = Clients::start(&pair, "operator").unwrap();

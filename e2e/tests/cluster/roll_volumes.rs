@@ -54,10 +54,9 @@ pub(crate) fn delete_and_wait(stage: &Stage) -> Duration {
 }
 
 #[test]
-fn roll_volumes_grow_where_they_are() {
-    let Some(stage) = Stage::begin("roll volumes grow").unwrap() else {
-        return;
-    };
+#[ignore = "needs a cluster"]
+fn volumes_are_expanded_in_place() {
+    let stage = Stage::begin("roll volumes grow").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let mut spec = usual_spec();
     spec["storage"]["className"] = json!("local-path-expandable");
@@ -81,10 +80,9 @@ fn roll_volumes_grow_where_they_are() {
 }
 
 #[test]
-fn roll_volumes_are_kept_adopted_or_deleted_as_the_policy_says() {
-    let Some(stage) = Stage::begin("roll volumes policy").unwrap() else {
-        return;
-    };
+#[ignore = "needs a cluster"]
+fn volumes_are_kept_adopted_or_deleted_as_the_policy_says() {
+    let stage = Stage::begin("roll volumes policy").unwrap();
     let operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
     let clients = Clients::start(&pair, "first").unwrap();

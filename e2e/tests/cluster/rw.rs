@@ -20,6 +20,7 @@ fn wait_until_rw_has_left(pair: &Pair, old: &str) {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_switchover_duplicates_no_id_also_while_routes_are_stale() {
     with_pair("ids through switchovers", |stage, _, pair| {
         let clients = IdClients::start(pair.service("rw").unwrap(), "id");
@@ -42,6 +43,7 @@ fn a_switchover_duplicates_no_id_also_while_routes_are_stale() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn clients_leave_a_master_that_was_paused_with_its_replica() {
     with_pair("ids through a pause", |stage, _, pair| {
         let service = pair.service("rw").unwrap();

@@ -133,10 +133,9 @@ impl Drop for Remove<'_> {
 }
 
 #[test]
-fn scale_an_operator_with_many_resources_is_small_and_silent() {
-    let Some(stage) = Stage::begin("scale").unwrap() else {
-        return;
-    };
+#[ignore = "needs a cluster"]
+fn an_operator_with_many_resources_is_small_and_silent() {
+    let stage = Stage::begin("scale").unwrap();
     // The story adds a simulated node.
     stage.cluster().ensure_own().unwrap();
     let count = number(COUNT_VARIABLE, USUAL_COUNT);

@@ -39,10 +39,9 @@ fn scale_to(pair: &Pair, replicas: u8) {
 }
 
 #[test]
-fn scale_replicas_from_none_to_three_and_back() {
-    let Some(stage) = Stage::begin("scale replicas").unwrap() else {
-        return;
-    };
+#[ignore = "needs a cluster"]
+fn replicas_scale_from_none_to_three_and_back() {
+    let stage = Stage::begin("scale replicas").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let mut spec = usual_spec();
     spec["replicasPerMaster"] = json!(0);

@@ -21,10 +21,9 @@ const NEW: &str = "the-second-password";
 const LOCKED_OUT: Duration = Duration::from_secs(40);
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_password_is_changed_under_load_and_no_link_or_client_is_refused() {
-    let Some(stage) = Stage::begin("password rotation").unwrap() else {
-        return;
-    };
+    let stage = Stage::begin("password rotation").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let pair = with_the_old_password(&stage).unwrap();
     let refusal = refused(pair.service("rw").unwrap().with_password(None)).unwrap();
@@ -179,10 +178,9 @@ fn a_new_pod_has_the_new_password(stage: &Stage, pair: &Pair) {
 
 /// The next operator finds the old password in the connection Secret, so clients keep it for the usual minute.
 #[test]
+#[ignore = "needs a cluster"]
 fn a_password_that_was_changed_while_no_operator_ran_disturbs_no_client() {
-    let Some(stage) = Stage::begin("password changed, no operator").unwrap() else {
-        return;
-    };
+    let stage = Stage::begin("password changed, no operator").unwrap();
     let operator = Operator::install(&stage).unwrap();
     let pair = with_the_old_password(&stage).unwrap();
     let before = pair.status().unwrap().epochs;

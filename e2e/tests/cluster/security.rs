@@ -16,10 +16,9 @@ use tandem_e2e::cluster::{Clients, Operator, Pair, Stage, wait_until};
 const EVICT_LIMIT: Duration = Duration::from_mins(2);
 
 #[test]
-fn security_restricted_pods_and_roles_of_one_namespace_are_enough() {
-    let Some(stage) = Stage::begin("security").unwrap() else {
-        return;
-    };
+#[ignore = "needs a cluster"]
+fn restricted_pods_and_roles_of_one_namespace_are_enough() {
+    let stage = Stage::begin("security").unwrap();
     let _operator = Operator::install_with(&stage, &["nodes.enabled=false"]).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
 
@@ -125,10 +124,9 @@ fn budgets(stage: &Stage) -> BTreeMap<String, PodDisruptionBudget> {
 }
 
 #[test]
-fn security_a_budget_holds_an_eviction_until_the_role_has_moved() {
-    let Some(stage) = Stage::begin("security budget").unwrap() else {
-        return;
-    };
+#[ignore = "needs a cluster"]
+fn a_budget_holds_an_eviction_until_the_role_has_moved() {
+    let stage = Stage::begin("security budget").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
     let budgets = wait_until("budgets are counted", EVICT_LIMIT, || {

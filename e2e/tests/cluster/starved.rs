@@ -47,10 +47,9 @@ fn restarts(stage: &Stage) -> i32 {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_shortage_of_cpu_causes_no_failover_storm() {
-    let Some(stage) = Stage::begin("short of CPU").unwrap() else {
-        return;
-    };
+    let stage = Stage::begin("short of CPU").unwrap();
     let seconds = std::env::var(SECONDS_VARIABLE).map_or(SECONDS_DEFAULT, |s| s.parse().unwrap());
     let _operator = Operator::install(&stage).unwrap();
     let mut spec = json!({"auth": {"enabled": false}, "failover": {"spreadDelayMs": 0}});

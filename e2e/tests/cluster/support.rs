@@ -14,9 +14,7 @@ pub(crate) const SOME: u64 = 200;
 
 /// Runs a story with two operators and a usual pair.
 pub(crate) fn with_pair(name: &'static str, story: impl FnOnce(&Stage, &Operator, &Pair)) {
-    let Some(stage) = Stage::begin(name).unwrap() else {
-        return;
-    };
+    let stage = Stage::begin(name).unwrap();
     let operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
     story(&stage, &operator, &pair);

@@ -68,13 +68,11 @@ fn replace_operator(
 }
 
 #[test]
+#[ignore = "needs a cluster and TANDEM_PREVIOUS_IMAGE"]
 fn upgrade_from_the_previous_release_loses_nothing() {
-    let Some(stage) = Stage::begin("upgrade").unwrap() else {
-        return;
-    };
-    let Ok(previous) = std::env::var("TANDEM_PREVIOUS_IMAGE") else {
-        return stage.says("SKIPPED, it needs the previous release: set TANDEM_PREVIOUS_IMAGE");
-    };
+    let previous = std::env::var("TANDEM_PREVIOUS_IMAGE")
+        .expect("set TANDEM_PREVIOUS_IMAGE to the image of the previous release");
+    let stage = Stage::begin("upgrade").unwrap();
     let current = stage.cluster().image().unwrap();
     assert_ne!(previous, current);
     let operator = Operator::install_with(&stage, &[&values_for(&previous).unwrap()]).unwrap();

@@ -27,7 +27,7 @@ fn write(local: &Local, key: &str) {
 
 #[test]
 fn a_copied_directory_runs_beside_its_original() {
-    let _story = Story::begin("a copy of the directory");
+    let _story = Story::begin();
     let original = pair();
     write(&original, "both");
     assert_eq!(keys(&original), ["both"]);
@@ -61,7 +61,7 @@ fn copy_of(original: &Server) -> Server {
 
 #[test]
 fn a_volume_resumes_its_links_only_in_its_own_deployment() {
-    let _story = Story::begin("a copy of a volume");
+    let _story = Story::begin();
     let [a, mut b] = ["1", "2"].map(|id| Server::start(&[("server-id", id)]).unwrap());
     let link = |from: &Server, to: &Server, id: &str| {
         let words = ["TANDEM", "PEERS", "127.0.0.1", &to.port().to_string(), id];

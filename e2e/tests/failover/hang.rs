@@ -21,7 +21,7 @@ const LATE_WRITES: usize = 200;
 
 #[test]
 fn a_master_that_hung_does_not_keep_its_slot_and_runs_no_late_write() {
-    let story = Story::begin("SIGSTOP and SIGCONT of a master");
+    let story = Story::begin();
     let local = pair();
     let endpoints = ["rw", "a", "b"].map(|suffix| local.service(suffix).unwrap());
     let writers = Writers::start("h", &endpoints, 1, Pace::default());
@@ -81,7 +81,7 @@ fn a_master_that_hung_does_not_keep_its_slot_and_runs_no_late_write() {
 
 #[test]
 fn a_master_that_hangs_for_good_is_killed_and_comes_back_as_a_replica() {
-    let story = Story::begin("a hang for good");
+    let story = Story::begin();
     let directory = tandem_e2e::process::ScratchDirectory::new(None).unwrap();
     let manifest = directory.path().join("impatient.yaml");
     let text = "apiVersion: tandem.dev/v1alpha1\nkind: DoubleMaster\nmetadata: {name: dm}\n\

@@ -61,7 +61,7 @@ fn replicas_hold_data(local: &Local) {
 
 #[test]
 fn a_killed_master_is_replaced_and_loses_nothing() {
-    let story = Story::begin("kill -9 of a master");
+    let story = Story::begin();
     survive(&story, |local, old| {
         local.signal(&old.name, Signal::KILL).unwrap();
     });
@@ -69,7 +69,7 @@ fn a_killed_master_is_replaced_and_loses_nothing() {
 
 #[test]
 fn a_master_that_exits_is_replaced_and_loses_nothing() {
-    let story = Story::begin("exit of a master");
+    let story = Story::begin();
     survive(&story, |_, old| {
         // The connection ends instead of an answer.
         old.instance().unwrap().ask::<String>(&["SHUTDOWN"]).ok();
@@ -78,7 +78,7 @@ fn a_master_that_exits_is_replaced_and_loses_nothing() {
 
 #[test]
 fn both_masters_killed_at_once_are_replaced() {
-    let story = Story::begin("kill -9 of both masters");
+    let story = Story::begin();
     let local = pair();
     let writers = Writers::start("m", &[local.service("rw").unwrap()], 2, Pace::default());
     writers.wait_for_more(500).unwrap();
@@ -104,7 +104,7 @@ fn both_masters_killed_at_once_are_replaced() {
 
 #[test]
 fn everything_killed_at_once_comes_back() {
-    let story = Story::begin("kill -9 of every instance");
+    let story = Story::begin();
     let local = pair();
     let writers = Writers::start("e", &[local.service("rw").unwrap()], 2, Pace::default());
     writers.wait_for_more(500).unwrap();
@@ -129,7 +129,7 @@ fn everything_killed_at_once_comes_back() {
 
 #[test]
 fn a_killed_replica_comes_back_without_a_failover() {
-    let story = Story::begin("kill -9 of a replica");
+    let story = Story::begin();
     let local = pair();
     let writers = Writers::start("r", &[local.service("rw").unwrap()], 2, Pace::default());
     writers.wait_for_more(200).unwrap();

@@ -59,17 +59,17 @@ fn lose_all_that_are_ahead(story: &Story, behind: usize) {
 
 #[test]
 fn a_master_killed_with_its_best_replica_loses_nothing() {
-    lose_all_that_are_ahead(&Story::begin("master and best replica"), 1);
+    lose_all_that_are_ahead(&Story::begin(), 1);
 }
 
 #[test]
 fn a_master_killed_while_all_replicas_are_cut_off_loses_nothing() {
-    lose_all_that_are_ahead(&Story::begin("all replicas lag"), 2);
+    lose_all_that_are_ahead(&Story::begin(), 2);
 }
 
 #[test]
 fn a_master_killed_during_the_full_resync_of_its_replica_loses_nothing() {
-    let story = Story::begin("kill during a full resync");
+    let story = Story::begin();
     let local = pair();
     let load = Load::new("k", 0..30_000);
     load.write(local.service("a").unwrap(), 2).unwrap();

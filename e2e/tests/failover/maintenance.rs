@@ -27,7 +27,7 @@ fn wait_for_reason(local: &Local, reason: &str) {
 
 #[test]
 fn a_fenced_master_leaves_all_its_writes_behind_and_returns_as_a_replica() {
-    let story = Story::begin("fence, kill, unfence");
+    let story = Story::begin();
     let (local, edit) = start("DoubleMaster", "replicasPerMaster: 1");
     let (writers, old) = (light_load(&local, &["a", "b"]), writer(&local));
     edit(&format!("fenced: [{}]", old.name));
@@ -63,7 +63,7 @@ fn a_fenced_master_leaves_all_its_writes_behind_and_returns_as_a_replica() {
 
 #[test]
 fn a_hub_cluster_hibernates_under_load_and_resumes_without_a_full_resync() {
-    let story = Story::begin("hibernation");
+    let story = Story::begin();
     let (local, edit) = start("HubCluster", "members: [{name: a}, {name: b}]");
     let writers = light_load(&local, &["a", "b"]);
     edit("hibernate: true");
@@ -79,7 +79,7 @@ fn a_hub_cluster_hibernates_under_load_and_resumes_without_a_full_resync() {
 
 #[test]
 fn with_failover_paused_a_killed_master_gets_its_role_back() {
-    let story = Story::begin("paused failover");
+    let story = Story::begin();
     let (local, edit) = start("DoubleMaster", "replicasPerMaster: 1");
     edit("pauseFailover: true");
     wait_for_reason(&local, "FailoverPaused");
@@ -99,7 +99,7 @@ fn with_failover_paused_a_killed_master_gets_its_role_back() {
 
 #[test]
 fn rw_leaves_a_master_whose_only_durable_replica_is_fenced() {
-    let _story = Story::begin("fence with durableAcks");
+    let _story = Story::begin();
     let (local, edit) = start("DoubleMaster", "sync: {durableAcks: 1}");
     wait_for_reason(&local, "BothMastersWrite");
     let (old, report) = (writer(&local), local.report().unwrap());

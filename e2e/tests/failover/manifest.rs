@@ -57,7 +57,7 @@ impl Attempt {
 
 #[test]
 fn a_manifest_that_cannot_be_used_is_refused_before_anything_is_touched() {
-    let _story = Story::begin("manifests");
+    let _story = Story::begin();
     let spec = |text: &str| format!("{HEAD}spec: {text}\n");
     let cases: &[(String, &[&str])] = &[
         ("kind: [".into(), &["failed to parse", "x.yaml", "line 1"]),
@@ -146,7 +146,7 @@ fn a_manifest_that_cannot_be_used_is_refused_before_anything_is_touched() {
 
 #[test]
 fn a_server_that_refuses_its_configuration_is_shown_with_its_own_words() {
-    let _story = Story::begin("a key that servers refuse");
+    let _story = Story::begin();
     let attempt = Attempt::on(&format!("{HEAD}spec: {{config: {{no-such-key: '1'}}}}\n"));
     let base = ports::free_base().unwrap().to_string();
     attempt.fails(
@@ -158,7 +158,7 @@ fn a_server_that_refuses_its_configuration_is_shown_with_its_own_words() {
 
 #[test]
 fn a_place_that_cannot_be_used_is_named() {
-    let _story = Story::begin("places");
+    let _story = Story::begin();
     let attempt = Attempt::on(&format!("{HEAD}spec: {{}}\n"));
     let base = ports::free_base().unwrap();
     let port = base.to_string();
@@ -205,7 +205,7 @@ fn a_place_that_cannot_be_used_is_named() {
 
 #[test]
 fn a_directory_of_another_resource_is_not_used() {
-    let _story = Story::begin("a directory of another resource");
+    let _story = Story::begin();
     let mut local = pair();
     local.stop().unwrap();
     let attempt = Attempt::on(&(HEAD.replace("dm}", "other}") + "spec: {}\n"));

@@ -19,7 +19,7 @@ const PACE: Pace = Pace {
 
 #[test]
 fn rw_comes_back_after_kills() {
-    let story = Story::begin("-rw over kills");
+    let story = Story::begin();
     let rounds = if full_size() { 20 } else { 5 };
     measure(&story, rounds, |_, old| {
         send(old.pid.unwrap(), Signal::KILL).unwrap();
@@ -28,7 +28,7 @@ fn rw_comes_back_after_kills() {
 
 #[test]
 fn rw_comes_back_after_hangs() {
-    let story = Story::begin("-rw over hangs");
+    let story = Story::begin();
     let rounds = if full_size() { 10 } else { 3 };
     measure(&story, rounds, |local, old| {
         send(old.pid.unwrap(), Signal::STOP).unwrap();

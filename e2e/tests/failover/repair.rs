@@ -16,7 +16,7 @@ use super::support::{
 
 #[test]
 fn a_replica_without_its_data_is_rebuilt() {
-    let story = Story::begin("a wiped replica");
+    let story = Story::begin();
     let local = pair();
     let writers = Writers::start("w", &[local.service("rw").unwrap()], 2, Pace::default());
     writers.wait_for_more(1000).unwrap();
@@ -35,7 +35,7 @@ fn a_replica_without_its_data_is_rebuilt() {
 
 #[test]
 fn a_master_without_its_data_is_replaced_and_rebuilt() {
-    let story = Story::begin("a wiped master");
+    let story = Story::begin();
     let local = pair();
     // Unreplicated writes are lost with the disk: writes end first.
     let writers = Writers::start("v", &[local.service("a").unwrap()], 2, Pace::default());
@@ -53,7 +53,7 @@ fn a_master_without_its_data_is_replaced_and_rebuilt() {
 
 #[test]
 fn a_lone_master_without_its_data_is_rebuilt_from_its_peer() {
-    let story = Story::begin("a wiped master without replicas");
+    let story = Story::begin();
     let local = Local::start("double-master-no-replicas.yaml", TIMEOUT_FACTOR).unwrap();
     let name = local.report().unwrap().members[0].name.clone();
     let resource = name.rsplit_once("-a-").unwrap().0.to_owned();
@@ -102,7 +102,7 @@ fn has_purged(local: &Local, name: &str) -> Result<bool> {
 
 #[test]
 fn a_slot_that_lost_its_place_gets_an_automatic_full_resync() {
-    let story = Story::begin("a lost place of the peer");
+    let story = Story::begin();
     let directory = ScratchDirectory::new(None).unwrap();
     let local = pair_with_short_logs(&directory);
     let slots = ["a", "b"].map(|suffix| local.service(suffix).unwrap());
@@ -143,7 +143,7 @@ fn a_slot_that_lost_its_place_gets_an_automatic_full_resync() {
 
 #[test]
 fn a_replica_that_lost_its_place_gets_its_full_resync() {
-    let story = Story::begin("a lost place of a replica");
+    let story = Story::begin();
     let directory = ScratchDirectory::new(None).unwrap();
     let local = pair_with_short_logs(&directory);
     let before = local.report().unwrap();

@@ -19,7 +19,7 @@ fn pids(local: &Local) -> Vec<u32> {
 
 #[test]
 fn a_killed_runtime_finds_its_instances_again() {
-    let story = Story::begin("kill -9 of the runtime");
+    let story = Story::begin();
     let mut local = pair();
     let before = local.report().unwrap();
     let masters = ["a", "b"].map(|slot| before.master(slot).unwrap().instance().unwrap());
@@ -53,7 +53,7 @@ fn a_killed_runtime_finds_its_instances_again() {
 
 #[test]
 fn what_died_or_hung_while_the_runtime_was_away_is_replaced() {
-    let story = Story::begin("losses without a runtime");
+    let story = Story::begin();
     let mut local = pair();
     let writers = Writers::start("d", &[local.service("rw").unwrap()], 1, Pace::default());
     writers.wait_for_more(300).unwrap();
@@ -75,7 +75,7 @@ fn what_died_or_hung_while_the_runtime_was_away_is_replaced() {
 
 #[test]
 fn a_second_runtime_on_a_directory_ends_with_the_reason() {
-    let _story = Story::begin("a second runtime");
+    let _story = Story::begin();
     let local = pair();
     let pid = local.report().unwrap().runtime_pid.unwrap();
     let running = pids(&local);
@@ -101,7 +101,7 @@ fn a_second_runtime_on_a_directory_ends_with_the_reason() {
 
 #[test]
 fn signals_end_everything_and_the_next_start_continues() {
-    let story = Story::begin("stop and start");
+    let story = Story::begin();
     let mut local = pair();
     let writers = Writers::start("s", &[local.service("rw").unwrap()], 2, Pace::default());
     writers.wait_for_more(500).unwrap();
@@ -159,7 +159,7 @@ fn signals_end_everything_and_the_next_start_continues() {
 
 #[test]
 fn a_hung_instance_does_not_hold_up_the_end() {
-    let _story = Story::begin("stop with a hung instance");
+    let _story = Story::begin();
     let mut local = pair();
     let hung = writer(&local);
     send(hung.pid.unwrap(), Signal::STOP).unwrap();
@@ -174,7 +174,7 @@ fn a_hung_instance_does_not_hold_up_the_end() {
 
 #[test]
 fn a_signal_during_the_start_leaves_no_server() {
-    let _story = Story::begin("stop during the start");
+    let _story = Story::begin();
     let mut local = pair();
     local.stop().unwrap();
     for round in 0..10 {

@@ -38,19 +38,19 @@ fn move_twice(kind: &'static str, spec: &'static str) {
 
 #[test]
 fn a_planned_move_duplicates_nothing_and_refuses_nothing() {
-    let _story = Story::begin("planned moves of -rw");
+    let _story = Story::begin();
     move_twice("DoubleMaster", "replicasPerMaster: 1");
 }
 
 #[test]
 fn a_planned_move_waits_for_the_writes_that_come_through_the_hub() {
-    let _story = Story::begin("planned moves of -rw in a star");
+    let _story = Story::begin();
     move_twice("HubCluster", "members: [{name: a}, {name: b}]");
 }
 
 #[test]
 fn a_master_that_lost_rw_while_it_hung_runs_none_of_the_requests_in_its_sockets() {
-    let _story = Story::begin("stale requests");
+    let _story = Story::begin();
     let local = pair();
     let (old, service) = (writer(&local), local.service("rw").unwrap());
     let status = old.instance().unwrap().status().unwrap();

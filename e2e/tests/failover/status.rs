@@ -8,7 +8,7 @@ use super::support::{pair, status_json, tandem, wait_until_restored, writer};
 
 #[test]
 fn status_names_members_services_and_the_last_failover_even_when_stopped() {
-    let story = Story::begin("status");
+    let story = Story::begin();
     let mut local = pair();
     let fresh = status_json(&local);
     assert!(
@@ -63,7 +63,7 @@ fn status_names_members_services_and_the_last_failover_even_when_stopped() {
 
 #[test]
 fn status_of_something_else_is_an_error() {
-    let _story = Story::begin("status of nothing");
+    let _story = Story::begin();
     let directory = tandem_e2e::process::ScratchDirectory::new(None).unwrap();
     let output = tandem(&["status", "--dir"], directory.path());
     assert_eq!(output.status.code(), Some(1));

@@ -1,6 +1,6 @@
 //! `tandem backup` and `tandem restore`, alone and as the first copy of a duplication.
 //!
-//! P2 uses the object store in `TANDEM_TEST_STORE` if that is set, and a directory otherwise.
+//! The story of the first copy uses the object store in `TANDEM_TEST_STORE` if that is set, and a directory otherwise.
 
 mod object_store;
 
@@ -36,7 +36,7 @@ fn store_of(server: &Server) -> String {
 
 #[test]
 fn all_types_and_the_functions_reach_every_instance_of_a_new_pair() -> Result<()> {
-    let _story = Story::begin("backup");
+    let _story = Story::begin();
     let old = Server::start(&[("server-id", "7")])?;
     let (at, store) = (old.instance(), store_of(&old));
     for command in [
@@ -90,7 +90,7 @@ fn all_types_and_the_functions_reach_every_instance_of_a_new_pair() -> Result<()
 
 #[test]
 fn a_backup_is_the_database_as_of_one_moment() -> Result<()> {
-    let _story = Story::begin("backup under writes");
+    let _story = Story::begin();
     let old = Server::start(&[("binlog-file-size", "1mb"), ("expire-logs-nums", "1")])?;
     let new = Server::start(&[])?;
     let load = Load::new("k", 0..4_000).with_value_bytes(1000);
@@ -115,7 +115,7 @@ fn a_backup_is_the_database_as_of_one_moment() -> Result<()> {
 
 #[test]
 fn a_restore_that_cannot_give_the_saved_data_changes_nothing() -> Result<()> {
-    let _story = Story::begin("refused restores");
+    let _story = Story::begin();
     let [old, new] = [
         Server::start(&[("server-id", "1")])?,
         Server::start(&[("server-id", "1")])?,
@@ -147,7 +147,7 @@ fn a_restore_that_cannot_give_the_saved_data_changes_nothing() -> Result<()> {
 
 #[test]
 fn an_instance_that_lacks_data_displaces_no_backup() -> Result<()> {
-    let _story = Story::begin("backup after a lost disk");
+    let _story = Story::begin();
     let id = "a".repeat(40);
     let data_set = ("cluster-id", id.as_str());
     let old = Server::start(&[data_set])?;
@@ -168,7 +168,7 @@ fn an_instance_that_lacks_data_displaces_no_backup() -> Result<()> {
 
 #[test]
 fn a_repeated_restore_adds_the_missing_functions() -> Result<()> {
-    let _story = Story::begin("restore of functions");
+    let _story = Story::begin();
     let [old, new] = [Server::start(&[])?, Server::start(&[])?];
     let store = store_of(&old);
     let library = "#!lua name=l\nredis.register_function('f', function() return 1 end)";
@@ -182,7 +182,7 @@ fn a_repeated_restore_adds_the_missing_functions() -> Result<()> {
 
 #[test]
 fn a_database_that_does_not_exist_is_not_reported_as_equal() -> Result<()> {
-    let _story = Story::begin("comparison of a wrong database");
+    let _story = Story::begin();
     let server = Server::start(&[])?;
     let at = server.instance();
     fails(
@@ -193,8 +193,8 @@ fn a_database_that_does_not_exist_is_not_reported_as_equal() -> Result<()> {
 }
 
 #[test]
-fn p2_the_first_copy_goes_through_a_store_while_clients_write() -> Result<()> {
-    let story = Story::begin("P2");
+fn the_first_copy_goes_through_a_store_while_clients_write() -> Result<()> {
+    let story = Story::begin();
     let [east, west] = Site::two(&[])?;
     let store = match std::env::var("TANDEM_TEST_STORE") {
         Ok(url) => format!("{url}/{}", east.master.id()),
@@ -227,8 +227,8 @@ fn p2_the_first_copy_goes_through_a_store_while_clients_write() -> Result<()> {
 }
 
 #[test]
-fn p27_p33_a_restored_cluster_brings_back_neither_deleted_keys_nor_its_role() -> Result<()> {
-    let _story = Story::begin("P27, P33");
+fn a_restored_cluster_brings_back_neither_deleted_keys_nor_its_role() -> Result<()> {
+    let _story = Story::begin();
     let [east, west] = Site::two(&[])?;
     let store = store_of(&east.master);
     east.duplicate(&west, "")?;

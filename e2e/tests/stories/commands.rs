@@ -12,8 +12,8 @@ use crate::stage::{EQUAL_TIMEOUT, TIMEOUT, replica_of, streams_from_primary, wai
 const PRIMARY: &[(&str, &str)] = &[("server-id", "1")];
 
 #[test]
-fn at_60_a_replica_comes_up_refuses_writes_and_flushes_in_order() -> Result<()> {
-    let story = Story::begin("AT-60");
+fn a_replica_comes_up_refuses_writes_and_flushes_in_order() -> Result<()> {
+    let story = Story::begin();
     let primary = Server::start(PRIMARY)?;
     let p = primary.instance();
     let own = p.port.to_string();
@@ -72,8 +72,8 @@ fn ttl_difference(a: Instance, b: Instance, keys: &[String]) -> Result<i64> {
 }
 
 #[test]
-fn at_62_keys_end_equally_and_large_ttls_do_not_drift_under_delay() -> Result<()> {
-    let story = Story::begin("AT-62");
+fn keys_end_equally_and_large_ttls_do_not_drift_under_delay() -> Result<()> {
+    let story = Story::begin();
     let primary = Server::start(PRIMARY)?;
     let proxy = Proxy::to_links_of(primary.port())?;
     let replica = replica_of(proxy.port(), &[])?;
@@ -138,8 +138,8 @@ fn at_62_keys_end_equally_and_large_ttls_do_not_drift_under_delay() -> Result<()
 }
 
 #[test]
-fn at_63_a_transaction_is_one_unit_and_a_replica_aborts_writing_ones() -> Result<()> {
-    let story = Story::begin("AT-63");
+fn a_transaction_is_one_unit_and_a_replica_aborts_writing_ones() -> Result<()> {
+    let story = Story::begin();
     let primary = Server::start(PRIMARY)?;
     let proxy = Proxy::to_links_of(primary.port())?;
     // Little at a time, so that a transaction has every chance to arrive in pieces.

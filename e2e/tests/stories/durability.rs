@@ -6,4 +6,4 @@ mod kills;
 mod memory;
 
 pub(crate) use bytes::flip;
-pub(crate) use disk::{ballast, fill, on_small_disk, own_mounts};
+pub(crate) use disk::{ballast, fill, on_small_disk};

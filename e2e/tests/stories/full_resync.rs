@@ -57,8 +57,8 @@ fn wait_for_full_resync(target: &Server) -> Result<()> {
 }
 
 #[test]
-fn at_65_an_interrupted_full_resync_finishes_by_itself_and_is_never_promoted() -> Result<()> {
-    let story = Story::begin("AT-65");
+fn an_interrupted_full_resync_finishes_by_itself_and_is_never_promoted() -> Result<()> {
+    let story = Story::begin();
     let (mut primary, load) = primary_with_purged_log()?;
     let proxy = Proxy::to_links_of(primary.port())?;
     proxy.throttle(THROTTLE);
@@ -110,7 +110,7 @@ fn at_65_an_interrupted_full_resync_finishes_by_itself_and_is_never_promoted() -
 
 #[test]
 fn a_target_killed_in_a_full_resync_has_its_old_data_whole() -> Result<()> {
-    let story = Story::begin("kills in full resync");
+    let story = Story::begin();
     let primary = Server::start(SHORT_LOG)?;
     let proxy = Proxy::to_links_of(primary.port())?;
     let mut target = replica_of(proxy.port(), &[])?;
@@ -166,7 +166,7 @@ fn a_target_killed_in_a_full_resync_has_its_old_data_whole() -> Result<()> {
 
 #[test]
 fn masters_killed_while_they_merge_a_state_keep_both_sides_writes() -> Result<()> {
-    let story = Story::begin("kills in merge");
+    let story = Story::begin();
     let own = [ports::free()?, ports::free()?];
     let proxy = Proxy::to_links_of(own[0])?;
     let mut pair = Server::pair(own, [proxy.port(), own[1]], &SHORT_LOG[1..])?;

@@ -2,11 +2,11 @@
 //!
 //! ```text
 //! star        a hub, its replicas, and members behind proxies
-//! exchange    everything is everywhere, once: H1, H2, H17 to H19, H27
-//! away        members that are cut off: H10, H11, H20, H31
-//! trouble     a slow line, a full disk, a damaged log, a cloned volume: H22 to H24, H30
-//! outside     a member that can only dial out: H28
-//! removal     a member that leaves and comes back: H15
+//! exchange    everything is everywhere, once
+//! away        members that are cut off
+//! trouble     a slow line, a full disk, a damaged log, a cloned volume
+//! outside     a member that can only dial out
+//! removal     a member that leaves and comes back
 //! standalone  the nodes of `tandem hub`, and their members
 //! nodes       `tandem hub`: three nodes that elect a relay, and their members
 //! changes     `tandem hub`: commands without a majority, on a stale node, twice, and interrupted

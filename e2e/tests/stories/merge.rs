@@ -217,8 +217,8 @@ fn wait_until_both_databases_are_equal([a, b]: [Instance; 2]) -> Result<()> {
 }
 
 #[test]
-fn at_100_concurrent_writes_end_as_the_table_says_in_both_delivery_orders() -> Result<()> {
-    let story = Story::begin("AT-100");
+fn concurrent_writes_end_as_the_table_says_in_both_delivery_orders() -> Result<()> {
+    let story = Story::begin();
     let mut wrong = Vec::new();
     for first_healed in 0..2 {
         let pair = Pair::start(&[])?;

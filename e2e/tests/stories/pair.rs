@@ -65,8 +65,8 @@ fn both_write(
 }
 
 #[test]
-fn at_01_writes_to_one_master_are_all_on_both() -> Result<()> {
-    let story = Story::begin("AT-01");
+fn writes_to_one_master_are_all_on_both() -> Result<()> {
+    let story = Story::begin();
     let local = Local::start(NO_REPLICAS, TIMEOUT_FACTOR)?;
     let [a, b] = masters_of(&local)?;
     for (run, clients) in [CLIENTS, CLIENTS_MANY].into_iter().enumerate() {
@@ -85,8 +85,8 @@ fn at_01_writes_to_one_master_are_all_on_both() -> Result<()> {
 }
 
 #[test]
-fn at_02_writes_of_different_keys_on_both_masters_are_all_on_both() -> Result<()> {
-    let story = Story::begin("AT-02");
+fn writes_of_different_keys_on_both_masters_are_all_on_both() -> Result<()> {
+    let story = Story::begin();
     let local = Local::start(NO_REPLICAS, TIMEOUT_FACTOR)?;
     let masters = masters_of(&local)?;
     for run in 0..3 {
@@ -96,8 +96,8 @@ fn at_02_writes_of_different_keys_on_both_masters_are_all_on_both() -> Result<()
 }
 
 #[test]
-fn at_03_writes_of_the_same_keys_on_both_masters_end_equal() -> Result<()> {
-    let story = Story::begin("AT-03");
+fn writes_of_the_same_keys_on_both_masters_end_equal() -> Result<()> {
+    let story = Story::begin();
     let local = Local::start(NO_REPLICAS, TIMEOUT_FACTOR)?;
     let masters = masters_of(&local)?;
     for run in 0..2 {
@@ -107,8 +107,8 @@ fn at_03_writes_of_the_same_keys_on_both_masters_end_equal() -> Result<()> {
 }
 
 #[test]
-fn at_04_delayed_writes_of_different_keys_are_all_on_both() -> Result<()> {
-    let story = Story::begin("AT-04");
+fn delayed_writes_of_different_keys_are_all_on_both() -> Result<()> {
+    let story = Story::begin();
     let pair = Pair::start(&[])?;
     pair.delay(DELAY);
     let masters = pair.instances();
@@ -119,8 +119,8 @@ fn at_04_delayed_writes_of_different_keys_are_all_on_both() -> Result<()> {
 }
 
 #[test]
-fn at_05_delayed_writes_of_the_same_keys_end_equal_and_the_later_one_wins() -> Result<()> {
-    let story = Story::begin("AT-05");
+fn delayed_writes_of_the_same_keys_end_equal_and_the_later_one_wins() -> Result<()> {
+    let story = Story::begin();
     let pair = Pair::start(&[])?;
     pair.delay(DELAY);
     let masters = pair.instances();
@@ -147,8 +147,8 @@ fn at_05_delayed_writes_of_the_same_keys_end_equal_and_the_later_one_wins() -> R
 }
 
 #[test]
-fn at_06_writes_of_the_same_keys_on_both_masters_are_equal_on_all_four() -> Result<()> {
-    let story = Story::begin("AT-06");
+fn writes_of_the_same_keys_on_both_masters_are_equal_on_all_four() -> Result<()> {
+    let story = Story::begin();
     let local = Local::start(ONE_REPLICA, TIMEOUT_FACTOR)?;
     let masters = masters_of(&local)?;
     let all = local.instances()?;
@@ -157,8 +157,8 @@ fn at_06_writes_of_the_same_keys_on_both_masters_are_equal_on_all_four() -> Resu
 }
 
 #[test]
-fn at_13_each_write_travels_once_and_nothing_when_idle() -> Result<()> {
-    let story = Story::begin("AT-13");
+fn each_write_travels_once_and_nothing_when_idle() -> Result<()> {
+    let story = Story::begin();
     let pair = Pair::start(&[])?;
     let [a, b] = pair.instances();
     let chained = replica_of(a.port, &[])?;

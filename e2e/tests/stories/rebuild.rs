@@ -26,8 +26,8 @@ fn peers(instance: Instance, state: LinkState) -> Result<()> {
 }
 
 #[test]
-fn at_07_a_pair_is_rebuilt_from_a_new_instance() -> Result<()> {
-    let story = Story::begin("AT-07");
+fn a_pair_is_rebuilt_from_a_new_instance() -> Result<()> {
+    let story = Story::begin();
     let [mut a, mut b] = {
         let own = [ports::free()?, ports::free()?];
         Server::pair(own, own, &[])?
@@ -65,8 +65,8 @@ fn at_07_a_pair_is_rebuilt_from_a_new_instance() -> Result<()> {
 }
 
 #[test]
-fn at_08_a_restart_during_writes_loses_nothing_and_needs_no_full_resync() -> Result<()> {
-    let story = Story::begin("AT-08");
+fn a_restart_during_writes_loses_nothing_and_needs_no_full_resync() -> Result<()> {
+    let story = Story::begin();
     let mut pair = Pair::start(&[])?;
     let load = Load::new("through", 0..scaled(1_000_000));
     let [a, b] = pair.instances();
@@ -125,8 +125,8 @@ fn outgrow_the_log(pair: &Pair) -> Result<(Load, Load)> {
 }
 
 #[test]
-fn at_09_a_lost_place_is_refused_loudly_and_one_command_heals_it() -> Result<()> {
-    let story = Story::begin("AT-09");
+fn a_lost_position_is_refused_loudly_and_one_command_heals_it() -> Result<()> {
+    let story = Story::begin();
     let pair = Pair::start(SHORT_LOG)?;
     let [a, b] = pair.instances();
     let (many, unseen) = outgrow_the_log(&pair)?;
@@ -162,8 +162,8 @@ fn at_09_a_lost_place_is_refused_loudly_and_one_command_heals_it() -> Result<()>
 }
 
 #[test]
-fn at_10_slaveof_no_one_makes_two_independent_nodes() -> Result<()> {
-    let story = Story::begin("AT-10");
+fn slaveof_no_one_makes_two_independent_nodes() -> Result<()> {
+    let story = Story::begin();
     let pair = Pair::start(&[])?;
     let [a, b] = pair.instances();
     a.ask::<String>(&["SET", "common", "1"])?;
@@ -211,8 +211,8 @@ fn at_10_slaveof_no_one_makes_two_independent_nodes() -> Result<()> {
 }
 
 #[test]
-fn at_11_equal_ids_itself_and_a_peers_id_are_refused_with_a_reason() -> Result<()> {
-    let story = Story::begin("AT-11");
+fn equal_ids_itself_and_a_peers_id_are_refused_with_a_reason() -> Result<()> {
+    let story = Story::begin();
     let port = ports::free()?;
     let refused = |peer_port: u16, id: &str, peer_id: &str| -> Result<String> {
         let peer_port = peer_port.to_string();
@@ -251,8 +251,8 @@ fn at_11_equal_ids_itself_and_a_peers_id_are_refused_with_a_reason() -> Result<(
 }
 
 #[test]
-fn at_12_a_long_outage_ends_in_a_merge_that_keeps_what_the_other_had_not_seen() -> Result<()> {
-    let story = Story::begin("AT-12");
+fn a_long_outage_ends_in_a_merge_that_keeps_what_the_other_had_not_seen() -> Result<()> {
+    let story = Story::begin();
     let mut pair = Pair::start(SHORT_LOG)?;
     let [a, b] = pair.instances();
     let writers = Writers::start("before", &[a, b], 2, ledger::Pace::default());

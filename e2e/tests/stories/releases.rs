@@ -34,8 +34,8 @@ use crate::stage::{TIMEOUT, tool, wait_for_value};
 use record::{ARCHIVES, OPTIONS, TIMEOUT_FACTOR, accept, dialling_replica, reply, tar};
 
 /// Runs a check on the unpacked archive of each release that has this part.
-fn for_each_release(part: &'static str, check: impl Fn(&Path) -> Result<()>) -> Result<()> {
-    let _story = Story::begin(part);
+fn for_each_release(part: &str, check: impl Fn(&Path) -> Result<()>) -> Result<()> {
+    let _story = Story::begin();
     let mut checked = 0;
     for entry in fs::read_dir(ARCHIVES)? {
         let (archive, files) = (entry?.path(), tempfile::tempdir()?);

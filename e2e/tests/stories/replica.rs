@@ -14,8 +14,8 @@ const CLIENTS: usize = 8;
 const PRIMARY: &[(&str, &str)] = &[("server-id", "1")];
 
 #[test]
-fn at_41_a_short_cut_is_continued_and_a_long_one_costs_one_full_resync() -> Result<()> {
-    let story = Story::begin("AT-41");
+fn a_short_cut_is_continued_and_a_long_one_costs_one_full_resync() -> Result<()> {
+    let story = Story::begin();
     let primary = Server::start(&[
         ("server-id", "1"),
         ("binlog-file-size", "1mb"),
@@ -56,8 +56,8 @@ fn at_41_a_short_cut_is_continued_and_a_long_one_costs_one_full_resync() -> Resu
 }
 
 #[test]
-fn at_43_a_promoted_replica_is_followed_by_a_partial_resync() -> Result<()> {
-    let story = Story::begin("AT-43");
+fn a_promoted_replica_is_followed_by_a_partial_resync() -> Result<()> {
+    let story = Story::begin();
     let mut primary = Server::start(PRIMARY)?;
     let next = replica_of(primary.port(), &[])?;
     let other = replica_of(primary.port(), &[])?;
@@ -94,8 +94,8 @@ fn at_43_a_promoted_replica_is_followed_by_a_partial_resync() -> Result<()> {
 }
 
 #[test]
-fn at_45_replicas_continue_after_a_restart_of_their_primary() -> Result<()> {
-    let story = Story::begin("AT-45");
+fn replicas_continue_after_a_restart_of_their_primary() -> Result<()> {
+    let story = Story::begin();
     let mut primary = Server::start(PRIMARY)?;
     let replicas = [
         replica_of(primary.port(), &[])?,
@@ -133,8 +133,8 @@ fn at_45_replicas_continue_after_a_restart_of_their_primary() -> Result<()> {
 }
 
 #[test]
-fn at_46_an_empty_primary_takes_no_replicas_data_away() -> Result<()> {
-    let story = Story::begin("AT-46");
+fn an_empty_primary_takes_no_replicas_data_away() -> Result<()> {
+    let story = Story::begin();
     let mut primary = Server::start(PRIMARY)?;
     let replica = replica_of(primary.port(), &[])?;
     let load = Load::new("kept", 0..scaled(50_000));
@@ -162,8 +162,8 @@ fn at_46_an_empty_primary_takes_no_replicas_data_away() -> Result<()> {
 }
 
 #[test]
-fn at_48_wait_counts_who_has_applied_and_ends_in_time() -> Result<()> {
-    let story = Story::begin("AT-48");
+fn wait_counts_who_has_applied_and_ends_in_time() -> Result<()> {
+    let story = Story::begin();
     let primary = Server::start(PRIMARY)?;
     let replicas = [
         replica_of(primary.port(), &[])?,

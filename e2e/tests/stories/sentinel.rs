@@ -28,7 +28,7 @@ fn sentinel(directory: &ScratchDirectory, primary: u16) -> Result<(Instance, Ser
 #[test]
 #[ignore = "needs redis-server"]
 fn sentinels_promote_a_replica_and_the_old_primary_follows_it() -> Result<()> {
-    let _story = Story::begin("Sentinel");
+    let _story = Story::begin();
     let directory = ScratchDirectory::new(None)?;
     let mut old = Server::start(&[("server-id", "1")])?;
     let replicas = [replica_of(old.port(), &[])?, replica_of(old.port(), &[])?];

@@ -32,14 +32,11 @@ mod set;
 mod single_key;
 mod stream;
 mod string;
-#[cfg(test)]
-#[expect(unreachable_pub, reason = "shared with tests/against_redis.rs")]
-mod testing;
+#[cfg(feature = "testing")]
+#[doc(hidden)]
+pub mod testing;
 mod time_limit;
 mod zset;
-
-#[cfg(test)]
-extern crate self as tandem_execute;
 
 pub use dump::file::{RdbFile, RdbItem, RdbKey};
 pub use dump::libraries::{dump_libraries, read_libraries};

@@ -1,8 +1,7 @@
 //! One site in memory for tests: commands in, replies out, effects applied as a record would be.
-//! Shared by the unit tests and by `tests/against_redis.rs`.
 
+use crate::{Env, execute, fast};
 use std::collections::BTreeMap;
-use tandem_execute::{Env, execute, fast};
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{
     Clock, Context, Dot, Draft, EffectReader, EffectWriter, Object, Objects, Origin, OriginIndex,
@@ -39,6 +38,12 @@ pub struct Site {
     pub seed: u64,
     /// How many commands took the hot path.
     pub fast_count: usize,
+}
+
+impl Default for Site {
+    fn default() -> Self {
+        Self::new()
+    }
 }
 
 impl Site {

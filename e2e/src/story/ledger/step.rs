@@ -13,9 +13,9 @@ const SHORT_LIFE: Duration = Duration::from_millis(300);
 const LONG_LIFE_MS: u64 = 7 * 24 * 3_600_000;
 const STEPS: u64 = 12;
 
-/// Where a write went.
+/// The keys or the field that a write changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Place {
+enum Target {
     Key(String),
     Field(String, String),
     Counter(String, Option<String>),
@@ -25,7 +25,7 @@ enum Place {
 /// One write.
 #[derive(Debug)]
 pub(super) struct Step {
-    place: Place,
+    target: Target,
     /// The value after the write; unused for a counter.
     after: Option<String>,
     command: Cmd,
@@ -55,9 +55,9 @@ impl Step {
         }
     }
 
-    fn new(place: Place, after: Option<String>, command: Cmd) -> Self {
+    fn new(target: Target, after: Option<String>, command: Cmd) -> Self {
         Self {
-            place,
+            target,
             after,
             command,
             has_ttl: false,
@@ -68,7 +68,7 @@ impl Step {
     fn set(key: String, value: &str) -> Self {
         let mut command = redis::cmd("SET");
         command.arg(&key).arg(value);
-        Self::new(Place::Key(key), Some(value.to_owned()), command)
+        Self::new(Target::Key(key), Some(value.to_owned()), command)
     }
 
     fn set_with_ttl(key: String, value: &str) -> Self {
@@ -90,19 +90,19 @@ impl Step {
         let mut command = redis::cmd("APPEND");
         command.arg(&key).arg(text);
         let after = before.unwrap_or_default() + text;
-        Self::new(Place::Key(key), Some(after), command)
+        Self::new(Target::Key(key), Some(after), command)
     }
 
     fn delete(key: String) -> Self {
         let mut command = redis::cmd("DEL");
         command.arg(&key);
-        Self::new(Place::Key(key), None, command)
+        Self::new(Target::Key(key), None, command)
     }
 
     fn field(key: String, field: String, value: Option<String>) -> Self {
         let mut command = redis::cmd(if value.is_some() { "HSET" } else { "HDEL" });
         command.arg(&key).arg(&field).arg(value.as_deref());
-        Self::new(Place::Field(key, field), value, command)
+        Self::new(Target::Field(key, field), value, command)
     }
 
     fn counter(name: &str, key: &str, field: Option<&str>) -> Self {
@@ -111,17 +111,17 @@ impl Step {
         if let Some(field) = field {
             command.arg(field).arg(1);
         }
-        let place = Place::Counter(key.to_owned(), field.map(str::to_owned));
-        Self::new(place, None, command)
+        let target = Target::Counter(key.to_owned(), field.map(str::to_owned));
+        Self::new(target, None, command)
     }
 
     fn twins(one: String, other: String, value: String) -> Self {
-        Self::new(Place::Twins(one, other), Some(value), Cmd::new())
+        Self::new(Target::Twins(one, other), Some(value), Cmd::new())
     }
 
     /// Sends the write and waits for its answer; an error answer is an error.
     pub(super) fn run(&self, connection: &mut redis::Connection) -> RedisResult<()> {
-        if let Place::Twins(one, other) = &self.place {
+        if let Target::Twins(one, other) = &self.target {
             let mut both = Pipeline::new();
             both.atomic()
                 .cmd("SET")
@@ -141,7 +141,7 @@ impl Step {
     /// Notes an acknowledgement.
     pub(super) fn done(self, ledger: &mut Ledger) {
         ledger.acknowledged += 1;
-        if let (Place::Key(key), true) = (&self.place, self.has_ttl)
+        if let (Target::Key(key), true) = (&self.target, self.has_ttl)
             && !ledger.with_ttl.contains(key)
         {
             ledger.with_ttl.push(key.clone());
@@ -157,12 +157,12 @@ impl Step {
     /// Records that the outcome is unknown.
     pub(super) fn unanswered(self, ledger: &mut Ledger) {
         ledger.unanswered += 1;
-        if let Place::Counter(key, field) = self.place {
+        if let Target::Counter(key, field) = self.target {
             let sum = ledger.counters.entry((key, field)).or_default();
             sum.unsure += 1;
             return;
         }
-        if let (Place::Key(key), true) = (&self.place, self.has_ttl) {
+        if let (Target::Key(key), true) = (&self.target, self.has_ttl) {
             // Without the write it may not be there.
             ledger.with_ttl.retain(|other| other != key);
         }
@@ -172,21 +172,21 @@ impl Step {
     }
 
     fn note(self, ledger: &mut Ledger, mut set: impl FnMut(&mut Expected, Option<String>)) {
-        match self.place {
-            Place::Counter(key, field) => {
+        match self.target {
+            Target::Counter(key, field) => {
                 ledger.counters.entry((key, field)).or_default().sure += 1;
             }
-            Place::Key(key) => {
+            Target::Key(key) => {
                 if let Some(life) = self.life {
                     ledger.short_lived.push((key, Instant::now() + life));
                     return;
                 }
                 set(ledger.strings.entry(key).or_default(), self.after);
             }
-            Place::Field(key, field) => {
+            Target::Field(key, field) => {
                 set(ledger.fields.entry((key, field)).or_default(), self.after);
             }
-            Place::Twins(one, other) => {
+            Target::Twins(one, other) => {
                 let twins = (one.clone(), other.clone());
                 if !ledger.strings.contains_key(&one) {
                     ledger.twins.push(twins);

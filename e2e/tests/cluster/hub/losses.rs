@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use tandem_e2e::cluster::hub::{HUB, MEMBERS, spec_of};
+use tandem_e2e::cluster::hub::{HUB, MEMBERS};
 use tandem_e2e::cluster::pair::HEAL_LIMIT;
-use tandem_e2e::cluster::{Hub, Operator, Stage, timeout_factor, wait_until};
+use tandem_e2e::cluster::{Hub, Operator, timeout_factor, wait_until};
 
 use super::{one_writer_each, survive, with_hub};
 use crate::support::{SOME, replicas_of, wait_for_another_pod};
@@ -16,40 +16,18 @@ use crate::support::{SOME, replicas_of, wait_for_another_pod};
 const RELEASE_LIMIT: Duration = Duration::from_secs(10);
 
 #[test]
-fn ci_a_killed_master_of_the_hub_interrupts_the_exchange_for_a_moment() {
-    let Some(stage) = Stage::begin_smoke("H3, the hub's master is killed").unwrap() else {
-        return;
-    };
-    if !stage.cluster().is_built_in() {
-        stage.says("SKIPPED: this cluster's pods are not reached from here");
-        return;
-    }
-    let _operator = Operator::install(&stage).unwrap();
-    let hub = Hub::start(&stage, &spec_of(&MEMBERS)).unwrap();
-    let before = hub.master(HUB).unwrap();
-    let kill = || stage.kill(&before.name);
-    let bound = Duration::from_secs(2);
-    survive(&hub, "kill -9", ["tj", "sh"], bound, &before, kill, || {
-        Ok(())
-    })
-    .unwrap();
-}
-
-#[test]
+#[ignore = "needs a cluster"]
 fn a_lost_node_with_the_master_of_the_hub_is_replaced() {
-    with_hub(
-        "H4, the node of the hub's master",
-        |stage, operator, hub| {
-            let (node, members) = move_hub_away_from_members(hub, operator).unwrap();
-            let before = hub.master(HUB).unwrap();
-            let members = [members[0], members[1]];
-            let bound = Duration::from_secs(5);
-            let kill = || stage.kill_node(&node);
-            let start = || stage.start_node(&node);
-            survive(hub, "node loss", members, bound, &before, kill, start).unwrap();
-            one_writer_each(hub).unwrap();
-        },
-    );
+    with_hub("the node of the hub's master", |stage, operator, hub| {
+        let (node, members) = move_hub_away_from_members(hub, operator).unwrap();
+        let before = hub.master(HUB).unwrap();
+        let members = [members[0], members[1]];
+        let bound = Duration::from_secs(5);
+        let kill = || stage.kill_node(&node);
+        let start = || stage.start_node(&node);
+        survive(hub, "node loss", members, bound, &before, kill, start).unwrap();
+        one_writer_each(hub).unwrap();
+    });
 }
 
 /// Moves the role of the hub's master to a node without the leading operator and with at most one master of a
@@ -85,9 +63,10 @@ fn move_hub_away_from_members(
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_hub_instance_without_its_volume_is_rebuilt_and_no_member_notices() {
     with_hub(
-        "H7, a hub instance loses its volume",
+        "a hub instance loses its volume",
         |stage, _operator, hub| {
             let writers = hub.writers("volume", &MEMBERS).unwrap();
             writers.wait_for_more(SOME).unwrap();
@@ -143,74 +122,71 @@ fn lose_volume(hub: &Hub<'_>, instance: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_member_whose_master_is_lost_for_good_goes_on_over_a_restart_of_the_whole_hub() {
-    with_hub(
-        "H12, a member's master is lost for good",
-        |stage, _, hub| {
-            // Unreplicated writes are lost with the volume: writes to the member end first.
-            let first = hub.writers("first", &["bj"]).unwrap();
-            first.wait_for_more(SOME).unwrap();
-            hub.nothing_is_lost(&first.finish().unwrap()).unwrap();
-            let before = hub.master("bj").unwrap();
-            lose_volume(hub, &before.name).unwrap();
-            let now = hub.wait_until_served(&before).unwrap();
-            hub.wait_until_ready().unwrap();
-            for instance in hub.status().unwrap().members {
-                if instance.slot == HUB {
-                    stage.kill(&instance.name).unwrap();
-                }
+    with_hub("a member's master is lost for good", |stage, _, hub| {
+        // Unreplicated writes are lost with the volume: writes to the member end first.
+        let first = hub.writers("first", &["bj"]).unwrap();
+        first.wait_for_more(SOME).unwrap();
+        hub.nothing_is_lost(&first.finish().unwrap()).unwrap();
+        let before = hub.master("bj").unwrap();
+        lose_volume(hub, &before.name).unwrap();
+        let now = hub.wait_until_served(&before).unwrap();
+        hub.wait_until_ready().unwrap();
+        for instance in hub.status().unwrap().members {
+            if instance.slot == HUB {
+                stage.kill(&instance.name).unwrap();
             }
-            let second = hub.writers("second", &MEMBERS).unwrap();
-            second.wait_for_more(SOME).unwrap();
-            hub.wait_until_ready().unwrap();
-            let ledger = second.finish().unwrap();
-            assert_ne!(now.name, before.name, "an empty volume is no master");
-            assert_eq!(now.server_id, before.server_id);
-            assert_eq!(hub.master("bj").unwrap().server_id, before.server_id);
-            stage.says(format_args!("{} after {}", now.name, before.name));
-            hub.nothing_is_lost(&ledger).unwrap();
-        },
-    );
+        }
+        let second = hub.writers("second", &MEMBERS).unwrap();
+        second.wait_for_more(SOME).unwrap();
+        hub.wait_until_ready().unwrap();
+        let ledger = second.finish().unwrap();
+        assert_ne!(now.name, before.name, "an empty volume is no master");
+        assert_eq!(now.server_id, before.server_id);
+        assert_eq!(hub.master("bj").unwrap().server_id, before.server_id);
+        stage.says(format_args!("{} after {}", now.name, before.name));
+        hub.nothing_is_lost(&ledger).unwrap();
+    });
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn an_operator_that_is_cut_off_while_the_hub_fails_over_makes_no_second_master() {
-    with_hub(
-        "H26, one of two operators is cut off",
-        |stage, operator, hub| {
-            let leader = operator.leader().unwrap();
-            let before = hub.master(HUB).unwrap();
-            let cut_and_delete = || {
-                // It still reaches the instances, and knows nothing of what the other one does.
-                stage.cut_from_api(&leader)?;
-                stage.delete::<Pod>(&before.name, Some(0))
-            };
-            // The other operator leads once the Lease has expired.
-            let bound = Duration::from_secs(30);
-            let heal = || {
-                let now = operator.leader()?;
-                ensure!(now != leader, "{now} leads, which is cut off");
-                stage.heal_all()
-            };
-            let members = ["tj", "sh"];
-            survive(
-                hub,
-                "cut off",
-                members,
-                bound,
-                &before,
-                cut_and_delete,
-                heal,
-            )
-            .unwrap();
-            one_writer_each(hub).unwrap();
-            let now = hub.master(HUB).unwrap();
-            assert!(now.epoch <= before.epoch + 1, "{now:?} after {before:?}");
-        },
-    );
+    with_hub("one of two operators is cut off", |stage, operator, hub| {
+        let leader = operator.leader().unwrap();
+        let before = hub.master(HUB).unwrap();
+        let cut_and_delete = || {
+            // It still reaches the instances, and knows nothing of what the other one does.
+            stage.cut_from_api(&leader)?;
+            stage.delete::<Pod>(&before.name, Some(0))
+        };
+        // The other operator leads once the Lease has expired.
+        let bound = Duration::from_secs(30);
+        let heal = || {
+            let now = operator.leader()?;
+            ensure!(now != leader, "{now} leads, which is cut off");
+            stage.heal_all()
+        };
+        let members = ["tj", "sh"];
+        survive(
+            hub,
+            "cut off",
+            members,
+            bound,
+            &before,
+            cut_and_delete,
+            heal,
+        )
+        .unwrap();
+        one_writer_each(hub).unwrap();
+        let now = hub.master(HUB).unwrap();
+        assert!(now.epoch <= before.epoch + 1, "{now:?} after {before:?}");
+    });
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn all_pods_of_the_hub_come_back_with_new_addresses() {
     with_hub("all hub pods are deleted", |stage, _, hub| {
         let writers = hub.writers("addresses", &MEMBERS).unwrap();

@@ -17,8 +17,9 @@ use crate::support::SOME;
 const KEYS: usize = 20_000;
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_new_member_has_all_data_before_it_has_clients() {
-    with_hub("H14, a fourth member", |stage, _, hub| {
+    with_hub("a fourth member", |stage, _, hub| {
         let load = Load::new("before", 0..KEYS);
         load.write(hub.service("rw").unwrap(), 2).unwrap();
         let writers = hub.writers("three", &MEMBERS).unwrap();
@@ -56,8 +57,9 @@ fn a_new_member_has_all_data_before_it_has_clients() {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_removed_member_hands_its_writes_over_and_cannot_return_with_its_old_data() {
-    with_hub("H15, a member is removed", |stage, _, hub| {
+    with_hub("a member is removed", |stage, _, hub| {
         let id = hub.master("sh").unwrap().server_id;
         let set = ["SET", "deleted-later", "1"];
         hub.service("sh").unwrap().ask::<()>(&set).unwrap();
@@ -106,8 +108,9 @@ fn wait_until_unlisted(hub: &Hub<'_>, id: u32) {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_new_image_for_hub_and_members_interrupts_no_client() {
-    with_hub("H21, a new image", |stage, _, hub| {
+    with_hub("a new image", |stage, _, hub| {
         let writers = hub.writers("image", &MEMBERS).unwrap();
         writers.wait_for_more(SOME).unwrap();
         let image = under_another_name(stage);

@@ -13,10 +13,9 @@ use crate::roll_watch::lives;
 use crate::support::SOME;
 
 #[test]
+#[ignore = "needs a cluster"]
 fn a_hub_cluster_named_like_a_double_master_leaves_its_pods_alone() {
-    let Some(stage) = Stage::begin("two kinds, one name").unwrap() else {
-        return;
-    };
+    let stage = Stage::begin("two kinds, one name").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
     let clients = Clients::start(&pair, "names").unwrap();

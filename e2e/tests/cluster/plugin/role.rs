@@ -72,10 +72,9 @@ fn fetch_page(mut command: Command) -> Result<String> {
 }
 
 #[test]
+#[ignore = "needs a cluster"]
 fn the_documented_role_suffices_behind_a_proxy() -> Result<()> {
-    let Some(stage) = Stage::begin("the role of the plugin")? else {
-        return Ok(());
-    };
+    let stage = Stage::begin("the role of the plugin")?;
     let _operator = Operator::install_with(&stage, &["replicas=1"])?;
     let claim = json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"},

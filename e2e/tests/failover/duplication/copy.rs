@@ -11,7 +11,7 @@ use crate::support::wait_until_restored;
 
 #[test]
 fn a_duplication_survives_failures_of_both_clusters_and_ends_without_the_remote() {
-    let story = Story::begin("P3, P4, P5, P30: the life of a duplication");
+    let story = Story::begin();
     let (mut bj, tj) = (Site::pair(1), Site::pair(0));
     // A shorter log would be sent as it is.
     let load = Load::new("before", 0..20_000).with_value_bytes(2000);

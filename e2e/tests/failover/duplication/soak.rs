@@ -44,13 +44,12 @@ struct Soak {
 }
 
 #[test]
+#[ignore = "needs TANDEM_SOAK_MINUTES"]
 fn random_faults_in_all_three_resources_lose_nothing() {
-    let story = Story::begin("soak");
+    let story = Story::begin();
     let number = |name| std::env::var(name).ok().map(|text| text.parse().unwrap());
     let seed = number("TANDEM_SOAK_SEED").unwrap_or_else(|| fastrand::u64(..));
-    let Some(minutes) = number("TANDEM_SOAK_MINUTES") else {
-        return story.says("SKIPPED: set TANDEM_SOAK_MINUTES");
-    };
+    let minutes = number("TANDEM_SOAK_MINUTES").expect("set TANDEM_SOAK_MINUTES to the duration");
     let (rounds, length) = (
         minutes.div_ceil(ROUND_MINUTES),
         Duration::from_mins(ROUND_MINUTES),

@@ -28,7 +28,7 @@ fn assert_read_only(site: &Site) {
 
 #[test]
 fn one_edit_moves_the_writer_and_force_does_not_wait_for_the_previous_one() {
-    let story = Story::begin("P19, P20, P21: switchovers");
+    let story = Story::begin();
     let (mut bj, tj) = (Site::pair(0), Site::pair(0));
     let line = bj.line();
     let begun = Instant::now();

@@ -11,8 +11,8 @@ use super::{MEMBERS, PATIENT, manifest, nothing_is_lost_or_copied, of_group};
 use crate::support::{HEAL_TIMEOUT, TIMEOUT_FACTOR};
 
 /// Kills the hub's master while a member is away, which then returns.
-fn survive(name: &'static str, hub_instances: u8) {
-    let story = Story::begin(name);
+fn survive(hub_instances: u8) {
+    let story = Story::begin();
     let directory = ScratchDirectory::new(None).unwrap();
     let more = format!("  hub: {{instances: {hub_instances}}}\n{PATIENT}");
     let manifest = manifest(&directory, &MEMBERS, &more);
@@ -47,10 +47,10 @@ fn survive(name: &'static str, hub_instances: u8) {
 
 #[test]
 fn an_absent_member_keeps_its_place_over_a_failover_of_the_hub() {
-    survive("a member is away while the hub fails over", 3);
+    survive(3);
 }
 
 #[test]
 fn an_absent_member_keeps_its_place_over_a_restart_of_the_hub() {
-    survive("a member is away while the hub restarts", 1);
+    survive(1);
 }

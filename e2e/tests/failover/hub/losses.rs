@@ -13,7 +13,7 @@ use crate::support::{
 
 #[test]
 fn a_killed_master_of_the_hub_and_one_of_a_member_are_replaced() {
-    let story = Story::begin("kill -9 of a hub's and of a member's master");
+    let story = Story::begin();
     let local = cluster();
     let writers = writers(&local, "h3");
     writers.wait_for_more(1000).unwrap();
@@ -48,7 +48,7 @@ fn a_killed_master_of_the_hub_and_one_of_a_member_are_replaced() {
 
 #[test]
 fn one_of_three_hub_instances_is_enough() {
-    let story = Story::begin("two of three hub instances hang");
+    let story = Story::begin();
     let local = cluster();
     let writers = writers(&local, "h5");
     writers.wait_for_more(500).unwrap();
@@ -74,7 +74,7 @@ fn one_of_three_hub_instances_is_enough() {
 
 #[test]
 fn members_write_on_without_a_hub() {
-    let story = Story::begin("all hub instances hang");
+    let story = Story::begin();
     let local = cluster();
     let writers = writers(&local, "h6");
     writers.wait_for_more(500).unwrap();
@@ -94,7 +94,7 @@ fn members_write_on_without_a_hub() {
 
 #[test]
 fn a_hub_instance_without_its_data_is_rebuilt_and_no_member_notices() {
-    let story = Story::begin("a wiped hub instance");
+    let story = Story::begin();
     let local = cluster();
     let writers = writers(&local, "h7");
     writers.wait_for_more(1000).unwrap();
@@ -115,7 +115,7 @@ fn a_hub_instance_without_its_data_is_rebuilt_and_no_member_notices() {
 
 #[test]
 fn a_hub_master_without_its_data_loses_nothing_that_members_have() {
-    let story = Story::begin("a wiped master of a hub whose replicas are behind");
+    let story = Story::begin();
     let local = cluster();
     let before = local.report().unwrap();
     let hub = before.primary("hub").unwrap();
@@ -141,7 +141,7 @@ fn a_hub_master_without_its_data_loses_nothing_that_members_have() {
 /// The local runtime starts servers without a role. Here one resumes its role, as a restarted container does.
 #[test]
 fn a_restarted_master_of_the_hub_resumes_without_an_operator() {
-    let story = Story::begin("the hub's master restarts without an operator");
+    let story = Story::begin();
     let mut local = cluster();
     let before = local.report().unwrap();
     let masters = MEMBERS.map(|name| before.primary(name).unwrap().instance().unwrap());
@@ -176,7 +176,7 @@ fn a_restarted_master_of_the_hub_resumes_without_an_operator() {
 
 #[test]
 fn a_member_whose_master_is_lost_for_good_keeps_its_place_over_a_restart_of_the_hub() {
-    let story = Story::begin("a member's master is lost for good");
+    let story = Story::begin();
     let local = cluster();
     // Unreplicated writes are lost with the disk: writes to the member end first.
     let first = Writers::start("h12", &[local.service("bj").unwrap()], 2, Pace::default());
@@ -206,7 +206,7 @@ fn a_member_whose_master_is_lost_for_good_keeps_its_place_over_a_restart_of_the_
 
 #[test]
 fn most_of_the_hub_loses_its_disks_while_a_member_fails_over() {
-    let story = Story::begin("two hub disks and a member's master at once");
+    let story = Story::begin();
     let local = cluster();
     let (writers, report) = (writers(&local, "together"), local.report().unwrap());
     writers.wait_for_more(500).unwrap();

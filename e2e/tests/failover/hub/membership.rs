@@ -21,7 +21,7 @@ fn writers(local: &Local, name: &str, members: &[&str]) -> Writers {
 
 #[test]
 fn a_new_member_has_all_data_before_it_has_clients() {
-    let story = Story::begin("a fourth member");
+    let story = Story::begin();
     let mut local = cluster();
     let load = Load::new("before", 0..20_000);
     load.write(local.service("rw").unwrap(), 2).unwrap();
@@ -52,7 +52,7 @@ fn a_new_member_has_all_data_before_it_has_clients() {
 
 #[test]
 fn a_removed_member_hands_its_writes_over() {
-    let story = Story::begin("a member is removed");
+    let story = Story::begin();
     let mut local = cluster();
     let writers = writers(&local, "h15", &["sh"]);
     writers.wait_for_more(1000).unwrap();
@@ -100,7 +100,7 @@ fn a_removed_member_hands_its_writes_over() {
 
 #[test]
 fn the_hub_grows_and_shrinks_while_members_write() {
-    let story = Story::begin("a hub of 3, 5, 1 and 3 instances");
+    let story = Story::begin();
     let (mut local, directory) = (cluster(), ScratchDirectory::new(None).unwrap());
     let writers = writers(&local, "sizes", &MEMBERS);
     for count in [5, 1, 3] {
@@ -122,7 +122,7 @@ fn the_hub_grows_and_shrinks_while_members_write() {
 
 #[test]
 fn a_member_is_replaced_while_another_is_cut_off() {
-    let story = Story::begin("membership during a cut");
+    let story = Story::begin();
     let (mut local, directory) = (cluster(), ScratchDirectory::new(None).unwrap());
     let writers = writers(&local, "cut", &MEMBERS);
     writers.wait_for_more(500).unwrap();
@@ -144,7 +144,7 @@ fn a_member_is_replaced_while_another_is_cut_off() {
 
 #[test]
 fn a_changed_member_list_applies_without_a_restart() {
-    let story = Story::begin("members change while the runtime runs");
+    let story = Story::begin();
     let directory = ScratchDirectory::new(None).unwrap();
     let small = "  hub: {instances: 1}\n";
     let path = manifest(&directory, &["bj", "tj"], small);

@@ -70,7 +70,7 @@ fn tool(store: SocketAddr, server: &Server, command: &str) -> Result<Output> {
 
 #[test]
 fn backup_retention_and_restore_outlast_failed_requests() -> Result<()> {
-    let _story = Story::begin("a failing object store");
+    let _story = Story::begin();
     let old = Server::start(&[("server-id", "7")])?;
     let new = Server::start(&[])?;
     ask::<()>(old.instance(), "SET k v")?;
@@ -103,7 +103,7 @@ fn backup_retention_and_restore_outlast_failed_requests() -> Result<()> {
 
 #[test]
 fn an_outage_may_be_longer_than_the_idle_timeout_of_the_server() -> Result<()> {
-    let _story = Story::begin("an outage of the object store");
+    let _story = Story::begin();
     let server = Server::start(&[("timeout", "3")])?;
     ask::<()>(server.instance(), "SET k v")?;
     let end = Instant::now() + Duration::from_secs(6);
@@ -117,7 +117,7 @@ fn an_outage_may_be_longer_than_the_idle_timeout_of_the_server() -> Result<()> {
 
 #[test]
 fn a_refusal_or_an_endless_outage_fails_with_its_cause() -> Result<()> {
-    let _story = Story::begin("an object store that does not recover");
+    let _story = Story::begin();
     let server = Server::start(&[])?;
     for (status, command, cause) in [
         (403, "backup", "403"),

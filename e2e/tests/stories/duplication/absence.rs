@@ -30,8 +30,8 @@ fn wait_for_purge(server: &Server, segments_max: usize) -> Result<()> {
 }
 
 #[test]
-fn p5_p6_p8_a_paused_duplication_continues_from_the_log_of_a_promoted_replica() -> Result<()> {
-    let story = Story::begin("P5, P6, P8, P10");
+fn a_paused_duplication_continues_from_the_log_of_a_promoted_replica() -> Result<()> {
+    let story = Story::begin();
     let [mut east, west] = Site::two(&SHORT_LOG)?;
     let mut replica = replica_of(east.master.port(), &SHORT_LOG)?;
     let id = east.duplicate(&west, "")?;
@@ -62,8 +62,8 @@ fn p5_p6_p8_a_paused_duplication_continues_from_the_log_of_a_promoted_replica() 
 }
 
 #[test]
-fn p7_beyond_the_limit_the_log_is_purged_and_the_data_is_merged() -> Result<()> {
-    let story = Story::begin("P7");
+fn beyond_the_limit_the_log_is_purged_and_the_data_is_merged() -> Result<()> {
+    let story = Story::begin();
     let [east, west] = Site::two(&SHORT_LOG)?;
     east.run("SET gone 1")?;
     east.duplicate(&west, "KEEPBYTES 2000000")?;
@@ -81,8 +81,8 @@ fn p7_beyond_the_limit_the_log_is_purged_and_the_data_is_merged() -> Result<()> 
 }
 
 #[test]
-fn p17_p24_p25_the_switch_and_the_keys_decide_whether_anything_is_sent() -> Result<()> {
-    let story = Story::begin("P17, P24, P25");
+fn the_switch_and_the_keys_decide_whether_anything_is_sent() -> Result<()> {
+    let story = Story::begin();
     let [east, west] = Site::two(&[])?;
     east.duplicate(&west, "")?;
     let (new, dial) = ("f".repeat(64), dial(&west.line));
@@ -119,7 +119,7 @@ fn p17_p24_p25_the_switch_and_the_keys_decide_whether_anything_is_sent() -> Resu
 
 #[test]
 fn a_second_gateway_that_connects_for_a_moment_does_not_hide_the_first() -> Result<()> {
-    let _story = Story::begin("two gateways");
+    let _story = Story::begin();
     let [east, west] = Site::two(&[])?;
     let mut second = replica_of(east.master.port(), &[])?;
     east.duplicate(&west, "")?;
@@ -142,7 +142,7 @@ fn a_second_gateway_that_connects_for_a_moment_does_not_hide_the_first() -> Resu
 
 #[test]
 fn a_copy_with_writes_that_its_source_has_lost_is_reported_and_can_give_them_back() -> Result<()> {
-    let _story = Story::begin("one direction, lost writes");
+    let _story = Story::begin();
     let [mut east, west] = Site::two(&[])?;
     let mut replica = replica_of(east.master.port(), &[])?;
     let ids: [u64; 2] = [

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use tandem_e2e::client::Client;
 use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::load::Load;
@@ -13,8 +13,8 @@ use crate::durability::flip;
 use crate::stage::{tool, wait_for_value};
 
 #[test]
-fn p9_a_limit_rejects_clients_and_only_slows_the_link() -> Result<()> {
-    let story = Story::begin("P9");
+fn a_limit_rejects_clients_and_only_slows_the_link() -> Result<()> {
+    let story = Story::begin();
     let [east, west] = Site::two(&[])?;
     west.run("CONFIG SET write-throttling 1000*delay*10,2000*reject*50")?;
     let records = scaled(50_000);
@@ -50,8 +50,8 @@ fn p9_a_limit_rejects_clients_and_only_slows_the_link() -> Result<()> {
 }
 
 #[test]
-fn p10_the_lag_at_rest_is_that_of_the_line() -> Result<()> {
-    let story = Story::begin("P10");
+fn the_lag_at_rest_is_that_of_the_line() -> Result<()> {
+    let story = Story::begin();
     let [east, west] = Site::two(&[])?;
     east.duplicate(&west, "")?;
     west.line.delay(Duration::from_millis(25));
@@ -72,8 +72,8 @@ fn p10_the_lag_at_rest_is_that_of_the_line() -> Result<()> {
 }
 
 #[test]
-fn p13_a_damaged_log_is_replaced_by_a_merge() -> Result<()> {
-    let story = Story::begin("P13");
+fn a_damaged_log_is_replaced_by_a_merge() -> Result<()> {
+    let story = Story::begin();
     let [east, west] = Site::two(&[])?;
     let id = east.duplicate(&west, "")?;
     east.run(&format!("DUP PAUSE 0 {id}"))?;
@@ -92,8 +92,8 @@ fn p13_a_damaged_log_is_replaced_by_a_merge() -> Result<()> {
 }
 
 #[test]
-fn p13_a_record_that_never_arrives_is_retried_or_skipped() -> Result<()> {
-    let story = Story::begin("P13, fail modes");
+fn a_record_that_never_arrives_is_retried_or_skipped() -> Result<()> {
+    let story = Story::begin();
     let [east, west] = Site::two(&[])?;
     let id = east.duplicate(&west, "")?;
     east.run("SET gone 1")?;
@@ -121,8 +121,8 @@ fn p13_a_record_that_never_arrives_is_retried_or_skipped() -> Result<()> {
 }
 
 #[test]
-fn p14_a_record_may_take_longer_than_the_timeout_while_its_bytes_move() -> Result<()> {
-    let _story = Story::begin("P14, slow line");
+fn a_record_may_take_longer_than_the_timeout_while_its_bytes_move() -> Result<()> {
+    let _story = Story::begin();
     let [east, west] = Site::two(&[("repl-timeout", "3")])?;
     east.duplicate(&west, "")?;
     west.line.throttle(100_000);
@@ -139,12 +139,11 @@ fn noise(bytes: usize) -> String {
 }
 
 #[test]
-fn p26_clusters_are_upgraded_one_after_the_other() -> Result<()> {
-    let story = Story::begin("P26");
-    let Some(previous) = std::env::var_os("TANDEM_PREVIOUS_BINARY") else {
-        story.says("SKIPPED, it needs the previous release: set TANDEM_PREVIOUS_BINARY");
-        return Ok(());
-    };
+#[ignore = "needs TANDEM_PREVIOUS_BINARY"]
+fn clusters_are_upgraded_one_after_the_other() -> Result<()> {
+    let story = Story::begin();
+    let previous = std::env::var_os("TANDEM_PREVIOUS_BINARY")
+        .context("set TANDEM_PREVIOUS_BINARY to the program of the previous release")?;
     let restart = |site: &mut Site, binary| {
         site.master.stop()?;
         site.master.set_binary(binary);
@@ -177,7 +176,7 @@ fn p26_clusters_are_upgraded_one_after_the_other() -> Result<()> {
 
 #[test]
 fn a_log_that_refers_to_a_renamed_collection_is_replaced_by_a_merge() -> Result<()> {
-    let _story = Story::begin("rule 19 between clusters");
+    let _story = Story::begin();
     let [east, west] = Site::two(&[])?;
     east.at().ask::<()>(&[
         "EVAL",
@@ -192,8 +191,8 @@ fn a_log_that_refers_to_a_renamed_collection_is_replaced_by_a_merge() -> Result<
 }
 
 #[test]
-fn p29_a_comparison_under_load_names_exactly_the_keys_that_differ() -> Result<()> {
-    let story = Story::begin("P29");
+fn a_comparison_under_load_names_exactly_the_keys_that_differ() -> Result<()> {
+    let story = Story::begin();
     let [east, west] = Site::two(&[])?;
     Load::new("k", 0..scaled(1_000_000)).write(east.at(), 2)?;
     east.run("SET removed 1")?;

@@ -14,8 +14,8 @@ use super::site::{Site, ask};
 use crate::stage::{TIMEOUT, wait_for_value};
 
 #[test]
-fn p1_commands_can_be_repeated_and_refuse_what_cannot_work() -> Result<()> {
-    let story = Story::begin("P1");
+fn commands_can_be_repeated_and_refuse_what_cannot_work() -> Result<()> {
+    let story = Story::begin();
     let [east, west] = Site::two(&[])?;
     let id: u64 = ask(east.at(), "DUP ADD 0 west")?;
     east.wait_for_reason("DUP ADD 0 east")?;
@@ -60,8 +60,8 @@ fn p1_commands_can_be_repeated_and_refuse_what_cannot_work() -> Result<()> {
 }
 
 #[test]
-fn p3_p4_existing_data_is_copied_under_load_although_the_target_is_killed() -> Result<()> {
-    let story = Story::begin("P3, P4");
+fn existing_data_is_copied_under_load_although_the_target_is_killed() -> Result<()> {
+    let story = Story::begin();
     let [east, mut west] = Site::two(&[])?;
     let load = Load::new("old", 0..scaled(400_000)).with_value_bytes(1000);
     load.write(east.at(), 2)?;
@@ -92,8 +92,8 @@ fn p3_p4_existing_data_is_copied_under_load_although_the_target_is_killed() -> R
 }
 
 #[test]
-fn p11_p12_p28_clusters_that_were_cut_off_agree_on_every_type() -> Result<()> {
-    let story = Story::begin("P11, P12, P28");
+fn clusters_that_were_cut_off_agree_on_every_type() -> Result<()> {
+    let story = Story::begin();
     let [east, west] = Site::two(&[])?;
     east.run("MSET gone 1 n 10 extended 1")?;
     west.run("RPUSH list first")?;
@@ -143,8 +143,8 @@ fn p11_p12_p28_clusters_that_were_cut_off_agree_on_every_type() -> Result<()> {
 }
 
 #[test]
-fn p14_a_large_record_does_not_hold_back_the_last_write() -> Result<()> {
-    let story = Story::begin("P14");
+fn a_large_record_does_not_hold_back_the_last_write() -> Result<()> {
+    let story = Story::begin();
     let [east, west] = Site::two(&[])?;
     east.duplicate(&west, "")?;
     east.run("SET first 1")?;
@@ -165,8 +165,8 @@ fn p14_a_large_record_does_not_hold_back_the_last_write() -> Result<()> {
 }
 
 #[test]
-fn p15_a_triangle_loses_nothing_when_one_line_is_cut() -> Result<()> {
-    let story = Story::begin("P15");
+fn a_triangle_loses_nothing_when_one_line_is_cut() -> Result<()> {
+    let story = Story::begin();
     let [east, west] = Site::two(&[])?;
     let north = Site::start("north", 3, &[])?;
     east.duplicate(&west, "")?;
@@ -188,8 +188,8 @@ fn p15_a_triangle_loses_nothing_when_one_line_is_cut() -> Result<()> {
 }
 
 #[test]
-fn p16_only_the_chosen_database_arrives_renumbered_and_read_only() -> Result<()> {
-    let _story = Story::begin("P16");
+fn only_the_chosen_database_arrives_renumbered_and_read_only() -> Result<()> {
+    let _story = Story::begin();
     let (east, west) = (
         Site::start("east", 1, &[])?,
         Site::start("west", 2, &[("databases", "4")])?,
@@ -217,8 +217,8 @@ fn p16_only_the_chosen_database_arrives_renumbered_and_read_only() -> Result<()>
 }
 
 #[test]
-fn p18_clusters_with_the_same_server_id_are_refused_until_it_is_changed() -> Result<()> {
-    let _story = Story::begin("P18");
+fn clusters_with_the_same_server_id_are_refused_until_it_is_changed() -> Result<()> {
+    let _story = Story::begin();
     let (east, west) = (Site::start("east", 1, &[])?, Site::start("west", 1, &[])?);
     east.run("SET k 1")?;
     east.dial(&west)?;

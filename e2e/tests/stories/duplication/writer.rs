@@ -27,8 +27,8 @@ fn begin(east: &Site, west: &Site) -> Result<()> {
 }
 
 #[test]
-fn p19_p21_a_counter_never_repeats_a_value_while_the_writer_moves() -> Result<()> {
-    let story = Story::begin("P19, P21");
+fn a_counter_never_repeats_a_value_while_the_writer_moves() -> Result<()> {
+    let story = Story::begin();
     let [east, west] = Site::two(&[])?;
     let _replicas = [
         replica_of(east.master.port(), &[])?,
@@ -70,8 +70,8 @@ fn p19_p21_a_counter_never_repeats_a_value_while_the_writer_moves() -> Result<()
 }
 
 #[test]
-fn p20_p34_a_forced_writer_opens_at_once_and_the_tail_is_merged_later() -> Result<()> {
-    let _story = Story::begin("P20, P34");
+fn a_forced_writer_opens_at_once_and_the_tail_is_merged_later() -> Result<()> {
+    let _story = Story::begin();
     let [east, west] = Site::two(&[])?;
     begin(&east, &west)?;
     west.line.cut();
@@ -107,8 +107,8 @@ fn p20_p34_a_forced_writer_opens_at_once_and_the_tail_is_merged_later() -> Resul
 }
 
 #[test]
-fn p22_p31_a_switchover_waits_for_every_instance_of_the_old_writer() -> Result<()> {
-    let _story = Story::begin("P22, P31");
+fn a_switchover_waits_for_every_instance_of_the_old_writer() -> Result<()> {
+    let _story = Story::begin();
     let [mut east, mut west] = Site::two(&[])?;
     let mut replica = replica_of(east.master.port(), &[])?;
     begin(&east, &west)?;
@@ -138,9 +138,8 @@ fn p22_p31_a_switchover_waits_for_every_instance_of_the_old_writer() -> Result<(
 }
 
 #[test]
-fn p31_a_switchover_that_waits_for_a_replica_can_be_cancelled_and_does_not_begin_again()
--> Result<()> {
-    let _story = Story::begin("P31");
+fn a_switchover_that_waits_for_a_replica_can_be_cancelled_and_does_not_begin_again() -> Result<()> {
+    let _story = Story::begin();
     let [east, west] = Site::two(&[])?;
     let replica = replica_of(east.master.port(), &[])?;
     begin(&east, &west)?;
@@ -157,8 +156,8 @@ fn p31_a_switchover_that_waits_for_a_replica_can_be_cancelled_and_does_not_begin
 }
 
 #[test]
-fn p23_of_two_concurrent_appointments_one_holds() -> Result<()> {
-    let _story = Story::begin("P23");
+fn one_of_two_concurrent_appointments_holds() -> Result<()> {
+    let _story = Story::begin();
     let [east, west] = Site::two(&[])?;
     east.duplicate(&west, "")?;
     west.line.delay(Duration::from_millis(200));
@@ -171,8 +170,8 @@ fn p23_of_two_concurrent_appointments_one_holds() -> Result<()> {
 }
 
 #[test]
-fn p32_a_switchover_waits_for_a_former_master_that_clients_still_reach() -> Result<()> {
-    let _story = Story::begin("P32");
+fn a_switchover_waits_for_a_former_master_that_clients_still_reach() -> Result<()> {
+    let _story = Story::begin();
     let [mut east, west] = Site::two(&[])?;
     let mut other = replica_of(east.master.port(), &[])?;
     begin(&east, &west)?;
@@ -200,7 +199,7 @@ fn p32_a_switchover_waits_for_a_former_master_that_clients_still_reach() -> Resu
 
 #[test]
 fn no_switchover_begins_while_the_new_writer_is_far_behind() -> Result<()> {
-    let _story = Story::begin("switchover with a backlog");
+    let _story = Story::begin();
     let [east, west] = Site::two(&[])?;
     begin(&east, &west)?;
     west.run("CONFIG SET write-throttling 100*delay*10")?;
@@ -216,7 +215,7 @@ fn no_switchover_begins_while_the_new_writer_is_far_behind() -> Result<()> {
 
 #[test]
 fn a_second_cluster_with_the_same_name_does_not_displace_the_first() -> Result<()> {
-    let _story = Story::begin("namesake");
+    let _story = Story::begin();
     let [east, west] = Site::two(&[])?;
     begin(&east, &west)?;
     let namesake = Site::start("east", 3, &[])?;

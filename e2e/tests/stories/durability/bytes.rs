@@ -50,8 +50,8 @@ pub(crate) fn flip(server: &Server) -> Result<u64> {
 }
 
 #[test]
-fn at_68_flipped_bytes_are_detected_not_applied_and_repaired() -> Result<()> {
-    let story = Story::begin("AT-68");
+fn flipped_bytes_are_detected_not_applied_and_repaired() -> Result<()> {
+    let story = Story::begin();
     let mut pair = Pair::start(&[])?;
     let [a, b] = pair.instances();
     let load = Load::new("whole", 0..20_000);
@@ -88,8 +88,8 @@ fn at_68_flipped_bytes_are_detected_not_applied_and_repaired() -> Result<()> {
 }
 
 #[test]
-fn at_68_a_replica_with_flipped_bytes_repairs_itself() -> Result<()> {
-    let story = Story::begin("AT-68 replica");
+fn a_replica_with_flipped_bytes_repairs_itself() -> Result<()> {
+    let story = Story::begin();
     let primary = Server::start(&[("server-id", "1")])?;
     let mut replica = replica_of(primary.port(), &[])?;
     let both = [primary.instance(), replica.instance()];

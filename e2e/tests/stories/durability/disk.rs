@@ -19,26 +19,29 @@ const DISK_MEGABYTES: u64 = 64;
 /// A write without an answer for so long is held back.
 const HELD_AFTER: Duration = Duration::from_secs(1);
 
-/// Words that run a program in a mount namespace of its own; `None` when that is not permitted.
-pub(crate) fn own_mounts() -> Option<&'static [&'static str]> {
+/// Words that run a program in a mount namespace of its own.
+fn own_mounts() -> Result<&'static [&'static str]> {
     let ways: [&[&str]; 2] = [&["unshare", "-m"], &["unshare", "-r", "-m"]];
-    ways.into_iter().find(|words| {
+    let permitted = ways.into_iter().find(|words| {
         let mut command = Command::new(words[0]);
         command
             .args(&words[1..])
             .args(["mount", "-t", "tmpfs", "tmpfs", "/mnt"]);
         command.output().is_ok_and(|output| output.status.success())
-    })
+    });
+    permitted.context(
+        "failed to mount a small disk: install unshare, and run as root or permit user namespaces",
+    )
 }
 
 /// Has a server run with its data on a small disk of its own, gone with its process.
-pub(crate) fn on_small_disk(server: &mut Server, mounts: &[&str]) -> Result<()> {
+pub(crate) fn on_small_disk(server: &mut Server) -> Result<()> {
     std::fs::create_dir_all(server.data())?;
     let script = format!(
         "mount -t tmpfs -o size={DISK_MEGABYTES}m tmpfs '{}' && exec \"$@\"",
         server.data().display()
     );
-    let mut words = mounts.to_vec();
+    let mut words = own_mounts()?.to_vec();
     words.extend(["sh", "-c", &script, "sh"]);
     server.run_under(&words);
     Ok(())
@@ -101,14 +104,11 @@ fn write_until_refused(instance: Instance) -> Result<Refused> {
 }
 
 #[test]
-fn at_66_a_full_disk_refuses_writes_and_recovers_by_itself() -> Result<()> {
-    let story = Story::begin("AT-66");
-    let Some(mounts) = own_mounts() else {
-        story.says("SKIPPED: no mount namespace permitted here, so no small disk");
-        return Ok(());
-    };
+#[ignore = "needs a mount namespace"]
+fn a_full_disk_refuses_writes_and_recovers_by_itself() -> Result<()> {
+    let story = Story::begin();
     let mut primary = Server::prepare(ports::free()?, &[("server-id", "1")])?;
-    on_small_disk(&mut primary, mounts)?;
+    on_small_disk(&mut primary)?;
     primary.start_again()?;
     let replica = replica_of(primary.port(), &[])?;
     let both = [primary.instance(), replica.instance()];
@@ -136,17 +136,14 @@ fn at_66_a_full_disk_refuses_writes_and_recovers_by_itself() -> Result<()> {
 }
 
 #[test]
-fn at_66_a_full_disk_of_a_replica_stops_only_it_and_it_catches_up() -> Result<()> {
-    let story = Story::begin("AT-66 replica");
-    let Some(mounts) = own_mounts() else {
-        story.says("SKIPPED: no mount namespace permitted here, so no small disk");
-        return Ok(());
-    };
+#[ignore = "needs a mount namespace"]
+fn a_full_disk_of_a_replica_stops_only_it_and_it_catches_up() -> Result<()> {
+    let story = Story::begin();
     let primary = Server::start(&[("server-id", "1")])?;
     let target = format!("127.0.0.1 {}", primary.port());
     let options = [("server-id", "1"), ("replicaof", target.as_str())];
     let mut replica = Server::prepare(ports::free()?, &options)?;
-    on_small_disk(&mut replica, mounts)?;
+    on_small_disk(&mut replica)?;
     replica.start_again()?;
     streams_from_primary(&replica)?;
     let both = [primary.instance(), replica.instance()];
@@ -171,30 +168,15 @@ fn at_66_a_full_disk_of_a_replica_stops_only_it_and_it_catches_up() -> Result<()
     Ok(())
 }
 
-/// Counts syncs of a server while something runs; `None` when tracing is not permitted.
-fn count_syncs(server: &Server, run: impl FnOnce() -> Result<()>) -> Result<Option<usize>> {
+/// Counts syncs of a server while something runs.
+fn count_syncs(server: &Server, run: impl FnOnce() -> Result<()>) -> Result<usize> {
     let directory = ScratchDirectory::new(None)?;
     let traced = directory.path().join("calls");
-    let mut command = Command::new("strace");
-    command
-        .args(["-f", "-e", "trace=fsync,fdatasync", "-p"])
-        .arg(server.id().to_string())
-        .arg("-o")
-        .arg(&traced);
-    let log = directory.path().join("output");
-    let Ok(mut tracer) = ServerProcess::spawn(&mut command, &log) else {
-        return Ok(None);
-    };
-    let is_attached = wait_for("strace", Duration::from_secs(10), || {
-        if tracer.ended().is_some() {
-            return Ok(Some(false));
-        }
-        let text = std::fs::read_to_string(&log)?;
-        Ok(text.contains("attached").then_some(true))
-    })?;
-    if !is_attached {
-        return Ok(None);
-    }
+    let options = [
+        "--trace=fsync,fdatasync",
+        &format!("--output={}", traced.display()),
+    ];
+    let mut tracer = ServerProcess::trace(server.id(), &options, &directory.path().join("output"))?;
     run()?;
     tracer.signal(Signal::INT)?;
     wait_for("the end of strace", Duration::from_secs(10), || {
@@ -205,12 +187,13 @@ fn count_syncs(server: &Server, run: impl FnOnce() -> Result<()>) -> Result<Opti
     let begun = calls
         .lines()
         .filter(|line| line.contains("sync(") && !line.contains("resumed"));
-    Ok(Some(begun.count()))
+    Ok(begun.count())
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn syncs_counted_from_outside_are_as_many_as_appendfsync_says() -> Result<()> {
-    let story = Story::begin("fsync");
+    let story = Story::begin();
     let writes = scaled(2000);
     for fsync in ["always", "everysec", "no"] {
         let server = Server::start(&[("appendfsync", fsync)])?;
@@ -227,10 +210,6 @@ fn syncs_counted_from_outside_are_as_many_as_appendfsync_says() -> Result<()> {
             took = begun.elapsed();
             Ok(())
         })?;
-        let Some(syncs) = syncs else {
-            story.says("SKIPPED: strace is missing or may not trace here");
-            return Ok(());
-        };
         story.says(format_args!(
             "{fsync}: {syncs} syncs for {writes} writes one after another in {} ms",
             took.as_millis()

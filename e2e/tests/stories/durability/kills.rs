@@ -80,17 +80,17 @@ fn killed_server_keeps_all(story: &Story, fsync: &str) -> Result<()> {
 
 #[test]
 fn kills_at_everysec_lose_nothing_acknowledged() -> Result<()> {
-    killed_server_keeps_all(&Story::begin("kills at everysec"), "everysec")
+    killed_server_keeps_all(&Story::begin(), "everysec")
 }
 
 #[test]
 fn kills_at_always_lose_nothing_acknowledged() -> Result<()> {
-    killed_server_keeps_all(&Story::begin("kills at always"), "always")
+    killed_server_keeps_all(&Story::begin(), "always")
 }
 
 #[test]
-fn at_70_kills_of_master_and_replica_lose_and_double_nothing() -> Result<()> {
-    let story = Story::begin("AT-70");
+fn kills_of_master_and_replica_lose_and_double_nothing() -> Result<()> {
+    let story = Story::begin();
     let mut primary = Server::start(&[("server-id", "1")])?;
     let mut replica = replica_of(primary.port(), &[])?;
     let both = [primary.instance(), replica.instance()];

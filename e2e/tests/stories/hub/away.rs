@@ -63,8 +63,8 @@ fn check_merged(star: &Star, (old, alone): &(Load, Load)) -> Result<()> {
 }
 
 #[test]
-fn h10_a_member_beyond_the_log_merges_by_itself() -> Result<()> {
-    let story = Story::begin("H10");
+fn a_member_beyond_the_log_merges_by_itself() -> Result<()> {
+    let story = Story::begin();
     let merge = [("on-lost-place", "merge")];
     let star = Star::start(3, &[&SHORT_LOG[..], &merge].concat())?;
     let loads = outgrow_the_log(&star)?;
@@ -83,8 +83,8 @@ fn h10_a_member_beyond_the_log_merges_by_itself() -> Result<()> {
 }
 
 #[test]
-fn h11_a_member_beyond_the_log_waits_for_a_command_if_it_is_told_to() -> Result<()> {
-    let _story = Story::begin("H11");
+fn a_member_beyond_the_log_waits_for_a_command_if_it_is_told_to() -> Result<()> {
+    let _story = Story::begin();
     let star = Star::start(3, &SHORT_LOG)?;
     let loads = outgrow_the_log(&star)?;
     star.heal(2);
@@ -101,8 +101,8 @@ fn h11_a_member_beyond_the_log_waits_for_a_command_if_it_is_told_to() -> Result<
 }
 
 #[test]
-fn h20_both_sides_of_a_cut_change_the_same_keys() -> Result<()> {
-    let story = Story::begin("H20");
+fn both_sides_of_a_cut_change_the_same_keys() -> Result<()> {
+    let story = Story::begin();
     let star = Star::start(3, &[])?;
     let load = Load::new("k", 0..10_000);
     load.write(star.member(0), 2)?;
@@ -124,8 +124,8 @@ fn h20_both_sides_of_a_cut_change_the_same_keys() -> Result<()> {
 }
 
 #[test]
-fn h31_deleted_counters_take_memory_only_while_a_member_is_away() -> Result<()> {
-    let story = Story::begin("H31");
+fn deleted_counters_take_memory_only_while_a_member_is_away() -> Result<()> {
+    let story = Story::begin();
     let star = Star::start(3, &[])?;
     let used = || -> Result<u64> {
         let info = star.member(0).info("memory")?;

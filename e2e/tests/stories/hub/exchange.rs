@@ -34,8 +34,8 @@ fn write_all(star: &Star, loads: &[Load]) -> Result<Duration> {
 }
 
 #[test]
-fn h1_three_members_and_a_hub_of_three_have_all_writes() -> Result<()> {
-    let story = Story::begin("H1");
+fn three_members_and_a_hub_of_three_have_all_writes() -> Result<()> {
+    let story = Story::begin();
     let mut star = Star::start(3, &[])?;
     for _ in 0..2 {
         let replica = replica_with_id(star.hub.port(), HUB_ID, &[("hub", "yes")])?;
@@ -64,8 +64,8 @@ fn h1_three_members_and_a_hub_of_three_have_all_writes() -> Result<()> {
 }
 
 #[test]
-fn h2_with_eight_members_a_record_crosses_each_line_once() -> Result<()> {
-    let story = Story::begin("H2");
+fn with_eight_members_a_record_crosses_each_line_once() -> Result<()> {
+    let story = Story::begin();
     let star = Star::start(8, &[])?;
     star.delay(DELAY);
     let load = |at| Load::new(&format!("h2-{at}"), 0..scaled(50_000)).with_value_bytes(100);
@@ -85,8 +85,8 @@ fn h2_with_eight_members_a_record_crosses_each_line_once() -> Result<()> {
 }
 
 #[test]
-fn h17_members_at_one_address_have_a_link_each() -> Result<()> {
-    let _story = Story::begin("H17");
+fn members_at_one_address_have_a_link_each() -> Result<()> {
+    let _story = Story::begin();
     let star = Star::start(2, &[])?;
     let info = star.hub.instance().info("peers")?;
     let lines: Vec<&String> = ["peer0", "peer1"]
@@ -102,8 +102,8 @@ fn h17_members_at_one_address_have_a_link_each() -> Result<()> {
 }
 
 #[test]
-fn h18_the_last_of_several_concurrent_writes_wins_everywhere() -> Result<()> {
-    let story = Story::begin("H18");
+fn the_last_of_several_concurrent_writes_wins_everywhere() -> Result<()> {
+    let story = Story::begin();
     let star = Star::start(3, &[])?;
     let keys = scaled(1_000);
     for round in 0..10 {
@@ -160,8 +160,8 @@ fn run(instance: Instance, database: usize, lines: &str) -> Result<String> {
 }
 
 #[test]
-fn h19_conflicts_end_as_documented_with_a_hub_between_the_masters() -> Result<()> {
-    let story = Story::begin("H19");
+fn conflicts_end_as_documented_with_a_hub_between_the_masters() -> Result<()> {
+    let story = Story::begin();
     let page = include_str!("../../../../docs/concepts/consistency.md");
     let cases = page.split("```cases").nth(1).context("no cases")?;
     let cases = cases.split("```").next().context("no end of the cases")?;
@@ -211,8 +211,8 @@ fn h19_conflicts_end_as_documented_with_a_hub_between_the_masters() -> Result<()
 }
 
 #[test]
-fn h27_a_long_line_carries_many_small_records() -> Result<()> {
-    let story = Story::begin("H27");
+fn a_long_line_carries_many_small_records() -> Result<()> {
+    let story = Story::begin();
     let star = Star::start(1, &[])?;
     // An empty hub would take the state instead of the log.
     Load::new("before", 0..1).write(star.member(0), 1)?;

@@ -21,8 +21,8 @@ const PACE: Pace = Pace {
 };
 
 #[test]
-fn at21_another_node_relays_after_the_relay_was_killed() -> Result<()> {
-    let story = Story::begin("AT-21");
+fn another_node_relays_after_the_relay_was_killed() -> Result<()> {
+    let story = Story::begin();
     let mut hub = Hub::start(3, None)?;
     for id in [1, 2] {
         hub.add(id)?;
@@ -60,8 +60,8 @@ fn at21_another_node_relays_after_the_relay_was_killed() -> Result<()> {
 }
 
 #[test]
-fn at22_the_last_node_relays_and_changes_nothing() -> Result<()> {
-    let story = Story::begin("AT-22");
+fn the_last_node_relays_and_changes_nothing() -> Result<()> {
+    let story = Story::begin();
     let mut hub = Hub::start(3, None)?;
     hub.add(1)?;
     hub.add(2)?;
@@ -94,8 +94,8 @@ fn at22_the_last_node_relays_and_changes_nothing() -> Result<()> {
 }
 
 #[test]
-fn at23_the_identity_of_a_lost_master_goes_to_its_replica() -> Result<()> {
-    let story = Story::begin("AT-23");
+fn the_identity_of_a_lost_master_goes_to_its_replica() -> Result<()> {
+    let story = Story::begin();
     let mut hub = Hub::start(3, None)?;
     hub.add(1)?;
     hub.add(2)?;
@@ -152,8 +152,8 @@ fn at23_the_identity_of_a_lost_master_goes_to_its_replica() -> Result<()> {
 }
 
 #[test]
-fn at24_a_replica_becomes_a_member_of_its_own() -> Result<()> {
-    let story = Story::begin("AT-24");
+fn a_replica_becomes_a_member_of_its_own() -> Result<()> {
+    let story = Story::begin();
     let mut hub = Hub::start(1, None)?;
     hub.add(1)?;
     hub.add(2)?;
@@ -193,8 +193,8 @@ fn at24_a_replica_becomes_a_member_of_its_own() -> Result<()> {
 }
 
 #[test]
-fn at26_every_member_has_its_own_password_and_none_is_shown() -> Result<()> {
-    let story = Story::begin("AT-26");
+fn every_member_has_its_own_password_and_none_is_shown() -> Result<()> {
+    let story = Story::begin();
     let mut hub = Hub::start(1, Some("hub-word"))?;
     let admin = hub.admin[0];
     let open = admin.with_password(None);
@@ -247,8 +247,8 @@ fn at26_every_member_has_its_own_password_and_none_is_shown() -> Result<()> {
 }
 
 #[test]
-fn h32_writes_that_only_a_lost_hub_node_has_return_with_it() -> Result<()> {
-    let story = Story::begin("H32");
+fn writes_that_only_a_lost_hub_node_has_return_with_it() -> Result<()> {
+    let story = Story::begin();
     let mut hub = Hub::start(3, None)?;
     hub.add(1)?;
     hub.add(2)?;
@@ -290,7 +290,7 @@ fn h32_writes_that_only_a_lost_hub_node_has_return_with_it() -> Result<()> {
 
 #[test]
 fn a_node_of_another_hub_is_not_added() -> Result<()> {
-    let story = Story::begin("hub nodes");
+    let story = Story::begin();
     let (mut hub, other) = (Hub::start(1, None)?, Hub::start(1, None)?);
     let info: String = other.admin[0].ask(&["INFO"])?;
     let address = info.lines().find_map(|line| line.strip_prefix("primary:"));
@@ -305,7 +305,7 @@ fn a_node_of_another_hub_is_not_added() -> Result<()> {
 
 #[test]
 fn strangers_do_not_keep_the_administrator_out() -> Result<()> {
-    let story = Story::begin("strangers");
+    let story = Story::begin();
     let hub = Hub::start(1, Some("hub-word"))?;
     let admin = hub.admin[0];
     let strangers = (0..300).map(|_| TcpStream::connect(admin.address()));

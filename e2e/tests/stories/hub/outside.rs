@@ -9,8 +9,8 @@ use crate::duplication::site::{KEY, Site, ask, dial, line};
 use crate::stage::EQUAL_TIMEOUT;
 
 #[test]
-fn h28_a_member_that_can_only_dial_out_sends_and_receives() -> Result<()> {
-    let story = Story::begin("H28");
+fn a_member_that_can_only_dial_out_sends_and_receives() -> Result<()> {
+    let story = Story::begin();
     let (port, line) = line()?;
     let mut star = Star::around(Star::hub(&[("duplication-port", &port)])?, 2, &[])?;
     for command in [

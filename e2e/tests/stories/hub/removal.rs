@@ -10,8 +10,8 @@ use super::star::{HUB_ID, Star};
 use crate::stage::TIMEOUT;
 
 #[test]
-fn h15_a_removed_member_hands_over_and_does_not_come_back_with_its_data() -> Result<()> {
-    let _story = Story::begin("H15");
+fn a_removed_member_hands_over_and_does_not_come_back_with_its_data() -> Result<()> {
+    let _story = Story::begin();
     let mut star = Star::start(3, &[])?;
     let last = Load::new("last", 0..1_000);
     last.write(star.member(2), 1)?;

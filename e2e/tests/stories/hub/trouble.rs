@@ -9,12 +9,12 @@ use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Server, Story, ports, scaled, wait_until_equal};
 
 use super::star::Star;
-use crate::durability::{ballast, fill, flip, on_small_disk, own_mounts};
+use crate::durability::{ballast, fill, flip, on_small_disk};
 use crate::stage::{EQUAL_TIMEOUT, TIMEOUT, wait_for_value};
 
 #[test]
-fn h22_a_slow_line_of_one_member_slows_no_other() -> Result<()> {
-    let story = Story::begin("H22");
+fn a_slow_line_of_one_member_slows_no_other() -> Result<()> {
+    let story = Story::begin();
     let star = Star::start(4, &[])?;
     let load = Load::new("k", 0..20_000).with_value_bytes(500);
     // Caches have their size before anything is measured.
@@ -55,14 +55,11 @@ fn h22_a_slow_line_of_one_member_slows_no_other() -> Result<()> {
 }
 
 #[test]
-fn h23_members_write_on_while_the_disk_of_the_hub_is_full() -> Result<()> {
-    let story = Story::begin("H23");
-    let Some(mounts) = own_mounts() else {
-        story.says("SKIPPED: no mount namespace permitted here, so no small disk");
-        return Ok(());
-    };
+#[ignore = "needs a mount namespace"]
+fn members_write_on_while_the_disk_of_the_hub_is_full() -> Result<()> {
+    let story = Story::begin();
     let mut hub = Star::hub(&[])?;
-    on_small_disk(&mut hub, mounts)?;
+    on_small_disk(&mut hub)?;
     let star = Star::around(hub, 2, &[])?;
     Load::new("before", 0..1_000).write(star.member(0), 1)?;
     star.wait_until_equal()?;
@@ -89,8 +86,8 @@ fn h23_members_write_on_while_the_disk_of_the_hub_is_full() -> Result<()> {
 }
 
 #[test]
-fn h24_a_damaged_log_of_the_hub_is_reported_and_the_state_is_merged() -> Result<()> {
-    let story = Story::begin("H24");
+fn a_damaged_log_of_the_hub_is_reported_and_the_state_is_merged() -> Result<()> {
+    let story = Story::begin();
     let star = Star::start(3, &[("on-lost-place", "merge")])?;
     Load::new("before", 0..1_000).write(star.member(0), 1)?;
     star.wait_until_equal()?;
@@ -116,8 +113,8 @@ fn h24_a_damaged_log_of_the_hub_is_reported_and_the_state_is_merged() -> Result<
 }
 
 #[test]
-fn h30_of_a_member_and_its_clone_one_stops() -> Result<()> {
-    let story = Story::begin("H30");
+fn the_clone_of_a_member_stops() -> Result<()> {
+    let story = Story::begin();
     let mut star = Star::start(3, &[])?;
     Load::new("before", 0..1_000).write(star.member(2), 1)?;
     star.wait_until_equal()?;

@@ -295,7 +295,7 @@ fn record(version: &str, offered: &BTreeSet<String>) -> Result<()> {
 
 #[test]
 fn every_recorded_name_is_still_offered() -> Result<()> {
-    let _story = Story::begin("interface");
+    let _story = Story::begin();
     let (offered, recorded) = (offered()?, recorded()?);
     let removed: Vec<_> = recorded.difference(&offered).collect();
     ensure!(

@@ -144,7 +144,7 @@ fn record_local(files: &Path) -> Result<()> {
 
 #[test]
 fn a_release_can_be_recorded() -> Result<()> {
-    let _story = Story::begin("record a release");
+    let _story = Story::begin();
     let mut primary = Server::start(OPTIONS)?;
     let (at, files) = (primary.instance(), primary.directory().to_owned());
     let mut queries = write(at, "saved")?;

@@ -22,18 +22,18 @@ fn on_gate(words: &[&str]) -> (Site, Gate) {
 
 /// Fails when a client has been sent anything. `other` is served by the same thread.
 #[track_caller]
-fn assert_silent(client: &mut Client, other: &mut Client) {
+fn assert_silent(client: &Client, other: &mut Client) {
     // The first answer ends the turn in which a reply would have left, at the latest.
     for _ in 0..2 {
         other.text(&["PING"]);
     }
-    client.socket.set_nonblocking(true).expect("not blocking");
-    let read = client.socket.read(&mut [0; 16]);
+    client.socket().set_nonblocking(true).expect("not blocking");
+    let read = client.socket().read(&mut [0; 16]);
     assert_eq!(
         read.expect_err("a reply left early").kind(),
         ErrorKind::WouldBlock
     );
-    client.socket.set_nonblocking(false).expect("blocking");
+    client.socket().set_nonblocking(false).expect("blocking");
 }
 
 fn ok() -> Value {
@@ -61,7 +61,7 @@ fn a_full_disk_holds_back_every_reply_of_a_connection_that_is_served_twice_in_a_
     assert_eq!(other.reply(), ok());
 
     until("a full disk", || site.database(0).log.is_full());
-    assert_silent(&mut client, &mut other);
+    assert_silent(&client, &mut other);
     gate.open(None);
     for _ in 0..64 {
         assert_eq!(client.reply(), ok());
@@ -87,7 +87,7 @@ fn with_always_a_reply_waits_for_all_databases_that_were_written_to() {
         gate.is_reached() && log(0).durable() == log(0).written()
     });
     assert!(log(1).durable() < log(1).written());
-    assert_silent(&mut client, &mut other);
+    assert_silent(&client, &mut other);
     gate.open(None);
     for _ in 0..4 {
         assert_eq!(client.reply(), ok());
@@ -104,7 +104,7 @@ fn a_command_carried_out_elsewhere_does_not_take_earlier_replies_along() {
     client.ask(&["SET", "k", "after"]);
     client.ask(&["WAIT", "0", "0"]);
     until("a sync", || gate.is_reached());
-    assert_silent(&mut client, &mut other);
+    assert_silent(&client, &mut other);
     gate.open(None);
     assert_eq!(client.reply(), ok());
     assert_eq!(client.reply(), Value::Integer(0));

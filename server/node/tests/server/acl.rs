@@ -1,10 +1,10 @@
 //! Users: where permissions are checked, and how changes reach clients and other instances.
 
-use super::against_redis::redis::Redis;
 use super::support::{Client, Site, bulk, pair, primary_with_replica, until, wait_for_replica};
 use std::collections::BTreeSet;
 use tandem_proto::command::{Category, Named};
 use tandem_proto::value::Value;
+use tandem_testing::reference::Redis;
 
 const NO_KEY: &str = "NOPERM No permissions to access a key";
 
@@ -22,10 +22,9 @@ fn logged_in(site: &Site) -> Client {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn categories_and_key_permissions_are_those_of_redis() {
-    let Some(redis) = Redis::start() else {
-        return;
-    };
+    let redis = Redis::start();
     let site = Site::start(&[]);
     let mut clients = [site.client(), Client::connect(redis.port)];
     let mut ask = |line: &str| clients.each_mut().map(|client| client.line(line));

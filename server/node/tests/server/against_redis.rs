@@ -1,24 +1,12 @@
 //! Random lines of several clients, at Redis 7 itself and here: transactions, watched keys, databases, and
-//! what asks about all keys. Single commands are compared in the execute crate, whose modules these are.
-//!
-//! Needs `/usr/bin/redis-server`; without it the tests say so and pass.
+//! what asks about all keys. Single commands are compared in the execute crate.
 
-use super::support::Site;
-use generator::Generator;
-use redis::{Connection, Redis};
-use replies::{agree, agree_encoded, is_inexact, whole};
+use super::support::{Client, Site};
 use std::collections::VecDeque;
 use tandem_proto::value::Value;
-
-#[path = "../../../execute/tests/against_redis/generator.rs"]
-#[expect(unreachable_pub, reason = "shared with the execute crate")]
-pub(super) mod generator;
-#[path = "../../../execute/tests/against_redis/redis.rs"]
-#[expect(dead_code, unreachable_pub, reason = "shared with the execute crate")]
-pub(super) mod redis;
-#[path = "../../../execute/tests/against_redis/replies.rs"]
-#[expect(unreachable_pub, reason = "shared with the execute crate")]
-mod replies;
+use tandem_testing::reference::Redis;
+use tandem_testing::reference::generator::{self, Generator};
+use tandem_testing::reference::replies::{agree, agree_encoded, is_inexact, whole};
 
 /// Random lines of one run.
 const LINES: usize = 8000;
@@ -74,28 +62,28 @@ const PATTERNS: &[&str] = &[
 ];
 
 /// One client, connected to both servers.
-struct Client {
-    ours: Connection,
-    theirs: Connection,
+struct Twin {
+    ours: Client,
+    theirs: Client,
     /// The commands that EXEC will run.
     queued: Vec<Vec<Vec<u8>>>,
 }
 
-impl Client {
+impl Twin {
     /// Puts both connections into the state of new ones.
     fn begin(&mut self, version: &str) {
         self.queued.clear();
         for line in [&["RESET"][..], &["HELLO", version]] {
             let args: Vec<Vec<u8>> = line.iter().map(|word| (*word).into()).collect();
-            self.ours.run(&args);
-            self.theirs.run(&args);
+            self.ours.call_bytes(&args);
+            self.theirs.call_bytes(&args);
         }
     }
 
     /// Runs a command at both servers. Returns whether they differ from now on by what a float does not
     /// hold; `Err` has two replies that are not alike.
     fn run(&mut self, args: &[Vec<u8>]) -> Result<bool, (Value, Value)> {
-        let (ours, theirs) = (self.ours.run(args), self.theirs.run(args));
+        let (ours, theirs) = (self.ours.call_bytes(args), self.theirs.call_bytes(args));
         let is_alike = agree_encoded(args, &ours, &theirs);
         let (ours, theirs) = (whole(&ours), whole(&theirs));
         let is = |name: &str| args[0].eq_ignore_ascii_case(name.as_bytes());
@@ -129,26 +117,26 @@ impl Client {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn several_clients_are_answered_alike_in_resp2() {
     compare("2", 0x7461_6e64_656d_0004);
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn several_clients_are_answered_alike_in_resp3() {
     compare("3", 0x7461_6e64_656d_0005);
 }
 
 fn compare(version: &str, seed: u64) {
-    let Some(redis) = Redis::start() else {
-        return;
-    };
+    let redis = Redis::start();
     let site = Site::start(&[]);
-    let connect = || Client {
-        ours: Connection::open(site.port),
-        theirs: Connection::open(redis.port),
+    let connect = || Twin {
+        ours: Client::connect(site.port),
+        theirs: Client::connect(redis.port),
         queued: Vec::new(),
     };
-    let mut clients: [Client; CLIENTS] = std::array::from_fn(|_| connect());
+    let mut clients: [Twin; CLIENTS] = std::array::from_fn(|_| connect());
     let mut generator = Generator::new(seed, &[generator::PATTERNS, PATTERNS].concat());
     let mut recent: VecDeque<String> = VecDeque::new();
     let mut is_over = true;

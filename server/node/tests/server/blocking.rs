@@ -436,7 +436,7 @@ fn a_blocked_client_is_disconnected_when_its_input_reaches_the_limit() {
     });
     // The server may close the connection before all of it is sent.
     drop(std::io::Write::write_all(
-        &mut eager.socket,
+        &mut eager.socket(),
         &b"PING\r\n".repeat(200_000),
     ));
     blocked(&site, 0);

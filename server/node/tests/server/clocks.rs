@@ -124,7 +124,7 @@ fn a_ttl_lasts_although_the_other_masters_clock_is_ahead() {
 }
 
 #[test]
-fn h29_a_member_whose_clock_is_ahead_raises_an_alarm_and_wins_only_until_it_is_right() {
+fn a_member_whose_clock_is_ahead_raises_an_alarm_and_wins_only_until_it_is_right() {
     const AHEAD_MS: i64 = 600_000;
     let times = [Time::default(), Time::default()];
     times[0].set_by(AHEAD_MS);

@@ -12,7 +12,7 @@ use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use tandem_config::LINK_PORT_OFFSET;
-use tandem_proto::value::{decode, encode_command};
+use tandem_testing::client;
 use tempfile::TempDir;
 
 /// A certificate authority, and files of what it has signed.
@@ -96,37 +96,26 @@ impl Authority {
         let session = ClientConnection::new(Arc::new(config), host).expect("a session");
         let socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("connects");
         socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-        Encrypted(StreamOwned::new(session, socket))
+        Encrypted(client::Client::over(StreamOwned::new(session, socket)))
     }
 }
 
 /// A client under TLS.
-struct Encrypted(StreamOwned<ClientConnection, TcpStream>);
+struct Encrypted(client::Client<StreamOwned<ClientConnection, TcpStream>>);
 
 impl Encrypted {
     fn call(&mut self, args: &[&[u8]]) -> io::Result<Vec<u8>> {
-        self.0.write_all(&encode_command(args))?;
-        self.reply()
-    }
-
-    fn reply(&mut self) -> io::Result<Vec<u8>> {
-        let mut input = Vec::new();
-        let mut chunk = vec![0; 64 << 10];
-        loop {
-            if let Some((_, used)) = decode(&input).expect("a reply") {
-                assert_eq!(used, input.len(), "one reply");
-                return Ok(input);
-            }
-            match self.0.read(&mut chunk)? {
-                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                count => input.extend_from_slice(&chunk[..count]),
-            }
-        }
+        self.0.call_bytes(args)
     }
 
     /// The serial number of the server's certificate, or what stands for it: the certificate itself.
     fn shown(&self) -> Vec<u8> {
-        let shown = self.0.conn.peer_certificates().expect("a certificate");
+        let shown = self
+            .0
+            .stream()
+            .conn
+            .peer_certificates()
+            .expect("a certificate");
         shown[0].to_vec()
     }
 }
@@ -166,7 +155,7 @@ fn clients_speak_tls_and_show_a_certificate_when_it_is_asked_for() {
     let mut stranger = Client::connect(port);
     stranger.ask(&["PING"]);
     let mut answer = Vec::new();
-    drop(stranger.socket.read_to_end(&mut answer));
+    drop(stranger.socket().read_to_end(&mut answer));
     assert!(!answer.starts_with(b"+PONG"), "no reply in clear");
 
     site.client()
@@ -214,7 +203,7 @@ fn certificates_are_replaced_while_the_server_runs() {
 }
 
 #[test]
-fn h16_a_hub_relays_while_the_link_secret_and_the_certificates_change() {
+fn a_hub_relays_while_the_link_secret_and_the_certificates_change() {
     let authority = Authority::new();
     authority.sign("old");
     authority.sign("new");

@@ -336,11 +336,9 @@ fn a_unix_socket_serves_clients_without_a_port() {
 }
 
 #[test]
+#[ignore = "needs IPv6"]
 fn all_ports_can_listen_on_both_wildcard_addresses() {
-    // A machine can lack IPv6.
-    if std::net::TcpListener::bind("[::1]:0").is_err() {
-        return;
-    }
+    std::net::TcpListener::bind("[::1]:0").expect("this test needs IPv6 on loopback");
     let metrics = free_port().to_string();
     let site = Site::start(&["--bind", "0.0.0.0 ::", "--metrics-port", &metrics]);
     for host in ["127.0.0.1", "::1"] {

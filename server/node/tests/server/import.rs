@@ -2,12 +2,12 @@
 
 mod scripted;
 
-use super::against_redis::generator::{Generator, PATTERNS};
-use super::against_redis::redis::Redis;
 use super::support::{Client, Site, bulk, converged, pair, primary_with_replica, until};
 use std::collections::BTreeMap;
 use tandem_node::import::file;
 use tandem_proto::value::Value;
+use tandem_testing::reference::Redis;
+use tandem_testing::reference::generator::{Generator, PATTERNS};
 use tempfile::TempDir;
 
 const LIBRARY: &str =
@@ -75,19 +75,19 @@ struct Source {
 
 impl Source {
     /// Starts a Redis with data of every kind.
-    fn start() -> Option<Self> {
+    fn start() -> Self {
         let directory = TempDir::new().expect("a directory");
         let path = directory.path().to_str().expect("a path");
-        let redis = Redis::start_with(&["--dir", path, "--repl-diskless-sync-delay", "0"])?;
+        let redis = Redis::start_with(&["--dir", path, "--repl-diskless-sync-delay", "0"]);
         let mut client = Client::connect(redis.port);
         client.integer(&["EVAL", FILL, "0"]);
         client.text(&["FUNCTION", "LOAD", LIBRARY]);
-        Some(Self {
+        Self {
             client,
             port: redis.port.to_string(),
             _redis: redis,
             directory,
-        })
+        }
     }
 
     fn write_randomly(&mut self, seed: u64) {
@@ -212,10 +212,9 @@ fn wait_for_state(site: &Site, state: &str) {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn masteruser_logs_in_to_redis() {
-    let Some(mut source) = Source::start() else {
-        return;
-    };
+    let mut source = Source::start();
     source.client.expect(&[
         ("ACL SETUSER copy on >secret +psync +replconf", "OK"),
         ("CONFIG SET requirepass another", "OK"),
@@ -228,11 +227,10 @@ fn masteruser_logs_in_to_redis() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn replicaof_follows_redis_until_the_cut_over() {
     for (seed, diskless) in [(0, "no"), (100, "yes")] {
-        let Some(mut source) = Source::start() else {
-            return;
-        };
+        let mut source = Source::start();
         source.client.ok(&[
             "CONFIG",
             "SET",
@@ -275,10 +273,9 @@ fn replicaof_follows_redis_until_the_cut_over() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn a_restart_resumes_the_import_but_not_after_the_cut_over() {
-    let Some(mut source) = Source::start() else {
-        return;
-    };
+    let mut source = Source::start();
     let mut site = Site::start(&[]);
     site.client()
         .ok(&["TANDEM", "IMPORT", "127.0.0.1", &source.port]);
@@ -295,10 +292,9 @@ fn a_restart_resumes_the_import_but_not_after_the_cut_over() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn an_import_reaches_the_other_master() {
-    let Some(mut source) = Source::start() else {
-        return;
-    };
+    let mut source = Source::start();
     source.client.ok(&[
         "ACL",
         "SETUSER",
@@ -371,10 +367,9 @@ fn an_import_reaches_the_other_master() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn a_file_is_imported_unless_it_is_damaged() {
-    let Some(mut source) = Source::start() else {
-        return;
-    };
+    let mut source = Source::start();
     source.client.ok(&["SAVE"]);
     let site = Site::start(&[]);
     let [whole, cut] = ["dump.rdb", "cut.rdb"].map(|name| source.directory.path().join(name));
@@ -392,10 +387,9 @@ fn a_file_is_imported_unless_it_is_damaged() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn a_collection_that_exceeds_a_record_is_imported() {
-    let Some(mut source) = Source::start() else {
-        return;
-    };
+    let mut source = Source::start();
     let fill = "for i = 1, 70 do redis.call('RPUSH', 'large', string.rep('x', 2^20) .. i) end";
     source.client.call(&["EVAL", fill, "0"]);
     let site = Site::start(&[]);
@@ -407,10 +401,9 @@ fn a_collection_that_exceeds_a_record_is_imported() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn dumps_move_to_tandem_and_back() {
-    let Some(mut source) = Source::start() else {
-        return;
-    };
+    let mut source = Source::start();
     source
         .client
         .call(&["CONFIG", "SET", "sanitize-dump-payload", "yes"]);

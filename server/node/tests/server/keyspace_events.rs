@@ -1,7 +1,7 @@
 //! Keyspace notifications: the events that Redis publishes, and those of other instances' writes.
 
-use super::against_redis::redis::{Connection, Redis};
-use super::support::{Site, primary_with_replica};
+use super::support::{Client, Site, primary_with_replica};
+use tandem_testing::reference::Redis;
 
 const LINES: &[&str] = &[
     "SET a 1",
@@ -115,16 +115,16 @@ fn words(line: &str) -> Vec<Vec<u8>> {
 /// Runs the lines, and gives the events of each in an order of their own: where several keys are concerned, Redis
 /// reports them in arbitrary order.
 fn events(port: u16) -> Vec<(&'static str, Vec<String>)> {
-    let [mut client, mut listener, mut publisher] = [(); 3].map(|()| Connection::open(port));
-    client.run(&words("CONFIG SET notify-keyspace-events KEAnm"));
-    listener.run(&words("PSUBSCRIBE *"));
+    let [mut client, mut listener, mut publisher] = [(); 3].map(|()| Client::connect(port));
+    client.call_bytes(&words("CONFIG SET notify-keyspace-events KEAnm"));
+    listener.call_bytes(&words("PSUBSCRIBE *"));
     let mut all = Vec::new();
     for line in LINES {
-        client.run(&words(line));
-        publisher.run(&words("PUBLISH end x"));
+        client.call_bytes(&words(line));
+        publisher.call_bytes(&words("PUBLISH end x"));
         let mut events = Vec::new();
         loop {
-            let message = String::from_utf8(listener.read()).expect("a text");
+            let message = String::from_utf8(listener.reply_bytes()).expect("a text");
             let parts: Vec<&str> = message.split("\r\n").collect();
             if parts[6] == "end" {
                 break;
@@ -138,10 +138,9 @@ fn events(port: u16) -> Vec<(&'static str, Vec<String>)> {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn events_are_those_of_redis() {
-    let Some(redis) = Redis::start() else {
-        return;
-    };
+    let redis = Redis::start();
     let site = Site::start(&[]);
     let differing: Vec<_> = events(site.port)
         .into_iter()
@@ -154,9 +153,9 @@ fn events_are_those_of_redis() {
 #[test]
 fn a_replica_tells_of_what_it_receives_and_of_expired_keys() {
     let (primary, replica) = primary_with_replica(&["--notify-keyspace-events", "EA"]);
-    let mut listener = Connection::open(replica.port);
-    listener.run(&words("PSUBSCRIBE __keyevent*"));
-    let mut client = Connection::open(primary.port);
+    let mut listener = Client::connect(replica.port);
+    listener.call_bytes(&words("PSUBSCRIBE __keyevent*"));
+    let mut client = Client::connect(primary.port);
     for (line, expected) in [
         ("SET s v", "set s"),
         ("INCR n", "incrby n"),
@@ -169,8 +168,8 @@ fn a_replica_tells_of_what_it_receives_and_of_expired_keys() {
         ("SET x v PX 1", "set x"),
         ("PING", "expired x"),
     ] {
-        client.run(&words(line));
-        let message = String::from_utf8(listener.read()).expect("a text");
+        client.call_bytes(&words(line));
+        let message = String::from_utf8(listener.reply_bytes()).expect("a text");
         let parts: Vec<&str> = message.split("\r\n").collect();
         let event = parts[6].trim_start_matches("__keyevent@0__:");
         assert_eq!(format!("{event} {}", parts[8]), expected, "{line}");

@@ -27,7 +27,7 @@ fn clients_that_leave_while_they_wait_are_noticed() {
         });
         for one in &waiting {
             if round == 0 {
-                one.socket.shutdown(Shutdown::Write).expect("half closes");
+                one.socket().shutdown(Shutdown::Write).expect("half closes");
             }
         }
         // The first 20 are still there, and have only said that nothing more comes from them.
@@ -46,7 +46,7 @@ fn a_client_that_has_only_closed_its_own_end_gets_its_reply() {
     client.ask(&["SET", "k", "v"]);
     client.ask(&["WAIT", "1", "50"]);
     client
-        .socket
+        .socket()
         .shutdown(Shutdown::Write)
         .expect("half closes");
     assert_eq!(client.reply(), Value::Simple("OK".to_owned()));

@@ -25,6 +25,7 @@ mod passwords;
 mod pause;
 mod pubsub;
 mod replicas;
+mod resources;
 mod restart;
 mod rw;
 mod scripts;

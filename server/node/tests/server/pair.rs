@@ -35,7 +35,7 @@ fn two_servers_become_a_pair_by_config_set() {
     assert_eq!(one.status().members, [1, 2]);
 }
 
-/// AT-07: one master is gone for good; a new replica of the other one becomes its new peer.
+/// One master is gone for good; a new replica of the other one becomes its new peer.
 #[test]
 fn a_pair_is_rebuilt_from_a_new_replica_without_a_restart() {
     let (one, mut two) = pair(&[]);

@@ -1,9 +1,9 @@
 //! CLIENT PAUSE, LATENCY and MONITOR: answers as Redis gives them, and what waits.
 
-use super::against_redis::redis::{Connection, Redis};
 use super::support::{Client, Site, until};
 use std::time::{Duration, Instant};
 use tandem_proto::value::Value;
+use tandem_testing::reference::Redis;
 
 const LINES: &[&str] = &[
     "CLIENT PAUSE x",
@@ -32,16 +32,19 @@ const LINES: &[&str] = &[
 ];
 
 #[test]
+#[ignore = "needs redis-server"]
 fn answers_are_those_of_redis() {
-    let Some(redis) = Redis::start() else {
-        return;
-    };
+    let redis = Redis::start();
     let site = Site::start(&[]);
-    let (mut ours, mut theirs) = (Connection::open(site.port), Connection::open(redis.port));
+    let (mut ours, mut theirs) = (Client::connect(site.port), Client::connect(redis.port));
     for line in LINES {
         let args: Vec<Vec<u8>> = line.split(' ').map(Into::into).collect();
         let shown = |reply: Vec<u8>| String::from_utf8_lossy(&reply).into_owned();
-        assert_eq!(shown(ours.run(&args)), shown(theirs.run(&args)), "{line}");
+        assert_eq!(
+            shown(ours.call_bytes(&args)),
+            shown(theirs.call_bytes(&args)),
+            "{line}"
+        );
     }
 }
 

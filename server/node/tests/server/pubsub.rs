@@ -1,10 +1,10 @@
 //! Publish and subscribe: as Redis answers, and across replicas and masters.
 
-use super::against_redis::redis::{Connection, Redis};
 use super::support::{Client, Site, pair, until, wait_for_replica};
 use std::time::Duration;
 use tandem_proto::status::LinkState;
 use tandem_proto::value::Value;
+use tandem_testing::reference::Redis;
 
 /// One request per line, with the client that sends it. `? n`: n more messages arrive.
 const DIALOGUE: &str = "
@@ -65,7 +65,7 @@ const DIALOGUE: &str = "
 ";
 
 /// Runs the dialogue and gives all answers.
-fn answers(mut connect: impl FnMut() -> Connection) -> Vec<(String, String)> {
+fn answers(mut connect: impl FnMut() -> Client) -> Vec<(String, String)> {
     let mut clients = [connect(), connect(), connect(), connect()];
     let mut last = 0;
     let mut found = Vec::new();
@@ -78,15 +78,17 @@ fn answers(mut connect: impl FnMut() -> Connection) -> Vec<(String, String)> {
         let bytes = match words.as_slice() {
             ["?", count] => {
                 let count = count.parse().expect("a count");
-                (0..count).flat_map(|_| clients[last].read()).collect()
+                (0..count)
+                    .flat_map(|_| clients[last].reply_bytes())
+                    .collect()
             }
             [client, words @ ..] => {
                 last = usize::from(client.as_bytes()[0] - b'a');
                 if words == ["?"] {
-                    clients[last].read()
+                    clients[last].reply_bytes()
                 } else {
                     let words: Vec<Vec<u8>> = words.iter().map(|word| (*word).into()).collect();
-                    clients[last].run(&words)
+                    clients[last].call_bytes(&words)
                 }
             }
             [] => continue,
@@ -100,14 +102,12 @@ fn answers(mut connect: impl FnMut() -> Connection) -> Vec<(String, String)> {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn listeners_and_publishers_are_answered_as_by_redis() {
-    let Some(redis) = Redis::start() else {
-        println!("skipped: there is no redis-server");
-        return;
-    };
+    let redis = Redis::start();
     let site = Site::start(&[]);
-    let theirs = answers(|| Connection::open(redis.port));
-    let ours = answers(|| Connection::open(site.port));
+    let theirs = answers(|| Client::connect(redis.port));
+    let ours = answers(|| Client::connect(site.port));
     assert_eq!(ours.len(), theirs.len());
     // Names come in no order, and HELLO tells the connection's id.
     let sorted = |answer: &str| {
@@ -171,7 +171,7 @@ fn a_message_reaches_listeners_at_replicas_and_at_the_other_master() {
     }
     // Each came once, also where there are two ways back.
     for (_, listener) in &mut listeners {
-        let socket = &listener.socket;
+        let socket = listener.socket();
         socket
             .set_read_timeout(Some(Duration::from_millis(50)))
             .expect("a timeout");

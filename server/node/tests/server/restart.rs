@@ -3,10 +3,11 @@
 mod promotion;
 
 use super::support::{Client, Site, bulk, pair, primary_with_replica, until};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use tandem_config::Config;
 use tandem_node::process::start::Running;
 use tandem_proto::status::Role;
+use tandem_testing::child;
 
 /// Arguments of a server in a process of its own, one a line.
 const ARGUMENTS: &str = "TANDEM_TEST_SERVER";
@@ -15,10 +16,21 @@ const ARGUMENTS: &str = "TANDEM_TEST_SERVER";
 struct Process(Child);
 
 impl Process {
+    /// Runs the server until it is killed, if this is the child process. A test that calls [`Self::start`] calls this
+    /// first.
+    fn serve_if_child() {
+        if child::is_child() {
+            let arguments = std::env::var(ARGUMENTS).expect("the arguments of the server");
+            let arguments: Vec<String> = arguments.lines().map(ToOwned::to_owned).collect();
+            let config = Config::load(&arguments).expect("a configuration");
+            let running = Running::start(config).expect("the server starts");
+            running.wait().expect("waits");
+            panic!("the server stopped before it was killed");
+        }
+    }
+
     fn start(site: &Site) -> Self {
-        let program = std::env::current_exe().expect("this program");
-        let child = Command::new(program)
-            .args(["--exact", "restart::a_process_of_its_own"])
+        let child = child::command()
             .env(ARGUMENTS, site.arguments().join("\n"))
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -39,20 +51,9 @@ impl Drop for Process {
     }
 }
 
-/// Does nothing unless [`Process::start`] runs it as a server.
-#[test]
-fn a_process_of_its_own() {
-    let Ok(arguments) = std::env::var(ARGUMENTS) else {
-        return;
-    };
-    let arguments: Vec<String> = arguments.lines().map(ToOwned::to_owned).collect();
-    let config = Config::load(&arguments).expect("a configuration");
-    let running = Running::start(config).expect("the server starts");
-    running.wait().expect("waits");
-}
-
 #[test]
 fn a_killed_master_resumes_its_role_under_a_new_incarnation() {
+    Process::serve_if_child();
     let mut site = Site::prepare(&["--server-id", "1", "--appendfsync", "always"]);
     let mut acknowledged = 0;
     let mut incarnations = Vec::new();
@@ -77,6 +78,7 @@ fn a_killed_master_resumes_its_role_under_a_new_incarnation() {
 
 #[test]
 fn a_killed_master_of_a_pair_resumes_and_is_linked_again() {
+    Process::serve_if_child();
     let (one, mut two) = pair(&[]);
     one.client().ok(&["SET", "a", "1"]);
     two.end();

@@ -89,7 +89,9 @@ fn a_forwarded_client_learns_that_the_holder_has_reset_its_connection() {
     reset.expect("sets the option");
     drop(accepted);
     // The relay itself would give up after seven seconds.
-    let patience = client.socket.set_read_timeout(Some(Duration::from_secs(5)));
+    let patience = client
+        .socket()
+        .set_read_timeout(Some(Duration::from_secs(5)));
     patience.expect("sets the timeout");
     assert_eq!(client.next_reply(), None);
 }

@@ -1,8 +1,8 @@
 //! EVAL, SCRIPT, FUNCTION and FCALL: the same answers as Redis 7, and what a script leaves behind.
 
-use super::against_redis::redis::{Connection, Redis};
-use super::support::{Site, bulk, pair, primary_with_replica, until};
+use super::support::{Client, Site, bulk, pair, primary_with_replica, until};
 use tandem_proto::value::Value;
+use tandem_testing::reference::Redis;
 
 /// Scripts and what follows them, run on both servers in this order.
 const CASES: &[&[&str]] = &[
@@ -268,25 +268,24 @@ const CASES: &[&[&str]] = &[
 ];
 
 #[test]
+#[ignore = "needs redis-server"]
 fn scripts_answer_as_in_redis() {
-    let Some(redis) = Redis::start() else {
-        return;
-    };
+    let redis = Redis::start();
     let site = Site::start(&[]);
     for version in ["2", "3"] {
-        let mut ours = Connection::open(site.port);
-        let mut theirs = Connection::open(redis.port);
+        let mut ours = Client::connect(site.port);
+        let mut theirs = Client::connect(redis.port);
         let words = |words: &[&str]| -> Vec<Vec<u8>> {
             words.iter().map(|word| word.as_bytes().to_vec()).collect()
         };
         for before in [&["HELLO", version][..], &["FLUSHALL"]] {
-            ours.run(&words(before));
-            theirs.run(&words(before));
+            ours.call_bytes(&words(before));
+            theirs.call_bytes(&words(before));
         }
         let mut differences = Vec::new();
         for case in CASES {
             let command = words(&[&["EVAL"], *case].concat());
-            let (ours, theirs) = (ours.run(&command), theirs.run(&command));
+            let (ours, theirs) = (ours.call_bytes(&command), theirs.call_bytes(&command));
             if ours != theirs {
                 let (ours, theirs) = (ours.escape_ascii(), theirs.escape_ascii());
                 differences.push(format!("{case:?}\n  ours  {ours}\n  Redis {theirs}"));

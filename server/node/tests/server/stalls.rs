@@ -91,7 +91,7 @@ fn after_a_stall_only_writes_of_clients_that_still_wait_are_run() {
     brake.stall(|| {
         waiting.ask(&["SET", "waiting", "1"]);
         gone.send(b"MULTI\r\nSET gone 1\r\nEXEC\r\n");
-        gone.socket.shutdown(Shutdown::Write).expect("closes");
+        gone.socket().shutdown(Shutdown::Write).expect("closes");
     });
     assert_eq!(waiting.next_line(), "OK");
     let replies = [(); 3].map(|()| gone.next_line());
@@ -128,7 +128,7 @@ fn a_healthy_primary_runs_the_writes_of_clients_that_send_and_close() {
         reader.text(&["TANDEM", "STATUS", "PROBE", "2500"]);
         let mut gone = used(&primary);
         // The request and the end of the connection arrive together.
-        SockRef::from(&gone.socket)
+        SockRef::from(gone.socket())
             .set_tcp_cork(true)
             .expect("corks");
         gone.send(b"SELECT 0\r\nINCR n\r\n");
@@ -149,7 +149,7 @@ fn a_server_without_replicas_or_peers_runs_everything_after_a_stall() {
     let mut gone = used(&site);
     brake.stall(|| {
         gone.ask(&["SET", "k", "1"]);
-        gone.socket.shutdown(Shutdown::Write).expect("closes");
+        gone.socket().shutdown(Shutdown::Write).expect("closes");
     });
     assert_eq!(gone.next_line(), "OK");
 }

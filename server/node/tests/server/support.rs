@@ -1,6 +1,7 @@
 //! Servers in this process, and clients that speak plain RESP to them.
 
-use std::io::{Read, Write};
+use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
+use std::io::Write as _;
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,8 +10,9 @@ use tandem_config::Config;
 use tandem_node::base::machine::Machine;
 use tandem_node::process::start::Running;
 use tandem_proto::status::InstanceStatus;
-use tandem_proto::value::{Value, decode, encode_command};
+use tandem_proto::value::{Value, encode_command};
 use tandem_store::Database;
+use tandem_testing::client;
 use tempfile::TempDir;
 
 /// Longest wait for anything that has to come.
@@ -138,11 +140,8 @@ pub(crate) fn status(client: &mut Client) -> InstanceStatus {
     serde_json::from_str(&text).expect("a status")
 }
 
-/// A client connection.
-pub(crate) struct Client {
-    pub(crate) socket: TcpStream,
-    input: Vec<u8>,
-}
+/// A client connection whose methods fail the test on any error.
+pub(crate) struct Client(client::Client);
 
 impl Client {
     pub(crate) fn connect(port: u16) -> Self {
@@ -154,15 +153,16 @@ impl Client {
         socket
             .set_read_timeout(Some(TIMEOUT))
             .expect("a read timeout");
-        Self {
-            socket,
-            input: Vec::new(),
-        }
+        Self(client::Client::over(socket))
+    }
+
+    pub(crate) fn socket(&self) -> &TcpStream {
+        self.0.stream()
     }
 
     /// Sends bytes as they are.
     pub(crate) fn send(&mut self, bytes: &[u8]) {
-        self.socket.write_all(bytes).expect("sends");
+        self.socket().write_all(bytes).expect("sends");
     }
 
     /// Sends a command without waiting.
@@ -177,26 +177,29 @@ impl Client {
 
     /// The next reply; `None` when the server has closed.
     pub(crate) fn next_reply(&mut self) -> Option<Value> {
-        let mut chunk = vec![0; 64 << 10];
-        loop {
-            if let Some((value, used)) = decode(&self.input).expect("a well-formed reply") {
-                self.input.drain(..used);
-                return Some(value);
-            }
-            match self.socket.read(&mut chunk) {
-                Ok(0) => return None,
-                Ok(count) => self.input.extend_from_slice(&chunk[..count]),
-                Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => return None,
-                Err(error) => panic!("no reply: {error}"),
-            }
+        match self.0.read() {
+            Ok(value) => Some(value),
+            Err(error) if matches!(error.kind(), UnexpectedEof | ConnectionReset) => None,
+            Err(error) => panic!("no reply: {error}"),
         }
+    }
+
+    /// Returns the next reply as it was sent.
+    pub(crate) fn reply_bytes(&mut self) -> Vec<u8> {
+        self.0.read_bytes().expect("a reply")
+    }
+
+    /// Returns the reply to a command as it was sent.
+    pub(crate) fn call_bytes<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Vec<u8> {
+        self.ask(args);
+        self.reply_bytes()
     }
 
     /// Whether the server has closed, by now.
     pub(crate) fn is_closed(&self) -> bool {
-        self.socket.set_nonblocking(true).expect("nonblocking");
-        let looked = self.socket.peek(&mut [0]);
-        self.socket.set_nonblocking(false).expect("blocking");
+        self.socket().set_nonblocking(true).expect("nonblocking");
+        let looked = self.socket().peek(&mut [0]);
+        self.socket().set_nonblocking(false).expect("blocking");
         matches!(looked, Ok(0))
     }
 

@@ -1,7 +1,7 @@
 //! Client-side caching: every kind of change invalidates, and no invalidation is lost.
 
-use super::against_redis::redis::Redis;
 use super::support::{Client, Site, pair, primary_with_replica, until};
+use tandem_testing::reference::Redis;
 
 fn tracking(site: &Site, options: &str) -> Client {
     let mut client = site.client();
@@ -18,10 +18,9 @@ fn messages(client: &mut Client) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn replies_and_invalidations_are_those_of_redis() {
-    let Some(redis) = Redis::start() else {
-        return;
-    };
+    let redis = Redis::start();
     let site = Site::start(&[]);
     let mut clients = [site.client(), Client::connect(redis.port)];
     for client in &mut clients {

@@ -79,7 +79,7 @@ fn a_transaction_that_is_cut_is_applied_once() {
     source.link.send(&encode(&transaction[..4]));
     source
         .link
-        .socket
+        .socket()
         .shutdown(std::net::Shutdown::Write)
         .unwrap();
     let (link, request) = accept(&source.listener);

@@ -1,8 +1,8 @@
 //! A role that a command has assigned lasts through a restart with the same configuration.
 
-use crate::against_redis::redis::Redis;
 use crate::support::{Client, Site, until, wait_for_link, wait_for_replica};
 use std::path::PathBuf;
+use tandem_testing::reference::Redis;
 
 /// Starts a site with a configuration file, and `replicaof` in the file or on the command line.
 fn replica_of(port: u16, is_in_file: bool) -> Site {
@@ -58,10 +58,10 @@ fn a_promotion_lasts() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn a_cut_over_from_redis_lasts() {
-    if let Some(redis) = Redis::start_with(&["--repl-diskless-sync-delay", "0"]) {
-        promote_and_restart(redis.port);
-    }
+    let redis = Redis::start_with(&["--repl-diskless-sync-delay", "0"]);
+    promote_and_restart(redis.port);
 }
 
 #[test]
@@ -107,10 +107,9 @@ fn the_later_of_command_and_configuration_names_the_primary() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn a_new_source_in_the_configuration_deletes_no_keys_until_it_is_confirmed() {
-    let Some(redis) = Redis::start_with(&["--repl-diskless-sync-delay", "0"]) else {
-        return;
-    };
+    let redis = Redis::start_with(&["--repl-diskless-sync-delay", "0"]);
     let mut site = Site::start(&[]);
     site.client().ok(&["SET", "own", "1"]);
     let port = redis.port.to_string();

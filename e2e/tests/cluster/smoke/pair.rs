@@ -1,21 +1,17 @@
-//! The smoke stories of CI: one pair goes through the usual losses, one after another.
+//! One pair goes through the usual losses, one after another.
 
 use k8s_openapi::api::core::v1::Pod;
 use tandem_e2e::cluster::pair::usual_spec;
 use tandem_e2e::cluster::{Operator, Pair, Stage};
 
-use super::nodes::drain_once;
-use super::support::survive;
+use crate::nodes::drain_once;
+use crate::support::survive;
 
 #[test]
-fn ci_a_pair_survives_a_kill_a_deletion_a_switchover_a_drain_and_the_loss_of_a_node() {
-    let Some(stage) = Stage::begin_smoke("the usual losses").unwrap() else {
-        return;
-    };
-    if !stage.cluster().is_built_in() {
-        stage.says("SKIPPED: this cluster's pods are not reached from here");
-        return;
-    }
+#[ignore = "needs a cluster"]
+fn a_pair_survives_a_kill_a_deletion_a_switchover_a_drain_and_the_loss_of_a_node() {
+    let stage = Stage::begin("the usual losses").unwrap();
+    stage.cluster().ensure_built_in().unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
 

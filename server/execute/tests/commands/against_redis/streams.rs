@@ -1,7 +1,7 @@
 //! Command lines on streams and their groups.
 
 /// Patterns for streams.
-pub const STREAMS: &[&str] = &[
+pub(super) const STREAMS: &[&str] = &[
     "XADD K E F V",
     "XADD K E F V",
     "XADD K E F V",

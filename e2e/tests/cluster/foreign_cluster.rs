@@ -2,26 +2,16 @@
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::process::Command;
 use std::sync::mpsc::{Sender, channel};
 
 use anyhow::{Result, ensure};
 use serde_json::json;
 use tandem_e2e::cluster::Stage;
-
-/// Set for the process that runs [`story`].
-const STORY_VARIABLE: &str = "TANDEM_TEST_STORY";
+use tandem_testing::child;
 
 /// Tries every way to change a node.
-#[test]
-#[ignore = "needs the mock API server, and is run by the other tests"]
-fn story() -> Result<()> {
-    if std::env::var_os(STORY_VARIABLE).is_none() {
-        return Ok(());
-    }
-    let Some(stage) = Stage::begin_smoke("foreign")? else {
-        return Ok(());
-    };
+fn change_nodes() -> Result<()> {
+    let stage = Stage::begin("foreign")?;
     for attempt in [
         stage.cordon("n", true),
         stage.change_node("n", &json!({"taints": []})),
@@ -55,7 +45,7 @@ fn answer(socket: &TcpStream, requests: &Sender<String>) -> Result<()> {
     Ok(write!(socket, "{head}\r\n\r\n{body}")?)
 }
 
-/// Runs [`story`] with `KUBECONFIG` and these variables, and returns the requests to the API server.
+/// Runs this test in a child process with `KUBECONFIG` and these variables, and returns the requests to the API server.
 fn requests_with(variables: &[(&str, &str)]) -> Result<Vec<String>> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let directory = tempfile::tempdir()?;
@@ -73,31 +63,36 @@ fn requests_with(variables: &[(&str, &str)]) -> Result<Vec<String>> {
         let mut sockets = listener.incoming();
         sockets.try_for_each(|socket| answer(&socket?, &sender))
     });
-    let output = Command::new(std::env::current_exe()?)
-        .args(["--exact", "story", "--ignored"])
-        .env_clear()
+    let output = child::command_without_environment()
         .env(
             "PATH",
             format!("{}:/usr/bin:/bin", directory.path().display()),
         )
         .envs(["HOME", "TMPDIR", "TANDEM_CLUSTER_STATE"].map(|name| (name, directory.path())))
         .env("KUBECONFIG", kubeconfig)
-        .env(STORY_VARIABLE, "1")
         .envs(variables.iter().copied())
         .output()?;
     let requests = requests.try_iter().collect();
-    ensure!(output.status.success(), "{requests:?}, {output:?}");
+    ensure!(child::has_passed(&output), "{requests:?}, {output:?}");
     Ok(requests)
 }
 
 #[test]
 fn kubeconfig_alone_causes_no_request() -> Result<()> {
+    if child::is_child() {
+        let refusal = change_nodes().unwrap_err().to_string();
+        ensure!(refusal.contains("TANDEM_CLUSTER=1"), "{refusal}");
+        return Ok(());
+    }
     assert_eq!(requests_with(&[])?, [""; 0]);
     Ok(())
 }
 
 #[test]
 fn a_story_leaves_the_nodes_of_a_given_cluster_alone() -> Result<()> {
+    if child::is_child() {
+        return change_nodes();
+    }
     assert_eq!(
         requests_with(&[("TANDEM_CLUSTER", "1")])?,
         ["POST namespaces", "DELETE namespaces", "GET namespaces"]

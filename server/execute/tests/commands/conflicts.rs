@@ -101,7 +101,7 @@ fn shown(value: &Value) -> String {
 
 #[test]
 fn both_sites_answer_what_the_page_about_conflicts_says() {
-    let page = include_str!("../../../docs/concepts/consistency.md");
+    let page = include_str!("../../../../docs/concepts/consistency.md");
     let (_, rest) = page.split_once("```cases\n").expect("the page has cases");
     let (cases, _) = rest.split_once("```").expect("they end");
     let mut count = 0;

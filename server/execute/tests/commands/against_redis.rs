@@ -1,39 +1,19 @@
 //! The same command lines at Redis 7 itself and here: the case files, and random ones. What needs a server
-//! (transactions, databases, several clients) is compared by the node's tests, which share the modules.
+//! (transactions, databases, several clients) is compared by the node's tests.
 //!
-//! Needs `/usr/bin/redis-server`; without it the tests say so and pass. `TANDEM_SEED=n` adds a run
-//! with another seed.
+//! `TANDEM_SEED=n` adds a run with another seed.
 
-#![expect(
-    unreachable_pub,
-    reason = "its modules are the crate's own, and shared"
-)]
-
-#[path = "against_redis/generator.rs"]
-mod generator;
-#[path = "against_redis/redis.rs"]
-#[expect(
-    dead_code,
-    reason = "shared with the node's tests, which connect more clients"
-)]
-mod redis;
-#[path = "against_redis/replies.rs"]
-mod replies;
-#[path = "against_redis/streams.rs"]
 mod streams;
-#[path = "../src/testing.rs"]
-#[expect(dead_code, reason = "shared with the unit tests, which use all of it")]
-mod testing;
 
-use generator::{Generator, PATTERNS};
-use redis::Redis;
-use replies::{agree_encoded, is_inexact, lookup_name, whole};
 use std::collections::VecDeque;
 use streams::STREAMS;
 use tandem_execute::CopyRequest;
+use tandem_execute::testing::{self, Site, Step, shown, steps};
 use tandem_proto::Protocol;
 use tandem_proto::value::decode;
-use testing::{Site, Step, shown, steps};
+use tandem_testing::reference::Redis;
+use tandem_testing::reference::generator::{Generator, PATTERNS};
+use tandem_testing::reference::replies::{agree_encoded, is_inexact, lookup_name, whole};
 
 /// Random lines of one run.
 const LINES: usize = 6000;
@@ -43,22 +23,21 @@ const SHOWN_MAX: usize = 25;
 const ROUND_LINES: usize = 400;
 
 #[test]
+#[ignore = "needs redis-server"]
 fn case_files_are_what_redis_answers() {
-    let Some(mut redis) = Redis::start() else {
-        return;
-    };
+    let mut redis = Redis::start();
     for file in [
-        include_str!("cases/string.txt"),
-        include_str!("cases/bitmap.txt"),
-        include_str!("cases/counter.txt"),
-        include_str!("cases/hash.txt"),
-        include_str!("cases/keys.txt"),
-        include_str!("cases/set.txt"),
-        include_str!("cases/list.txt"),
-        include_str!("cases/zset.txt"),
-        include_str!("cases/geo.txt"),
-        include_str!("cases/sort.txt"),
-        include_str!("cases/dump.txt"),
+        include_str!("../cases/string.txt"),
+        include_str!("../cases/bitmap.txt"),
+        include_str!("../cases/counter.txt"),
+        include_str!("../cases/hash.txt"),
+        include_str!("../cases/keys.txt"),
+        include_str!("../cases/set.txt"),
+        include_str!("../cases/list.txt"),
+        include_str!("../cases/zset.txt"),
+        include_str!("../cases/geo.txt"),
+        include_str!("../cases/sort.txt"),
+        include_str!("../cases/dump.txt"),
     ] {
         for step in steps(file) {
             match step {
@@ -78,10 +57,9 @@ fn case_files_are_what_redis_answers() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn redis_restores_what_tandem_dumps() {
-    let Some(mut redis) = Redis::start() else {
-        return;
-    };
+    let mut redis = Redis::start();
     let long = "x".repeat(70_000);
     for (fill, question) in [
         ("SET k hello", "GET k"),
@@ -105,20 +83,21 @@ fn redis_restores_what_tandem_dumps() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn random_lines_are_answered_alike_in_resp2() {
     compare_random(Protocol::Resp2, 0x7461_6e64_656d_0002);
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn random_lines_are_answered_alike_in_resp3() {
     compare_random(Protocol::Resp3, 0x7461_6e64_656d_0003);
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn streams_are_answered_alike() {
-    let Some(mut redis) = Redis::start() else {
-        return;
-    };
+    let mut redis = Redis::start();
     for (protocol, seed) in [
         (Protocol::Resp2, 0x7461_6e64),
         (Protocol::Resp3, 0x656d_0003),
@@ -128,9 +107,7 @@ fn streams_are_answered_alike() {
 }
 
 fn compare_random(protocol: Protocol, seed: u64) {
-    let Some(mut redis) = Redis::start() else {
-        return;
-    };
+    let mut redis = Redis::start();
     let asked = std::env::var("TANDEM_SEED").ok();
     let more = asked.map(|seed| seed.parse().expect("TANDEM_SEED is a number"));
     for seed in [Some(seed), more].into_iter().flatten() {

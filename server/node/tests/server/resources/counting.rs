@@ -2,11 +2,9 @@
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 static USED: AtomicUsize = AtomicUsize::new(0);
 static PEAK: AtomicUsize = AtomicUsize::new(0);
-static ALONE: Mutex<()> = Mutex::new(());
 
 struct Counting;
 
@@ -40,20 +38,19 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// A test that counts, alone in the process.
+/// The allocations of an isolated test.
 pub(crate) struct Account {
     before: usize,
-    _alone: MutexGuard<'static, ()>,
 }
 
 impl Account {
-    /// Waits for the tests before it.
+    /// Starts counting.
     pub(crate) fn open() -> Self {
-        let alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut account = Self {
-            before: 0,
-            _alone: alone,
-        };
+        assert!(
+            tandem_testing::child::is_child(),
+            "other tests would be counted"
+        );
+        let mut account = Self { before: 0 };
         account.begin();
         account
     }

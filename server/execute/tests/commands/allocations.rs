@@ -1,28 +1,13 @@
 //! Heap memory as a measure of work: simple commands take none on a warm connection, and stream commands take no
 //! more with a larger backlog.
 
-#![expect(
-    unreachable_pub,
-    reason = "its modules are the crate's own, and shared"
-)]
-
-#[path = "../src/testing.rs"]
-#[expect(dead_code, reason = "shared with the unit tests, which use all of it")]
-mod testing;
-#[path = "worlds/world.rs"]
-#[expect(
-    dead_code,
-    reason = "shared with the random tests, which use all of it"
-)]
-mod world;
-
+use crate::world::{World, list};
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
+use tandem_execute::testing::{Site, split};
 use tandem_execute::{Env, fast};
 use tandem_merge::{EffectWriter, Objects};
 use tandem_proto::{Protocol, Reply, command};
-use testing::Site;
-use world::{World, list};
 
 thread_local! {
     static TAKEN: Cell<usize> = const { Cell::new(0) };
@@ -52,7 +37,7 @@ static ALLOCATOR: Counting = Counting;
 
 /// Returns the bytes that the hot path allocates when a command runs for the second time.
 fn taken(site: &Site, line: &str) -> usize {
-    let args = testing::split(line);
+    let args = split(line);
     let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
     let spec = command::lookup(args[0]).expect("a command of the table");
     let object = site.table.object(args[1]);

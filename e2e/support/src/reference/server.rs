@@ -1,0 +1,94 @@
+//! A real Redis on a free loopback port, which is killed when the test ends.
+
+use std::io::{BufRead, BufReader};
+use std::net::Ipv4Addr;
+use std::process::{Child, Command, Stdio};
+use tandem_proto::Protocol;
+
+use crate::client::Client;
+use crate::ports;
+
+/// The server, unless `TANDEM_REDIS_SERVER` names another one.
+const PROGRAM: &str = "redis-server";
+
+/// A running Redis and a connection to it.
+#[derive(Debug)]
+pub struct Redis {
+    child: Child,
+    /// Its port.
+    pub port: u16,
+    client: Client,
+}
+
+impl Redis {
+    /// Starts a server, and panics if Redis is not installed.
+    pub fn start() -> Self {
+        Self::start_with(&[])
+    }
+
+    /// Like [`Self::start`], with more options.
+    pub fn start_with(options: &[&str]) -> Self {
+        let program = std::env::var_os("TANDEM_REDIS_SERVER").unwrap_or_else(|| PROGRAM.into());
+        let port = ports::free().expect("a free port");
+        let mut child = Command::new(program)
+            .args([
+                "--bind",
+                "127.0.0.1",
+                "--save",
+                "",
+                "--appendonly",
+                "no",
+                "--dir",
+                "/tmp",
+            ])
+            .args(["--port", &port.to_string()])
+            .args(options)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .expect("failed to run redis-server: install it, or set TANDEM_REDIS_SERVER");
+        let mut log = BufReader::new(child.stdout.take().expect("its log")).lines();
+        let is_ready = log.any(|line| line.is_ok_and(|line| line.contains("Ready to accept")));
+        assert!(is_ready, "redis-server ended before it was ready");
+        // Later log output is read and dropped, so that it never waits for a reader.
+        std::thread::spawn(move || log.for_each(drop));
+        let client = Client::connect((Ipv4Addr::LOCALHOST, port).into()).expect("a connection");
+        Self {
+            child,
+            port,
+            client,
+        }
+    }
+
+    /// Empties it and picks a protocol.
+    pub fn begin(&mut self, protocol: Protocol) {
+        let version = if protocol == Protocol::Resp3 {
+            "3"
+        } else {
+            "2"
+        };
+        self.run(&[b"HELLO".to_vec(), version.into()]);
+        self.run(&[b"FLUSHALL".to_vec()]);
+    }
+
+    /// Its clock, in Unix milliseconds.
+    pub fn time_ms(&mut self) -> u64 {
+        let value = self.client.call(["TIME"]).expect("a reply");
+        let parts = value.as_elements().expect("seconds and microseconds");
+        let [seconds, micros] = [0, 1].map(|at| parts[at].as_integer().expect("a number") as u64);
+        seconds * 1000 + micros / 1000
+    }
+
+    /// Runs a command and gives the bytes of its reply.
+    pub fn run(&mut self, args: &[Vec<u8>]) -> Vec<u8> {
+        self.client.call_bytes(args).expect("a reply")
+    }
+}
+
+impl Drop for Redis {
+    fn drop(&mut self) {
+        // The process may have ended already.
+        drop(self.child.kill());
+        drop(self.child.wait());
+    }
+}

@@ -1,3 +1,0 @@
-//! Support for the tests of all crates.
-
-pub mod ports;

@@ -1,0 +1,6 @@
+//! Memory and file descriptors. Both belong to the whole process, so each test runs in a process of its own.
+
+mod budget;
+mod clients;
+mod counting;
+mod descriptors;

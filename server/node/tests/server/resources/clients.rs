@@ -1,0 +1,200 @@
+//! A client takes memory for what it has sent and for what it is allowed to leave unread, not for what
+//! it announces or asks for.
+
+use super::counting::Account;
+use crate::support::{Client, Site, until};
+use std::io::Read as _;
+use tandem_proto::value::Value;
+use tandem_testing::child::isolated;
+
+const MIB: usize = 1 << 20;
+
+/// Counts the bytes until the server closes the connection.
+fn drain(client: &Client) -> usize {
+    let (mut chunk, mut total) = (vec![0; 64 << 10], 0);
+    while let Ok(count @ 1..) = client.socket().read(&mut chunk) {
+        total += count;
+    }
+    total
+}
+
+/// Waits until all that was sent has been looked at: commands of one connection run in their order,
+/// and every worker has answered a later one.
+fn settled(site: &Site) {
+    for _ in 0..4 {
+        site.client().ok(&["SELECT", "0"]);
+    }
+}
+
+#[test]
+fn an_announced_argument_takes_no_memory_before_it_comes() {
+    isolated(|| {
+        let mut account = Account::open();
+        let site = Site::start(&[]);
+        settled(&site);
+        account.begin();
+        let mut waiting: Vec<Client> = (0..100).map(|_| site.client()).collect();
+        for part in [
+            "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$536870912\r\nx".as_bytes(),
+            b"y",
+            &[b'z'; 2000],
+        ] {
+            for client in &mut waiting {
+                client.send(part);
+            }
+            settled(&site);
+        }
+        let peak = account.peak();
+        assert!(peak < 2 * MIB, "{peak} bytes for 100 clients of 2 KB each");
+    });
+}
+
+#[test]
+fn a_reply_beyond_its_limit_is_never_built() {
+    isolated(|| {
+        let mut account = Account::open();
+        let site = Site::start(&["--client-output-buffer-limit", "normal 4mb 0 0"]);
+        let mut client = site.client();
+        client.ok(&[b"SET".to_vec(), b"big".to_vec(), vec![b'x'; MIB]]);
+        for field in 0..40 {
+            let words = [b"HSET".to_vec(), b"hash".to_vec()];
+            let pair = [vec![field], vec![b'x'; MIB]];
+            assert_eq!(client.call(&[words, pair].concat()), Value::Integer(1));
+        }
+        let mget = vec!["big"; 200].join(" ");
+        for command in [
+            format!("MGET {mget}\r\n"),
+            "HGETALL hash\r\n".to_owned(),
+            "HRANDFIELD hash -400 WITHVALUES\r\n".to_owned(),
+            format!("MULTI\r\n{}EXEC\r\n", "GET big\r\n".repeat(200)),
+        ] {
+            settled(&site);
+            account.begin();
+            let mut client = site.client();
+            client.send(command.as_bytes());
+            let received = drain(&client);
+            let peak = account.peak();
+            assert!(received < 4 * MIB, "{received} bytes came: {command:.20}");
+            assert!(
+                peak < 12 * MIB,
+                "{peak} bytes for a limit of 4 MiB: {command:.20}"
+            );
+        }
+        assert_eq!(client.integer(&["DBSIZE"]), 2, "others are served");
+    });
+}
+
+#[test]
+fn a_string_that_no_record_holds_is_refused_before_it_is_built() {
+    isolated(|| {
+        let mut account = Account::open();
+        let site = Site::start(&[]);
+        let mut client = site.client();
+        client.ok(&[b"SET".to_vec(), b"half".to_vec(), vec![b'x'; 40 * MIB]]);
+        settled(&site);
+        account.begin();
+        let refused = client.error(&["SETRANGE", "k", "536870911", "x"]);
+        assert!(
+            refused.starts_with("ERR this write is a record of 536870912 bytes"),
+            "{refused}"
+        );
+        let peak = account.peak();
+        assert!(peak < MIB, "{peak} bytes for a refusal");
+        // Inside a transaction the parts count together, and all of it is refused.
+        client.ok(&["MULTI"]);
+        for copy in 0..20 {
+            client.call(&["COPY", "half", &format!("copy{copy}")]);
+        }
+        let refused = client.error(&["EXEC"]);
+        assert!(
+            refused.starts_with("ERR this write is a record of"),
+            "{refused}"
+        );
+        let peak = account.peak();
+        assert!(
+            peak < 130 * MIB,
+            "{peak} bytes for copies of 40 MiB that do not fit"
+        );
+        assert_eq!(client.integer(&["DBSIZE"]), 1);
+    });
+}
+
+#[test]
+fn a_request_beyond_its_limit_is_refused_when_it_is_announced() {
+    isolated(|| {
+        let site = Site::start(&["--client-query-buffer-limit", "1mb"]);
+        let mut client = site.client();
+        client.send(b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$300000000\r\n");
+        let refusal = client.reply();
+        assert!(
+            matches!(&refusal, Value::Error(text) if text.contains("client-query-buffer-limit")),
+            "{refusal:?}"
+        );
+        assert_eq!(client.next_reply(), None, "it is disconnected");
+        let mut client = site.client();
+        client.ok(&["MULTI"]);
+        let word = "x".repeat(1000);
+        let refused = (0..2000).find_map(|_| match client.call(&["SET", "k", &word]) {
+            Value::Error(text) => Some(text),
+            _ => None,
+        });
+        assert!(refused.is_some_and(|text| text.contains("larger than 1048576 bytes")));
+    });
+}
+
+#[test]
+fn replies_that_were_sent_leave_memory_while_others_follow() {
+    isolated(|| {
+        let mut account = Account::open();
+        let site = Site::start(&[]);
+        let mut client = site.client();
+        client.ok(&[b"SET".to_vec(), b"big".to_vec(), vec![b'x'; MIB]]);
+        settled(&site);
+        account.begin();
+        // There are always some replies under way, so that the buffer is never empty.
+        let mut asked = 0;
+        let (mut chunk, mut received, one) =
+            (vec![0; 256 << 10], 0, MIB + "$1048576\r\n\r\n".len());
+        while received < 200 * one {
+            while asked < 16 + received / one {
+                client.ask(&["GET", "big"]);
+                asked += 1;
+            }
+            received += client.socket().read(&mut chunk).expect("replies");
+        }
+        let peak = account.peak();
+        assert!(peak < 16 * MIB, "{peak} bytes to send 200 MiB");
+    });
+}
+
+#[test]
+fn a_client_that_stays_above_the_soft_limit_is_disconnected() {
+    isolated(|| {
+        let site = Site::start(&["--client-output-buffer-limit", "normal 0 1mb 1"]);
+        let mut client = site.client();
+        client.ok(&[b"SET".to_vec(), b"big".to_vec(), vec![b'x'; 32 * MIB]]);
+        client.ask(&["GET", "big"]);
+        // It reads nothing meanwhile.
+        until("the client is disconnected", || {
+            site.client()
+                .info("clients", "connected_clients")
+                .as_deref()
+                == Some("1")
+        });
+    });
+}
+
+#[test]
+fn watching_a_key_again_takes_no_memory() {
+    isolated(|| {
+        let mut account = Account::open();
+        let site = Site::start(&[]);
+        let mut client = site.client();
+        let watch = [&["WATCH"][..], &["key"; 500]].concat();
+        client.ok(&watch);
+        account.begin();
+        (0..200).for_each(|_| client.ok(&watch));
+        let peak = account.peak();
+        assert!(peak < MIB, "{peak} bytes for one watched key");
+    });
+}

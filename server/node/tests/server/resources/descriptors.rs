@@ -1,0 +1,82 @@
+//! A process without free file descriptors.
+
+use crate::support::{Site, bulk, until};
+use rustix::process::{Resource, Rlimit, setrlimit};
+use std::fs::File;
+use tandem_proto::value::Value;
+use tandem_testing::child::isolated;
+
+fn set_soft_limit(count: u64) {
+    let limit = Rlimit {
+        current: Some(count),
+        maximum: Some(400),
+    };
+    setrlimit(Resource::Nofile, limit).expect("a lower limit");
+}
+
+#[test]
+fn the_log_resumes_when_descriptors_are_free_and_loses_nothing() {
+    isolated(|| {
+        set_soft_limit(400);
+        let mut site = Site::start(&["--binlog-file-size", "1mb"]);
+        let (mut writer, mut other) = (site.client(), site.client());
+        writer.ok(&["SET", "k", "v"]);
+        other.ok(&["SET", "k", "v"]);
+        // Each value fills a segment, and only one file is created in advance.
+        let (keys, value) = (["a", "b", "c", "d"], "x".repeat(1 << 20));
+        let ok = Value::Simple("OK".to_owned());
+
+        set_soft_limit(3);
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                for key in keys {
+                    until("the write succeeds", || {
+                        writer.call(&["SET", key, &value]) == ok
+                    });
+                }
+            });
+            until("the log needs a file", || site.database(0).log.is_full());
+            let refused = other.error(&["SET", "k", "refused"]);
+            assert!(refused.contains("no file descriptor is free"), "{refused}");
+            assert_eq!(other.call(&["GET", "k"]), bulk("v"));
+            set_soft_limit(400);
+        });
+
+        site.restart();
+        let mut client = site.client();
+        assert_eq!(client.call(&["GET", "k"]), bulk("v"));
+        assert_eq!(
+            keys.map(|key| client.integer(&["STRLEN", key])),
+            [1 << 20; 4]
+        );
+    });
+}
+
+#[test]
+fn connections_are_accepted_again_when_descriptors_are_free() {
+    isolated(|| {
+        set_soft_limit(100);
+        let site = Site::start(&[]);
+        let mut other = site.client();
+        // 400 less 100 for tables, 32 for logs and 96 for all else.
+        let clients_max = other.info("clients", "maxclients");
+        assert_eq!(
+            clients_max.as_deref(),
+            Some("172"),
+            "the soft limit was raised, and clients fit"
+        );
+        let refused = other.error(&["CONFIG", "SET", "maxclients", "173"]);
+        assert!(refused.contains("limit of open files"), "{refused}");
+
+        // Its database is open from now on.
+        other.ok(&["SET", "k", "v"]);
+        let mut taken: Vec<File> = std::iter::from_fn(|| File::open("/dev/null").ok()).collect();
+        drop(taken.pop());
+        // The kernel completes it; the server cannot accept it.
+        let mut late = site.client();
+        late.ask(&["SET", "late", "1"]);
+        other.ok(&["SET", "k", "v"]);
+        drop(taken);
+        assert_eq!(late.reply(), Value::Simple("OK".to_owned()));
+    });
+}
