@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! begin      one story after another; prints what was measured
-//! binary     the `tandem` binary, built once
+//! binary     the `tandem` binary under test
 //! ports      free ports with free link ports
 //! instance   a client of one instance
 //! server     a plain `tandem server`

@@ -33,7 +33,7 @@ fn a_copied_directory_runs_beside_its_original() {
     assert_eq!(keys(&original), ["both"]);
     let processes = original.server_processes();
 
-    let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/double-master.yaml");
+    let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../e2e/examples/double-master.yaml");
     let copy = original.start_copy(&manifest).unwrap();
     let started = || Ok((copy.server_processes().len() == processes.len()).then_some(()));
     wait_for("the instances of the copy", HEAL_TIMEOUT, started).unwrap();

@@ -79,7 +79,10 @@ fn a_second_runtime_on_a_directory_ends_with_the_reason() {
     let local = pair();
     let pid = local.report().unwrap().runtime_pid.unwrap();
     let running = pids(&local);
-    let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/double-master.yaml");
+    let manifest = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../e2e/examples/double-master.yaml"
+    );
     let output = Command::new(binary::path().unwrap())
         .args(["local", manifest, "--reset", "--dir"])
         .arg(local.data())

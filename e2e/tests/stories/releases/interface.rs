@@ -20,7 +20,7 @@ use crate::stage::{TIMEOUT, streams_from_primary};
 
 const INTERFACES: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/tests/stories/releases/interfaces"
+    "/../e2e/tests/stories/releases/interfaces"
 );
 
 // The program does not list the following names, so each of them is tried.

@@ -19,7 +19,7 @@ use crate::stage::{TIMEOUT, streams_from_primary, tool};
 
 pub(super) const ARCHIVES: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/tests/stories/releases/archives"
+    "/../e2e/tests/stories/releases/archives"
 );
 pub(super) const OPTIONS: &[(&str, &str)] = &[
     ("server-id", "7"),
@@ -28,7 +28,7 @@ pub(super) const OPTIONS: &[(&str, &str)] = &[
 ];
 const WORKLOAD: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/tests/stories/releases/workload.txt"
+    "/../e2e/tests/stories/releases/workload.txt"
 );
 
 /// For `tandem local`, which must not fail over because the machine is busy.
@@ -128,7 +128,7 @@ fn record_replies(at: Instance, queries: &[String], file: &Path) -> Result<()> {
 /// Records the directory of `tandem local`, with writes of both masters.
 fn record_local(files: &Path) -> Result<()> {
     let manifest = files.join("local.yaml");
-    fs::copy("examples/double-master.yaml", &manifest)?;
+    fs::copy("../e2e/examples/double-master.yaml", &manifest)?;
     let mut local = Local::start_file(&manifest, TIMEOUT_FACTOR)?;
     let (a, b) = (local.service("a")?, local.service("b")?);
     for command in ["HINCRBY hash n 2", "SAVE", "INCR counter"] {
