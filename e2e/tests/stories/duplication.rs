@@ -1,5 +1,4 @@
-//! Clusters that share databases, set up with `DUP`. The numbers are those of
-//! docs/operations/duplication-stories.md.
+//! Clusters that share databases, set up with `DUP`.
 //!
 //! ```text
 //! site        a cluster with a proxy in front of its gateway

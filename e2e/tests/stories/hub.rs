@@ -1,4 +1,4 @@
-//! Masters that exchange their writes through a hub, by the numbers of docs/operations/hub-stories.md.
+//! Masters that exchange their writes through a hub.
 //!
 //! ```text
 //! star        a hub, its replicas, and members behind proxies
