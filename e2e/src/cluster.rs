@@ -2,12 +2,12 @@
 //!
 //! ```text
 //! program   runs the programs of `e2e/cluster`, with a deadline
-//! wait      looks until a condition holds, and tells what it saw last
+//! wait      polls a condition, and reports the last error at the timeout
 //! access    the one cluster of this test program: its client and its image
 //! manifest  applies YAML
-//! dump      what is written when a story breaks: pods, events, ends of logs
+//! dump      diagnostics of a failed story: pods, events, tails of logs
 //! stage     one story's turn on the cluster, with a namespace of its own
-//! faults    what a story can break; healed when its stage goes
+//! faults    fault injection; healed when the stage is dropped
 //! drain     cordons, drains and uncordons nodes
 //! operator  two operators from the chart, in the story's namespace
 //! deployed  a resource of any kind: its status, its pods and Services, and the check at the end
@@ -15,8 +15,8 @@
 //! hub       a `HubCluster`: clients of its members, and how long a write takes from one to another
 //! encryption certificates of a story, and clients that speak TLS
 //! wire      the packets between nodes, searched for texts
-//! plugin    `kubectl tandem` as a person runs it
-//! clients   writers to each service, and how long each was away
+//! plugin    `kubectl tandem` as a user runs it
+//! clients   writers to each service, and the outages that they see
 //! ```
 //!
 //! Without `TANDEM_CLUSTER=1`, a story fails before it sends any request, whatever `KUBECONFIG` says.

@@ -3,9 +3,9 @@
 //! ```text
 //! process   child processes and scratch directories that never outlive the program
 //! client    the RESP client of the support crate
-//! story     what acceptance stories are made of: instances, local runtimes, proxies, a ledger
-//! cluster   a Kubernetes for stories, and what can be broken in it
-//! scale     many resources at once, whose instances are played
+//! story     parts of stories: instances, local runtimes, proxies, a ledger
+//! cluster   a Kubernetes cluster for stories, with fault injection
+//! scale     many resources at once, with simulated instances
 //! ```
 
 pub mod cluster;

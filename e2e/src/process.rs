@@ -1,6 +1,5 @@
-//! Child processes and scratch directories that never outlive the program that made them: gone at
-//! drop, and, where destructors do not run (a panic that aborts, a signal), by [`clean_up_on_exit`].
-//! Processes are only ever ended by the id they were started with.
+//! Child processes and scratch directories that never outlive the program. Drop removes them, and [`clean_up_on_exit`]
+//! covers signals and aborting panics, where destructors do not run. Processes are only killed by their id.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -27,8 +26,8 @@ fn live() -> MutexGuard<'static, Live> {
     LIVE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Has a panic, SIGINT or SIGTERM end all processes and remove all directories of this module
-/// before the program ends. For programs; a test that unwinds needs only the destructors.
+/// Installs handlers that kill all processes and remove all directories of this module on a panic, SIGINT or SIGTERM.
+/// Tests that unwind need only the destructors.
 pub fn clean_up_on_exit() -> Result<()> {
     if cfg!(panic = "abort") {
         let inner = std::panic::take_hook();
@@ -45,7 +44,7 @@ pub fn clean_up_on_exit() -> Result<()> {
         .name("signals".into())
         .spawn(move || {
             runtime.block_on(until_told_to_end());
-            // Held until the end, so that nothing new is started meanwhile.
+            // Hold the lock until exit, so that no new process is started.
             let _live = clean_up();
             #[expect(clippy::exit, reason = "the one place where a signal ends the program")]
             std::process::exit(130);
@@ -68,7 +67,7 @@ async fn until_told_to_end() {
 fn clean_up() -> MutexGuard<'static, Live> {
     let mut live = live();
     for pid in live.processes.drain(..) {
-        // It may have ended by itself, or its owner may be waiting for it: both are what we want.
+        // Errors are harmless: the process has already exited, or its owner is reaping it.
         if kill_process(pid, Signal::KILL).is_ok() {
             waitpid(Some(pid), WaitOptions::empty()).ok();
         }
@@ -79,7 +78,7 @@ fn clean_up() -> MutexGuard<'static, Live> {
     live
 }
 
-/// A running child process; killed with SIGKILL and waited for at drop.
+/// A running child process. Drop kills it with SIGKILL and reaps it.
 #[derive(Debug)]
 pub struct ServerProcess {
     child: Child,
@@ -129,12 +128,12 @@ impl ServerProcess {
         Ok(tracer)
     }
 
-    /// Gives the process id.
+    /// Returns the process id.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Gives the exit status if the process has ended.
+    /// Returns the exit status if the process has exited.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         let ended = self.child.try_wait().ok().flatten();
         if ended.is_some() {
@@ -149,22 +148,22 @@ impl ServerProcess {
             .with_context(|| format!("failed to signal process {}", self.child.id()))
     }
 
-    /// Ends the process with SIGKILL and waits for it; nothing to do if it has ended.
+    /// Kills the process with SIGKILL and reaps it. Does nothing if it has exited.
     pub fn kill(&mut self) {
-        // An error means that it has ended already; waiting tells in either case.
+        // An error means that the process has already exited. It is reaped in either case.
         self.child.kill().ok();
         self.child.wait().ok();
         self.forget();
     }
 
-    /// Waits until the process ends by itself.
+    /// Waits for the process to exit.
     pub fn wait(&mut self) -> Result<ExitStatus> {
         let status = self.child.wait().context("failed to wait for a process")?;
         self.forget();
         Ok(status)
     }
 
-    /// Gives the last lines of the process' output.
+    /// Returns the last lines of the process's output.
     pub fn last_output(&self) -> String {
         let text = std::fs::read(&self.log).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
@@ -184,7 +183,7 @@ impl Drop for ServerProcess {
     }
 }
 
-/// A directory of our own, removed at drop with all that is in it.
+/// A temporary directory. Drop removes it with its content.
 #[derive(Debug)]
 pub struct ScratchDirectory(PathBuf);
 
@@ -203,7 +202,7 @@ impl ScratchDirectory {
         Ok(Self(path))
     }
 
-    /// Gives its path.
+    /// Returns the path.
     pub fn path(&self) -> &Path {
         &self.0
     }

@@ -7,10 +7,10 @@
 //! instance   a client of one instance
 //! server     a plain `tandem server`
 //! local      a `tandem local` with its instances
-//! proxy      a link that is slow, thin, frozen or cut
+//! proxy      a link that is delayed, throttled or cut
 //! http       stand-ins for an object store, an API server and an HTTP proxy
 //! load       many distinct keys, fast
-//! ledger     writers that note each acknowledged write, and the check at the end
+//! ledger     writers that record each acknowledged write, and the check at the end
 //! equal      instances that must end with the same data
 //! ```
 

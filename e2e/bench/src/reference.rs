@@ -36,7 +36,7 @@ pub fn run(
     rate(&text).with_context(|| {
         let errors = String::from_utf8_lossy(&output.stderr);
         format!(
-            "redis-benchmark gave no rate: {} {}",
+            "redis-benchmark printed no rate: {} {}",
             text.trim(),
             errors.trim()
         )

@@ -17,11 +17,11 @@ const IMAGE_VARIABLE: &str = "TANDEM_IMAGE";
 /// The image that `e2e/cluster/image` makes.
 const IMAGE: &str = "tandem:dev";
 
-/// The first time on a machine builds Kubernetes.
+/// The first run on a machine builds Kubernetes.
 const UP_LIMIT: Duration = Duration::from_mins(30);
 const IMAGE_LIMIT: Duration = Duration::from_mins(20);
 
-/// A cluster that answers.
+/// A reachable cluster.
 pub struct Cluster {
     runtime: tokio::runtime::Runtime,
     client: Client,
@@ -48,7 +48,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Gives the cluster; the first call brings it up when it is not.
+    /// Returns the cluster. The first call starts it if necessary.
     pub(super) fn get() -> Result<&'static Self> {
         static CLUSTER: OnceLock<Result<Cluster, String>> = OnceLock::new();
         CLUSTER
@@ -77,7 +77,7 @@ impl Cluster {
         })
     }
 
-    /// Gives the name of the image of this tree; the first call builds it and puts it on every node.
+    /// Returns the name of this tree's image. The first call builds the image and loads it on every node.
     pub fn image(&self) -> Result<String> {
         static IMAGE_READY: OnceLock<Result<String, String>> = OnceLock::new();
         IMAGE_READY
@@ -98,17 +98,17 @@ impl Cluster {
         self.client.clone()
     }
 
-    /// The kubeconfig of a cluster that was made here; `None`: the one that programs find by themselves.
+    /// The kubeconfig of a cluster that the tests have created, or `None` for the default one.
     pub fn kubeconfig(&self) -> Option<&Path> {
         self.kubeconfig.as_deref()
     }
 
-    /// Another client of the API, of the runtime that waits for it.
+    /// Creates another API client, which is bound to the Tokio runtime that awaits this call.
     pub async fn connect(&self) -> Result<Client> {
         connect(self.kubeconfig.as_deref()).await
     }
 
-    /// Runs a future to its end.
+    /// Runs a future to completion.
     pub fn run<F: Future>(&self, future: F) -> F::Output {
         self.runtime.block_on(future)
     }
@@ -136,7 +136,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Whether it is the built-in cluster: then pods are reached from this machine, and can be broken.
+    /// Whether this is the built-in cluster, whose pods can be reached from this machine and accept fault injection.
     pub fn is_built_in(&self) -> bool {
         self.is_built_in
     }
@@ -153,7 +153,7 @@ async fn connect(kubeconfig: Option<&Path>) -> Result<Client> {
         None => Config::from_kubeconfig(&options).await,
     };
     let mut config = config.context("the kubeconfig is of no use")?;
-    // A refusal is told at once: stories look again themselves, and some are about it.
+    // No retries: stories poll by themselves, and some of them test rejections.
     config.default_retry = false;
     Client::try_from(config).context("failed to make a client of the API")
 }

@@ -1,4 +1,4 @@
-//! Clients of a pair: to each of its services some that write and note each acknowledgement.
+//! Clients that write to each Service of a pair and record every acknowledgement.
 
 use std::time::{Duration, Instant};
 
@@ -9,11 +9,11 @@ use super::timeout_factor::timeout_factor;
 use crate::story::ledger::Pace;
 use crate::story::{Ledger, Writers};
 
-/// Gaps that are shorter are not noted by a ledger.
+/// The shortest gap that a ledger records.
 const GAP_MIN: Duration = Duration::from_millis(20);
 
-/// How the clients of stories write: a pause that is short against the gaps that are measured, and a client that
-/// reconnects when an answer takes half a second.
+/// Returns the pace of the clients. Their pause is short compared with the measured gaps, and they reconnect when a
+/// reply takes half a second.
 pub fn pace() -> Pace {
     Pace {
         pause: Duration::from_millis(2),
@@ -30,8 +30,7 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Starts two clients of `-rw` and one of each slot's service. `name` must differ between those
-    /// that write to one pair.
+    /// Starts two clients of `-rw` and one of each slot's Service. `name` must be unique among the clients of a pair.
     pub fn start(pair: &Pair, name: &str) -> Result<Self> {
         let start = |suffix: &str, count| -> Result<Writers> {
             let endpoint = [pair.service(suffix)?];
@@ -62,7 +61,7 @@ impl Clients {
         &self.rw
     }
 
-    /// Ends them and gives what they were told.
+    /// Stops the clients and returns their acknowledged writes.
     pub fn finish(self) -> Result<Acknowledged> {
         Ok(Acknowledged {
             rw: self.rw.finish()?,
@@ -86,7 +85,7 @@ impl Acknowledged {
         longest_after(&self.rw, since)
     }
 
-    /// The same for a slot's service.
+    /// Like [`Self::rw_outage`], for a slot's Service.
     pub fn slot_outage(&self, slot: &str, since: Instant) -> Duration {
         longest_after(if slot == "a" { &self.a } else { &self.b }, since)
     }

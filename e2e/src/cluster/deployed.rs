@@ -48,8 +48,8 @@ pub struct Deployed<'a, K: Deployable> {
     kind: PhantomData<K>,
 }
 
-/// Default specification of a story's resource, as far as all kinds have the fields, with small volumes.
-/// Masters that share a node after a failover stay there, because most stories test a single change of roles.
+/// Default specification with small volumes, limited to the fields that all kinds have. Masters that share a node after
+/// a failover stay there, because most stories test a single change of roles.
 pub fn usual_spec() -> Value {
     let times = |milliseconds: u32| milliseconds * timeout_factor();
     json!({
@@ -185,14 +185,14 @@ impl<'a, K: Deployable> Deployed<'a, K> {
         })
     }
 
-    /// Waits until every group has a master and all instances replicate, according to the status and to the
+    /// Waits until every group has a primary and all instances replicate, according to both the status and the
     /// instances.
     pub fn wait_until_ready(&self) -> Result<FleetStatus> {
         wait_until("a ready resource", HEAL_LIMIT, || {
             let wanted = self.object()?.instance_count();
             let status = self.status()?;
             let told = serde_json::to_string(&status)?;
-            ensure!(status.holds("Ready"), "it is not ready: {told}");
+            ensure!(status.holds("Ready"), "the resource is not ready: {told}");
             ensure!(status.members.len() == wanted, "not all members: {told}");
             for member in &status.members {
                 let own = self.instance(&member.name)?.status()?;
@@ -211,14 +211,14 @@ impl<'a, K: Deployable> Deployed<'a, K> {
         })
     }
 
-    /// Returns the master of a group.
+    /// Returns the primary of a group.
     pub fn master(&self, group: &str) -> Result<MemberStatus> {
         master(&self.status()?, group).cloned()
     }
 
-    /// Waits until a group has another master than `before`, or the same one after a restart.
+    /// Waits until a group has a primary other than `before`, or the same one after a restart.
     pub fn wait_until_served(&self, before: &MemberStatus) -> Result<MemberStatus> {
-        let what = format!("another life of group {}", before.slot);
+        let what = format!("a new primary of group {}", before.slot);
         let status = self.wait_until(&what, HEAL_LIMIT, |status| {
             master(status, &before.slot).is_ok_and(|now| is_later(now, before))
         })?;
@@ -266,8 +266,8 @@ impl<'a, K: Deployable> Deployed<'a, K> {
         pod.uid().context("the pod has no identity")
     }
 
-    /// Checks that all instances have the same data, and that no acknowledged write is missing, of this ledger and
-    /// of those before it.
+    /// Checks that all instances have the same data, and that no write acknowledged in this ledger or an earlier one is
+    /// missing.
     pub fn nothing_is_lost(&self, ledger: &Ledger) -> Result<()> {
         self.told.borrow_mut().merge(ledger.clone());
         self.wait_until_ready()?;
@@ -334,7 +334,7 @@ impl<K: Deployable> Drop for Deployed<'_, K> {
     }
 }
 
-/// Returns whether `now` is another master than `before`, or the same one after a restart.
+/// Whether `now` is a primary other than `before`, or the same one after a restart.
 pub(super) fn is_later(now: &MemberStatus, before: &MemberStatus) -> bool {
     now.epoch > before.epoch || now.incarnation != before.incarnation
 }
@@ -345,7 +345,7 @@ pub fn member<'a>(status: &'a FleetStatus, name: &str) -> Result<&'a MemberStatu
     found.with_context(|| format!("no member `{name}`"))
 }
 
-/// Returns the master of a group.
+/// Returns the primary of a group.
 pub fn master<'a>(status: &'a FleetStatus, group: &str) -> Result<&'a MemberStatus> {
     let found = status
         .members

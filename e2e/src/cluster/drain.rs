@@ -11,11 +11,11 @@ use serde_json::json;
 use super::stage::Stage;
 use super::wait::wait_until;
 
-/// A drain may have to wait for budgets that open one after another.
+/// A drain may have to wait for several disruption budgets in turn.
 const LIMIT: Duration = Duration::from_mins(3);
 
 impl Stage {
-    /// Keeps new pods off a node, or lets them on it again.
+    /// Cordons or uncordons a node.
     pub fn cordon(&self, node: &str, is_cordoned: bool) -> Result<()> {
         self.change_node(node, &json!({"unschedulable": is_cordoned}))
     }
@@ -30,7 +30,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Lets pods on every node again.
+    /// Uncordons every node.
     pub(super) fn uncordon_all(&self) -> Result<()> {
         if !self.cluster().is_own() {
             return Ok(());
@@ -45,8 +45,8 @@ impl Stage {
         Ok(())
     }
 
-    /// Cordons a node and evicts the story's pods from it, as `kubectl drain` does: what a budget
-    /// forbids is asked for again.
+    /// Cordons a node and evicts the story's pods from it. Like `kubectl drain`, it retries evictions that a disruption
+    /// budget forbids.
     pub fn drain(&self, node: &str) -> Result<()> {
         self.cordon(node, true)?;
         let here: Vec<Pod> = self.pods_on(node)?;
@@ -74,7 +74,7 @@ impl Stage {
         Ok(listed.items)
     }
 
-    /// Fine, too, when another pod has its name by now.
+    /// Also succeeds if the pod has already been replaced by one with the same name.
     fn evict(&self, pod: &Pod) -> Result<()> {
         let name = pod.name_any();
         let found: Option<Pod> = self.cluster().run(self.api::<Pod>().get_opt(&name))?;

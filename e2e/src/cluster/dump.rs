@@ -9,7 +9,7 @@ use kube::{Api, Client, ResourceExt as _};
 /// Lines of each container's log.
 const LOG_LINES: i64 = 30;
 
-/// Describes a namespace as far as the API tells it.
+/// Describes the pods, events and logs of a namespace.
 pub(super) async fn describe(client: &Client, namespace: &str) -> String {
     let mut text = format!("namespace {namespace}\n");
     describe_pods(client, namespace, &mut text).await;

@@ -1,4 +1,4 @@
-//! A certificate authority of a story, and its clients: TLS outside, the story's usual clients inside.
+//! A certificate authority for a story, and TLS tunnels for the story's plain-text clients.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// A new one.
+    /// Generates a new authority.
     pub fn new() -> Result<Self> {
         let key = KeyPair::generate()?;
         let mut parameters = CertificateParams::new(Vec::new())?;
@@ -75,7 +75,7 @@ impl Authority {
     }
 }
 
-/// Ports of the loopback that lead to TLS ports.
+/// Loopback ports that forward to TLS ports.
 pub struct Tunnels {
     cluster: &'static Cluster,
     connector: TlsConnector,
@@ -95,7 +95,7 @@ impl std::fmt::Debug for Tunnels {
 }
 
 impl Tunnels {
-    /// Returns the port of the loopback that leads to a server.
+    /// Returns the loopback port that forwards to a server.
     pub fn port_to(&self, server: SocketAddr) -> Result<u16> {
         if let Some(port) = self.ports.borrow().get(&server) {
             return Ok(*port);
@@ -107,7 +107,7 @@ impl Tunnels {
             tokio::spawn(async move {
                 while let Ok((client, _)) = listener.accept().await {
                     let (connector, shown) = (connector.clone(), Arc::clone(&shown));
-                    // A client notices an error by the end of its connection.
+                    // On an error, the client sees its connection close.
                     tokio::spawn(async move { forward(client, server, connector, &shown).await });
                 }
             });

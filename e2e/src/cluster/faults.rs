@@ -9,7 +9,7 @@ use super::program;
 use super::stage::Stage;
 use crate::story::Instance;
 
-/// How long a fault may take; the longest waits for an API server or a container runtime.
+/// Timeout for injecting a fault. The slowest faults wait for an API server or a container runtime.
 const LIMIT: Duration = Duration::from_mins(3);
 
 impl Stage {
@@ -18,32 +18,32 @@ impl Stage {
         self.fault(&["kill", &self.path(pod)])
     }
 
-    /// Kills the process of a container that is not the usual one.
+    /// Kills the process of the named container.
     pub fn kill_container(&self, pod: &str, container: &str) -> Result<()> {
         self.fault(&["kill", &self.path(pod), container])
     }
 
-    /// Stops a container's process in its tracks.
+    /// Suspends a container's process.
     pub fn hang(&self, pod: &str) -> Result<()> {
         self.fault(&["stop", &self.path(pod)])
     }
 
-    /// Lets it go on.
+    /// Resumes a suspended container.
     pub fn resume(&self, pod: &str) -> Result<()> {
         self.fault(&["cont", &self.path(pod)])
     }
 
-    /// Stops the process of a container that is not the usual one.
+    /// Suspends the process of the named container.
     pub fn hang_container(&self, pod: &str, container: &str) -> Result<()> {
         self.fault(&["stop", &self.path(pod), container])
     }
 
-    /// Lets it go on.
+    /// Resumes the named container.
     pub fn resume_container(&self, pod: &str, container: &str) -> Result<()> {
         self.fault(&["cont", &self.path(pod), container])
     }
 
-    /// Gives the id of a container's process on this machine, to be signalled at a chosen moment.
+    /// Returns the host process id of a container, so that a story can signal it at a precise moment.
     pub fn process(&self, pod: &str) -> Result<i32> {
         let printed = self.run_fault(&["pid", &self.path(pod)])?;
         let text = printed.trim();
@@ -51,42 +51,42 @@ impl Stage {
             .with_context(|| format!("`{text}` is no process id"))
     }
 
-    /// Takes a node off the network; its processes go on.
+    /// Disconnects a node from the network. Its processes keep running.
     pub fn isolate_node(&self, node: &str) -> Result<()> {
         self.fault(&["node-down", node])
     }
 
-    /// Puts it back.
+    /// Reconnects an isolated node.
     pub fn join_node(&self, node: &str) -> Result<()> {
         self.fault(&["node-up", node])
     }
 
-    /// Cuts a node's power: its network and all of its processes are gone at once.
+    /// Simulates a power loss: the node's network and all its processes stop at once.
     pub fn kill_node(&self, node: &str) -> Result<()> {
         self.fault(&["node-kill", node])
     }
 
-    /// Starts it again, with the disk it had.
+    /// Restarts a killed node with its disk intact.
     pub fn start_node(&self, node: &str) -> Result<()> {
         self.fault(&["node-start", node])
     }
 
-    /// Stops a node's kubelet; its pods go on, the API's view of them freezes.
+    /// Stops a node's kubelet. Its pods keep running, but their status is no longer updated.
     pub fn stop_kubelet(&self, node: &str) -> Result<()> {
         self.fault(&["kubelet-stop", node])
     }
 
-    /// Starts it again.
+    /// Restarts a node's kubelet.
     pub fn start_kubelet(&self, node: &str) -> Result<()> {
         self.fault(&["kubelet-start", node])
     }
 
-    /// Clients on this machine are sent to the present targets of services from now on, wherever those move.
+    /// Freezes the routes of Services, so that clients on this machine keep reaching the current targets.
     pub fn stop_routes(&self) -> Result<()> {
         self.fault(&["routes-stop"])
     }
 
-    /// They follow services again.
+    /// Resumes updating the routes of Services.
     pub fn start_routes(&self) -> Result<()> {
         self.fault(&["routes-start"])
     }
@@ -96,17 +96,17 @@ impl Stage {
         self.fault(&["apiserver-stop"])
     }
 
-    /// Starts it again and waits until it answers.
+    /// Restarts the API server and waits until it answers.
     pub fn start_apiserver(&self) -> Result<()> {
         self.fault(&["apiserver-start"])
     }
 
-    /// Stops etcd in its tracks: the API server is there and answers nothing.
+    /// Suspends etcd, so that the API server runs but does not answer.
     pub fn pause_etcd(&self) -> Result<()> {
         self.fault(&["etcd-pause"])
     }
 
-    /// Lets it go on.
+    /// Resumes etcd.
     pub fn resume_etcd(&self) -> Result<()> {
         self.fault(&["etcd-resume"])
     }
@@ -121,7 +121,7 @@ impl Stage {
         self.fault(&["cut", &one.to_string(), &other.to_string()])
     }
 
-    /// Drops packets from one pod to another; the other way they pass.
+    /// Drops packets from one pod to another, in that direction only.
     pub fn cut_one_way(&self, from: &str, to: &str) -> Result<()> {
         self.fault(&["cut", &self.path(from), &self.path(to), "one-way"])
     }
@@ -136,19 +136,18 @@ impl Stage {
         self.fault(&["heal", &self.path(one), &self.path(other)])
     }
 
-    /// Lets every packet to a pod take longer; a delay of zero ends it.
+    /// Delays every packet to a pod. Zero removes the delay.
     pub fn delay(&self, pod: &str, delay: Duration) -> Result<()> {
         let milliseconds = delay.as_millis().to_string();
         self.fault(&["delay", &self.path(pod), &milliseconds])
     }
 
-    /// Makes a pod's volume a file system of this many megabytes, with what was in it; its container
-    /// starts again.
+    /// Moves a pod's volume to a file system of this many megabytes, and restarts its container.
     pub fn shrink_volume(&self, pod: &str, megabytes: u32) -> Result<()> {
         self.fault(&["volume-small", &self.path(pod), &megabytes.to_string()])
     }
 
-    /// Gives that file system another size while it is used.
+    /// Resizes the file system of [`Self::shrink_volume`] while it is mounted.
     pub fn grow_volume(&self, pod: &str, megabytes: u32) -> Result<()> {
         self.fault(&["volume-grow", &self.path(pod), &megabytes.to_string()])
     }

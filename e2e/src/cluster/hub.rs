@@ -53,14 +53,14 @@ impl Hub<'_> {
         Ok(Writers::start(name, &endpoints, 1, pace()))
     }
 
-    /// Returns full resyncs of the members' masters from the hub since their processes started.
+    /// Returns how many full resyncs the members' primaries have received from the hub since their processes started.
     pub fn full_resyncs(&self) -> Result<u64> {
         let groups = self.status()?.groups;
         Ok(groups.iter().map(|group| group.full_resyncs).sum())
     }
 }
 
-/// Writes at one instance and waits until another one has the write, again and again.
+/// Repeatedly writes at one instance and measures the time until another one has the write.
 #[derive(Debug)]
 pub struct Forwarding {
     is_over: Arc<AtomicBool>,
@@ -68,7 +68,7 @@ pub struct Forwarding {
 }
 
 impl Forwarding {
-    /// Begins with a write that arrives.
+    /// Starts measuring, once a first write has arrived.
     pub fn watch(from: Instance, to: Instance) -> Result<Self> {
         forward(from, to, 0)?;
         let is_over = Arc::new(AtomicBool::new(false));
@@ -85,7 +85,7 @@ impl Forwarding {
         Ok(Self { is_over, thread })
     }
 
-    /// Ends it and returns the longest time that a write took.
+    /// Stops measuring and returns the longest delay.
     pub fn finish(self) -> Result<Duration> {
         self.is_over.store(true, Ordering::Relaxed);
         let longest = self.thread.join();

@@ -1,4 +1,4 @@
-//! YAML of any kinds, applied as `kubectl apply --server-side` does.
+//! Applies YAML manifests like `kubectl apply --server-side`.
 
 use anyhow::{Context, Result};
 use kube::api::{DynamicObject, Patch, PatchParams};
@@ -8,7 +8,7 @@ use kube::{Api, Client, ResourceExt as _};
 
 const FIELD_OWNER: &str = "tandem-e2e";
 
-/// Applies every document; what lies in namespaces goes into this one.
+/// Applies every document. Namespaced objects go into `namespace`.
 pub(super) async fn apply(client: &Client, namespace: &str, text: &str) -> Result<()> {
     for object in parse(text)? {
         let types = object.types.clone().context("an object has no kind")?;

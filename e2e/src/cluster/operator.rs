@@ -18,18 +18,18 @@ use super::program;
 use super::stage::Stage;
 use super::wait::wait_until;
 
-/// Name of the release, and of what it makes.
+/// Name of the release and its objects.
 pub const RELEASE: &str = "tandem";
 /// Container of its pods.
 pub const CONTAINER: &str = "operator";
 const DEFINITIONS: [&str; 3] = ["doublemasters", "duplications", "hubclusters"];
 
 const RENDER_LIMIT: Duration = Duration::from_mins(2);
-/// How long helm may be built, once on a machine.
+/// Timeout for building helm, which happens once per machine.
 const BUILD_LIMIT: Duration = Duration::from_mins(20);
 const READY_LIMIT: Duration = Duration::from_mins(3);
 
-/// An installed operator; what it has outside of the story's namespace goes at drop.
+/// An installed operator. Drop deletes its objects outside the story's namespace.
 #[derive(Debug)]
 pub struct Operator<'a> {
     stage: &'a Stage,
@@ -54,7 +54,7 @@ impl<'a> Operator<'a> {
         Ok(operator)
     }
 
-    /// Installs another one with a Lease of its own, as a user may by mistake; both lead.
+    /// Installs a second operator with its own Lease, as a user might by mistake. Both become leaders.
     pub fn install_another(stage: &'a Stage, release: &'static str) -> Result<Self> {
         let operator = Self { stage, release };
         operator.upgrade(&["replicas=1"])?;
@@ -62,7 +62,7 @@ impl<'a> Operator<'a> {
         Ok(operator)
     }
 
-    /// Ends its pods.
+    /// Deletes the operator's Deployment.
     pub fn remove(&self) -> Result<()> {
         self.stage.delete::<Deployment>(self.release, None)
     }
@@ -72,7 +72,7 @@ impl<'a> Operator<'a> {
         self.stage.apply(&self.render(values)?)
     }
 
-    /// The chart as text.
+    /// Renders the chart.
     fn render(&self, values: &[&str]) -> Result<String> {
         let image = self.stage.cluster().image()?;
         let (repository, tag) = image.rsplit_once(':').context("the image has no tag")?;
@@ -98,7 +98,7 @@ impl<'a> Operator<'a> {
         program::run_command(&mut command, "helm template", RENDER_LIMIT)
     }
 
-    /// Waits until as many pods as wanted are ready, and one of them leads; gives its name.
+    /// Waits until all desired pods are ready and one of them is the leader. Returns its name.
     pub fn wait_until_led(&self) -> Result<String> {
         wait_until("an operator leads", READY_LIMIT, || {
             let deployment: Deployment = self.stage.get(self.release)?;
@@ -119,7 +119,7 @@ impl<'a> Operator<'a> {
         })
     }
 
-    /// Waits until another one than `former` leads.
+    /// Waits until a pod other than `former` is the leader.
     pub fn wait_until_led_by_other(&self, former: &str) -> Result<()> {
         wait_until("another operator leads", READY_LIMIT, || {
             let leader = self.leader()?;
@@ -138,14 +138,14 @@ impl<'a> Operator<'a> {
             .context("the Lease has no holder")
     }
 
-    /// Its pods that are not ending.
+    /// Returns the pods that are not terminating.
     pub fn pods(&self) -> Result<Vec<Pod>> {
         let mut pods = self.stage.list::<Pod>(&self.selector())?;
         pods.retain(|pod| pod.metadata.deletion_timestamp.is_none());
         Ok(pods)
     }
 
-    /// Sets how many there are, and waits until the others are gone.
+    /// Sets the number of replicas, and waits until surplus pods are gone.
     pub fn scale(&self, replicas: i32) -> Result<()> {
         let change = json!({"spec": {"replicas": replicas}});
         let deployments = self.stage.api::<Deployment>();
@@ -164,12 +164,12 @@ impl<'a> Operator<'a> {
         self.stage.kill_container(pod, CONTAINER)
     }
 
-    /// Stops the process of one of its pods in its tracks.
+    /// Suspends the process of one of its pods.
     pub fn hang(&self, pod: &str) -> Result<()> {
         self.stage.hang_container(pod, CONTAINER)
     }
 
-    /// Lets it go on.
+    /// Resumes a suspended pod.
     pub fn resume(&self, pod: &str) -> Result<()> {
         self.stage.resume_container(pod, CONTAINER)
     }

@@ -12,7 +12,7 @@ use super::wait::wait_until;
 
 pub use super::deployed::{HEAL_LIMIT, master, member, usual_spec};
 
-/// Its name.
+/// Name of the resource.
 pub const NAME: &str = "dm";
 
 /// A pair in the story's namespace.
@@ -34,8 +34,8 @@ impl Pair<'_> {
         member(&status, &name).cloned()
     }
 
-    /// Waits until a slot has a master with an epoch above `epoch`, its failover is closed and the pair is
-    /// whole; gives what the status and the report say of it.
+    /// Waits until a slot has a primary with an epoch above `epoch`, its failover is complete and the pair is ready.
+    /// Returns the summary of the failover.
     pub fn wait_until_restored(&self, slot: &str, epoch: u64) -> Result<FailoverSummary> {
         let what = format!("slot {slot} restored beyond epoch {epoch}");
         self.wait_until(&what, HEAL_LIMIT, |status| {
@@ -44,13 +44,13 @@ impl Pair<'_> {
                 && last.is_some_and(|last| last.epoch > epoch && last.total_ms.is_some())
         })?;
         let status = self.wait_until_ready()?;
-        let last = status.last_failover.context("no failover is told of")?;
+        let last = status.last_failover.context("no failover is reported")?;
         self.report_agrees(&last)?;
         Ok(last)
     }
 
-    /// Waits until a slot is served again and the pair is whole; gives the failover that was needed, as
-    /// the status and the report tell it, which has to be the same. `None`: its master came back itself.
+    /// Waits until a slot is served again and the pair is ready. Returns the failover, on which status and report must
+    /// agree, or `None` if the primary recovered without one.
     pub fn wait_until_healed(&self, before: &MemberStatus) -> Result<Option<FailoverSummary>> {
         let what = format!("a closed failover of slot {}", before.slot);
         self.wait_until(&what, HEAL_LIMIT, |status| {
@@ -67,7 +67,7 @@ impl Pair<'_> {
         if master(&status, &before.slot)?.epoch == before.epoch {
             return Ok(None);
         }
-        let last = status.last_failover.context("no failover is told of")?;
+        let last = status.last_failover.context("no failover is reported")?;
         self.report_agrees(&last)?;
         Ok(Some(last))
     }
@@ -87,7 +87,7 @@ impl Pair<'_> {
     }
 }
 
-/// The first instance behind a service.
+/// Returns the first target of a Service.
 pub fn target(status: &DoubleMasterStatus, suffix: &str) -> Option<String> {
     let name = format!("{NAME}-{suffix}");
     let service = status

@@ -1,5 +1,4 @@
-//! `kubectl tandem` as a person runs it: the program under the plugin's name, with the kubeconfig of the
-//! cluster and the namespace of the story.
+//! Runs the binary as `kubectl tandem`, with the kubeconfig of the cluster and the namespace of the story.
 
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::process::CommandExt as _;
@@ -12,11 +11,11 @@ use anyhow::{Context, Result, bail, ensure};
 use super::stage::Stage;
 use crate::story::binary;
 
-/// How long a line is waited for before something more is done.
+/// How long to wait for a line of output before the caller's action is repeated.
 const LINE_WAIT: Duration = Duration::from_millis(500);
 
 impl Stage {
-    /// Returns its command line.
+    /// Returns the command that runs the plugin.
     pub fn plugin(&self, words: &[&str]) -> Result<Command> {
         let mut command = Command::new(binary::path()?);
         command
@@ -30,13 +29,13 @@ impl Stage {
         Ok(command)
     }
 
-    /// Runs it to its end.
+    /// Runs the plugin to completion.
     pub fn kubectl_tandem(&self, words: &[&str]) -> Result<Output> {
         let output = self.plugin(words)?.output();
         output.context("failed to start the plugin")
     }
 
-    /// Runs it and gives what it printed; an error when it failed.
+    /// Runs the plugin and returns its output. Fails if the plugin fails.
     pub fn kubectl_tandem_says(&self, words: &[&str]) -> Result<String> {
         let output = self.kubectl_tandem(words)?;
         let error = String::from_utf8_lossy(&output.stderr);
@@ -45,7 +44,7 @@ impl Stage {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
-    /// Runs it until it prints a line with `part`, and ends it; `meanwhile` is done again and again.
+    /// Runs the plugin until it prints a line that contains `part`, and calls `meanwhile` repeatedly until then.
     pub fn kubectl_tandem_until(
         &self,
         words: &[&str],

@@ -8,22 +8,21 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 
-/// Pause between two looks at a running program.
+/// Interval for polling a running program.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Gives where a program lies.
+/// Returns the path of a program.
 fn path(program: &str) -> PathBuf {
     PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/cluster")).join(program)
 }
 
-/// Runs a program and gives what it printed; its errors go where ours go. It is ended, by its
-/// process id, at the deadline.
+/// Runs a program and returns its standard output. Standard error is inherited. The process is killed at the deadline.
 pub(super) fn run(program: &str, words: &[&str], limit: Duration) -> Result<String> {
     let line = format!("e2e/cluster/{program} {}", words.join(" "));
     run_command(Command::new(path(program)).args(words), &line, limit)
 }
 
-/// As [`run`], any program; `line` names it in errors.
+/// Like [`run`], for any command. `line` names it in errors.
 pub(super) fn run_command(command: &mut Command, line: &str, limit: Duration) -> Result<String> {
     let mut child = command
         .stdin(Stdio::null())

@@ -1,4 +1,4 @@
-//! One story's turn on the cluster: a namespace of its own, and everything healed and removed when it ends.
+//! A story's exclusive use of the cluster. It has its own namespace, and cleans up faults and objects at the end.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -20,14 +20,14 @@ use super::wait::wait_until;
 use super::{dump, manifest};
 use crate::story::Story;
 
-/// How long another test program may have the cluster.
+/// How long to wait for another test program to release the cluster.
 const TURN_LIMIT: Duration = Duration::from_hours(1);
-/// How long a namespace may take to go; its pods end in their grace period.
+/// Timeout for deleting a namespace, which includes the grace period of its pods.
 const REMOVE_LIMIT: Duration = Duration::from_mins(2);
-/// How long a pod may take to run: its image is there, its volume may have to be made.
+/// Timeout for a pod to start. Its image is present, but its volume may have to be provisioned.
 const POD_LIMIT: Duration = Duration::from_mins(2);
 
-/// A running story on the cluster; no other one, of any program, runs meanwhile.
+/// A running story. It excludes all other stories on the cluster, including those of other test programs.
 #[derive(Debug)]
 pub struct Stage {
     cluster: &'static Cluster,
@@ -88,7 +88,7 @@ impl Stage {
         self.story.says(what);
     }
 
-    /// Applies manifests; what lies in namespaces goes into the story's.
+    /// Applies manifests. Namespaced objects go into the story's namespace.
     pub fn apply(&self, manifests: &str) -> Result<()> {
         let client = self.cluster.client();
         self.cluster
@@ -104,7 +104,7 @@ impl Stage {
         Api::namespaced(self.cluster.client(), &self.namespace)
     }
 
-    /// Gives one object.
+    /// Returns one object.
     pub fn get<K>(&self, name: &str) -> Result<K>
     where
         K: Resource<Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
@@ -113,7 +113,7 @@ impl Stage {
         Ok(self.cluster.run(self.api::<K>().get(name))?)
     }
 
-    /// Gives the objects that a label selector names; an empty one names all.
+    /// Returns the objects that match a label selector. An empty selector matches all.
     pub fn list<K>(&self, labels: &str) -> Result<Vec<K>>
     where
         K: Resource<Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
@@ -145,7 +145,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Waits until a pod is ready and gives it.
+    /// Waits until a pod is ready, and returns it.
     pub fn wait_until_ready(&self, pod: &str) -> Result<Pod> {
         wait_until(&format!("pod {pod} is ready"), POD_LIMIT, || {
             let found: Pod = self.get(pod)?;
@@ -160,7 +160,7 @@ impl Stage {
         })
     }
 
-    /// Waits until a pod that runs to its end has ended well.
+    /// Waits until a pod has completed successfully.
     pub fn wait_until_succeeded(&self, pod: &str) -> Result<Pod> {
         wait_until(&format!("pod {pod} has succeeded"), POD_LIMIT, || {
             let found: Pod = self.get(pod)?;
@@ -208,7 +208,7 @@ impl Stage {
         self.is_removed.get()
     }
 
-    /// Removes the namespace with all that is in it, and waits until it is gone.
+    /// Deletes the namespace and waits until it is gone.
     pub fn remove_namespace(&self) -> Result<()> {
         let api: Api<Namespace> = Api::all(self.cluster.client());
         self.cluster
@@ -241,7 +241,7 @@ impl Drop for Stage {
     }
 }
 
-/// Gives where a pod can be reached.
+/// Returns the IP address of a pod.
 pub fn pod_address(pod: &Pod) -> Result<IpAddr> {
     let status = pod.status.as_ref();
     let text = status.and_then(|status| status.pod_ip.as_deref());
@@ -250,7 +250,7 @@ pub fn pod_address(pod: &Pod) -> Result<IpAddr> {
         .context("the pod's address is none")
 }
 
-/// The cluster is one, test programs may be several.
+/// Takes the lock by which several test programs share one cluster.
 fn take_turn() -> Result<File> {
     let path = std::env::temp_dir().join("tandem-cluster-story.lock");
     let file = File::options()
@@ -258,13 +258,13 @@ fn take_turn() -> Result<File> {
         .append(true)
         .open(&path)
         .with_context(|| format!("failed to open `{}`", path.display()))?;
-    wait_until("it is this program's turn", TURN_LIMIT, || {
-        file.try_lock().context("another one has it")
+    wait_until("this program holds the cluster lock", TURN_LIMIT, || {
+        file.try_lock().context("another program holds the lock")
     })?;
     Ok(file)
 }
 
-/// A story's name as part of a namespace's.
+/// Converts a story's name for use in the name of a namespace.
 fn slug(name: &str) -> String {
     let mapped: String = name
         .chars()
@@ -285,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_storys_name_becomes_part_of_a_namespaces() {
+    fn a_story_name_is_converted_for_use_in_a_namespace_name() {
         assert_eq!(slug("TLS: a pod, killed!"), "tls--a-pod--killed");
         assert_eq!(slug(&"x".repeat(80)).len(), 30);
     }

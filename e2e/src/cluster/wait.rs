@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-/// Pause between two looks: each is a call of the API.
+/// Polling interval. Each poll calls the API.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Looks until `look` succeeds and gives its value; after `limit` the error tells `what`, and the
-/// error of the last look as the cause.
+/// Polls `look` until it succeeds, and returns its value. After `limit`, fails with `what` and the last error as the
+/// cause.
 pub fn wait_until<T>(
     what: &str,
     limit: Duration,
@@ -32,7 +32,7 @@ mod tests {
     use anyhow::{anyhow, ensure};
 
     #[test]
-    fn the_last_look_is_told_when_the_time_is_over() {
+    fn a_timeout_reports_the_last_error() {
         let mut looks = 0;
         let error = wait_until("three moons", Duration::from_millis(150), || {
             looks += 1;
@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn a_condition_that_comes_true_ends_the_waiting() {
+    fn the_wait_ends_when_the_condition_holds() {
         let mut looks = 0;
         let value = wait_until("the second look", Duration::from_secs(5), || {
             looks += 1;

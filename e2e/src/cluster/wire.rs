@@ -12,9 +12,9 @@ use socket2::{Domain, Protocol, Socket, Type};
 /// `ETH_P_ALL` of `linux/if_ether.h`: packets of all protocols, on all interfaces.
 const ALL_PROTOCOLS: u16 = 3;
 const PACKET_BYTES_MAX: usize = 64 << 10;
-/// Bytes that wait to be read; packets beyond them are dropped.
+/// Size of the receive buffer. Packets are dropped when it is full.
 const BUFFER_BYTES: usize = 64 << 20;
-/// How soon it notices that it has to end.
+/// Interval at which the reader checks whether it has to stop.
 const READ_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Reads the TCP packets of some ports that pass an interface of this machine. Nodes are connected by such
@@ -59,7 +59,7 @@ impl Wire {
         Ok(Self { is_over, thread })
     }
 
-    /// Ends it and returns how many packets contained each text.
+    /// Stops reading, and returns how many packets contained each text.
     pub fn finish(self) -> Result<Vec<u64>> {
         self.is_over.store(true, Ordering::Relaxed);
         let counts = self.thread.join();
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packets_are_told_apart_by_port_and_address() {
+    fn packets_are_filtered_by_port_and_address() {
         let mut packet = vec![0; 40];
         packet[0] = 0x45;
         packet[12..16].copy_from_slice(&[10, 88, 1, 7]);

@@ -1,5 +1,5 @@
-//! One story after another, with what it measured on standard error, where a test's own output is
-//! not swallowed.
+//! Runs stories one at a time. Measurements go to standard error, which bypasses the output capture of the test
+//! harness.
 
 use std::io::Write as _;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,7 +10,7 @@ const FULL_VARIABLE: &str = "TANDEM_FULL";
 
 static TURN: Mutex<()> = Mutex::new(());
 
-/// A running story; no other one of this program runs meanwhile.
+/// A running story. It excludes the other stories of this program.
 #[derive(Debug)]
 pub struct Story {
     name: String,
@@ -35,7 +35,7 @@ impl Story {
         std::io::stderr().write_all(line.as_bytes()).ok();
     }
 
-    /// Gives the time since the story began.
+    /// Returns the time since the story began.
     pub fn elapsed(&self) -> Duration {
         self.begun.elapsed()
     }
@@ -60,7 +60,7 @@ pub fn full_size() -> bool {
     std::env::var_os(FULL_VARIABLE).is_some_and(|value| value == "1")
 }
 
-/// Gives the full count when full sizes are asked for, a tenth of it otherwise.
+/// Returns `full` if full sizes are requested, and a tenth of it otherwise.
 pub fn scaled(full: usize) -> usize {
     if full_size() { full } else { full / 10 }
 }

@@ -7,8 +7,8 @@ use anyhow::{Result, bail};
 use super::instance::Instance;
 use crate::client::wait_for;
 
-/// Waits until all instances have the same digest and the same number of keys in database 0; gives
-/// how long that took. On failure the error names each one's digest and count.
+/// Waits until all instances have the same digest and number of keys in database 0, and returns how long that took. The
+/// error lists the digest and count of each instance.
 pub fn wait_until_equal(instances: &[Instance], timeout: Duration) -> Result<Duration> {
     let begun = Instant::now();
     wait_for("equal digests", timeout, || {
@@ -22,7 +22,7 @@ pub fn wait_until_equal(instances: &[Instance], timeout: Duration) -> Result<Dur
         if is_equal {
             return Ok(Some(()));
         }
-        // A digest costs a pass over the data: no hurry.
+        // Poll slowly, because a digest reads all data.
         std::thread::sleep(Duration::from_millis(50));
         bail!("address, keys, digest: {seen:?}")
     })?;

@@ -1,5 +1,5 @@
-//! Clients that draw ids with `INCR` and reconnect when they have to. An id that is handed out twice shows that two
-//! masters have served them at the same time.
+//! Clients that generate ids with `INCR`, and reconnect when necessary. A duplicate id shows that two masters have
+//! served them at the same time.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

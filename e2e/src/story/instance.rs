@@ -15,7 +15,7 @@ use crate::client::wait_for;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// One instance, or a front of several, by the address of its client port.
+/// The client address of an instance, or of a Service in front of several.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instance {
     host: IpAddr,
@@ -84,7 +84,7 @@ impl Instance {
         })
     }
 
-    /// Sends one command and gives the error that it must be answered with.
+    /// Sends a command that must fail, and returns the error.
     pub fn refusal(self, words: &[&str]) -> Result<String> {
         match command(words).query::<redis::Value>(&mut self.connect()?) {
             Ok(redis::Value::ServerError(error)) => Ok(format!("{error}")),
@@ -134,7 +134,7 @@ impl Instance {
         })
     }
 
-    /// Waits until its links of a kind are `count`, and all in `state`.
+    /// Waits until the instance has `count` links of this kind, all in `state`.
     pub fn wait_for_links(self, kind: LinkKind, state: LinkState, count: usize) -> Result<()> {
         let what = format!("{count} {kind:?} links in {state:?} on {self}");
         wait_for(&what, Duration::from_secs(30), || {
@@ -147,7 +147,7 @@ impl Instance {
         })
     }
 
-    /// Finished full and partial resyncs of the links it dials.
+    /// Returns the numbers of completed full and partial resyncs on its outgoing links.
     pub fn resyncs(self) -> Result<(u64, u64)> {
         let status = self.status()?;
         let full = status.links.iter().map(|link| link.full_resyncs).sum();
@@ -155,7 +155,7 @@ impl Instance {
         Ok((full, partial))
     }
 
-    /// Records that it sent back to where they began; must be 0.
+    /// Returns the number of records that it has sent back to their origin, which must be 0.
     pub fn echoes(self) -> Result<u64> {
         let status = self.status()?;
         Ok(status.receivers.iter().map(|r| r.echoes).sum())

@@ -1,4 +1,4 @@
-//! Writers that note each acknowledged write, and the check that nothing of it is missing.
+//! Writers that record each acknowledged write, and the check that none is lost.
 //!
 //! ```text
 //! Writers (threads) ─ one step at a time ─▶ server        Writers::finish ─▶ Ledger ─ check ─▶ instances

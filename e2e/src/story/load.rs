@@ -1,4 +1,4 @@
-//! Many distinct keys, fast: key `i` of a load gets a value that can be told again from `i`.
+//! Bulk loads of distinct keys. Each value is derived from the number of its key, so that it can be verified.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ pub struct Load {
     pub tag: String,
     /// Numbers of the keys.
     pub keys: Range<usize>,
-    /// Bytes of a value, at least those of tag and number.
+    /// Size of a value in bytes. It is never shorter than the tag and the number.
     pub value_bytes: usize,
 }
 
@@ -57,7 +57,7 @@ impl Load {
         format!("{}:{index}", self.prefix)
     }
 
-    /// The value of a key. What follows the number does not compress to nothing.
+    /// Returns the value of a key. The padding after the number resists compression.
     pub fn value(&self, index: usize) -> String {
         let mut value = format!("{}={index}|", self.tag);
         let mut state = index as u64 + 1;
@@ -68,8 +68,8 @@ impl Load {
         value
     }
 
-    /// Writes all keys to one instance by this many clients at once; gives how long it took. Every
-    /// write must be acknowledged.
+    /// Writes all keys to an instance with this many concurrent clients, and returns the duration. Every write must be
+    /// acknowledged.
     pub fn write(&self, instance: Instance, clients: usize) -> Result<Duration> {
         let begun = Instant::now();
         let count = self.keys.len();

@@ -14,7 +14,7 @@ use super::{binary, ports};
 use crate::client::wait_for;
 use crate::process::{ScratchDirectory, ServerProcess};
 
-/// How long forming or healing may take.
+/// Timeout for starting and for healing.
 const READY_TIMEOUT: Duration = Duration::from_mins(1);
 const END_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -32,11 +32,11 @@ pub struct Member {
     pub address: String,
     /// Epoch it has seen.
     pub epoch: u64,
-    /// Whether it takes writes.
+    /// Whether it accepts writes.
     pub writable: bool,
     /// Its process.
     pub pid: Option<u32>,
-    /// Links it dials.
+    /// Its outgoing links.
     #[serde(default)]
     pub links: Vec<Link>,
 }
@@ -76,14 +76,14 @@ pub struct Group {
     pub name: String,
     /// Its server id.
     pub server_id: u32,
-    /// Its master.
+    /// Name of its primary.
     pub primary: Option<String>,
     /// `Active` when all is well.
     pub state: String,
-    /// Why it is not.
+    /// Why it is not active.
     #[serde(default)]
     pub reason: String,
-    /// Full resyncs of its master from other groups.
+    /// Full resyncs of its primary from other groups.
     pub full_resyncs: u64,
 }
 
@@ -94,7 +94,7 @@ pub struct Service {
     pub name: String,
     /// `host:port`.
     pub address: String,
-    /// Where it leads.
+    /// The instances that it routes to.
     pub targets: Vec<String>,
 }
 
@@ -126,7 +126,7 @@ pub struct Condition {
     pub kind: String,
     /// `True`, `False` or `Unknown`.
     pub status: String,
-    /// Why.
+    /// Machine-readable cause of the status.
     pub reason: String,
 }
 
@@ -146,7 +146,7 @@ impl Report {
             .with_context(|| format!("no member `{name}`"))
     }
 
-    /// The member that is the master of a slot.
+    /// Returns the primary of a slot.
     pub fn master(&self, slot: &str) -> Result<&Member> {
         self.members
             .iter()
@@ -162,7 +162,7 @@ impl Report {
             .with_context(|| format!("no group `{name}`"))
     }
 
-    /// The master of a group, whether or not clients write to it.
+    /// Returns the primary of a group, whether or not clients write to it.
     pub fn primary(&self, group: &str) -> Result<&Member> {
         let primary = self.group(group)?.primary.as_ref();
         self.member(primary.with_context(|| format!("group {group} has no master"))?)
@@ -189,8 +189,8 @@ pub struct Local {
 }
 
 impl Local {
-    /// Starts the runtime on an example file and waits until all members are in place. `timeout_factor`
-    /// multiplies the detection intervals.
+    /// Starts the runtime on an example file and waits until it is ready. `timeout_factor` multiplies the detection
+    /// intervals.
     pub fn start(example: &str, timeout_factor: u64) -> Result<Self> {
         let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples");
         Self::start_file(&examples.join(example), timeout_factor)
@@ -245,7 +245,7 @@ impl Local {
         Ok(copy)
     }
 
-    /// Starts the runtime, without waiting for more than its process.
+    /// Spawns the runtime without waiting for readiness.
     pub fn start_runtime(&mut self, reset: bool) -> Result<()> {
         ensure!(self.runtime.is_none(), "the runtime runs");
         let mut command = Command::new(binary::path()?);
@@ -265,7 +265,7 @@ impl Local {
         Ok(())
     }
 
-    /// Where it keeps its data.
+    /// Returns the data directory.
     pub fn data(&self) -> PathBuf {
         self.directory.path().join("tandem")
     }
@@ -291,7 +291,7 @@ impl Local {
         serde_json::from_slice(&output.stdout).context("failed to decode the status")
     }
 
-    /// Waits until the report satisfies `is_so`; `what` says of what.
+    /// Waits until the report satisfies `is_so`, which `what` describes.
     pub fn wait_until(
         &self,
         what: &str,
@@ -307,7 +307,7 @@ impl Local {
         })
     }
 
-    /// Waits until all masters and replicas are in place and all links stream.
+    /// Waits until all instances have their roles and all links are streaming.
     pub fn wait_until_ready(&self) -> Result<Report> {
         self.wait_until("a ready resource", READY_TIMEOUT, |report| {
             let streams = |member: &Member| member.links.iter().all(|l| l.state == "streaming");
@@ -330,7 +330,7 @@ impl Local {
         Ok(Instance::at(port.parse()?))
     }
 
-    /// Ends the runtime with SIGKILL and starts it with another manifest. The instances go on.
+    /// Kills the runtime with SIGKILL and restarts it with another manifest. The instances keep running.
     pub fn change_manifest(&mut self, manifest: &Path) -> Result<()> {
         self.kill_runtime();
         manifest.clone_into(&mut self.manifest);
@@ -349,18 +349,21 @@ impl Local {
     /// Sends a signal to the process of a member.
     pub fn signal(&self, member: &str, signal: Signal) -> Result<()> {
         let report = self.report()?;
-        let pid = report.member(member)?.pid.context("it does not run")?;
+        let pid = report
+            .member(member)?
+            .pid
+            .context("the process is not running")?;
         send(pid, signal)
     }
 
-    /// Ends the runtime's own process with SIGKILL; the instances go on.
+    /// Kills the runtime with SIGKILL. The instances keep running.
     pub fn kill_runtime(&mut self) {
         if let Some(mut runtime) = self.runtime.take() {
             runtime.kill();
         }
     }
 
-    /// Ends the runtime as Ctrl-C does, and with it the instances.
+    /// Stops the runtime and its instances, as Ctrl-C does.
     pub fn stop(&mut self) -> Result<()> {
         if self.runtime.is_none() {
             return Ok(());
@@ -370,7 +373,7 @@ impl Local {
         Ok(())
     }
 
-    /// Ends the runtime, and with it the instances, by a signal that it can hear; gives its exit status.
+    /// Stops the runtime and its instances with a signal that it handles, and returns its exit status.
     pub fn stop_by(&mut self, signal: Signal) -> Result<ExitStatus> {
         let mut runtime = self.runtime.take().context("the runtime does not run")?;
         runtime.signal(signal)?;
@@ -408,7 +411,7 @@ impl Drop for Local {
         }
         self.kill_runtime();
         for pid in self.server_processes() {
-            // It may end by itself meanwhile.
+            // The process may have exited in the meantime.
             send(pid, Signal::KILL).ok();
         }
         wait_for("the end of the instances", END_TIMEOUT, || {

@@ -1,4 +1,4 @@
-//! A TCP proxy between two instances: it delays, throttles or cuts what passes.
+//! A TCP proxy between two instances: it delays, throttles or cuts their traffic.
 //!
 //! Links use the client port + 2000. A proxy therefore has a pretended client port whose link port
 //! it listens on, to be written into `double-master-port` or `REPLICAOF`.
@@ -17,7 +17,7 @@ use super::ports::{self, LINK_OFFSET};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const CHUNK_BYTES: usize = 32 << 10;
-/// Chunks that may wait for their time in one direction; then the sender is held back.
+/// Maximum number of delayed chunks in one direction. Beyond it, the sender gets backpressure.
 const WAITING_CHUNKS_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ struct Shared {
     open: Mutex<Vec<TcpStream>>,
 }
 
-/// A proxy that passes the links of one instance on; gone at drop.
+/// A proxy for the links of one instance. Drop stops it.
 #[derive(Debug)]
 pub struct Proxy {
     port: u16,
@@ -76,29 +76,29 @@ impl Proxy {
         self.shared.delay_us.store(us, Ordering::Relaxed);
     }
 
-    /// Passes at most this many bytes a second in each direction of each connection; 0: all.
+    /// Limits each direction of each connection to this many bytes per second. 0 removes the limit.
     pub fn throttle(&self, bytes_per_second: u64) {
         let to = &self.shared.bytes_per_second;
         to.store(bytes_per_second, Ordering::Relaxed);
     }
 
-    /// Closes each connection that has received more bytes than this in one direction; 0: none.
+    /// Closes each connection that has received more than this many bytes in one direction. 0 removes the limit.
     pub fn close_after(&self, bytes: u64) {
         self.shared.bytes_max.store(bytes, Ordering::Relaxed);
     }
 
-    /// Closes all connections and takes no new ones.
+    /// Closes all connections and rejects new ones.
     pub fn cut(&self) {
         self.shared.is_cut.store(true, Ordering::Relaxed);
         self.close_all();
     }
 
-    /// Passes everything again.
+    /// Lets traffic pass again.
     pub fn heal(&self) {
         self.shared.is_cut.store(false, Ordering::Relaxed);
     }
 
-    /// Closes all connections; new ones are taken.
+    /// Closes all connections, but accepts new ones.
     pub fn close_all(&self) {
         let mut open = self.shared.open();
         for stream in open.drain(..) {
@@ -106,12 +106,12 @@ impl Proxy {
         }
     }
 
-    /// Bytes passed on so far, both directions.
+    /// Bytes forwarded so far, in both directions.
     pub fn bytes(&self) -> u64 {
         self.shared.bytes.load(Ordering::Relaxed)
     }
 
-    /// Connections taken so far.
+    /// Connections accepted so far.
     pub fn connections(&self) -> u64 {
         self.shared.connections.load(Ordering::Relaxed)
     }
@@ -171,7 +171,7 @@ fn begin(near: TcpStream, to: SocketAddr, shared: &Arc<Shared>) -> std::io::Resu
     Ok(())
 }
 
-/// Passes one direction of a connection on until either side ends.
+/// Forwards one direction of a connection until either side closes it.
 fn pass(mut from: &TcpStream, mut into: &TcpStream, shared: &Shared) {
     let mut waiting: VecDeque<(Instant, Vec<u8>)> = VecDeque::new();
     let mut chunk = vec![0; CHUNK_BYTES];

@@ -26,7 +26,7 @@ pub struct Server {
     wrapper: Vec<String>,
     /// Program of another release.
     binary: Option<PathBuf>,
-    // Before the directory: what runs ends before what it writes to goes.
+    // Declared before the directory, so that the process is killed before its files are removed.
     process: Option<ServerProcess>,
     directory: ScratchDirectory,
 }
@@ -69,8 +69,8 @@ impl Server {
         })
     }
 
-    /// Two masters that know each other, started by hand as Pika's are; `a` dials `b_seen_at` and
-    /// `b` dials `a_seen_at` (the own ports, or those of a proxy).
+    /// Starts two masters that are configured as peers, as in Pika. `seen_at` has the ports that they dial: either
+    /// their real ports, or those of proxies.
     pub fn pair(ports: [u16; 2], seen_at: [u16; 2], options: &[(&str, &str)]) -> Result<[Self; 2]> {
         let start = |own: usize, other: usize| {
             let peer_port = seen_at[other].to_string();
@@ -92,7 +92,7 @@ impl Server {
         self.wrapper = wrapper.iter().map(|word| (*word).to_owned()).collect();
     }
 
-    /// Runs another program than that of this build, from its next start on.
+    /// Selects the binary for the next start. `None` selects that of this build.
     pub fn set_binary(&mut self, path: Option<PathBuf>) {
         self.binary = path;
     }
@@ -103,7 +103,7 @@ impl Server {
         self.options.push((key.to_owned(), value.to_owned()));
     }
 
-    /// Sets the password of clients, also of the stories', from the next start on.
+    /// Sets the client password for the next start. The story's clients use it, too.
     pub fn set_password(&mut self, password: &'static str) {
         self.set_option("requirepass", password);
         self.instance = self.instance.with_password(Some(password));
@@ -129,12 +129,12 @@ impl Server {
         self.directory.path().join("data")
     }
 
-    /// Its directory: data and output lie in it.
+    /// The directory that contains its data and its output.
     pub fn directory(&self) -> &Path {
         self.directory.path()
     }
 
-    /// Everything it has written to its output since it was made.
+    /// Returns its output from all starts.
     pub fn output(&self) -> String {
         let bytes = std::fs::read(self.directory.path().join("output")).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
@@ -188,7 +188,7 @@ impl Server {
         self.wait_until_it_answers()
     }
 
-    /// Waits until it answers, or has ended.
+    /// Waits until it answers or exits.
     pub fn wait_until_it_answers(&mut self) -> Result<()> {
         let instance = self.instance;
         let process = self.process.as_mut().context("the server does not run")?;
@@ -206,7 +206,7 @@ impl Server {
         Ok(())
     }
 
-    /// Starts it where it must end by itself; gives its output.
+    /// Starts a server that is expected to exit, and returns its output.
     pub fn run_to_its_end(&mut self) -> Result<String> {
         self.spawn()?;
         let mut process = self.process.take().context("the server does not run")?;
@@ -215,14 +215,14 @@ impl Server {
         Ok(self.output())
     }
 
-    /// Ends it with SIGKILL.
+    /// Kills it with SIGKILL.
     pub fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
             process.kill();
         }
     }
 
-    /// Ends it with SIGTERM and waits for its end.
+    /// Stops it with SIGTERM and waits for it to exit.
     pub fn stop(&mut self) -> Result<()> {
         let Some(mut process) = self.process.take() else {
             return Ok(());
@@ -237,8 +237,8 @@ impl Server {
         Ok(())
     }
 
-    /// Stops its process with SIGSTOP: it neither answers nor ends. Waits until all its threads have
-    /// stopped, since the signal reaches them a moment after it was sent.
+    /// Suspends the process with SIGSTOP. Waits until all its threads have stopped, because the signal is delivered
+    /// asynchronously.
     pub fn pause(&self) -> Result<()> {
         self.signal(Signal::STOP)?;
         let tasks = format!("/proc/{}/task", self.id());
@@ -254,7 +254,7 @@ impl Server {
         })
     }
 
-    /// Lets it go on with SIGCONT.
+    /// Resumes the process with SIGCONT.
     pub fn resume(&self) -> Result<()> {
         self.signal(Signal::CONT)
     }

@@ -14,7 +14,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause between two polls of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// Most bytes of one read.
+/// Size of the read buffer.
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// One connection.

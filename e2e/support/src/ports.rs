@@ -13,7 +13,7 @@ const LAST: u16 = 29_000;
 /// Number of ports that `tandem local` may use.
 const LOCAL_PORTS: u16 = 160;
 
-/// Where the next search begins, so that one program does not meet its own ports again at once.
+/// Start of the next search, so that a program does not reuse its ports immediately.
 static NEXT: AtomicU16 = AtomicU16::new(0);
 
 /// Finds a port that is free together with its link port.
@@ -28,9 +28,9 @@ pub fn free_base() -> Result<u16> {
 
 fn find(count: u16) -> Result<u16> {
     let span = LAST - FIRST - LOCAL_PORTS;
-    // Programs that run at once begin at different places.
+    // Concurrent programs start at different ports.
     let own = (std::process::id() % u32::from(span)) as u16;
-    // No port of clients is another server's link port, which may not listen yet, or not at the moment.
+    // A client port must not be the link port of another server, which may not be listening at the moment.
     let is_for_clients = |port: u16| ((port - FIRST) / LINK_OFFSET).is_multiple_of(2);
     for _ in 0..2 * span {
         let step = NEXT.fetch_add(count, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! The chart of the definitions carries the generated ones.
+//! The CRD chart contains the generated definitions.
 
 use super::files::{documents, object, read, root};
 use super::helm::helm;
@@ -40,7 +40,7 @@ fn a_rendered_definition_is_the_generated_one_with_labels() {
 
 #[test]
 #[ignore = "needs helm"]
-fn an_uninstall_keeps_definitions_unless_it_is_told_otherwise() {
+fn an_uninstall_keeps_the_definitions_by_default() {
     let helm = helm();
     let policy = |further: &[&str]| {
         let rendered = documents(&helm.template("charts/tandem-crds", further));

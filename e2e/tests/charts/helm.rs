@@ -61,7 +61,11 @@ impl Helm {
     #[track_caller]
     pub(crate) fn refusal(&self, chart: &str, further: &[&str]) -> String {
         let output = self.run(&[&template_words(chart), further].concat());
-        assert!(!output.status.success(), "{} was taken", further.join(" "));
+        assert!(
+            !output.status.success(),
+            "{} was accepted",
+            further.join(" ")
+        );
         String::from_utf8(output.stderr).unwrap()
     }
 }

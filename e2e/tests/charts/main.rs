@@ -1,5 +1,4 @@
-//! The charts, the alert rules, the dashboard and the pages that describe what is on Kubernetes hold what
-//! they say.
+//! Tests of the charts, the alert rules, the dashboard and the manual's pages on Kubernetes.
 
 #![expect(
     clippy::unwrap_used,

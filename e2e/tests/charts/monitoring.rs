@@ -64,7 +64,7 @@ pub(crate) fn alerts() -> Vec<Value> {
 }
 
 #[test]
-fn what_is_known_are_the_metrics_of_server_and_operator() {
+fn known_metrics_include_those_of_server_and_operator() {
     let known = known();
     for name in [
         "tandem_keys",
@@ -118,13 +118,13 @@ fn alerts_and_dashboard_use_metrics_that_exist() {
         let unknown: Vec<&String> = used.difference(&known).collect();
         assert!(
             unknown.is_empty(),
-            "{path} uses {unknown:?}, which nobody exports"
+            "{path} uses {unknown:?}, which no program exports"
         );
     }
 }
 
 #[test]
-fn causes_that_alerts_leave_out_are_causes() {
+fn causes_that_alerts_exclude_exist() {
     let source = read("operator/plan/src/detection.rs");
     for alert in alerts() {
         let expression = alert["expr"].as_str().unwrap();

@@ -1,5 +1,4 @@
-//! The life of a release on a real cluster: neither an upgrade, nor a rollback, nor an uninstall touches
-//! an instance or its data.
+//! The lifecycle of a release on a real cluster: upgrade, rollback and uninstall affect neither instances nor data.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -56,7 +55,10 @@ impl Release<'_> {
     fn wait_until_ready(&self) -> Result<DoubleMaster> {
         wait_until("demo is ready", READY_LIMIT, || {
             let object: DoubleMaster = self.stage.get("demo")?;
-            let status = object.status.clone().context("it has no status")?;
+            let status = object
+                .status
+                .clone()
+                .context("the resource has no status")?;
             let is_ready = status.holds("Ready");
             let is_current = Some(status.observed_generation) == object.metadata.generation;
             ensure!(

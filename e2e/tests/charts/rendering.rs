@@ -1,4 +1,4 @@
-//! The rendered charts: held in fixtures, hardened, and strict about their values. `TANDEM_WRITE_FIXTURES=1` updates
+//! The rendered charts match their fixtures, are hardened, and validate their values. `TANDEM_WRITE_FIXTURES=1` updates
 //! the fixtures.
 
 use serde_json::{Value, json};
@@ -72,7 +72,7 @@ fn the_operator_runs_restricted() {
 
 #[test]
 #[ignore = "needs helm"]
-fn a_digest_wins_over_a_tag_and_is_what_instances_run() {
+fn a_digest_overrides_the_tag_also_for_instances() {
     let helm = helm();
     let digest = format!("sha256:{}", "a1".repeat(32));
     let set = format!("image.digest={digest}");

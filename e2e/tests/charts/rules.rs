@@ -1,11 +1,11 @@
-//! The permissions of the operator. A right that is added to the chart has to be added here.
+//! The permissions of the operator. A permission that is added to the chart must also be added here.
 
 use serde_json::{Value, json};
 
 use super::files::{documents, object, read};
 use super::helm::helm;
 
-/// In each namespace that it serves.
+/// Permissions in each managed namespace.
 fn stated() -> Value {
     json!([
         {"apiGroups": ["tandem.dev"], "resources": ["doublemasters", "hubclusters"], "verbs": ["get", "list", "watch", "patch"]},
@@ -36,12 +36,12 @@ fn stated() -> Value {
     ])
 }
 
-/// Everywhere.
+/// Cluster-wide permissions.
 fn of_nodes() -> Value {
     json!([{"apiGroups": [""], "resources": ["nodes"], "verbs": ["get", "list", "watch"]}])
 }
 
-/// In its own namespace.
+/// Permissions in the operator's own namespace.
 fn of_the_leader() -> Value {
     json!([
         {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["create"]},

@@ -1,5 +1,5 @@
-//! The API server itself refuses what cannot be meant: each rule of the definition, with its message,
-//! and the defaults. Nothing runs here; all but one object are dry runs.
+//! The API server rejects invalid resources. Covers each validation rule with its message, and the defaults. No pod
+//! runs, and all objects but one are dry runs.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ impl<'a> Endpoint<'a> {
         Self { stage, api }
     }
 
-    /// Creates an object, for trial. Gives it as the API server would keep it, or what it says.
+    /// Creates an object in a dry run. Returns it as it would be stored, or the error message.
     fn create(&self, name: &str, spec: &Value) -> Result<Value, String> {
         let object: DynamicObject = serde_json::from_value(object(name, spec)).unwrap();
         let parameters = PostParams {
@@ -48,7 +48,7 @@ impl<'a> Endpoint<'a> {
         created.map(|made| made.data).map_err(said)
     }
 
-    /// Replaces the specification of the one that is there, for trial.
+    /// Replaces the specification of the existing object in a dry run.
     fn update(&self, spec: &Value) -> Result<Value, String> {
         let mut now = self.stage.cluster().run(self.api.get(NAME)).unwrap();
         now.data["spec"] = spec.clone();
@@ -90,7 +90,7 @@ fn messages(schema: &Value, found: &mut BTreeSet<String>) {
     }
 }
 
-/// Specifications that no rule lets in.
+/// Specifications that violate a validation rule.
 fn wrong() -> Vec<Value> {
     let own = json!({"tandem.dev/mine": "1"});
     vec![
@@ -111,7 +111,7 @@ fn wrong() -> Vec<Value> {
     ]
 }
 
-/// Specifications that the schema does not let in, with what has to be in the answer.
+/// Specifications that violate the schema, each with a part of the expected error.
 fn out_of_bounds() -> Vec<(Value, &'static str)> {
     vec![
         (json!({"replicasPerMaster": 6}), "replicasPerMaster"),
@@ -243,7 +243,7 @@ fn each_validation_rule_refuses_its_case_and_nothing_else() {
     ));
 }
 
-/// Changes of what is there: refused ones are given.
+/// Checks the allowed updates of an existing object, and returns the errors of the forbidden ones.
 fn transitions(stage: &Stage, endpoint: &Endpoint) -> Vec<String> {
     let first: DynamicObject = serde_json::from_value(object(NAME, &present())).unwrap();
     let made = stage

@@ -1,4 +1,4 @@
-//! The operator loses sight of the cluster for a while: the API server restarts, its rights are taken.
+//! The operator temporarily loses access to the cluster: the API server restarts, or its permissions are revoked.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Kubernetes as it is run: late Secrets, resources that cannot be decoded, orphans, and silent connections.
+//! Mishaps of real clusters: late Secrets, resources that cannot be decoded, orphans, and silent connections.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -46,7 +46,7 @@ fn a_pair_survives_a_bad_neighbour_lost_secrets_and_an_orphaning_delete() {
     let pair = Pair::named(&stage);
     pair.use_password(PASSWORD);
     pair.apply(&spec).unwrap();
-    pair.wait_until("it waits for the Secret", HEAL_LIMIT, |status| {
+    pair.wait_until("the pair waits for the Secret", HEAL_LIMIT, |status| {
         status
             .condition("Ready")
             .is_some_and(|ready| ready.reason == "NoPassword")

@@ -1,5 +1,5 @@
-//! Operators that are away, change, are two by mistake, or have been told to pause; an API server that
-//! is away: the data path goes on, and there is never a second master.
+//! Operators that are absent, replaced, duplicated or paused, and an API server that is down. Clients are still served,
+//! and no group ever has two primaries.
 
 use std::time::{Duration, Instant};
 
@@ -13,20 +13,23 @@ use tandem_e2e::story::Instance;
 
 use super::support::{SOME, epochs, pass, survive, with_pair};
 
-/// Waits until an instance, asked by its own address, writes in another life.
+/// Waits until an instance, queried directly, accepts writes under a new incarnation.
 fn wait_for_its_own_resume(endpoint: Instance, incarnation: &str) -> Result<()> {
-    wait_until("it resumes its role by itself", HEAL_LIMIT, || {
+    wait_until("the primary resumes its role by itself", HEAL_LIMIT, || {
         let own = endpoint.status()?;
         let life = own.incarnation.as_ref().map(ToString::to_string);
-        ensure!(own.writable, "it does not write");
-        ensure!(life.as_deref() != Some(incarnation), "it is its old life");
+        ensure!(own.writable, "the instance is not writable");
+        ensure!(
+            life.as_deref() != Some(incarnation),
+            "the incarnation is unchanged"
+        );
         Ok(())
     })
 }
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_killed_master_serves_again_by_itself_while_there_is_no_operator() {
+fn a_killed_primary_resumes_without_an_operator() {
     with_pair("no operator", |stage, operator, pair| {
         let before = pair.writer().unwrap();
         let endpoint = pair.instance(&before.name).unwrap();
@@ -55,7 +58,7 @@ fn a_killed_master_serves_again_by_itself_while_there_is_no_operator() {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn an_api_server_that_is_away_is_no_outage_even_when_a_master_is_killed_meanwhile() {
+fn a_killed_primary_resumes_while_the_api_server_is_down() {
     with_pair("API server away", |stage, operator, pair| {
         let before = pair.writer().unwrap();
         let endpoint = pair.instance(&before.name).unwrap();
@@ -85,7 +88,7 @@ fn an_api_server_that_is_away_is_no_outage_even_when_a_master_is_killed_meanwhil
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_leader_that_goes_in_the_middle_of_a_failover_leaves_one_epoch_and_no_second_master() {
+fn a_leader_lost_during_a_failover_leaves_one_epoch_and_one_primary() {
     with_pair("leader change in a failover", |stage, operator, pair| {
         let before = pair.writer().unwrap();
         let leader = operator.leader().unwrap();
@@ -101,7 +104,7 @@ fn a_leader_that_goes_in_the_middle_of_a_failover_leaves_one_epoch_and_no_second
 
 #[test]
 #[ignore = "needs a cluster"]
-fn two_operators_by_mistake_do_not_make_two_masters() {
+fn two_independent_operators_do_not_create_two_primaries() {
     with_pair("two operators", |stage, _, pair| {
         let mistaken = Operator::install_another(stage, "tandem-second").unwrap();
         let before = pair.writer().unwrap();
@@ -113,10 +116,10 @@ fn two_operators_by_mistake_do_not_make_two_masters() {
     });
 }
 
-/// It wakes up with steps in its hands that another one has done meanwhile.
+/// The leader resumes with pending steps that its successor has already executed.
 #[test]
 #[ignore = "needs a cluster"]
-fn a_leader_that_hangs_in_a_failover_is_replaced_and_harms_nothing_when_it_goes_on() {
+fn a_leader_that_hangs_during_a_failover_is_replaced_and_resumes_harmlessly() {
     with_pair("hung leader", |stage, operator, pair| {
         let before = pair.writer().unwrap();
         let leader = operator.leader().unwrap();
@@ -130,7 +133,7 @@ fn a_leader_that_hangs_in_a_failover_is_replaced_and_harms_nothing_when_it_goes_
                 ensure!(now != leader, "`{now}` still does");
                 Ok(())
             })?;
-            // It may have been killed and started again meanwhile, which is not stopped.
+            // Resuming fails if the container has been restarted in the meantime.
             operator.resume(&leader).ok();
             pass(Duration::from_secs(5));
             Ok(())
@@ -141,7 +144,7 @@ fn a_leader_that_hangs_in_a_failover_is_replaced_and_harms_nothing_when_it_goes_
     });
 }
 
-/// However many operators had a hand in it.
+/// Checks that the epoch rose by at most one, however many operators took part.
 fn claimed_once_at_most(pair: &Pair, before: &MemberStatus) {
     let now = pair.master(&before.slot).unwrap();
     assert!(
@@ -152,7 +155,7 @@ fn claimed_once_at_most(pair: &Pair, before: &MemberStatus) {
     );
 }
 
-/// By the instances' own word.
+/// Checks that each group has one primary, according to the instances themselves.
 fn one_master_each(pair: &Pair) {
     let status = pair.status().unwrap();
     for slot in ["a", "b"] {
@@ -166,7 +169,7 @@ fn one_master_each(pair: &Pair) {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_paused_pair_is_left_as_it_is_and_heals_when_it_goes_on() {
+fn a_paused_pair_is_not_repaired_until_it_is_resumed() {
     with_pair("pause", |stage, _, pair| {
         let before = pair.writer().unwrap();
         let all = epochs(&pair.status().unwrap()).unwrap();

@@ -27,7 +27,7 @@ fn directories(stage: &Stage) -> Result<Vec<PathBuf>> {
         let spec = volume.spec.unwrap_or_default();
         let path = spec.host_path.map(|at| at.path);
         let path = path.or(spec.local.map(|at| at.path));
-        Ok(path.context("the volume is no directory")?.into())
+        Ok(path.context("the volume is not a directory")?.into())
     };
     stage.list(OWN)?.into_iter().map(directory).collect()
 }

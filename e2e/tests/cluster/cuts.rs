@@ -1,4 +1,4 @@
-//! Links that are cut, flap, pass one way only, or lead to a slow peer: no failover without need.
+//! Links that are cut, flapping, one-way or slow cause no unnecessary failover.
 
 use std::time::{Duration, Instant};
 
@@ -63,7 +63,7 @@ fn conflicting(number: usize) -> Vec<Vec<&'static str>> {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_flapping_link_between_the_masters_is_no_reason_for_a_failover() {
+fn a_flapping_link_between_the_masters_causes_no_failover() {
     with_pair("flapping link", |stage, _, pair| {
         let (a, b) = (pair.master("a").unwrap(), pair.master("b").unwrap());
         shrug_off(pair, "link 1 s on, 1 s off", |_| {
@@ -103,7 +103,7 @@ fn a_master_that_only_the_operator_cannot_reach_keeps_its_role() {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn an_unreachable_master_is_replaced_though_it_hears_all() {
+fn an_unreachable_primary_is_replaced_although_it_still_receives() {
     with_pair("cut one way", |stage, operator, pair| {
         let before = pair.writer().unwrap();
         let others: Vec<String> = {
@@ -126,7 +126,7 @@ fn an_unreachable_master_is_replaced_though_it_hears_all() {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_slow_replica_is_no_reason_to_fence_its_master() {
+fn a_slow_replica_does_not_get_its_primary_fenced() {
     with_pair("slow replica", |stage, _, pair| {
         let slot = pair.writer().unwrap().slot;
         let replica = replicas_of(pair, &slot).unwrap().remove(0);
@@ -144,10 +144,10 @@ fn a_slow_replica_is_no_reason_to_fence_its_master() {
     });
 }
 
-/// So little log is kept that the other side has to take the whole state.
+/// Log retention is so short that the other master needs a full resync.
 #[test]
 #[ignore = "needs a cluster"]
-fn a_pair_whose_log_is_gone_takes_each_others_whole_state_and_loses_nothing() {
+fn masters_with_purged_logs_merge_their_states_and_lose_nothing() {
     let stage = Stage::begin("log retention overrun").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let mut spec = usual_spec();
@@ -161,7 +161,7 @@ fn a_pair_whose_log_is_gone_takes_each_others_whole_state_and_loses_nothing() {
         for (number, endpoint) in endpoints.iter().enumerate() {
             fill(*endpoint, number)?;
         }
-        // Both go past what the other one has taken, not only past the bound.
+        // Each master must purge log that the other has not received. Exceeding the limit is not enough.
         for master in [&a, &b] {
             wait_until("the log is purged", HEAL_LIMIT, || {
                 let log = stage.log(&master.name)?;
@@ -188,7 +188,7 @@ fn a_pair_whose_log_is_gone_takes_each_others_whole_state_and_loses_nothing() {
 
 const VALUE: usize = 10_000;
 
-/// 20 MB.
+/// Writes 20 MB.
 fn fill(endpoint: tandem_e2e::story::Instance, number: usize) -> anyhow::Result<()> {
     let value = "x".repeat(VALUE);
     let mut connection = endpoint.connect()?;

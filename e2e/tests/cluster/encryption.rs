@@ -1,4 +1,4 @@
-//! `spec.tls`: nothing can be read on the way, and a renewed certificate interrupts nothing.
+//! `spec.tls`: all traffic is encrypted, and renewing a certificate interrupts nothing.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -55,7 +55,7 @@ fn with_tls_nothing_is_readable_and_a_renewed_certificate_cuts_no_link() {
     stage.says(format_args!(
         "packets with the password, the value and the control text: {seen:?}"
     ));
-    assert_eq!(seen[..2], [0, 0], "it can be read on the wire");
+    assert_eq!(seen[..2], [0, 0], "plain text is visible on the wire");
     assert!(seen[2] >= servers.len() as u64, "the wire was not read");
 
     let clients = Clients::start(&pair, "tls").unwrap();
@@ -170,7 +170,7 @@ fn refuses_plain_clients(server: SocketAddr) -> Result<()> {
     Ok(())
 }
 
-/// Sends a text and returns everything that comes until the other side closes the connection.
+/// Sends a text, and returns all bytes received until the server closes the connection.
 fn exchange(server: SocketAddr, text: &str) -> Result<Vec<u8>> {
     let mut stream = TcpStream::connect(server)?;
     stream.set_read_timeout(Some(Duration::from_secs(10)))?;

@@ -1,5 +1,4 @@
-//! Volumes that are full: of a replica, and of the master that `-rw` points at. They grow, and that is all
-//! that has to be done.
+//! Full volumes, on a replica and on the master that serves `-rw`. Expanding the volume is the only repair needed.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +12,7 @@ use tandem_e2e::story::Instance;
 
 use super::support::{SOME, pass, replicas_of, with_pair};
 
-/// A volume that some seconds of writes fill.
+/// Megabytes of a volume that fills within seconds.
 const SMALL: u32 = 96;
 const LARGE: u32 = 1024;
 /// How long a volume stays full while clients write.
@@ -23,7 +22,7 @@ const BATCH: usize = 25;
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_replica_whose_volume_is_full_blocks_no_writes_and_goes_on_when_it_grows() {
+fn a_replica_with_a_full_volume_blocks_no_writes_and_resumes_after_expansion() {
     with_pair("volume full, replica", |stage, _, pair| {
         let slot = pair.writer().unwrap().slot;
         let replica = replicas_of(pair, &slot).unwrap().remove(0);
@@ -39,12 +38,12 @@ fn a_replica_whose_volume_is_full_blocks_no_writes_and_goes_on_when_it_grows() {
         assert!(status.holds("Writable"), "both masters write");
         pass(FULL_FOR);
         clients.wait_for_more(SOME).unwrap();
-        // It shows what it took before.
+        // The replica still serves the data that it has.
         let endpoint = pair.instance(&replica.name).unwrap();
         reads(endpoint, &filled[..1]).unwrap();
         let behind = endpoint.refusal(&["SET", "full:refused", "x"]).unwrap();
         assert!(behind.contains("read only replica"), "{behind}");
-        // A full one is not promoted; it would refuse every write.
+        // A replica with a full volume is not promoted, because it would reject every write.
         let found = pair.status().unwrap();
         assert_eq!(found.epochs, before);
 
@@ -73,7 +72,7 @@ fn a_replica_whose_volume_is_full_blocks_no_writes_and_goes_on_when_it_grows() {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_master_whose_volume_is_full_is_left_by_rw_and_writes_again_when_it_grows() {
+fn a_master_with_a_full_volume_loses_rw_and_writes_again_after_expansion() {
     with_pair("volume full, master", |stage, _, pair| {
         let master = writer_with_small_volume(stage, pair).unwrap();
         let slot = master.slot.clone();
@@ -140,8 +139,8 @@ fn a_master_whose_volume_is_full_is_left_by_rw_and_writes_again_when_it_grows() 
     });
 }
 
-/// A master that `-rw` points at, and whose volume is small: a replica's is made so, the replica takes the
-/// slot over, and the peer's switchover brings `-rw` to it.
+/// Returns a master with a small volume that serves `-rw`. It shrinks a replica's volume, promotes that replica, and
+/// moves `-rw` to it with a switchover of the peer.
 fn writer_with_small_volume(stage: &Stage, pair: &Pair) -> Result<MemberStatus> {
     let first = pair.writer()?;
     let slot = other(&first.slot);
@@ -158,8 +157,7 @@ fn writer_with_small_volume(stage: &Stage, pair: &Pair) -> Result<MemberStatus> 
     Ok(writer)
 }
 
-/// Writes to a slot until an instance says that its volume is full; gives the keys that were
-/// acknowledged.
+/// Writes to a slot until an instance reports a full volume, and returns the acknowledged keys.
 fn fill(pair: &Pair, slot: &str, until_full: &str) -> Result<Vec<String>> {
     let endpoint = pair.service(slot)?;
     let watched = pair.instance(until_full)?;
@@ -176,7 +174,7 @@ fn fill(pair: &Pair, slot: &str, until_full: &str) -> Result<Vec<String>> {
         for key in &keys {
             pipeline.cmd("SET").arg(key).arg(value_of(key)).ignore();
         }
-        // The master that fills up answers none of the batch that met the end of its volume.
+        // The primary does not answer the batch that fills its volume.
         match pipeline.query::<()>(&mut connection) {
             Ok(()) => filled.extend(keys),
             Err(error) if watched.status()?.volume_full => {
@@ -184,7 +182,7 @@ fn fill(pair: &Pair, slot: &str, until_full: &str) -> Result<Vec<String>> {
                     .says(format_args!("the filling ended with: {error}"));
                 return Ok(filled);
             }
-            Err(error) => return Err(error).context("the slot does not take writes"),
+            Err(error) => return Err(error).context("the slot does not accept writes"),
         }
     }
     anyhow::bail!("{until_full} took {} values and is not full", filled.len())
@@ -203,7 +201,7 @@ fn value_of(key: &str) -> String {
     value
 }
 
-/// The last value that was acknowledged, and the first.
+/// Checks the first and the last acknowledged value.
 fn reads(endpoint: Instance, filled: &[String]) -> Result<()> {
     for key in [filled.first(), filled.last()].into_iter().flatten() {
         let found: Option<String> = endpoint.ask(&["GET", key])?;
@@ -215,7 +213,7 @@ fn reads(endpoint: Instance, filled: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// All of them, on every instance.
+/// Checks all acknowledged values on every instance.
 fn all_read(pair: &Pair, filled: &[String]) -> Result<()> {
     for endpoint in pair.instances()? {
         let mut connection = endpoint.connect()?;
@@ -229,9 +227,9 @@ fn all_read(pair: &Pair, filled: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// The status names the instance and what is wrong with it.
+/// Waits until the status reports the instance's volume as full.
 fn told_full(pair: &Pair, name: &str) -> Result<DoubleMasterStatus> {
-    pair.wait_until("the status tells of a full volume", HEAL_LIMIT, |status| {
+    pair.wait_until("the status reports a full volume", HEAL_LIMIT, |status| {
         status.conditions.iter().any(|one| {
             (one.kind.as_str(), one.reason.as_str()) == ("Ready", "VolumeFull")
                 && one.status == tandem_api::ConditionStatus::False
@@ -240,10 +238,10 @@ fn told_full(pair: &Pair, name: &str) -> Result<DoubleMasterStatus> {
     })
 }
 
-/// An Event says from where `-rw` went, and why.
+/// Checks that an Event names the master that `-rw` has left, and the reason.
 fn switched_for_a_reason(stage: &Stage, from: &str) -> Result<()> {
     let words = format!("instead of {from}, whose volume is full");
-    wait_until("an Event tells why -rw moved", HEAL_LIMIT, || {
+    wait_until("an Event explains why -rw moved", HEAL_LIMIT, || {
         let events: Vec<Event> = stage.list("")?;
         let told = events.iter().any(|event| {
             let note = event.note.as_deref().unwrap_or_default();

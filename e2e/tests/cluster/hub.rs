@@ -1,4 +1,4 @@
-//! A hub and its members on several nodes: instances are lost, members come and go, everything is replaced.
+//! A hub and its members on several nodes: lost instances, membership changes and rollouts.
 
 mod losses;
 mod membership;
@@ -21,9 +21,9 @@ fn with_hub(name: &'static str, story: impl FnOnce(&Stage, &Operator<'_>, &Hub<'
     story(&stage, &operator, &hub);
 }
 
-/// Breaks the master of the hub, `before`, while clients write to every member; `heal` follows once the hub has
-/// a master again. Writes must pass from one member to another again within `bound`. Nothing is lost, and no
-/// member needs a full resync.
+/// Breaks the hub's primary, `before`, while clients write to every member, and calls `heal` once the hub has a primary
+/// again. Checks that writes are relayed again within `bound`, that none is lost, and that no member needs a full
+/// resync.
 pub(crate) fn survive(
     hub: &Hub<'_>,
     what: &str,
@@ -35,7 +35,7 @@ pub(crate) fn survive(
 ) -> Result<()> {
     let writers = hub.writers("survive", &MEMBERS)?;
     writers.wait_for_more(SOME)?;
-    // The members' own addresses: a Service may lead to another member.
+    // Connect to the instances directly, because a Service may route to another member.
     let endpoint = |member: &str| hub.instance(&hub.master(member)?.name);
     let forwarding = Forwarding::watch(endpoint(from)?, endpoint(to)?)?;
     hurt()?;
@@ -61,7 +61,7 @@ pub(crate) fn survive(
     Ok(())
 }
 
-/// Waits until every group has one writer, by the word of all instances.
+/// Waits until every group has one writer, according to the instances themselves.
 fn one_writer_each(hub: &Hub<'_>) -> Result<()> {
     let limit = Duration::from_secs(10) * timeout_factor();
     wait_until("one writer in each group", limit, || {

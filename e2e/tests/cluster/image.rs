@@ -1,4 +1,4 @@
-//! The Dockerfile and the archive that is made without Docker say the same of the image.
+//! The Dockerfile and the archive that is built without Docker describe the same image.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ fn read(path: &str) -> String {
     std::fs::read_to_string(root.join(path)).unwrap()
 }
 
-/// The arguments of each line of the last stage that begins with a word.
+/// Returns the arguments of each `word` instruction in the last stage.
 fn last_stage<'a>(dockerfile: &'a str, word: &str) -> Vec<&'a str> {
     let stage = dockerfile.rsplit_once("\nFROM ").unwrap().1;
     stage
@@ -19,7 +19,7 @@ fn last_stage<'a>(dockerfile: &'a str, word: &str) -> Vec<&'a str> {
 }
 
 #[test]
-fn both_ways_to_the_image_agree() {
+fn dockerfile_and_archive_describe_the_same_image() {
     let dockerfile = read("Dockerfile");
     let config: Value = serde_json::from_str(&read("e2e/cluster/manifests/image.json")).unwrap();
 

@@ -1,4 +1,4 @@
-//! A master that was alone for long, with clients of its own, and comes back with what they wrote.
+//! A primary that accepts many writes while it is isolated, and returns with them.
 
 use std::time::{Duration, Instant};
 
@@ -11,14 +11,14 @@ use super::support::{SOME, with_pair};
 
 /// Number of writes while it is isolated.
 const EXTRA: u64 = 10_000;
-/// How many of its clients write at once.
+/// Number of concurrent clients.
 const WRITERS: usize = 8;
-/// [`Writers::wait_for_more`] has a minute for each of these.
+/// The wait is split into this many steps, because [`Writers::wait_for_more`] times out after a minute.
 const STEPS: u64 = 10;
 
 #[test]
 #[ignore = "needs a cluster"]
-fn an_old_master_that_took_ten_thousand_writes_alone_brings_all_of_them_back() {
+fn an_isolated_primary_returns_with_all_its_ten_thousand_writes() {
     with_pair("late return with its own writes", |stage, _, pair| {
         let old = pair.writer().unwrap();
         let node = pair.node_of(&old.name).unwrap();
@@ -44,7 +44,7 @@ fn an_old_master_that_took_ten_thousand_writes_alone_brings_all_of_them_back() {
         assert!(own.writable, "it goes on: {:?}", own.not_writable_reason);
         assert_eq!(
             own.epoch, old.epoch,
-            "nobody told it of epoch {}",
+            "the isolated primary must not know of epoch {}",
             new.epoch
         );
         stage.says(format_args!(
@@ -77,7 +77,7 @@ fn an_old_master_that_took_ten_thousand_writes_alone_brings_all_of_them_back() {
     });
 }
 
-/// Everything that the old master had, by its own word, is in every instance's version vector.
+/// Checks that every instance's version vector covers the one that the old primary reported.
 fn everybody_holds(pair: &Pair, old: &tandem_proto::status::InstanceStatus) -> Result<()> {
     for instance in pair.instances()? {
         let status = instance.status()?;

@@ -1,4 +1,4 @@
-//! Masters that end: by a signal, by deletion, with their replicas, with the operator, with their disk.
+//! Primaries that are killed or deleted: alone, or with their replicas, the operator or their disk.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use super::support::{SOME, replicas_of, survive, with_pair};
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_killed_master_of_each_slot_loses_nothing() {
+fn killing_the_primary_of_each_slot_loses_nothing() {
     with_pair("kill -9 of each master", |stage, _, pair| {
         for slot in ["a", "b", "a"] {
             let before = pair.master(slot).unwrap();
@@ -33,7 +33,7 @@ fn a_killed_master_of_each_slot_loses_nothing() {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_deleted_pod_of_a_master_loses_nothing() {
+fn deleting_the_pod_of_a_primary_loses_nothing() {
     with_pair("pod delete", |stage, _, pair| {
         for (what, grace) in [("pod delete, grace 0", Some(0)), ("pod delete", None)] {
             let before = pair.writer().unwrap();
@@ -45,7 +45,7 @@ fn a_deleted_pod_of_a_master_loses_nothing() {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_master_killed_in_the_same_second_as_the_operator_is_replaced() {
+fn a_primary_killed_together_with_the_operator_is_replaced() {
     with_pair("kill -9 of master and operator", |stage, operator, pair| {
         let before = pair.writer().unwrap();
         let leader = operator.leader().unwrap();
@@ -60,7 +60,7 @@ fn a_master_killed_in_the_same_second_as_the_operator_is_replaced() {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_master_and_its_replica_deleted_at_once_come_back_while_the_peer_serves() {
+fn a_primary_and_its_replica_deleted_at_once_return_while_the_peer_serves() {
     with_pair("both pods of a slot", |stage, _, pair| {
         let before = pair.writer().unwrap();
         let replicas = replicas_of(pair, &before.slot).unwrap();
@@ -100,7 +100,7 @@ fn both_masters_deleted_at_once_come_back_with_new_addresses() {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_master_lost_right_after_it_was_promoted_is_replaced_again() {
+fn a_primary_lost_right_after_its_promotion_is_replaced_again() {
     with_pair("double failover", |stage, _, pair| {
         let first = pair.writer().unwrap();
         let delete_twice = || {
@@ -128,13 +128,13 @@ fn a_master_lost_right_after_it_was_promoted_is_replaced_again() {
 /// Unreplicated writes are lost with the disk; those that its replica acknowledged survive.
 #[test]
 #[ignore = "needs a cluster"]
-fn a_master_that_comes_back_with_an_empty_directory_is_filled_not_followed() {
+fn a_primary_that_returns_with_an_empty_directory_is_rebuilt_not_followed() {
     with_pair("master back with an empty directory", |stage, _, pair| {
         let before = pair.writer().unwrap();
         let clients = Clients::start(pair, "before").unwrap();
         clients.wait_for_more(SOME).unwrap();
         let ledger = clients.finish().unwrap().ledger();
-        // Everything is on every instance by now.
+        // All writes have reached every instance by now.
         pair.nothing_is_lost(&ledger).unwrap();
 
         let folder = folder_of(stage, &before.name).unwrap();
@@ -142,13 +142,16 @@ fn a_master_that_comes_back_with_an_empty_directory_is_filled_not_followed() {
         empty(&folder).unwrap();
         stage.kill(&before.name).unwrap();
         let now = pair.wait_until_served(&before).unwrap();
-        assert_ne!(now.name, before.name, "an empty directory is no master");
+        assert_ne!(
+            now.name, before.name,
+            "an instance with an empty directory must not be the primary"
+        );
         pair.wait_until_ready().unwrap();
         pair.nothing_is_lost(&Ledger::default()).unwrap();
     });
 }
 
-/// Where a volume of the cluster lies on this machine.
+/// Returns the host directory of a pod's volume.
 fn folder_of(stage: &Stage, pod: &str) -> Result<std::path::PathBuf> {
     let claim: PersistentVolumeClaim = stage.get(&format!("data-{pod}"))?;
     let name = claim.spec.and_then(|spec| spec.volume_name);
@@ -164,7 +167,7 @@ fn folder_of(stage: &Stage, pod: &str) -> Result<std::path::PathBuf> {
         .host_path
         .map(|source| source.path)
         .or(spec.local.map(|source| source.path));
-    Ok(path.context("the volume is no folder")?.into())
+    Ok(path.context("the volume is not a directory")?.into())
 }
 
 fn empty(folder: &std::path::Path) -> Result<()> {
@@ -199,7 +202,7 @@ fn deleting_all_volume_claims_rebuilds_one_instance_at_a_time() {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_hung_master_is_replaced_and_is_a_replica_when_it_goes_on() {
+fn a_hung_primary_is_replaced_and_resumes_as_a_replica() {
     with_pair("SIGSTOP of a master", |stage, _, pair| {
         for seconds in [5, 20, 60] {
             hang_for(stage, pair, Duration::from_secs(seconds));
@@ -213,7 +216,7 @@ fn hang_for(stage: &Stage, pair: &Pair, time: Duration) {
     let since = std::time::Instant::now();
     let go_on = || {
         std::thread::sleep(time.saturating_sub(since.elapsed()));
-        // It may have been killed and started again meanwhile, which is not stopped.
+        // Resuming fails if the container has been restarted in the meantime.
         stage.resume(&before.name).ok();
         Ok(())
     };

@@ -90,7 +90,7 @@ fn drained(stage: &Stage, pair: &Pair) -> Outage {
     drain_once(stage, pair, &node)
 }
 
-/// A node without the other master and without the leading operator, whose loss is another matter.
+/// Loses a node that has neither the other master nor the leading operator, whose loss would distort the measurement.
 fn node_lost(stage: &Stage, operator: &Operator, pair: &Pair) -> Outage {
     let before = pair.writer().unwrap();
     let node = pair.node_of(&before.name).unwrap();

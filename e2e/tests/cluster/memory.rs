@@ -1,5 +1,4 @@
-//! The memory limit of a container is heeded: more data than fits into it is written, and nothing is
-//! killed for it.
+//! A server respects its container's memory limit: it stores more data than fits into memory, and is not killed.
 
 use serde_json::json;
 use tandem_e2e::cluster::pair::{HEAL_LIMIT, usual_spec};

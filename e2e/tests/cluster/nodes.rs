@@ -12,7 +12,7 @@ use tandem_e2e::cluster::{Clients, Pair, Stage};
 
 use super::support::{Outage, SOME, epochs, pass, survive, with_pair};
 
-/// For so long clients are sent to the old target of a service.
+/// How long clients are still routed to the old target of a Service.
 const LATE: Duration = Duration::from_secs(12);
 
 #[test]
@@ -47,7 +47,7 @@ fn a_node_lost_with_the_writer_and_the_leading_operator_is_replaced() {
     });
 }
 
-/// Gives `-rw` to an instance on a node.
+/// Moves `-rw` to an instance on this node.
 fn make_writer_on(pair: &Pair, node: &str) -> MemberStatus {
     let members = pair.status().unwrap().members;
     let on_node = |member: &&MemberStatus| pair.node_of(&member.name).unwrap() == node;
@@ -64,7 +64,7 @@ fn make_writer_on(pair: &Pair, node: &str) -> MemberStatus {
     writer
 }
 
-/// Moves a slot's role to one of its instances, unless that has it.
+/// Makes an instance the primary of its slot, unless it already is.
 fn hand_over_to(pair: &Pair, slot: &str, name: &str) {
     let before = pair.master(slot).unwrap();
     if before.name != name {
@@ -76,7 +76,7 @@ fn hand_over_to(pair: &Pair, slot: &str, name: &str) {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_node_without_network_is_replaced_and_what_it_took_is_merged() {
+fn an_isolated_node_is_replaced_and_its_writes_are_merged() {
     with_pair("node without network", |stage, _, pair| {
         let before = pair.writer().unwrap();
         let node = pair.node_of(&before.name).unwrap();
@@ -98,7 +98,7 @@ fn each_node_in_turn_is_drained_without_a_lost_write() {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn masters_on_one_node_part_and_its_writer_stays() {
+fn masters_on_one_node_are_separated_without_moving_the_writer() {
     with_pair("masters on one node", |stage, _, pair| {
         let node = bring_together(pair);
         let writer = pair.writer().unwrap();
@@ -139,8 +139,7 @@ fn masters_on_one_node_part_and_its_writer_stays() {
     });
 }
 
-/// Moves both roles to a node that has an instance of each slot, which there is when two slots of two are
-/// on three nodes.
+/// Moves both primaries to a node that has an instance of each slot. With four instances on three nodes, there is one.
 fn bring_together(pair: &Pair) -> String {
     let status = pair.status().unwrap();
     let places: Vec<(String, String, String)> = status
@@ -169,7 +168,7 @@ fn nodes(stage: &Stage) -> Vec<String> {
     listed.unwrap().iter().map(Node::name_any).collect()
 }
 
-/// Drains a node under load, lets pods on it again, and checks that nothing is lost.
+/// Drains a node under load, uncordons it, and checks that nothing is lost.
 pub(crate) fn drain_once(stage: &Stage, pair: &Pair, node: &str) -> Outage {
     let slot = pair.writer().unwrap().slot;
     let (a, b) = epochs(&pair.status().unwrap()).unwrap();
@@ -235,7 +234,7 @@ fn a_switchover_refuses_no_write_while_a_node_still_sends_clients_to_the_old_mas
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_switchover_that_is_asked_for_loses_nothing() {
+fn a_requested_switchover_loses_nothing() {
     with_pair("switchover", |_, _, pair| {
         for slot in ["a", "b"] {
             let before = pair.master(slot).unwrap();

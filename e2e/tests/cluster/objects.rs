@@ -1,5 +1,5 @@
-//! Objects around the pods: those of others are left alone, own ones come back whatever is done to them, and
-//! what is not needed any more goes when a person says so.
+//! Objects other than pods. The operator leaves foreign ones alone, repairs its own, and deletes unused ones only on
+//! request.
 
 use std::time::{Duration, Instant};
 
@@ -17,10 +17,10 @@ use tandem_e2e::cluster::{Clients, Operator, Pair, Stage, wait_until};
 use super::roll_volumes::delete_and_wait;
 use super::support::SOME;
 
-/// A change by hand is undone within this.
+/// Timeout for reverting a manual change.
 const REPAIR_LIMIT: Duration = Duration::from_secs(20);
 
-/// Objects of a program that is called like the pair, with a name that the pair needs.
+/// Objects of another application with the pair's name. They occupy a name that the pair needs.
 const STRANGERS: &str = "
 apiVersion: v1
 kind: ServiceAccount
@@ -47,7 +47,7 @@ fn versions(stage: &Stage) -> Result<[Option<String>; 3]> {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn objects_of_others_are_left_alone_and_outlive_the_resource() {
+fn foreign_objects_are_left_alone_and_outlive_the_resource() {
     let stage = Stage::begin("foreign objects").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     stage.apply(STRANGERS).unwrap();
@@ -56,7 +56,7 @@ fn objects_of_others_are_left_alone_and_outlive_the_resource() {
     pair.apply(&usual_spec()).unwrap();
     let status = pair
         .wait_until(
-            "both write, and taken names are told of",
+            "both masters write, and name conflicts are reported",
             HEAL_LIMIT,
             |status| {
                 status.holds("NameTaken") && status.holds("Writable") && status.holds("Redundant")
@@ -82,7 +82,7 @@ fn objects_of_others_are_left_alone_and_outlive_the_resource() {
     assert_eq!(
         versions(&stage).unwrap(),
         before,
-        "they went with the resource"
+        "foreign objects were deleted with the resource"
     );
     pair.apply(&usual_spec()).unwrap();
     stage.delete::<ServiceAccount>("dm", None).unwrap();
@@ -92,7 +92,7 @@ fn objects_of_others_are_left_alone_and_outlive_the_resource() {
         .unwrap();
     let status = pair.wait_until_ready().unwrap();
     assert!(status.conditions.iter().all(|one| one.kind != "NameTaken"));
-    stage.says(format_args!("left alone, and told of: {told}"));
+    stage.says(format_args!("left alone, and reported: {told}"));
 }
 
 /// Manual changes to the objects of a pair: kind, name, change.
@@ -146,7 +146,7 @@ fn disturbances(writer: &str) -> Vec<(ApiResource, String, Value)> {
     ]
 }
 
-/// Whether everything that a change names stands again as it did.
+/// Whether every field that `change` touches has its former value again.
 fn is_back(change: &Value, before: &Value, now: &Value) -> bool {
     match change {
         Value::Object(fields) => fields
@@ -158,7 +158,7 @@ fn is_back(change: &Value, before: &Value, now: &Value) -> bool {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn objects_of_a_pair_come_back_whatever_is_done_to_them() {
+fn changed_or_deleted_objects_of_a_pair_are_restored() {
     let stage = Stage::begin("own objects").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
@@ -206,7 +206,7 @@ fn objects_of_a_pair_come_back_whatever_is_done_to_them() {
     pair.nothing_is_lost(&told.ledger()).unwrap();
 }
 
-/// The namespace was never there for this operator, as for one that begins after it was deleted.
+/// The operator watches a namespace that does not exist, as if it had been deleted before the operator started.
 #[test]
 #[ignore = "needs a cluster"]
 fn objects_are_kept_and_masters_replaced_while_another_namespace_is_gone() {
@@ -237,9 +237,9 @@ fn objects_that_hold_data_are_resized_and_deleted_only_as_far_as_it_is_safe() {
         let told = conditions.find(|one| one.kind == "StorageResized");
         told.map(|one| one.message)
     };
-    // The default class of the cluster does not grow volumes.
+    // The default storage class of the cluster cannot expand volumes.
     resize("2Gi");
-    wait_until("the refusal is told of", HEAL_LIMIT, || {
+    wait_until("the refusal is reported", HEAL_LIMIT, || {
         let told = message(&pair.object()?).unwrap_or_default();
         ensure!(told.contains("Set it back"), "{told}");
         stage.says(format_args!("{told}"));

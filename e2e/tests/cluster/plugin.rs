@@ -1,5 +1,4 @@
-//! `kubectl tandem` on a running pair: each verb says what is so, does what it is asked for, and refuses
-//! what cannot be done with the reason.
+//! `kubectl tandem` on a running pair: each command reports the true state, has its effect, or fails with a reason.
 
 mod role;
 
@@ -11,7 +10,7 @@ use tandem_e2e::cluster::{Clients, Operator, Pair, Stage};
 
 use super::support::{SOME, replicas_of, survive};
 
-/// How long a line of a log may take to come.
+/// Timeout for a log line to appear.
 const LINE_LIMIT: Duration = Duration::from_mins(1);
 
 #[test]
@@ -110,7 +109,7 @@ fn it_prints_logs(stage: &Stage, pair: &Pair) {
     for member in pair.status().unwrap().members {
         assert!(all.contains(&member.name), "{all}");
     }
-    // Lines that were not there: what comes now is followed.
+    // `--tail 0` shows only new lines, which proves that the plugin follows the log.
     let slot = pair.writer().unwrap().slot;
     let replica = replicas_of(pair, &slot).unwrap().remove(0).name;
     let follow = ["logs", NAME, replica.as_str(), "-f", "--tail", "0"];

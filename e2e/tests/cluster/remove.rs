@@ -25,12 +25,12 @@ use tandem_e2e::story::Ledger;
 use super::roll_volumes::{GONE_LIMIT, delete_and_wait};
 use super::support::{SOME, pass};
 
-/// How long nothing may come back.
+/// How long to watch that no object reappears.
 const QUIET: Duration = Duration::from_secs(5);
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_namespace_goes_with_its_pair_and_its_operator_while_clients_write() {
+fn a_namespace_is_deleted_with_its_pair_and_operator_under_load() {
     for (name, policy) in [
         ("namespace goes, Retain", "Retain"),
         ("namespace goes, Delete", "Delete"),
@@ -80,7 +80,7 @@ fn volumes_of(stage: &Stage) -> Vec<String> {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_resource_that_is_deleted_while_no_operator_runs_goes_as_its_policy_says() {
+fn a_resource_deleted_without_an_operator_follows_its_policy() {
     let stage = Stage::begin("operator deleted first").unwrap();
     let operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
@@ -100,7 +100,7 @@ fn a_resource_that_is_deleted_while_no_operator_runs_goes_as_its_policy_says() {
     let mut spec = usual_spec();
     spec["reclaimPolicy"] = json!("Delete");
     pair.apply(&spec).unwrap();
-    // The volumes were adopted, with all that clients were told.
+    // The volumes were adopted, with all acknowledged writes.
     pair.nothing_is_lost(&Ledger::default()).unwrap();
     assert_eq!(names::<PersistentVolumeClaim>(&stage).unwrap(), volumes);
 
@@ -115,7 +115,7 @@ fn a_resource_that_is_deleted_while_no_operator_runs_goes_as_its_policy_says() {
     pair.wait_until_ready().unwrap();
 }
 
-/// Deletes the operator, then the resource; gives how long pods and object took to go.
+/// Deletes the operator, then the resource. Returns the time until the pods and the object were gone.
 fn delete_both(stage: &Stage, operator: &Operator) -> Duration {
     operator.remove().unwrap();
     wait_until("no operator runs", GONE_LIMIT, || {
@@ -128,7 +128,7 @@ fn delete_both(stage: &Stage, operator: &Operator) -> Duration {
     delete_and_wait(stage)
 }
 
-/// Installs the operator again: of the resource there are these claims, and nothing else comes or goes.
+/// Reinstalls the operator, and checks that only these claims remain of the resource and that nothing changes.
 fn stays_so(stage: &Stage, operator: &Operator, claims: &BTreeSet<String>) {
     operator.upgrade(&[]).unwrap();
     operator.wait_until_led().unwrap();
@@ -148,7 +148,7 @@ fn stays_so(stage: &Stage, operator: &Operator, claims: &BTreeSet<String>) {
         ensure!(others.is_empty(), "left: {others:?}");
         Ok(())
     };
-    wait_until("only what its policy keeps is left", GONE_LIMIT, look).unwrap();
+    wait_until("only the retained objects remain", GONE_LIMIT, look).unwrap();
     pass(QUIET);
     look().unwrap();
 }

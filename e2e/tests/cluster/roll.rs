@@ -1,5 +1,5 @@
-//! A change of the specification costs no write: what applies live applies live, everything else
-//! replaces instances one by one, replicas first, masters after they have handed over.
+//! A change of the specification loses no write. Live settings apply without a restart. Other changes replace the
+//! instances one by one: replicas first, and primaries after a switchover.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use tandem_e2e::cluster::{Clients, Deployed, Operator, Pair, Stage, wait_until};
 
 use super::roll_watch::{Watch, lives};
 
-/// For how long nothing may happen that must not happen.
+/// How long to watch that nothing happens.
 const QUIET: Duration = Duration::from_secs(5);
 
 /// The same image under its full name.
@@ -31,13 +31,13 @@ fn wait_until_current<K: Deployable>(deployed: &Deployed<'_, K>) -> Result<()> {
     Ok(())
 }
 
-/// Makes a change that needs new pods, and waits until all have it: one after another, and none while it is a
-/// master.
+/// Applies a change that needs new pods, and waits until all are replaced: one at a time, and none while it is a
+/// primary.
 pub(crate) fn replace_all<K: Deployable>(deployed: &Deployed<'_, K>, what: &str, change: &Value) {
     replace_all_after(deployed, what, || deployed.change(change));
 }
 
-/// Does the same for any cause.
+/// Like [`replace_all`], for any action that causes a rollout.
 pub(crate) fn replace_all_after<K: Deployable>(
     deployed: &Deployed<'_, K>,
     what: &str,
@@ -223,7 +223,7 @@ fn a_rollout_of_the_operator_restarts_no_instance() {
     operator.kill(&leader).unwrap();
     clients.wait_for_more(200).unwrap();
     operator.wait_until_led().unwrap();
-    // Another version is other pods.
+    // A changed annotation replaces the pods, as a new version would.
     operator.upgrade(&["podAnnotations.version=next"]).unwrap();
     wait_until("another operator leads", HEAL_LIMIT, || {
         let now = operator.leader()?;

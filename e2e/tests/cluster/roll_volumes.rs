@@ -1,4 +1,4 @@
-//! Volumes outlive what was made from them: they grow, stay, are adopted, or go when that is wanted.
+//! Volumes are expanded, retained, adopted by a new resource, or deleted, as the specification says.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -36,7 +36,7 @@ fn asked_size(claim: &PersistentVolumeClaim) -> String {
     size.and_then(Value::as_str).unwrap_or_default().to_owned()
 }
 
-/// Deletes the resource; gives how long object and pods took to go.
+/// Deletes the resource, and returns the time until the object and its pods were gone.
 pub(crate) fn delete_and_wait(stage: &Stage) -> Duration {
     let begun = Instant::now();
     stage.delete::<DoubleMaster>("dm", None).unwrap();
@@ -125,7 +125,10 @@ fn volumes_are_kept_adopted_or_deleted_as_the_policy_says() {
             master(&before, slot).unwrap(),
             master(&after, slot).unwrap(),
         );
-        assert_ne!(old.incarnation, new.incarnation, "slot {slot}: a new life");
+        assert_ne!(
+            old.incarnation, new.incarnation,
+            "slot {slot}: a new incarnation"
+        );
         let is_same = old.name == new.name && old.epoch == new.epoch;
         assert!(
             is_same || new.epoch > old.epoch,
@@ -141,7 +144,7 @@ fn volumes_are_kept_adopted_or_deleted_as_the_policy_says() {
     let ledger = clients.finish().unwrap().ledger();
     pair.nothing_is_lost(&ledger).unwrap();
 
-    // The operator goes first: nothing hangs, pods go with their owner.
+    // Stop the operator first. Deletion must not block, and the pods are deleted with their owner.
     operator.scale(0).unwrap();
     let took = delete_and_wait(&stage);
     assert_eq!(identities(&stage), volumes);

@@ -15,7 +15,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// Pods of every resource; a story has one.
 const SELECTOR: &str = "tandem.dev/resource";
 
-/// One pod, as it is told apart.
+/// The identity of a running pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Life {
     uid: String,
@@ -25,9 +25,9 @@ pub(crate) struct Life {
 /// The observations.
 #[derive(Debug, Default)]
 pub(crate) struct Seen {
-    /// Instances in the order in which their pods began to end, with their role before that.
+    /// Instances in the order in which their pods began to terminate, each with its previous role.
     pub(crate) ended: Vec<(String, String)>,
-    /// Most instances that were not ready at one look.
+    /// Largest number of instances that were unready at the same time.
     pub(crate) most_away: usize,
 }
 
@@ -57,7 +57,7 @@ fn life(pod: &Pod) -> Life {
     }
 }
 
-/// The pods as they are.
+/// Returns the current pods by name.
 pub(crate) fn lives(stage: &Stage) -> BTreeMap<String, Life> {
     pods(stage)
         .iter()
@@ -77,7 +77,7 @@ fn is_ready(pod: &Pod) -> bool {
 }
 
 impl Watch {
-    /// Begins to look.
+    /// Starts watching.
     pub(crate) fn begin(stage: &Stage) -> Self {
         let cluster = stage.cluster();
         let api: Api<Pod> = Api::namespaced(cluster.client(), stage.namespace());
@@ -124,7 +124,7 @@ impl Watch {
         Self { is_over, thread }
     }
 
-    /// Ends it.
+    /// Stops watching and returns the observations.
     pub(crate) fn finish(self) -> Seen {
         self.is_over.store(true, Ordering::Relaxed);
         self.thread.join().unwrap()

@@ -1,4 +1,4 @@
-//! The clients of `-rw` write to one master at a time, although a Service leaves their connections where they are.
+//! The clients of `-rw` write to one master at a time, although a Service does not move established connections.
 
 use std::time::Duration;
 

@@ -1,7 +1,6 @@
-//! Two hundred resources and one operator: what it holds in memory, what it asks of the API server at
-//! rest, and how long it takes to be at work again.
+//! Measures an operator with two hundred resources: its memory, its API requests when idle, and its restart time.
 //!
-//! `TANDEM_SCALE=200 TANDEM_CLUSTER=all cargo test -p tandem-e2e --test cluster scale`
+//! `TANDEM_SCALE=200 TANDEM_CLUSTER=1 cargo test --test cluster -- --ignored scale::`
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -15,10 +14,10 @@ use tandem_e2e::cluster::operator::install_definitions;
 use tandem_e2e::cluster::{Stage, wait_until};
 use tandem_e2e::scale::{Instances, Kubelet, Memory, Network, Operator, STORAGE_CLASS, Use};
 
-/// How many resources.
+/// Number of resources.
 const COUNT_VARIABLE: &str = "TANDEM_SCALE";
 const USUAL_COUNT: u64 = 5;
-/// For how long it is looked at.
+/// Duration of the measurement in seconds.
 const WINDOW_VARIABLE: &str = "TANDEM_SCALE_SECONDS";
 const USUAL_WINDOW: u64 = 60;
 const FORM_LIMIT: Duration = Duration::from_mins(10);
@@ -120,7 +119,7 @@ fn anonymous_bytes_max(count: u64) -> u64 {
     (20 << 20) + count * (36 << 20) / 200
 }
 
-/// Takes the node away when the story ends, however it does.
+/// Removes the simulated node when the story ends, even after a failure.
 struct Remove<'a>(&'a Stage);
 
 impl Drop for Remove<'_> {
@@ -148,7 +147,7 @@ fn an_operator_with_many_resources_is_small_and_silent() {
         .unwrap();
     let begun: Result<_> = world.block_on(async {
         let network = Network::open()?;
-        // A client of this runtime: one is driven by the runtime that made it.
+        // A client is driven by the runtime that created it, so this runtime needs its own.
         let client = stage.cluster().connect().await?;
         let kubelet = Kubelet::begin(&client, stage.namespace(), network.instances()).await?;
         Ok((network, kubelet))

@@ -1,5 +1,4 @@
-//! More replicas and fewer, from none to three, while clients write; also when the instance that goes is
-//! the master.
+//! Scaling between zero and three replicas under load, including the removal of the primary.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -56,11 +55,11 @@ fn replicas_scale_from_none_to_three_and_back() {
     let now = lives(&stage);
     assert!(
         first.iter().all(|(name, life)| now.get(name) == Some(life)),
-        "growing touches nobody"
+        "scaling up must not affect existing instances"
     );
     scale_to(&pair, 2);
 
-    // Now the master of a is the one with the highest number, which has to go.
+    // The primary of `a` now has the highest ordinal, so scaling down removes it.
     let before = pair.master("a").unwrap();
     pair.request("switchover", "a=dm-a-2").unwrap();
     wait_until("dm-a-2 is master of a", HEAL_LIMIT, || {

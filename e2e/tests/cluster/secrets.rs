@@ -17,7 +17,7 @@ use super::support::{SOME, epochs, pass, replicas_of, wait_for_another_pod};
 const SECRET: &str = "dm-password";
 const OLD: &str = "the-first-password";
 const NEW: &str = "the-second-password";
-/// How long an operator is without the password that instances take.
+/// How long the operator lacks the password that the instances accept.
 const LOCKED_OUT: Duration = Duration::from_secs(40);
 
 #[test]
@@ -36,7 +36,7 @@ fn a_password_is_changed_under_load_and_no_link_or_client_is_refused() {
     old.wait_for_more(SOME).unwrap();
     let changed = Instant::now();
     give(&stage, NEW).unwrap();
-    wait_until("all take the new password", HEAL_LIMIT, || {
+    wait_until("all instances accept the new password", HEAL_LIMIT, || {
         links_hold(&endpoints, OLD, &links);
         endpoints
             .iter()
@@ -53,7 +53,7 @@ fn a_password_is_changed_under_load_and_no_link_or_client_is_refused() {
         clients.wait_for_more(SOME).unwrap();
     }
 
-    wait_until("no instance takes the old password", HEAL_LIMIT, || {
+    wait_until("no instance accepts the old password", HEAL_LIMIT, || {
         links_hold(&endpoints, NEW, &links);
         for endpoint in &endpoints {
             answers(*endpoint, NEW).unwrap();
@@ -111,11 +111,11 @@ fn answers(endpoint: Instance, password: &'static str) -> Result<()> {
     Ok(())
 }
 
-/// How a client is refused; one that is not is an error.
+/// Returns the error that a client gets. Fails if the client is accepted.
 fn refused(endpoint: Instance) -> Result<String> {
     let answer = endpoint.ask::<String>(&["PING"]);
     let Err(error) = answer else {
-        anyhow::bail!("{endpoint} still takes it")
+        anyhow::bail!("{endpoint} still accepts the old password")
     };
     let told = format!("{error:#}");
     let is_about_it = ["WRONGPASS", "NOAUTH", "assword"];
@@ -123,7 +123,7 @@ fn refused(endpoint: Instance) -> Result<String> {
     Ok(told)
 }
 
-/// Of each instance, how often each link it dials was made.
+/// For each instance, the number of connects of each outgoing link.
 type Links = BTreeMap<String, BTreeMap<String, u64>>;
 
 fn links_of(endpoints: &[Instance], password: &'static str) -> Result<Links> {
@@ -206,7 +206,7 @@ fn a_password_that_was_changed_while_no_operator_ran_disturbs_no_client() {
     give(&stage, OLD).unwrap();
     pair.wait_until_ready().unwrap();
     give(&stage, NEW).unwrap();
-    wait_until("all take the new password", HEAL_LIMIT, || {
+    wait_until("all instances accept the new password", HEAL_LIMIT, || {
         endpoints
             .iter()
             .try_for_each(|endpoint| answers(*endpoint, NEW))

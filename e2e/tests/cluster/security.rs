@@ -1,5 +1,5 @@
-//! The operator and what it makes live with the least: restricted pods, a read-only root, roles of one
-//! namespace; and a budget that holds an eviction until the role has moved.
+//! Least privilege: restricted pods, a read-only root file system and namespaced Roles. Also, a disruption budget
+//! delays an eviction until the primary has moved.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -97,7 +97,7 @@ fn only_roles_of_this_namespace(stage: &Stage) {
             "a role for everything: {rule:?}"
         );
     }
-    // Nodes belong to no namespace: to see that one is cordoned or gone takes a right of the cluster.
+    // Nodes are cluster-scoped, so watching them needs a cluster-wide permission.
     let client = stage.cluster().client();
     let of_cluster = stage.cluster().run(async {
         let roles: Api<ClusterRole> = Api::all(client);
@@ -113,7 +113,7 @@ fn only_roles_of_this_namespace(stage: &Stage) {
         assert!(
             rule.resources.as_deref() == Some(&["nodes".to_owned()])
                 && rule.verbs.iter().all(reads),
-            "a right of the whole cluster: {rule:?}"
+            "a cluster-wide permission: {rule:?}"
         );
     }
 }
@@ -125,7 +125,7 @@ fn budgets(stage: &Stage) -> BTreeMap<String, PodDisruptionBudget> {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_budget_holds_an_eviction_until_the_role_has_moved() {
+fn a_budget_delays_an_eviction_until_the_primary_has_moved() {
     let stage = Stage::begin("security budget").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
@@ -167,11 +167,11 @@ fn a_budget_holds_an_eviction_until_the_role_has_moved() {
             Ok(_) => Ok(()),
             Err(error) => {
                 refused += 1;
-                // A drain cordons the node first, which is what moves the role.
+                // A drain first cordons the node, which triggers the switchover.
                 if refused == 1 {
                     ensure!(
                         pair.pod_id(&master.name)? == before,
-                        "it went in spite of the budget"
+                        "the pod was evicted despite the budget"
                     );
                     pair.request("switchover", "a")?;
                 }
@@ -182,8 +182,8 @@ fn a_budget_holds_an_eviction_until_the_role_has_moved() {
     .unwrap();
     let admitted = begun.elapsed();
     assert!(refused > 0, "the master of a slot was evicted at once");
-    wait_until("another pod has its place", EVICT_LIMIT, || {
-        ensure!(pair.pod_id(&master.name)? != before, "it is the same");
+    wait_until("the pod is replaced", EVICT_LIMIT, || {
+        ensure!(pair.pod_id(&master.name)? != before, "the pod is unchanged");
         Ok(())
     })
     .unwrap();

@@ -1,4 +1,4 @@
-//! Busy loops take nearly all CPU of the machine, and resources with default settings stay as they are.
+//! Resources with default settings remain stable while busy loops take nearly all CPU.
 
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Shared parts of the failure stories: a pair under load, a fault, and what has to follow.
+//! Shared parts of the failure stories: a pair under load, a fault, and the checks afterwards.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use tandem_e2e::cluster::{Clients, Deployed, Operator, Pair, Stage, wait_until};
 /// Acknowledged writes to each service that make up a load.
 pub(crate) const SOME: u64 = 200;
 
-/// Runs a story with two operators and a usual pair.
+/// Runs a story with two operators and a default pair.
 pub(crate) fn with_pair(name: &'static str, story: impl FnOnce(&Stage, &Operator, &Pair)) {
     let stage = Stage::begin(name).unwrap();
     let operator = Operator::install(&stage).unwrap();
@@ -25,11 +25,11 @@ pub(crate) fn with_pair(name: &'static str, story: impl FnOnce(&Stage, &Operator
 pub(crate) struct Outage {
     /// Time without an acknowledgement on `-rw`.
     pub(crate) rw: Duration,
-    /// The same on the slot's service.
+    /// Time without an acknowledgement on the slot's Service.
     pub(crate) slot: Duration,
 }
 
-/// Hurts the master of a slot under load; `after` is done once the slot is served again. Checks that the
+/// Injects a fault into a slot's primary under load, and calls `after` once the slot is served again. Checks that the
 /// pair heals, that status and report agree, that `-rw` follows, and that nothing is lost.
 pub(crate) fn survive(
     pair: &Pair,
@@ -64,12 +64,12 @@ pub(crate) fn survive(
             ensure!(
                 lost == (&*before.slot, &*before.name)
                     || (!peer_stays && lost == (&*peer.slot, &*peer.name)),
-                "the status tells of another failover: {last:?}"
+                "the status reports another failover: {last:?}"
             );
             if was_writer && peer_stays && last.rw_outage_ms.is_some() {
                 let status = pair.status()?;
                 let behind = target(&status, "rw");
-                // It waits for the successor if the peer lacks writes.
+                // `-rw` waits for the successor if the peer lacks writes.
                 let masters = [Some(peer.name.as_str()), Some(last.to.as_str())];
                 ensure!(masters.contains(&behind.as_deref()), "-rw is on {behind:?}");
             }
@@ -124,8 +124,7 @@ pub(crate) fn epochs(status: &DoubleMasterStatus) -> Result<(u64, u64)> {
     Ok((master(status, "a")?.epoch, master(status, "b")?.epoch))
 }
 
-/// Goes through a disturbance under load that is no reason for a failover, and checks that there was
-/// none and that nothing is lost.
+/// Runs a harmless disturbance under load, and checks that it causes no failover and loses nothing.
 pub(crate) fn shrug_off(
     pair: &Pair,
     what: &str,
@@ -154,12 +153,12 @@ pub(crate) fn shrug_off(
     pair.nothing_is_lost(&told.ledger())
 }
 
-/// Lets time pass that a story is about.
+/// Sleeps, in a story that tests the passing of time.
 pub(crate) fn pass(time: Duration) {
     std::thread::sleep(time);
 }
 
-/// The instances of a group that are not its master.
+/// Returns the replicas of a group.
 pub(crate) fn replicas_of<K: Deployable>(
     deployed: &Deployed<'_, K>,
     slot: &str,
@@ -170,7 +169,7 @@ pub(crate) fn replicas_of<K: Deployable>(
     Ok(members)
 }
 
-/// Waits until a pod is another one than `id` was.
+/// Waits until a pod has a uid other than `id`.
 pub(crate) fn wait_for_another_pod<K: Deployable>(
     deployed: &Deployed<'_, K>,
     name: &str,
@@ -178,7 +177,7 @@ pub(crate) fn wait_for_another_pod<K: Deployable>(
 ) -> Result<()> {
     wait_until(&format!("another pod {name}"), HEAL_LIMIT, || {
         let now = deployed.pod_id(name)?;
-        ensure!(now != id, "it is the same pod");
+        ensure!(now != id, "the pod is unchanged");
         Ok(())
     })
 }

@@ -86,7 +86,7 @@ fn a_volume_resumes_its_links_only_in_its_own_deployment() {
     wait_for_peer(&b, LinkState::Streaming);
     b.stop().unwrap();
 
-    // A volume without a name, as older releases leave it, may be a copy. It joins when it is told to.
+    // A volume without a deployment name, from an older release, may be a copy. It joins only on command.
     start_in(&mut b, "shop/dm");
     waits(&b);
     promote(&b);
@@ -97,7 +97,7 @@ fn a_volume_resumes_its_links_only_in_its_own_deployment() {
     let mut copy = copy_of(&b);
     start_in(&mut copy, "staging/dm");
     waits(&copy);
-    // Nor do they meet by accident, when one of them gets a former address of the other.
+    // They also stay apart when one of them gets a former address of the other.
     promote(&copy);
     link(&copy, &a, "1");
     link(&a, &copy, "2");

@@ -33,13 +33,13 @@ fn causes_a_failover(story: &Story, fault: &str, cause: &str) {
 
 #[test]
 #[ignore = "needs strace"]
-fn a_master_whose_disk_hangs_is_replaced() {
+fn a_primary_whose_disk_hangs_is_replaced() {
     causes_a_failover(&Story::begin(), "delay_enter=600s", "hung");
 }
 
 #[test]
 #[ignore = "needs strace"]
-fn a_master_whose_disk_becomes_read_only_is_replaced() {
+fn a_primary_whose_disk_becomes_read_only_is_replaced() {
     causes_a_failover(&Story::begin(), "error=EROFS", "poisoned");
 }
 

@@ -1,4 +1,4 @@
-//! A master that hangs and goes on later: it finds its slot taken, and runs none of the writes that have waited.
+//! A primary that hangs and later resumes. It finds that it was replaced, and runs none of the buffered writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,11 +16,11 @@ use super::support::{
     wait_until_restored, writer,
 };
 
-/// Writes that are on their way when the process stops.
+/// Number of writes that are in flight while the process is suspended.
 const LATE_WRITES: usize = 200;
 
 #[test]
-fn a_master_that_hung_does_not_keep_its_slot_and_runs_no_late_write() {
+fn a_primary_that_hung_loses_its_role_and_runs_no_buffered_write() {
     let story = Story::begin();
     let local = pair();
     let endpoints = ["rw", "a", "b"].map(|suffix| local.service(suffix).unwrap());
@@ -33,7 +33,7 @@ fn a_master_that_hung_does_not_keep_its_slot_and_runs_no_late_write() {
     late.ask(["PING"]).unwrap();
 
     local.signal(&old.name, Signal::STOP).unwrap();
-    // The kernel takes them; the process reads them first thing when it goes on.
+    // The kernel buffers the writes, and the process reads them as soon as it resumes.
     for number in 0..LATE_WRITES {
         late.queue([
             "SET",
@@ -47,7 +47,7 @@ fn a_master_that_hung_does_not_keep_its_slot_and_runs_no_late_write() {
     assert_eq!(target(&local, &old.slot).as_ref(), Some(&new.name));
     several_have_lost_it(&local, &old);
     writers.wait_for_more(500).unwrap();
-    // By its id of before: it says nothing now.
+    // Use the process id from before, because the suspended instance reports nothing.
     send(old.pid.unwrap(), Signal::CONT).unwrap();
 
     match late.read() {
@@ -66,7 +66,7 @@ fn a_master_that_hung_does_not_keep_its_slot_and_runs_no_late_write() {
     assert_eq!(
         report.member(&old.name).unwrap().pid,
         old.pid,
-        "the same process goes on"
+        "the same process keeps running"
     );
     writers.wait_for_more(500).unwrap();
     let ledger = writers.finish().unwrap();
@@ -80,7 +80,7 @@ fn a_master_that_hung_does_not_keep_its_slot_and_runs_no_late_write() {
 }
 
 #[test]
-fn a_master_that_hangs_for_good_is_killed_and_comes_back_as_a_replica() {
+fn a_primary_that_stays_hung_is_killed_and_returns_as_a_replica() {
     let story = Story::begin();
     let directory = tandem_e2e::process::ScratchDirectory::new(None).unwrap();
     let manifest = directory.path().join("impatient.yaml");
@@ -102,7 +102,7 @@ fn a_master_that_hangs_for_good_is_killed_and_comes_back_as_a_replica() {
     nothing_is_lost(&story, &local, &ledger);
 }
 
-/// The report names who had lost the old master: the operator, and one that replicates with it.
+/// Checks that the report names two witnesses of the failure: the operator, and a replica or peer.
 fn several_have_lost_it(local: &Local, old: &Member) {
     let report = local.report().unwrap().last_failover_report.unwrap();
     assert_eq!(report["old"], old.name.as_str());
@@ -133,7 +133,7 @@ fn wait_until_fenced(endpoint: Instance, epoch: u64) {
     .unwrap();
 }
 
-/// Each epoch of the group has one writer, by the origins of all records that an instance holds.
+/// Checks that each epoch of the group has one writer, judging by the origins of an instance's records.
 fn one_owner_each(instance: Instance, server_id: u32, old_epoch: u64, new_epoch: u64) {
     let mut owners: BTreeMap<u64, BTreeSet<String>> = BTreeMap::new();
     for row in &instance.status().unwrap().databases[0].version_vector {

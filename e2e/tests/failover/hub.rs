@@ -20,7 +20,7 @@ const MEMBERS: [&str; 3] = ["bj", "tj", "sh"];
 /// Keeps hung processes alive for as long as a story needs them.
 const PATIENT: &str = "  failover: {probeIntervalMs: 100, hangTimeoutMs: 500, linkTimeoutMs: 500, restartHungMs: 120000}\n";
 
-/// Three members and a hub of three instances, ready.
+/// Starts three members and a hub of three instances, and waits until they are ready.
 fn cluster() -> Local {
     Local::start("hub-cluster.yaml", TIMEOUT_FACTOR).unwrap()
 }
@@ -52,7 +52,7 @@ fn of_group<'r>(report: &'r Report, group: &str) -> Vec<&'r Member> {
     members.filter(|member| member.slot == group).collect()
 }
 
-/// Waits until a write at one member is read at another one; gives how long that took.
+/// Waits until a write at one member is visible at another, and returns the delay.
 fn forwarding(from: Instance, to: Instance, key: &str) -> Duration {
     let begun = std::time::Instant::now();
     from.ask::<String>(&["SET", key, "1"]).unwrap();
@@ -64,7 +64,7 @@ fn forwarding(from: Instance, to: Instance, key: &str) -> Duration {
     begun.elapsed()
 }
 
-/// Nothing is lost, and no member took over the data of another one as a whole.
+/// Checks that nothing is lost, and that no member needed a full resync.
 fn nothing_is_lost_or_copied(story: &Story, local: &Local, ledger: &Ledger) {
     nothing_is_lost(story, local, ledger);
     let report = local.report().unwrap();

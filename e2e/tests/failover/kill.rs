@@ -1,4 +1,4 @@
-//! A master that ends: its replica takes the slot, `-rw` moves, and what it alone held comes back with its disk.
+//! A primary dies. Its replica is promoted, `-rw` moves, and its unreplicated writes are recovered from its disk.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::support::{
     writer,
 };
 
-/// Ends the writer of `-rw` by `end` while clients write to all services; checks all that follows.
+/// Calls `end` on the master that serves `-rw` while clients write to all Services, and checks the recovery.
 fn survive(story: &Story, end: impl Fn(&Local, &Member)) {
     let local = pair();
     let endpoints = ["rw", "a", "b"].map(|suffix| local.service(suffix).unwrap());
@@ -46,7 +46,7 @@ fn survive(story: &Story, end: impl Fn(&Local, &Member)) {
     ));
 }
 
-/// An empty replica waits for the old master's disk instead of taking its place.
+/// Waits until the replicas have data. An empty replica would wait for the old primary's disk, and not be promoted.
 fn replicas_hold_data(local: &Local) {
     wait_for("keys on every replica", HEAL_TIMEOUT, || {
         let counts: Vec<u64> = local
@@ -60,7 +60,7 @@ fn replicas_hold_data(local: &Local) {
 }
 
 #[test]
-fn a_killed_master_is_replaced_and_loses_nothing() {
+fn a_killed_primary_is_replaced_and_loses_nothing() {
     let story = Story::begin();
     survive(&story, |local, old| {
         local.signal(&old.name, Signal::KILL).unwrap();
@@ -68,10 +68,10 @@ fn a_killed_master_is_replaced_and_loses_nothing() {
 }
 
 #[test]
-fn a_master_that_exits_is_replaced_and_loses_nothing() {
+fn a_primary_that_exits_is_replaced_and_loses_nothing() {
     let story = Story::begin();
     survive(&story, |_, old| {
-        // The connection ends instead of an answer.
+        // The server closes the connection without a reply.
         old.instance().unwrap().ask::<String>(&["SHUTDOWN"]).ok();
     });
 }
@@ -154,7 +154,7 @@ fn a_killed_replica_comes_back_without_a_failover() {
     assert!(after.last_failover_report.is_none());
     assert!(
         ledger.longest_gap() < Duration::from_secs(5),
-        "writes went on"
+        "writes continued"
     );
     nothing_is_lost(&story, &local, &ledger);
 }

@@ -1,4 +1,4 @@
-//! A master fails while its replicas lack some of its writes.
+//! A primary fails while its replicas lack some of its writes.
 
 use rustix::process::Signal;
 use tandem_e2e::story::Story;
@@ -10,9 +10,9 @@ use super::support::{
     HEAL_TIMEOUT, light_load, nothing_is_lost, pair, set_cut, wait_until_restored,
 };
 
-/// Cuts off `behind` of two replicas, and kills the master together with the others.
+/// Cuts off `behind` of the two replicas, and kills the primary together with the remaining ones.
 fn lose_all_that_are_ahead(story: &Story, behind: usize) {
-    // Without `durableAcks`, with which a master whose replicas are all cut off would not get ahead of them.
+    // `durableAcks` is off, because it would keep the primary from getting ahead when all replicas are cut off.
     let (local, _edit) = start(
         "DoubleMaster",
         "replicasPerMaster: 2, config: {appendfsync: always}",
@@ -58,17 +58,17 @@ fn lose_all_that_are_ahead(story: &Story, behind: usize) {
 }
 
 #[test]
-fn a_master_killed_with_its_best_replica_loses_nothing() {
+fn a_primary_killed_with_its_best_replica_loses_nothing() {
     lose_all_that_are_ahead(&Story::begin(), 1);
 }
 
 #[test]
-fn a_master_killed_while_all_replicas_are_cut_off_loses_nothing() {
+fn a_primary_killed_while_all_replicas_are_cut_off_loses_nothing() {
     lose_all_that_are_ahead(&Story::begin(), 2);
 }
 
 #[test]
-fn a_master_killed_during_the_full_resync_of_its_replica_loses_nothing() {
+fn a_primary_killed_during_the_full_resync_of_its_replica_loses_nothing() {
     let story = Story::begin();
     let local = pair();
     let load = Load::new("k", 0..30_000);

@@ -26,7 +26,7 @@ fn wait_for_reason(local: &Local, reason: &str) {
 }
 
 #[test]
-fn a_fenced_master_leaves_all_its_writes_behind_and_returns_as_a_replica() {
+fn a_fenced_primary_hands_over_all_its_writes_and_returns_as_a_replica() {
     let story = Story::begin();
     let (local, edit) = start("DoubleMaster", "replicasPerMaster: 1");
     let (writers, old) = (light_load(&local, &["a", "b"]), writer(&local));
@@ -78,7 +78,7 @@ fn a_hub_cluster_hibernates_under_load_and_resumes_without_a_full_resync() {
 }
 
 #[test]
-fn with_failover_paused_a_killed_master_gets_its_role_back() {
+fn with_failover_paused_a_killed_primary_gets_its_role_back() {
     let story = Story::begin();
     let (local, edit) = start("DoubleMaster", "replicasPerMaster: 1");
     edit("pauseFailover: true");

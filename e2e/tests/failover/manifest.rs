@@ -1,4 +1,4 @@
-//! Manifests and places that cannot be used: an end at once, with the field and the remedy.
+//! An unusable manifest, directory or port makes `tandem local` exit immediately, naming the field and the remedy.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -43,7 +43,7 @@ impl Attempt {
             .unwrap()
     }
 
-    /// Runs it; it must end with 1 and a reason that has all of `wanted`.
+    /// Runs `tandem local`, which must exit with 1 and a message that contains all of `wanted`.
     fn fails(&self, words: &[&str], data: &Path, wanted: &[&str]) {
         let output = self.run(words, data);
         let error = String::from_utf8(output.stderr).unwrap();
@@ -145,7 +145,7 @@ fn a_manifest_that_cannot_be_used_is_refused_before_anything_is_touched() {
 }
 
 #[test]
-fn a_server_that_refuses_its_configuration_is_shown_with_its_own_words() {
+fn a_configuration_error_of_a_server_is_shown_verbatim() {
     let _story = Story::begin();
     let attempt = Attempt::on(&format!("{HEAD}spec: {{config: {{no-such-key: '1'}}}}\n"));
     let base = ports::free_base().unwrap().to_string();
@@ -157,7 +157,7 @@ fn a_server_that_refuses_its_configuration_is_shown_with_its_own_words() {
 }
 
 #[test]
-fn a_place_that_cannot_be_used_is_named() {
+fn an_unusable_directory_or_port_is_named() {
     let _story = Story::begin();
     let attempt = Attempt::on(&format!("{HEAD}spec: {{}}\n"));
     let base = ports::free_base().unwrap();
@@ -190,7 +190,7 @@ fn a_place_that_cannot_be_used_is_named() {
         "mine"
     );
 
-    // Of a service, of an instance, and of its links.
+    // The port of a Service, a client port, and a link port.
     for (offset, what) in [(0, "dm-rw"), (11, "dm-a-0"), (2021, "dm-b-0")] {
         let taken = TcpListener::bind(("127.0.0.1", base + offset)).unwrap();
         let address = format!("127.0.0.1:{}", base + offset);

@@ -1,4 +1,4 @@
-//! How long `-rw` is away, as a client sees it: printed, not asserted.
+//! Measures the outage of `-rw` that a client sees. The result is printed, not asserted.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::support::{
     measuring_timeout_factor, new_master, nothing_is_lost, wait_until_restored, writer,
 };
 
-/// Writers whose pause is short against the gaps of 20 ms and more that a ledger notes.
+/// The pause is short compared with 20 ms, the shortest gap that a ledger records.
 const PACE: Pace = Pace {
     pause: Duration::from_millis(1),
     timeout: Duration::from_secs(5),
@@ -56,7 +56,7 @@ fn measure(story: &Story, rounds: usize, hurt: impl Fn(&Local, &Member)) {
     nothing_is_lost(story, &local, &all);
 }
 
-/// Hurts the writer of `-rw` once; gives the longest time without an acknowledgement.
+/// Injects one fault into the master that serves `-rw`, and returns the longest time without an acknowledgement.
 fn one_round(
     local: &Local,
     round: usize,

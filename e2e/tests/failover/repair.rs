@@ -1,4 +1,4 @@
-//! Data that is gone, and links that lost their place: rebuilt automatically.
+//! Automatic repair of instances that have lost their data or need purged log.
 
 use anyhow::Result;
 use rustix::process::Signal;
@@ -34,10 +34,10 @@ fn a_replica_without_its_data_is_rebuilt() {
 }
 
 #[test]
-fn a_master_without_its_data_is_replaced_and_rebuilt() {
+fn a_primary_without_its_data_is_replaced_and_rebuilt() {
     let story = Story::begin();
     let local = pair();
-    // Unreplicated writes are lost with the disk: writes end first.
+    // Stop writing first, because unreplicated writes are lost with the disk.
     let writers = Writers::start("v", &[local.service("a").unwrap()], 2, Pace::default());
     writers.wait_for_more(1000).unwrap();
     let ledger = writers.finish().unwrap();
@@ -73,7 +73,7 @@ fn a_lone_master_without_its_data_is_rebuilt_from_its_peer() {
     nothing_is_lost(&story, &local, &ledger);
 }
 
-/// A pair whose logs are short, and which gives hung processes time.
+/// Starts a pair with short log retention and a long timeout for hung processes.
 fn pair_with_short_logs(directory: &ScratchDirectory) -> Local {
     let manifest = directory.path().join("short-logs.yaml");
     let text = "apiVersion: tandem.dev/v1alpha1\nkind: DoubleMaster\nmetadata: {name: dm}\n\
@@ -84,24 +84,24 @@ fn pair_with_short_logs(directory: &ScratchDirectory) -> Local {
     Local::start_file(&manifest, TIMEOUT_FACTOR).unwrap()
 }
 
-/// More than the logs of that pair keep, and more than connections hold on their way.
+/// Returns a load that exceeds both the log retention of that pair and the socket buffers.
 fn more_than_is_kept() -> Load {
     Load::new("purged", 0..30_000).with_value_bytes(1000)
 }
 
-/// Whether an instance's log is as short as it may be.
+/// Whether an instance has purged its log down to the retention limit.
 fn has_purged(local: &Local, name: &str) -> Result<bool> {
     let log = local.data().join(format!("instances/{name}/data/db0/log"));
     let mut bytes = 0;
     for file in std::fs::read_dir(log)? {
-        // It may be purged this moment.
+        // The file may be purged concurrently.
         bytes += file?.metadata().map_or(0, |found| found.len());
     }
     Ok(bytes < 4 << 20)
 }
 
 #[test]
-fn a_slot_that_lost_its_place_gets_an_automatic_full_resync() {
+fn a_slot_that_needs_purged_log_gets_an_automatic_full_resync() {
     let story = Story::begin();
     let directory = ScratchDirectory::new(None).unwrap();
     let local = pair_with_short_logs(&directory);
@@ -127,7 +127,7 @@ fn a_slot_that_lost_its_place_gets_an_automatic_full_resync() {
         send(member.pid.unwrap(), Signal::CONT).unwrap();
     }
     let asked = wait_for(
-        "the full resync in the runtime's words",
+        "the full resync in the runtime's output",
         HEAL_TIMEOUT,
         || Ok(local.output().contains("that the log of").then_some(())),
     );
@@ -142,7 +142,7 @@ fn a_slot_that_lost_its_place_gets_an_automatic_full_resync() {
 }
 
 #[test]
-fn a_replica_that_lost_its_place_gets_its_full_resync() {
+fn a_replica_that_needs_purged_log_gets_a_full_resync() {
     let story = Story::begin();
     let directory = ScratchDirectory::new(None).unwrap();
     let local = pair_with_short_logs(&directory);

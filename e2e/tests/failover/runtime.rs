@@ -1,4 +1,4 @@
-//! The end of `tandem local` itself, asked for or not, and its next start.
+//! Shutdowns, crashes and restarts of `tandem local` itself.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -52,7 +52,7 @@ fn a_killed_runtime_finds_its_instances_again() {
 }
 
 #[test]
-fn what_died_or_hung_while_the_runtime_was_away_is_replaced() {
+fn instances_that_failed_while_the_runtime_was_down_are_replaced() {
     let story = Story::begin();
     let mut local = pair();
     let writers = Writers::start("d", &[local.service("rw").unwrap()], 1, Pace::default());
@@ -74,7 +74,7 @@ fn what_died_or_hung_while_the_runtime_was_away_is_replaced() {
 }
 
 #[test]
-fn a_second_runtime_on_a_directory_ends_with_the_reason() {
+fn a_second_runtime_on_a_directory_exits_with_the_reason() {
     let _story = Story::begin();
     let local = pair();
     let pid = local.report().unwrap().runtime_pid.unwrap();
@@ -109,7 +109,7 @@ fn signals_end_everything_and_the_next_start_continues() {
     let writers = Writers::start("s", &[local.service("rw").unwrap()], 2, Pace::default());
     writers.wait_for_more(500).unwrap();
     let ledger = writers.finish().unwrap();
-    // The roles are no longer those of the beginning: they have to be kept, not reassigned.
+    // The roles now differ from the initial ones. The restart must keep them.
     let moved = writer(&local);
     send(moved.pid.unwrap(), Signal::KILL).unwrap();
     super::support::wait_until_restored(&local, &moved.slot, moved.epoch);
@@ -161,7 +161,7 @@ fn signals_end_everything_and_the_next_start_continues() {
 }
 
 #[test]
-fn a_hung_instance_does_not_hold_up_the_end() {
+fn a_hung_instance_does_not_delay_the_shutdown() {
     let _story = Story::begin();
     let mut local = pair();
     let hung = writer(&local);

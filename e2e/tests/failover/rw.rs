@@ -1,4 +1,4 @@
-//! The clients of `-rw` write to one master at a time, and requests that they have given up undo nothing.
+//! The clients of `-rw` write to one master at a time, and their abandoned requests overwrite no later writes.
 
 use rustix::process::Signal;
 use tandem_e2e::client::{Client, wait_for};
@@ -67,7 +67,7 @@ fn a_master_that_lost_rw_while_it_hung_runs_none_of_the_requests_in_its_sockets(
     let mut left = [(); 3].map(|()| connect(service.address()));
     wait_until_equal(&local.instances().unwrap(), HEAL_TIMEOUT).unwrap();
 
-    // With its replica, so that it stays a master.
+    // Suspend its replica too, so that no failover replaces it.
     let mut group = local.report().unwrap().members;
     group.retain(|member| member.slot == old.slot);
     let signal_all = |signal| {

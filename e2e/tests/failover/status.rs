@@ -13,7 +13,7 @@ fn status_names_members_services_and_the_last_failover_even_when_stopped() {
     let fresh = status_json(&local);
     assert!(
         fresh.get("lastFailover").is_none(),
-        "a first primary is no failover"
+        "the first promotion is not a failover"
     );
     members_are_told(&fresh);
     services_are_told(&fresh);

@@ -1,4 +1,4 @@
-//! Shared parts of the failover stories: a pair at the pace of this machine, and the end of each story.
+//! Shared parts of the failover stories: a pair with timeouts that suit this machine, and the final checks.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,13 +9,13 @@ use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::local::{Member, Report, send};
 use tandem_e2e::story::{Ledger, Local, Story, Writers, wait_until_equal};
 
-/// How long a group may take to be whole again.
+/// Timeout for a group to recover.
 pub(crate) const HEAL_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Factor on the detection intervals: a process that a busy machine leaves waiting is not hung.
+/// Factor for the detection intervals, so that a process on a busy machine is not considered hung.
 pub(crate) const TIMEOUT_FACTOR: u64 = 3;
 
-/// Set where machines are busy with other things; measurements, too, then take their time.
+/// Set in CI, where machines are busy. Measurements then use the longer timeouts, too.
 const CI_VARIABLE: &str = "TANDEM_CI";
 
 /// Returns the timeout factor for measurements, which is 1 except in CI.
@@ -26,7 +26,7 @@ pub(crate) fn measuring_timeout_factor() -> u64 {
     }
 }
 
-/// A pair with one replica behind each master, ready.
+/// Starts a pair with one replica per primary, and waits until it is ready.
 pub(crate) fn pair() -> Local {
     Local::start("double-master.yaml", TIMEOUT_FACTOR).unwrap()
 }
@@ -37,7 +37,7 @@ pub(crate) fn writer(local: &Local) -> Member {
     local.report().unwrap().member(&name).unwrap().clone()
 }
 
-/// Where a service points, by `tandem status`.
+/// Returns the target of a Service, according to `tandem status`.
 pub(crate) fn target(local: &Local, suffix: &str) -> Option<String> {
     let status = status_json(local);
     let services = status["services"].as_array().unwrap();
@@ -55,7 +55,7 @@ pub(crate) fn status_json(local: &Local) -> serde_json::Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-/// Runs the binary with a path as its last word.
+/// Runs the binary with a path as its last argument.
 pub(crate) fn tandem(words: &[&str], path: &Path) -> std::process::Output {
     std::process::Command::new(tandem_e2e::story::binary::path().unwrap())
         .args(words)
@@ -95,7 +95,7 @@ pub(crate) fn wait_until_restored(local: &Local, slot: &str, epoch: u64) -> Repo
     local.wait_until_ready().unwrap()
 }
 
-/// Waits until another instance of the slot is its master, by its own word and by its service.
+/// Waits until another instance is the slot's primary, according to both that instance and the Service.
 pub(crate) fn new_master(local: &Local, old: &Member) -> Member {
     let what = format!("another master of slot {}", old.slot);
     let report = local
@@ -114,7 +114,7 @@ pub(crate) fn new_master(local: &Local, old: &Member) -> Member {
     new
 }
 
-/// Nothing acknowledged is missing anywhere, and all instances hold the same.
+/// Checks that all instances have the same data, including every acknowledged write.
 pub(crate) fn nothing_is_lost(story: &Story, local: &Local, ledger: &Ledger) {
     local.wait_until_ready().unwrap();
     let instances = local.instances().unwrap();
@@ -154,13 +154,13 @@ pub(crate) fn light_load(local: &Local, suffixes: &[&str]) -> Writers {
     writers
 }
 
-/// Cuts an instance off from the others, or ends that.
+/// Cuts an instance off from the others, or reconnects it.
 pub(crate) fn set_cut(member: &Member, is_cut: bool) {
     let words = ["DEBUG", "CUT-LINKS", if is_cut { "600000" } else { "0" }];
     member.instance().unwrap().ask::<()>(&words).unwrap();
 }
 
-/// Kills an instance for good, as far as its data goes: the data are away before it starts again.
+/// Kills an instance, and removes its data before it is restarted.
 pub(crate) fn lose_disk(local: &Local, member: &Member) {
     let data = local
         .data()

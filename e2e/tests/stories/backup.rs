@@ -89,7 +89,7 @@ fn all_types_and_the_functions_reach_every_instance_of_a_new_pair() -> Result<()
 }
 
 #[test]
-fn a_backup_is_the_database_as_of_one_moment() -> Result<()> {
+fn a_backup_is_a_point_in_time_snapshot() -> Result<()> {
     let _story = Story::begin();
     let old = Server::start(&[("binlog-file-size", "1mb"), ("expire-logs-nums", "1")])?;
     let new = Server::start(&[])?;
@@ -114,7 +114,7 @@ fn a_backup_is_the_database_as_of_one_moment() -> Result<()> {
 }
 
 #[test]
-fn a_restore_that_cannot_give_the_saved_data_changes_nothing() -> Result<()> {
+fn a_restore_that_cannot_reproduce_the_data_changes_nothing() -> Result<()> {
     let _story = Story::begin();
     let [old, new] = [
         Server::start(&[("server-id", "1")])?,

@@ -59,7 +59,7 @@ fn a_replica_comes_up_refuses_writes_and_flushes_in_order() -> Result<()> {
     Ok(())
 }
 
-/// The longest difference of what is left to live, in milliseconds, over these keys.
+/// Returns the largest difference between the TTLs of these keys on two instances, in milliseconds.
 fn ttl_difference(a: Instance, b: Instance, keys: &[String]) -> Result<i64> {
     let mut longest = 0;
     for key in keys {
@@ -72,7 +72,7 @@ fn ttl_difference(a: Instance, b: Instance, keys: &[String]) -> Result<i64> {
 }
 
 #[test]
-fn keys_end_equally_and_large_ttls_do_not_drift_under_delay() -> Result<()> {
+fn keys_expire_alike_and_large_ttls_do_not_drift_under_delay() -> Result<()> {
     let story = Story::begin();
     let primary = Server::start(PRIMARY)?;
     let proxy = Proxy::to_links_of(primary.port())?;
@@ -105,7 +105,7 @@ fn keys_end_equally_and_large_ttls_do_not_drift_under_delay() -> Result<()> {
     let there: i64 = r.ask(&["EXISTS", "short", "millis"])?;
     ensure!(
         there == 2,
-        "{there} of 2 keys are on the replica before their end"
+        "{there} of 2 keys are on the replica before they expire"
     );
     let drift = ttl_difference(p, r, &long)?;
     story.says(format_args!(
@@ -132,17 +132,17 @@ fn keys_end_equally_and_large_ttls_do_not_drift_under_delay() -> Result<()> {
             "`{key}` went {late} ms after its end"
         );
     }
-    wait_for("a sweep of what has ended", TIMEOUT, || {
+    wait_for("a sweep of the expired keys", TIMEOUT, || {
         Ok((p.keys()? == 20 && r.keys()? == 20).then_some(()))
     })
 }
 
 #[test]
-fn a_transaction_is_one_unit_and_a_replica_aborts_writing_ones() -> Result<()> {
+fn a_transaction_replicates_atomically_and_a_replica_aborts_one_that_writes() -> Result<()> {
     let story = Story::begin();
     let primary = Server::start(PRIMARY)?;
     let proxy = Proxy::to_links_of(primary.port())?;
-    // Little at a time, so that a transaction has every chance to arrive in pieces.
+    // Throttle the link, so that transactions are likely to arrive in pieces.
     proxy.throttle(200_000);
     let replica = replica_of(proxy.port(), &[])?;
     let (p, r) = (primary.instance(), replica.instance());

@@ -1,4 +1,4 @@
-//! Disk faults and crashes: nothing acknowledged is lost, nothing damaged is served.
+//! Disk faults and crashes: no acknowledged write is lost, and no damaged data is served.
 
 mod bytes;
 mod disk;

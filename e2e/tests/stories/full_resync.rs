@@ -1,4 +1,4 @@
-//! Full resyncs that are interrupted, and targets that are killed in them.
+//! Full resyncs that are interrupted, or during which the receiver is killed.
 
 use std::time::{Duration, Instant};
 
@@ -37,7 +37,7 @@ pub(crate) fn wait_for_purge(primary: &Server) -> Result<()> {
     })
 }
 
-/// Until another half of a second's worth of the state has gone over a throttled link.
+/// Waits until the throttled link has transferred another half second's worth of the state.
 fn wait_for_some_of_the_state(proxy: &Proxy) -> Result<()> {
     let goal = proxy.bytes() + THROTTLE / 2;
     wait_for("a part of the state", TIMEOUT, || {
@@ -104,12 +104,15 @@ fn an_interrupted_full_resync_finishes_by_itself_and_is_never_promoted() -> Resu
         "equal {} ms after the last interruption",
         begun.elapsed().as_millis()
     ));
-    ensure!(replica.instance().status()?.eligible, "whole, so eligible");
+    ensure!(
+        replica.instance().status()?.eligible,
+        "a complete replica is eligible"
+    );
     Ok(())
 }
 
 #[test]
-fn a_target_killed_in_a_full_resync_has_its_old_data_whole() -> Result<()> {
+fn a_receiver_killed_during_a_full_resync_keeps_its_old_data() -> Result<()> {
     let story = Story::begin();
     let primary = Server::start(SHORT_LOG)?;
     let proxy = Proxy::to_links_of(primary.port())?;
@@ -128,7 +131,7 @@ fn a_target_killed_in_a_full_resync_has_its_old_data_whole() -> Result<()> {
 
     let mut ends = Vec::new();
     for point in 0..10_u64 {
-        // The last ones reach the end of the resync and its switch.
+        // The last kills hit the end of the resync, and the switch to the new data.
         proxy.throttle(if point < 6 { THROTTLE } else { 64 * THROTTLE });
         proxy.heal();
         let resyncs = wait_for_full_resync(&target);

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! star        a hub, its replicas, and members behind proxies
-//! exchange    everything is everywhere, once
+//! exchange    every write reaches every member once
 //! away        members that are cut off
 //! trouble     a slow line, a full disk, a damaged log, a cloned volume
 //! outside     a member that can only dial out

@@ -5,10 +5,10 @@
 //! stage         pairs behind proxies, replicas
 //! pair          two masters write
 //! rebuild       a pair is broken, rebuilt, refused
-//! replica       replicas come, go and are promoted
+//! replica       replicas join, leave and are promoted
 //! sentinel      three real Sentinels promote a replica
-//! commands      what replicas do with commands
-//! merge         what concurrent writes give
+//! commands      commands on replicas
+//! merge         results of concurrent writes
 //! durability    kill -9, flipped bytes, full disks, fsync, memory
 //! full_resync   interrupted and killed full resyncs
 //! hub           more than two masters, with a hub between them

@@ -172,7 +172,7 @@ const ROWS: &[Row] = &[
     },
 ];
 
-/// Runs commands separated by `;` on one connection; gives the last reply as text.
+/// Runs commands, separated by `;`, on one connection, and returns the last reply as text.
 fn run(instance: Instance, commands: &str) -> Result<String> {
     let mut connection = instance.connect()?;
     let mut last = redis::Value::Nil;
@@ -235,7 +235,7 @@ fn concurrent_writes_end_as_the_table_says_in_both_delivery_orders() -> Result<(
         for row in ROWS {
             run(b, row.second).context(row.claim)?;
         }
-        // Writes to the masters while one direction only is healed arrive in that order.
+        // Healing one direction first determines the order of delivery.
         pair.proxies[first_healed].heal();
         let (from, to) = ([a, b][first_healed], [b, a][first_healed]);
         from.ask::<String>(&["SET", "arrived", "1"])?;
@@ -249,7 +249,7 @@ fn concurrent_writes_end_as_the_table_says_in_both_delivery_orders() -> Result<(
                 }
             }
         }
-        // The counter goes on from what both have seen.
+        // The counter continues from the merged value.
         run(a, "DECRBY k1 3")?;
         run(b, "INCRBY k1 6")?;
         for instance in [a, b] {

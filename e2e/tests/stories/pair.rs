@@ -10,7 +10,7 @@ use crate::stage::{EQUAL_TIMEOUT, Pair, replica_of, wait_for_value};
 
 const NO_REPLICAS: &str = "double-master-no-replicas.yaml";
 const ONE_REPLICA: &str = "double-master.yaml";
-/// Detection is not what these stories are about.
+/// Long timeouts, because these stories do not test failure detection.
 const TIMEOUT_FACTOR: u64 = 10;
 const CLIENTS: usize = 12;
 const CLIENTS_MANY: usize = 64;
@@ -22,7 +22,7 @@ fn masters_of(local: &Local) -> Result<[Instance; 2]> {
     Ok([a, report.master("b")?.instance()?])
 }
 
-/// Writes two loads at once, each to its own master, and gives the writes per second.
+/// Writes two loads concurrently, one to each master, and returns the writes per second.
 fn write_both(loads: [&Load; 2], masters: [Instance; 2], clients: usize) -> Result<f64> {
     let begun = Instant::now();
     std::thread::scope(|scope| {
@@ -35,8 +35,8 @@ fn write_both(loads: [&Load; 2], masters: [Instance; 2], clients: usize) -> Resu
     Ok(writes as f64 / begun.elapsed().as_secs_f64())
 }
 
-/// Both masters write `keys` each, own ones or the same; in the end all instances are equal, every
-/// key is there, and its value is one that was written to it.
+/// Writes `keys` keys on each master, either distinct or the same. Checks that all instances converge, and that every
+/// key has a value that was written to it.
 fn both_write(
     story: &Story,
     (masters, all): ([Instance; 2], &[Instance]),
@@ -127,7 +127,7 @@ fn delayed_writes_of_the_same_keys_end_equal_and_the_later_one_wins() -> Result<
     for run in 0..2 {
         both_write(&story, (masters, &masters), (run, scaled(200_000), true))?;
     }
-    // Neither has seen the other's write when it writes: the larger stamp wins, so the later one.
+    // The writes are concurrent, so the later timestamp wins.
     pair.delay(Duration::from_millis(400));
     for index in 0..20 {
         let key = format!("late:{index}");
@@ -135,7 +135,10 @@ fn delayed_writes_of_the_same_keys_end_equal_and_the_later_one_wins() -> Result<
         first.ask::<String>(&["SET", &key, "earlier"])?;
         std::thread::sleep(Duration::from_millis(5));
         let unseen: Option<String> = second.ask(&["GET", &key])?;
-        ensure!(unseen.is_none(), "the delay is too short to tell");
+        ensure!(
+            unseen.is_none(),
+            "the delay is too short to make the writes concurrent"
+        );
         second.ask::<String>(&["SET", &key, "later"])?;
     }
     wait_until_equal(&masters, EQUAL_TIMEOUT)?;
@@ -157,7 +160,7 @@ fn writes_of_the_same_keys_on_both_masters_are_equal_on_all_four() -> Result<()>
 }
 
 #[test]
-fn each_write_travels_once_and_nothing_when_idle() -> Result<()> {
+fn each_write_is_sent_once_and_an_idle_pair_sends_no_records() -> Result<()> {
     let story = Story::begin();
     let pair = Pair::start(&[])?;
     let [a, b] = pair.instances();
@@ -182,7 +185,10 @@ fn each_write_travels_once_and_nothing_when_idle() -> Result<()> {
     std::thread::sleep(idle);
     let rate = (pair.proxies[0].bytes() + pair.proxies[1].bytes() - before) / idle.as_secs();
     story.says(format_args!("idle: {rate} bytes/s over both peer links"));
-    ensure!(rate < 4096, "{rate} bytes a second are no keepalive");
+    ensure!(
+        rate < 4096,
+        "{rate} bytes per second are too many for keepalives"
+    );
     for instance in all {
         ensure!(instance.echoes()? == 0, "records were sent back");
     }

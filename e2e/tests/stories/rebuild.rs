@@ -13,7 +13,7 @@ use tandem_proto::status::{LinkKind, LinkState, Role};
 use crate::stage::{EQUAL_TIMEOUT, Pair, TIMEOUT, replica_of, wait_for_value};
 
 const CLIENTS: usize = 12;
-/// A log that keeps little: what is not in the newest segments is gone.
+/// A short log retention, which keeps only the newest segments.
 const SHORT_LOG: &[(&str, &str)] = &[
     ("binlog-file-size", "1mb"),
     ("binlog-size-max", "4mb"),
@@ -38,7 +38,7 @@ fn a_pair_is_rebuilt_from_a_new_instance() -> Result<()> {
     b.stop()?;
     drop(b);
 
-    // The new one copies the group's data, then takes the lost master's place under its id.
+    // The new instance copies the data, and then replaces the lost master under its server id.
     let mut new = replica_of(a.port(), &[])?;
     let copied = wait_until_equal(&[a.instance(), new.instance()], EQUAL_TIMEOUT)?;
     let port = new.port().to_string();
@@ -96,7 +96,7 @@ fn a_restart_during_writes_loses_nothing_and_needs_no_full_resync() -> Result<()
     Ok(())
 }
 
-/// Cuts the pair, lets `b` write a little unseen, and `a` more than its log keeps.
+/// Partitions the pair. `b` then writes a little, and `a` more than its log retains.
 fn outgrow_the_log(pair: &Pair) -> Result<(Load, Load)> {
     let [a, b] = pair.instances();
     let base = Load::new("base", 0..1000);
@@ -107,7 +107,7 @@ fn outgrow_the_log(pair: &Pair) -> Result<(Load, Load)> {
     unseen.write(b, 1)?;
     let many = Load::new("many", 0..scaled(400_000)).with_value_bytes(500);
     many.write(a, CLIENTS)?;
-    // Upkeep purges by itself: the oldest segment goes.
+    // Wait until the background purge has removed the oldest segment.
     let log = pair.masters[0].data().join("db0/log");
     wait_for("a purge of the log", TIMEOUT, || {
         let mut names: Vec<_> = std::fs::read_dir(&log)?
@@ -125,7 +125,7 @@ fn outgrow_the_log(pair: &Pair) -> Result<(Load, Load)> {
 }
 
 #[test]
-fn a_lost_position_is_refused_loudly_and_one_command_heals_it() -> Result<()> {
+fn a_lost_position_is_reported_and_one_command_repairs_it() -> Result<()> {
     let story = Story::begin();
     let pair = Pair::start(SHORT_LOG)?;
     let [a, b] = pair.instances();
@@ -141,7 +141,7 @@ fn a_lost_position_is_refused_loudly_and_one_command_heals_it() -> Result<()> {
     let output = pair.masters[1].output();
     ensure!(
         output.to_lowercase().contains("place"),
-        "a log line tells it: {output}"
+        "a log line must report it: {output}"
     );
     ensure!(
         [a.digest(0)?, b.digest(0)?] == held,
@@ -211,7 +211,7 @@ fn slaveof_no_one_makes_two_independent_nodes() -> Result<()> {
 }
 
 #[test]
-fn equal_ids_itself_and_a_peers_id_are_refused_with_a_reason() -> Result<()> {
+fn conflicting_server_ids_and_a_link_to_itself_are_refused_with_a_reason() -> Result<()> {
     let story = Story::begin();
     let port = ports::free()?;
     let refused = |peer_port: u16, id: &str, peer_id: &str| -> Result<String> {
@@ -229,7 +229,7 @@ fn equal_ids_itself_and_a_peers_id_are_refused_with_a_reason() -> Result<()> {
     let own = refused(port, "1", "2")?;
     ensure!(own.contains("double-master-port"), "{own}");
 
-    // Told at run time, and by a peer that turns out to have another id, or ours.
+    // The same checks apply at run time, and when a peer turns out to have an unexpected id or the local one.
     let pair = Pair::start(&[])?;
     let [a, b] = pair.instances();
     let port = a.port.to_string();

@@ -1,4 +1,4 @@
-//! Replicas come and go, are promoted, and wait for writes.
+//! Replicas join, leave and are promoted, and `WAIT` counts them.
 
 use std::time::{Duration, Instant};
 
@@ -133,7 +133,7 @@ fn replicas_continue_after_a_restart_of_their_primary() -> Result<()> {
 }
 
 #[test]
-fn an_empty_primary_takes_no_replicas_data_away() -> Result<()> {
+fn an_empty_primary_does_not_erase_its_replicas() -> Result<()> {
     let story = Story::begin();
     let mut primary = Server::start(PRIMARY)?;
     let replica = replica_of(primary.port(), &[])?;
@@ -153,7 +153,7 @@ fn an_empty_primary_takes_no_replicas_data_away() -> Result<()> {
     })?;
     load.check(replica.instance(), &[])?;
     story.says(format_args!("the replica keeps its data: {reason}"));
-    // A write to the empty one does not come either.
+    // Writes to the empty primary are not replicated either.
     primary.instance().ask::<String>(&["SET", "new", "1"])?;
     std::thread::sleep(Duration::from_secs(3));
     load.check(replica.instance(), &[])?;
@@ -162,7 +162,7 @@ fn an_empty_primary_takes_no_replicas_data_away() -> Result<()> {
 }
 
 #[test]
-fn wait_counts_who_has_applied_and_ends_in_time() -> Result<()> {
+fn wait_counts_the_replicas_that_have_applied_and_times_out() -> Result<()> {
     let story = Story::begin();
     let primary = Server::start(PRIMARY)?;
     let replicas = [
@@ -199,7 +199,10 @@ fn wait_counts_who_has_applied_and_ends_in_time() -> Result<()> {
     );
     replicas[1].resume()?;
     let (both, _) = set_and_wait(2, 10_000)?;
-    ensure!(both == 2, "{both} of 2 replicas after it goes on");
+    ensure!(
+        both == 2,
+        "{both} of 2 replicas after the paused one has resumed"
+    );
     for replica in &replicas {
         let value: i64 = replica.instance().ask(&["GET", "n"])?;
         ensure!(value == 4, "what WAIT counted is applied, not {value}");

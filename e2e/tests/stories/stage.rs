@@ -10,11 +10,11 @@ use tandem_proto::status::{LinkKind, LinkState};
 
 /// How long instances may take to become equal once the load has ended.
 pub(crate) const EQUAL_TIMEOUT: Duration = Duration::from_mins(1);
-/// How long anything else may take.
+/// Timeout for all other waits.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Two masters by hand. `proxies[i]` leads to the links of `masters[i]`: what is cut there, the
-/// other master does not get.
+/// Two masters without an operator. `proxies[i]` leads to the link port of `masters[i]`, so cutting it keeps that
+/// master's writes from the other.
 pub(crate) struct Pair {
     pub(crate) masters: [Server; 2],
     pub(crate) proxies: [Proxy; 2],
@@ -62,7 +62,7 @@ pub(crate) fn replica_of(port: u16, options: &[(&str, &str)]) -> Result<Server> 
     replica_with_id(port, 1, options)
 }
 
-/// The same for a group with another id.
+/// Like [`replica_of`], for a group with another id.
 pub(crate) fn replica_with_id(
     port: u16,
     server_id: u32,

@@ -9,7 +9,7 @@ use super::record::Ledger;
 use crate::story::instance::Instance;
 
 const BATCH: usize = 200;
-/// Differences that are told.
+/// Maximum number of differences that are reported.
 const TOLD_MAX: usize = 12;
 
 /// Counts of the values compared on one instance.

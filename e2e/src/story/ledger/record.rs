@@ -10,7 +10,7 @@ pub(super) struct Unsure(pub(super) Option<String>);
 /// Expected value of a key or field.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Expected {
-    /// Its value by the last acknowledged write; `None`: absent.
+    /// The value after the last acknowledged write, or `None` if absent.
     pub(super) value: Option<String>,
     /// The alternative if the last, unanswered write was applied.
     pub(super) or: Option<Unsure>,
@@ -26,9 +26,9 @@ impl Expected {
 /// Increments of a counter.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Sum {
-    /// By acknowledged writes.
+    /// Sum of the acknowledged increments.
     pub(super) sure: u64,
-    /// By writes without an answer.
+    /// Sum of the unanswered increments.
     pub(super) unsure: u64,
 }
 
@@ -38,22 +38,22 @@ pub(super) type Counter = (String, Option<String>);
 /// A time without acknowledgements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Gap {
-    /// Its begin: the last acknowledgement.
+    /// Time of the last acknowledgement before the gap.
     pub from: Instant,
     /// Its length.
     pub length: Duration,
 }
 
-/// Everything that some writers have been told.
+/// The outcomes of all writes of some writers.
 #[derive(Debug, Clone, Default)]
 pub struct Ledger {
     pub(super) strings: BTreeMap<String, Expected>,
     /// Keys of `strings` that must have a TTL.
     pub(super) with_ttl: Vec<String>,
-    /// Keys that must be gone at that time, with the latest one they can end.
+    /// Keys with a short TTL, each with the latest time at which it can expire.
     pub(super) short_lived: Vec<(String, Instant)>,
     pub(super) fields: BTreeMap<(String, String), Expected>,
-    /// Two keys written by each transaction: always equal.
+    /// Pairs of keys that a transaction writes together, and that must be equal.
     pub(super) twins: Vec<(String, String)>,
     pub(super) counters: BTreeMap<Counter, Sum>,
     pub(super) acknowledged: u64,
@@ -72,7 +72,7 @@ impl Ledger {
         self.unanswered
     }
 
-    /// Times without an acknowledgement to one of the writers, of 20 ms and more, by their begin.
+    /// Periods of at least 20 ms in which a writer had no acknowledgement, ordered by their start.
     pub fn gaps(&self) -> &[Gap] {
         &self.gaps
     }
@@ -83,7 +83,7 @@ impl Ledger {
         lengths.max().unwrap_or_default()
     }
 
-    /// Adds what other writers were told.
+    /// Adds the ledger of other writers.
     pub fn merge(&mut self, other: Self) {
         self.strings.extend(other.strings);
         self.with_ttl.extend(other.with_ttl);

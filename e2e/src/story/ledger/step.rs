@@ -1,5 +1,5 @@
-//! The steps of a writer: a fixed round of all kinds of writes, on keys of its own; counters are
-//! shared by all writers.
+//! The steps of a writer: a fixed cycle through all kinds of writes. Each writer has its own keys, but counters are
+//! shared.
 
 use std::time::{Duration, Instant};
 
@@ -119,7 +119,7 @@ impl Step {
         Self::new(Target::Twins(one, other), Some(value), Cmd::new())
     }
 
-    /// Sends the write and waits for its answer; an error answer is an error.
+    /// Sends the write and waits for the reply. Fails on an error reply.
     pub(super) fn run(&self, connection: &mut redis::Connection) -> RedisResult<()> {
         if let Target::Twins(one, other) = &self.target {
             let mut both = Pipeline::new();
@@ -138,7 +138,7 @@ impl Step {
             .map(drop)
     }
 
-    /// Notes an acknowledgement.
+    /// Records an acknowledgement.
     pub(super) fn done(self, ledger: &mut Ledger) {
         ledger.acknowledged += 1;
         if let (Target::Key(key), true) = (&self.target, self.has_ttl)
@@ -163,7 +163,7 @@ impl Step {
             return;
         }
         if let (Target::Key(key), true) = (&self.target, self.has_ttl) {
-            // Without the write it may not be there.
+            // The key may not exist if the write was not applied.
             ledger.with_ttl.retain(|other| other != key);
         }
         if self.life.is_none() {

@@ -1,4 +1,4 @@
-//! Threads that write without end and note each answer.
+//! Threads that write continuously and record each reply.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,7 +16,7 @@ use crate::story::instance::Instance;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(2);
 const GAP_MIN: Duration = Duration::from_millis(20);
 
-/// How hard writers press.
+/// The write rate and timeout of writers.
 #[derive(Debug, Clone, Copy)]
 pub struct Pace {
     /// Pause between two writes of one writer.
@@ -79,7 +79,7 @@ impl Writers {
         })
     }
 
-    /// Ends the writers and gives what they were told.
+    /// Stops the writers and returns their ledger.
     pub fn finish(mut self) -> Result<Ledger> {
         self.shared.is_over.store(true, Ordering::Relaxed);
         let mut ledger = Ledger::default();

@@ -1,5 +1,5 @@
-//! Random command lines that meet: few keys and fields, values of every sort, options right and
-//! wrong.
+//! Random command lines. They use few keys and fields so that they interact, values of every sort, and both valid and
+//! invalid options.
 
 /// Patterns: `K` a key, `F` a field, `V` a value, `I` an integer, `D` a decimal, `T` a span of
 /// seconds, `M` one of milliseconds, `U` a Unix time in seconds, `N` one in milliseconds, `O` an
@@ -327,12 +327,12 @@ const DECIMALS: &[&str] = &[
     "17179869184.5",
     "123456789.123456789",
 ];
-/// Scores and bounds. Both servers write them with the same digits, and so their sums.
+/// Scores and bounds that both servers format identically, as they do their sums.
 const SCORES: &[&str] = &[
     "0", "1", "1", "2", "3", "-1", "0.5", "2.25", "1e3", "inf", "-inf", "(1", "(2.25", "x", "nan",
     "",
 ];
-/// Degrees, so far apart that no distance is rounded in two ways.
+/// Coordinates that are far enough apart for both servers to round distances alike.
 const DEGREES: &[&str] = &[
     "0", "13.5", "15.25", "37.75", "-70", "-12.125", "180", "91", "x",
 ];
@@ -370,7 +370,7 @@ const ENTRIES: &[&str] = &[
     "4-",
     "7-18446744073709551615",
 ];
-/// No number here is a time that passes during a test.
+/// None of these numbers, read as a time, expires during a test.
 const STRAYS: &[&str] = &[
     "NX",
     "XX",
@@ -400,7 +400,7 @@ pub struct Generator {
 }
 
 impl Generator {
-    /// Begins with a seed, and makes lines of these patterns.
+    /// Creates a generator for lines of these patterns.
     pub fn new(seed: u64, patterns: &[&'static str]) -> Self {
         let random = fastrand::Rng::with_seed(seed);
         let patterns = patterns.to_vec();
@@ -461,7 +461,7 @@ impl Generator {
             "S" => self.pick(SCORES).into(),
             "A" => self.pick(DEGREES).into(),
             "E" => self.pick(ENTRIES).into(),
-            // Spans and times lie so far apart that no clock reading decides which is later.
+            // Durations and timestamps are far apart, so that their order never depends on a clock reading.
             "T" => (10_000 * (1 + self.below(100_000))).to_string().into(),
             "M" => (10_000_000 * (1 + self.below(20_000))).to_string().into(),
             "U" => (5_000_000_000 + 10_000 * self.below(100_000))

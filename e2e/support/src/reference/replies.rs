@@ -1,28 +1,28 @@
-//! Holds replies of Redis against ours, and says where they differ on purpose (docs/compatibility.md).
+//! Compares replies with those of Redis, and lists the deliberate differences (docs/compatibility.md).
 
 use tandem_proto::value::{Value, decode};
 use tandem_proto::{CommandId, CommandSpec, command};
 
-/// How the replies to a command are held against each other.
+/// How the replies to a command are compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Likeness {
     /// Byte for byte.
     Equal,
-    /// The same elements in any order, those of a pair together.
+    /// The same elements in any order. Pairs stay together.
     AnyOrder,
     /// The same type and length.
     Shape,
-    /// Numbers at most so far apart: both sides read a clock.
+    /// Numbers within this tolerance, because both servers read a clock.
     Within(i64),
-    /// Equal up to fifteen digits; floats beyond them differ from then on.
+    /// Equal in the first fifteen digits. Stored floats may diverge afterwards.
     Digits,
 }
 
 /// Tolerance for doubles, relative to the larger of the number and one: fifteen digits must match.
 const APART_MAX: f64 = 1e-14;
-/// From here on a double does not tell whole numbers apart: 2^53.
+/// 2^53, from which on a double cannot represent every integer.
 const WHOLE_END: f64 = 9_007_199_254_740_992.0;
-/// Ends beyond this Unix second are cut to the last that 48 bits of milliseconds hold.
+/// Expiry times beyond this Unix second are clamped to the largest that fits into 48 bits of milliseconds.
 const END_SECONDS: i64 = 279_000_000_000;
 
 /// Tolerance for two rounded clock readings in seconds.
@@ -100,8 +100,8 @@ fn likeness(spec: &CommandSpec) -> Likeness {
     differs.map_or(Likeness::Equal, |(_, likeness, _)| *likeness)
 }
 
-/// Whether the key of a command may differ from now on: members were chosen by lot, or numbers were in
-/// play whose last digits a double does not hold.
+/// Whether the command's key may differ from now on, because members were chosen at random or a number exceeded the
+/// precision of a double.
 pub fn is_inexact(args: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
     use CommandId::{Decr, DecrBy, HIncrBy, HIncrByFloat, Incr, IncrBy, IncrByFloat, SPop};
     let id = lookup_name(&args[0]).id;
@@ -124,7 +124,7 @@ pub fn is_inexact(args: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
     ours != theirs || is_large(sum) || args[1..].iter().any(|arg| is_large(arg))
 }
 
-/// Returns the row of a command that exists.
+/// Returns the specification of a known command.
 pub fn lookup_name(name: &[u8]) -> &'static CommandSpec {
     command::lookup(name).expect("a command of the table")
 }
@@ -137,7 +137,7 @@ pub fn whole(reply: &[u8]) -> Value {
 /// Whether two encoded replies to a command are alike.
 pub fn agree_encoded(args: &[Vec<u8>], ours: &[u8], theirs: &[u8]) -> bool {
     let (our_value, their_value) = (whole(ours), whole(theirs));
-    // Unequal bytes of equal values are two forms of null.
+    // Equal values with different encodings are two forms of null, which counts as a difference.
     ours == theirs || (our_value != their_value && agree(args, &our_value, &their_value))
 }
 
@@ -148,11 +148,11 @@ pub fn agree(args: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
     }
     let spec = lookup_name(&args[0]);
     if ours.as_error().is_some() || theirs.as_error().is_some() {
-        // A COPY that is wrong twice may be refused for either fault.
+        // A COPY with two errors may be rejected for either one.
         return spec.id == CommandId::Copy
             && ours.as_error().is_some() == theirs.as_error().is_some();
     }
-    // Cursors but the first are each server's own.
+    // Cursors other than 0 are specific to each server.
     if spec.id == CommandId::Scan && args[1] != b"0" {
         return true;
     }
@@ -180,7 +180,7 @@ pub fn agree(args: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
     }
 }
 
-/// The parts of a reply in an order of their own, behind its first bytes.
+/// Returns the elements of a reply in a canonical order.
 fn sorted(value: &Value, spec: &CommandSpec) -> Vec<String> {
     let pairs = |elements: &[Value]| -> Vec<String> {
         elements.chunks(2).map(|pair| format!("{pair:?}")).collect()

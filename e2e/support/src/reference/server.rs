@@ -60,7 +60,7 @@ impl Redis {
         }
     }
 
-    /// Empties it and picks a protocol.
+    /// Deletes all data and selects a protocol.
     pub fn begin(&mut self, protocol: Protocol) {
         let version = if protocol == Protocol::Resp3 {
             "3"
@@ -79,7 +79,7 @@ impl Redis {
         seconds * 1000 + micros / 1000
     }
 
-    /// Runs a command and gives the bytes of its reply.
+    /// Runs a command and returns the encoded reply.
     pub fn run(&mut self, args: &[Vec<u8>]) -> Vec<u8> {
         self.client.call_bytes(args).expect("a reply")
     }

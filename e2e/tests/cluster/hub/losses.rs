@@ -1,5 +1,4 @@
-//! Instances of the hub and of members that are lost: the other members go on, and everything is exchanged
-//! again.
+//! Losses of hub and member instances. The other members keep serving, and all writes are eventually exchanged.
 
 use std::time::Duration;
 
@@ -12,12 +11,12 @@ use tandem_e2e::cluster::{Hub, Operator, timeout_factor, wait_until};
 use super::{one_writer_each, survive, with_hub};
 use crate::support::{SOME, replicas_of, wait_for_another_pod};
 
-/// Until when log that was kept for a lost instance is released.
+/// Timeout for releasing the log that was reserved for a lost instance.
 const RELEASE_LIMIT: Duration = Duration::from_secs(10);
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_lost_node_with_the_master_of_the_hub_is_replaced() {
+fn the_primary_of_the_hub_is_replaced_when_its_node_is_lost() {
     with_hub("the node of the hub's master", |stage, operator, hub| {
         let (node, members) = move_hub_away_from_members(hub, operator).unwrap();
         let before = hub.master(HUB).unwrap();
@@ -30,8 +29,8 @@ fn a_lost_node_with_the_master_of_the_hub_is_replaced() {
     });
 }
 
-/// Moves the role of the hub's master to a node without the leading operator and with at most one master of a
-/// member. Returns the node, and the members whose masters are elsewhere.
+/// Moves the hub's primary to a node without the leading operator and with at most one primary of a member. Returns the
+/// node, and the members whose primaries are elsewhere.
 fn move_hub_away_from_members(
     hub: &Hub<'_>,
     operator: &Operator<'_>,
@@ -99,7 +98,7 @@ fn a_hub_instance_without_its_volume_is_rebuilt_and_no_member_notices() {
     );
 }
 
-/// Full and partial resyncs of each member's master.
+/// Full and partial resyncs of each member's primary.
 fn resyncs_of_members(hub: &Hub<'_>) -> Result<Vec<(u64, u64)>> {
     let masters = MEMBERS.iter().map(|member| hub.master(member));
     masters
@@ -117,15 +116,18 @@ fn lose_volume(hub: &Hub<'_>, instance: &str) -> Result<()> {
     stage.delete::<Pod>(instance, Some(0))?;
     wait_for_another_pod(hub, instance, &pod)?;
     let new: PersistentVolumeClaim = stage.get(&claim)?;
-    ensure!(old.metadata.uid != new.metadata.uid, "it is the same claim");
+    ensure!(
+        old.metadata.uid != new.metadata.uid,
+        "the claim is unchanged"
+    );
     Ok(())
 }
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_member_whose_master_is_lost_for_good_goes_on_over_a_restart_of_the_whole_hub() {
+fn a_member_that_lost_its_primary_continues_after_a_restart_of_the_whole_hub() {
     with_hub("a member's master is lost for good", |stage, _, hub| {
-        // Unreplicated writes are lost with the volume: writes to the member end first.
+        // Stop writing to the member first, because unreplicated writes are lost with the volume.
         let first = hub.writers("first", &["bj"]).unwrap();
         first.wait_for_more(SOME).unwrap();
         hub.nothing_is_lost(&first.finish().unwrap()).unwrap();
@@ -142,7 +144,10 @@ fn a_member_whose_master_is_lost_for_good_goes_on_over_a_restart_of_the_whole_hu
         second.wait_for_more(SOME).unwrap();
         hub.wait_until_ready().unwrap();
         let ledger = second.finish().unwrap();
-        assert_ne!(now.name, before.name, "an empty volume is no master");
+        assert_ne!(
+            now.name, before.name,
+            "an instance with an empty volume must not be the primary"
+        );
         assert_eq!(now.server_id, before.server_id);
         assert_eq!(hub.master("bj").unwrap().server_id, before.server_id);
         stage.says(format_args!("{} after {}", now.name, before.name));
@@ -152,12 +157,12 @@ fn a_member_whose_master_is_lost_for_good_goes_on_over_a_restart_of_the_whole_hu
 
 #[test]
 #[ignore = "needs a cluster"]
-fn an_operator_that_is_cut_off_while_the_hub_fails_over_makes_no_second_master() {
+fn an_operator_cut_off_during_a_hub_failover_creates_no_second_primary() {
     with_hub("one of two operators is cut off", |stage, operator, hub| {
         let leader = operator.leader().unwrap();
         let before = hub.master(HUB).unwrap();
         let cut_and_delete = || {
-            // It still reaches the instances, and knows nothing of what the other one does.
+            // The old leader still reaches the instances, but cannot see what its successor does.
             stage.cut_from_api(&leader)?;
             stage.delete::<Pod>(&before.name, Some(0))
         };

@@ -1,4 +1,4 @@
-//! Members that come and go while clients write, and a new image for all instances.
+//! Membership changes and an image rollout under load.
 
 use std::time::Duration;
 
@@ -31,7 +31,10 @@ fn a_new_member_has_all_data_before_it_has_clients() {
             Ok((keys, writers.acknowledged()))
         });
         let (keys, acknowledged) = first.unwrap();
-        assert!(keys >= KEYS as u64, "clients came to {keys} keys");
+        assert!(
+            keys >= KEYS as u64,
+            "clients were admitted at only {keys} keys"
+        );
         hub.wait_until_ready().unwrap();
         let endpoint = |member: &str| hub.instance(&hub.master(member).unwrap().name).unwrap();
         let forwarding = Forwarding::watch(endpoint("bj"), endpoint("gz")).unwrap();
@@ -78,7 +81,7 @@ fn a_removed_member_hands_its_writes_over_and_cannot_return_with_its_old_data() 
         let deleted: u64 = hub.service("bj").unwrap().ask(&["DEL", set[1]]).unwrap();
         assert_eq!(deleted, 1);
 
-        // Its old volumes return with its name.
+        // Adding the member again reuses its old volumes.
         hub.apply(&spec_of(&MEMBERS)).unwrap();
         let refused = hub.wait_until("the old data are refused", HEAL_LIMIT, |status| {
             let mut groups = status.groups.iter();
@@ -98,7 +101,7 @@ fn a_removed_member_hands_its_writes_over_and_cannot_return_with_its_old_data() 
     });
 }
 
-/// No instance counts a group of this server id among the members.
+/// Waits until no instance lists this server id as a member.
 fn wait_until_unlisted(hub: &Hub<'_>, id: u32) {
     for name in ["bj", "tj", "hub"] {
         let endpoint = hub.instance(&hub.master(name).unwrap().name).unwrap();

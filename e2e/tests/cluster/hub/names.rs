@@ -1,4 +1,4 @@
-//! Resources of two kinds with one name in one namespace: the younger one waits until the name is free.
+//! Two resources of different kinds with the same name in one namespace. The newer one waits until the name is free.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +28,7 @@ fn a_hub_cluster_named_like_a_double_master_leaves_its_pods_alone() {
     };
 
     apply_hub_cluster(&stage).unwrap();
-    let message = wait_until("it says whose the name is", HEAL_LIMIT, || {
+    let message = wait_until("the status names the owner of the name", HEAL_LIMIT, || {
         let status = stage.get::<HubCluster>(NAME)?.status;
         let conditions = status.context("no status yet")?.conditions;
         let mut taken = conditions.iter().filter(|one| one.kind == "NameTaken");

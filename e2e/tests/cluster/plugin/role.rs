@@ -1,4 +1,4 @@
-//! The commands of the plugin work with the Role on its page, and through a proxy.
+//! The plugin works with the Role that the manual documents, and through a proxy.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
@@ -15,7 +15,7 @@ use tandem_e2e::story::{binary, http};
 const PAGE: &str = include_str!("../../../../docs/kubernetes/security.md");
 const USER: &str = "plugin-user";
 
-/// Binds the Roles of the page to [`USER`].
+/// Binds the documented Roles to [`USER`].
 fn bind_roles(stage: &Stage) -> Result<()> {
     let block = PAGE
         .split("```yaml\n")

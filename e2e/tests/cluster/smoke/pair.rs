@@ -1,4 +1,4 @@
-//! One pair goes through the usual losses, one after another.
+//! One pair survives the common failures in sequence.
 
 use k8s_openapi::api::core::v1::Pod;
 use tandem_e2e::cluster::pair::usual_spec;

@@ -1,4 +1,4 @@
-//! The cluster and the image are what the other stories need.
+//! The cluster and the image meet the needs of the other stories.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -76,7 +76,7 @@ fn every_node_is_ready(stage: &Stage) {
     assert!(count >= 3, "stories need three nodes");
 }
 
-/// By the pod's own address, and by the service's.
+/// Connects through the pod's address and through the Service.
 fn clients_reach_it(stage: &Stage, server: &Pod) {
     let pong = Value::Simple("PONG".into());
     assert_eq!(ask(pod_address(server).unwrap(), &["PING"]).unwrap(), pong);
@@ -104,8 +104,10 @@ fn a_killed_container_comes_back_with_its_data(stage: &Stage, server: &Pod) {
     let before = stage.process("server").unwrap();
     stage.kill("server").unwrap();
     wait_until("another process serves the volume", LIMIT, || {
-        let now = stage.process("server").context("it does not run yet")?;
-        ensure!(now != before, "it is still the process that was killed");
+        let now = stage
+            .process("server")
+            .context("the container is not running yet")?;
+        ensure!(now != before, "the killed process has not been replaced");
         let value = ask(address, &["GET", "key"])?;
         ensure!(value.as_bytes() == Some(b"value"), "it has {value:?}");
         Ok(())

@@ -1,6 +1,6 @@
 //! Random faults in a `HubCluster` and a `DoubleMaster` that share their data through a `Duplication`.
 //!
-//! `TANDEM_SOAK_MINUTES` sets the duration, in rounds of ten minutes. Without it, the story is skipped.
+//! `TANDEM_SOAK_MINUTES` sets the duration, in rounds of ten minutes. It must be set.
 //! `TANDEM_SOAK_SEED` repeats a sequence of faults.
 
 use std::time::{Duration, Instant};

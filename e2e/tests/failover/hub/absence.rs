@@ -10,7 +10,7 @@ use tandem_e2e::story::{Local, Story, Writers, scaled};
 use super::{MEMBERS, PATIENT, manifest, nothing_is_lost_or_copied, of_group};
 use crate::support::{HEAL_TIMEOUT, TIMEOUT_FACTOR};
 
-/// Kills the hub's master while a member is away, which then returns.
+/// Kills the hub's primary while a member is absent, and then lets the member return.
 fn survive(hub_instances: u8) {
     let story = Story::begin();
     let directory = ScratchDirectory::new(None).unwrap();
@@ -46,11 +46,11 @@ fn survive(hub_instances: u8) {
 }
 
 #[test]
-fn an_absent_member_keeps_its_place_over_a_failover_of_the_hub() {
+fn an_absent_member_continues_from_the_log_after_a_hub_failover() {
     survive(3);
 }
 
 #[test]
-fn an_absent_member_keeps_its_place_over_a_restart_of_the_hub() {
+fn an_absent_member_continues_from_the_log_after_a_hub_restart() {
     survive(1);
 }

@@ -1,4 +1,4 @@
-//! Losses of hub instances and of members: the other members go on, and everything is exchanged again.
+//! Losses of hub and member instances. The other members keep serving, and all writes are eventually exchanged.
 
 use rustix::process::Signal;
 use tandem_e2e::process::ServerProcess;
@@ -12,7 +12,7 @@ use crate::support::{
 };
 
 #[test]
-fn a_killed_master_of_the_hub_and_one_of_a_member_are_replaced() {
+fn killed_primaries_of_the_hub_and_of_a_member_are_replaced() {
     let story = Story::begin();
     let local = cluster();
     let writers = writers(&local, "h3");
@@ -73,7 +73,7 @@ fn one_of_three_hub_instances_is_enough() {
 }
 
 #[test]
-fn members_write_on_without_a_hub() {
+fn members_keep_writing_without_a_hub() {
     let story = Story::begin();
     let local = cluster();
     let writers = writers(&local, "h6");
@@ -114,7 +114,7 @@ fn a_hub_instance_without_its_data_is_rebuilt_and_no_member_notices() {
 }
 
 #[test]
-fn a_hub_master_without_its_data_loses_nothing_that_members_have() {
+fn a_hub_primary_without_its_data_loses_nothing_that_members_have() {
     let story = Story::begin();
     let local = cluster();
     let before = local.report().unwrap();
@@ -140,7 +140,7 @@ fn a_hub_master_without_its_data_loses_nothing_that_members_have() {
 
 /// The local runtime starts servers without a role. Here one resumes its role, as a restarted container does.
 #[test]
-fn a_restarted_master_of_the_hub_resumes_without_an_operator() {
+fn a_restarted_primary_of_the_hub_resumes_without_an_operator() {
     let story = Story::begin();
     let mut local = cluster();
     let before = local.report().unwrap();
@@ -175,10 +175,10 @@ fn a_restarted_master_of_the_hub_resumes_without_an_operator() {
 }
 
 #[test]
-fn a_member_whose_master_is_lost_for_good_keeps_its_place_over_a_restart_of_the_hub() {
+fn a_member_that_lost_its_primary_continues_from_the_log_after_a_hub_restart() {
     let story = Story::begin();
     let local = cluster();
-    // Unreplicated writes are lost with the disk: writes to the member end first.
+    // Stop writing to the member first, because unreplicated writes are lost with the disk.
     let first = Writers::start("h12", &[local.service("bj").unwrap()], 2, Pace::default());
     first.wait_for_more(1000).unwrap();
     let mut ledger = first.finish().unwrap();

@@ -38,7 +38,10 @@ fn a_new_member_has_all_data_before_it_has_clients() {
         HEAL_TIMEOUT,
         || Ok(Some(local.service("gz")?.keys()?)),
     );
-    assert!(seen.unwrap() >= 20_000, "clients came before the data");
+    assert!(
+        seen.unwrap() >= 20_000,
+        "clients were admitted before the data arrived"
+    );
     local.wait_until_ready().unwrap();
     writers.wait_for_more(500).unwrap();
     let ledger = writers.finish().unwrap();
@@ -76,7 +79,7 @@ fn a_removed_member_hands_its_writes_over() {
         assert!(!members.contains(&id), "{members:?}");
     }
 
-    // Its old data returns with its name.
+    // Adding the member again reuses its old data.
     local
         .change_manifest(&manifest(&directory, &MEMBERS, ""))
         .unwrap();
@@ -86,7 +89,7 @@ fn a_removed_member_hands_its_writes_over() {
             group.is_ok_and(|group| group.reason.contains("was removed from this data set"))
         })
         .unwrap();
-    // There is nothing to hand over when it goes again.
+    // The second removal has nothing to hand over.
     local
         .change_manifest(&manifest(&directory, &MEMBERS[..2], ""))
         .unwrap();

@@ -1,4 +1,4 @@
-//! Backups in an object store that fails in the ways that S3 and its relatives do.
+//! Backups in an object store with the failure modes of S3 and compatible services.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -69,7 +69,7 @@ fn tool(store: SocketAddr, server: &Server, command: &str) -> Result<Output> {
 }
 
 #[test]
-fn backup_retention_and_restore_outlast_failed_requests() -> Result<()> {
+fn backup_retention_and_restore_survive_failed_requests() -> Result<()> {
     let _story = Story::begin();
     let old = Server::start(&[("server-id", "7")])?;
     let new = Server::start(&[])?;

@@ -128,7 +128,7 @@ fn a_second_gateway_that_connects_for_a_moment_does_not_hide_the_first() -> Resu
     ask::<()>(second.instance(), "REPLICAOF NO ONE")?;
     ask::<()>(second.instance(), "SET second 1")?;
     wait_for_value(west.at(), "second", "1")?;
-    // Both gateways correct the summary of their cluster, but not as fast as they can.
+    // Each gateway keeps correcting its cluster's summary, but at a limited rate.
     let (begun, bytes) = (Instant::now(), west.line.bytes());
     wait_for("traffic", TIMEOUT, || {
         Ok((west.line.bytes() > bytes + 20_000).then_some(()))
@@ -141,7 +141,7 @@ fn a_second_gateway_that_connects_for_a_moment_does_not_hide_the_first() -> Resu
 }
 
 #[test]
-fn a_copy_with_writes_that_its_source_has_lost_is_reported_and_can_give_them_back() -> Result<()> {
+fn a_copy_with_writes_that_its_source_has_lost_is_reported_and_can_return_them() -> Result<()> {
     let _story = Story::begin();
     let [mut east, west] = Site::two(&[])?;
     let mut replica = replica_of(east.master.port(), &[])?;

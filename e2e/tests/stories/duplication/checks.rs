@@ -50,7 +50,7 @@ fn a_limit_rejects_clients_and_only_slows_the_link() -> Result<()> {
 }
 
 #[test]
-fn the_lag_at_rest_is_that_of_the_line() -> Result<()> {
+fn the_idle_lag_is_the_network_delay() -> Result<()> {
     let story = Story::begin();
     let [east, west] = Site::two(&[])?;
     east.duplicate(&west, "")?;
@@ -198,7 +198,7 @@ fn a_comparison_under_load_names_exactly_the_keys_that_differ() -> Result<()> {
     east.run("SET removed 1")?;
     // A set keeps both writes. With a string, the winner would depend on the clocks.
     east.run("SADD changed 1")?;
-    // A read-only copy sends nothing, so what it has written before stays a difference.
+    // A read-only copy sends nothing, so its earlier writes remain as differences.
     west.run("MSET added 2 removed 2")?;
     west.run("SADD changed 2")?;
     east.run("DEL removed")?;

@@ -1,4 +1,4 @@
-//! A cluster of one group, started by hand. Other clusters reach its first master through a proxy.
+//! A cluster of one group, without an operator. Other clusters reach its first primary through a proxy.
 
 use anyhow::{Context, Result, ensure};
 use redis::FromRedisValue;
@@ -93,7 +93,7 @@ impl Site {
         )
     }
 
-    /// Does the same and waits until both sides stream.
+    /// Like [`Self::add`], and waits until both sides are streaming.
     pub(crate) fn duplicate(&self, other: &Self, options: &str) -> Result<u64> {
         let id = self.add(other, options)?;
         self.wait_for_log()?;
@@ -134,7 +134,7 @@ impl Site {
         Ok(wait_until_equal(&[self.at(), other.at()], EQUAL_TIMEOUT)?.as_millis())
     }
 
-    /// Kills the master and promotes a replica. Afterwards, `replica` is the former master.
+    /// Kills the primary and promotes a replica. Afterwards, `replica` is the former primary.
     pub(crate) fn fail_over(&mut self, replica: &mut Server) -> Result<()> {
         self.master.kill();
         std::mem::swap(&mut self.master, replica);

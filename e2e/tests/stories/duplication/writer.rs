@@ -1,4 +1,4 @@
-//! The right to write moves between clusters.
+//! The writer role moves between clusters.
 
 use std::time::{Duration, Instant};
 
@@ -156,7 +156,7 @@ fn a_switchover_that_waits_for_a_replica_can_be_cancelled_and_does_not_begin_aga
 }
 
 #[test]
-fn one_of_two_concurrent_appointments_holds() -> Result<()> {
+fn only_one_of_two_concurrent_appointments_wins() -> Result<()> {
     let _story = Story::begin();
     let [east, west] = Site::two(&[])?;
     east.duplicate(&west, "")?;
@@ -223,7 +223,8 @@ fn a_second_cluster_with_the_same_name_does_not_displace_the_first() -> Result<(
     namesake.add(&west, "")?;
     namesake.wait_for_reason("another connected cluster is called east")?;
 
-    // It counts as a replacement while the first one is away. That one can return when it is gone.
+    // The second cluster counts as a replacement while the first is absent. The first can return once the second is
+    // gone.
     east.run("CONFIG SET duplication-enabled no")?;
     namesake.wait_for_log()?;
     drop(namesake);

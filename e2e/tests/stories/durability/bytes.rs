@@ -9,8 +9,8 @@ use tandem_e2e::story::{Instance, Server, Story, wait_until_equal};
 
 use crate::stage::{EQUAL_TIMEOUT, Pair, TIMEOUT, replica_of};
 
-/// Writes a load to an instance, waits until it is on that disk and another one, and writes a
-/// little more: now both logs themselves say that the load was durable.
+/// Writes a load, waits until it is durable on both instances, and then writes more, so that both logs record that the
+/// load was synced.
 fn write_durably(load: &Load, to: Instance, both: &[Instance]) -> Result<()> {
     load.write(to, 4)?;
     let mut connection = to.connect()?;
@@ -28,7 +28,7 @@ fn write_durably(load: &Load, to: Instance, both: &[Instance]) -> Result<()> {
     wait_until_equal(both, EQUAL_TIMEOUT).map(drop)
 }
 
-/// Flips a byte in the middle of a server's newest log file that has any; gives the file's length.
+/// Flips a byte in the middle of a server's newest non-empty log file, and returns the file's length.
 pub(crate) fn flip(server: &Server) -> Result<u64> {
     let log = server.data().join("db0/log");
     let mut files: Vec<_> = std::fs::read_dir(&log)?
@@ -63,7 +63,7 @@ fn flipped_bytes_are_detected_not_applied_and_repaired() -> Result<()> {
     let told = output
         .lines()
         .find(|line| line.to_lowercase().contains("corrupt") || line.contains("damaged"))
-        .with_context(|| format!("nothing tells the damage: {output}"))?;
+        .with_context(|| format!("the damage is not reported: {output}"))?;
     story.says(format_args!("{length} bytes of log, one flipped: {told}"));
     let status = b.status()?;
     if !status.eligible {
@@ -99,7 +99,10 @@ fn a_replica_with_flipped_bytes_repairs_itself() -> Result<()> {
     flip(&replica)?;
     replica.start_again()?;
     let took = wait_until_equal(&both, EQUAL_TIMEOUT)?;
-    ensure!(replica.output().contains("corrupt"), "the damage is told");
+    ensure!(
+        replica.output().contains("corrupt"),
+        "the damage is not reported"
+    );
     load.check(both[1], &[])?;
     story.says(format_args!(
         "repaired {} ms after its start",

@@ -1,4 +1,4 @@
-//! Full disks, and fsync as seen from outside.
+//! Full disks, and fsync calls as strace counts them.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -16,10 +16,10 @@ use tandem_e2e::story::{Instance, Server, Story, ports, scaled, wait_until_equal
 use crate::stage::{EQUAL_TIMEOUT, TIMEOUT, replica_of, streams_from_primary};
 
 const DISK_MEGABYTES: u64 = 64;
-/// A write without an answer for so long is held back.
+/// A write that has no reply after this long counts as held back.
 const HELD_AFTER: Duration = Duration::from_secs(1);
 
-/// Words that run a program in a mount namespace of its own.
+/// Returns the command prefix that runs a program in its own mount namespace.
 fn own_mounts() -> Result<&'static [&'static str]> {
     let ways: [&[&str]; 2] = [&["unshare", "-m"], &["unshare", "-r", "-m"]];
     let permitted = ways.into_iter().find(|words| {
@@ -34,7 +34,7 @@ fn own_mounts() -> Result<&'static [&'static str]> {
     )
 }
 
-/// Has a server run with its data on a small disk of its own, gone with its process.
+/// Configures a server to keep its data on a small private file system, which disappears with the process.
 pub(crate) fn on_small_disk(server: &mut Server) -> Result<()> {
     std::fs::create_dir_all(server.data())?;
     let script = format!(
@@ -47,7 +47,7 @@ pub(crate) fn on_small_disk(server: &mut Server) -> Result<()> {
     Ok(())
 }
 
-/// The file that takes all room on a server's disk, as seen from outside of its namespace.
+/// Returns the path, from outside the server's mount namespace, of the file that fills its disk.
 pub(crate) fn ballast(server: &Server) -> PathBuf {
     let data = server.data();
     let inside = data.strip_prefix("/").unwrap_or(&data);
@@ -68,7 +68,7 @@ pub(crate) fn fill(path: &Path) -> Result<()> {
 /// Behaviour of a server on a full disk.
 struct Refused {
     taken: usize,
-    /// Writes that met the end of the room: they get no answer before there is some.
+    /// Writes that ran out of space. They get no reply until space is freed.
     held: usize,
     refusal: String,
 }
@@ -168,7 +168,7 @@ fn a_full_disk_of_a_replica_stops_only_it_and_it_catches_up() -> Result<()> {
     Ok(())
 }
 
-/// Counts syncs of a server while something runs.
+/// Counts the syncs of a server during `run`.
 fn count_syncs(server: &Server, run: impl FnOnce() -> Result<()>) -> Result<usize> {
     let directory = ScratchDirectory::new(None)?;
     let traced = directory.path().join("calls");
@@ -182,7 +182,7 @@ fn count_syncs(server: &Server, run: impl FnOnce() -> Result<()>) -> Result<usiz
     wait_for("the end of strace", Duration::from_secs(10), || {
         Ok(tracer.ended())
     })?;
-    // A call that was interrupted by another thread's is shown twice: count its begin only.
+    // strace prints a call twice if another thread interrupts it. Count only its start.
     let calls = std::fs::read_to_string(&traced)?;
     let begun = calls
         .lines()
@@ -192,7 +192,7 @@ fn count_syncs(server: &Server, run: impl FnOnce() -> Result<()>) -> Result<usiz
 
 #[test]
 #[ignore = "needs strace"]
-fn syncs_counted_from_outside_are_as_many_as_appendfsync_says() -> Result<()> {
+fn the_number_of_syncs_matches_appendfsync() -> Result<()> {
     let story = Story::begin();
     let writes = scaled(2000);
     for fsync in ["always", "everysec", "no"] {

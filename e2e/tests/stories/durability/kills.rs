@@ -1,4 +1,4 @@
-//! kill -9, again and again, under load.
+//! Repeated kill -9 under load.
 
 use std::time::{Duration, Instant};
 
@@ -9,16 +9,16 @@ use tandem_e2e::story::{full_size, wait_until_equal};
 use crate::stage::{EQUAL_TIMEOUT, replica_of};
 
 const WRITERS: usize = 4;
-/// Writes between two kills, at least.
+/// Minimum number of writes between two kills.
 const WRITES_MIN: u64 = 300;
 
-/// Delays from 0 to 200 ms in no order, the same in each run.
+/// Returns a pseudo-random delay from 0 to 200 ms that is the same in each run.
 fn moment(number: usize) -> Duration {
     let mixed = (number as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     Duration::from_millis((mixed >> 33) % 200)
 }
 
-/// Writers in rounds; each round ends with its ledger added to the whole.
+/// Runs writers in rounds, and accumulates their ledgers.
 struct Rounds {
     whole: Ledger,
     number: usize,
@@ -32,7 +32,7 @@ impl Rounds {
         }
     }
 
-    /// Writes for a while, and has `strike` hit in the middle of it.
+    /// Writes for a while, and calls `strike` in the middle.
     fn run(&mut self, to: Instance, strike: impl FnOnce() -> Result<()>) -> Result<()> {
         let name = format!("r{}", self.number);
         let pace = Pace {
@@ -89,7 +89,7 @@ fn kills_at_always_lose_nothing_acknowledged() -> Result<()> {
 }
 
 #[test]
-fn kills_of_master_and_replica_lose_and_double_nothing() -> Result<()> {
+fn kills_of_primary_and_replica_lose_and_duplicate_nothing() -> Result<()> {
     let story = Story::begin();
     let mut primary = Server::start(&[("server-id", "1")])?;
     let mut replica = replica_of(primary.port(), &[])?;
@@ -105,7 +105,7 @@ fn kills_of_master_and_replica_lose_and_double_nothing() -> Result<()> {
         };
         rounds.run(both[0], || {
             victim.kill();
-            // A replica comes back while writes go on.
+            // A replica restarts while writes continue.
             if hits_primary {
                 Ok(())
             } else {

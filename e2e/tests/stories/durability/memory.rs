@@ -11,8 +11,8 @@ const MEGABYTE: u64 = 1 << 20;
 const VALUE_BYTES: usize = 1000;
 const CLIENTS: usize = 8;
 
-/// Data, `maxmemory` and the bound of resident memory, in megabytes. A small server's is as
-/// generous to what every server needs, whatever its `maxmemory`.
+/// Returns the data size, `maxmemory` and the bound for resident memory, in megabytes. The bound of a small server
+/// allows for the fixed overhead that every server has.
 fn sizes() -> (u64, u64, u64) {
     if full_size() {
         (4096, 512, 800)

@@ -1,4 +1,4 @@
-//! Members that are cut off for a while: from the log they continue, beyond it states are merged.
+//! Members that are cut off for a while. They continue from the log, or merge states if it has been purged.
 
 use std::time::{Duration, Instant};
 
@@ -11,13 +11,13 @@ use tandem_proto::status::{LinkKind, LinkState};
 use super::star::Star;
 use crate::stage::TIMEOUT;
 
-/// Little log is kept for members that are away.
+/// A short log retention for absent members.
 const SHORT_LOG: [(&str, &str); 3] = [
     ("binlog-file-size", "1mb"),
     ("expire-logs-nums", "1"),
     ("peer-log-limit", "2mb"),
 ];
-/// Memory that a table keeps for each key that it had.
+/// Bytes of capacity that a table retains for each removed key.
 const ROOM_BYTES: u64 = 64;
 /// Keys of a pipeline.
 const BATCH: usize = 500;
@@ -35,8 +35,8 @@ fn on_each(instance: Instance, command: &str, load: &Load) -> Result<()> {
     Ok(())
 }
 
-/// The third member is away until its place in the hub's log is gone. It alone has written `alone`, and the
-/// others have deleted `old`.
+/// Cuts the third member off until the hub has purged the log that it needs. Meanwhile, it writes `alone`, and the
+/// others delete `old`.
 fn outgrow_the_log(star: &Star) -> Result<(Load, Load)> {
     let old = Load::new("old", 0..1_000);
     old.write(star.member(0), 1)?;
@@ -51,7 +51,7 @@ fn outgrow_the_log(star: &Star) -> Result<(Load, Load)> {
     Ok((old, alone))
 }
 
-/// All is everywhere, and nothing that was deleted.
+/// Checks that every instance has all written keys and none of the deleted ones.
 fn check_merged(star: &Star, (old, alone): &(Load, Load)) -> Result<()> {
     star.wait_until_equal()?;
     for instance in star.all() {
@@ -63,7 +63,7 @@ fn check_merged(star: &Star, (old, alone): &(Load, Load)) -> Result<()> {
 }
 
 #[test]
-fn a_member_beyond_the_log_merges_by_itself() -> Result<()> {
+fn a_member_beyond_the_log_merges_automatically() -> Result<()> {
     let story = Story::begin();
     let merge = [("on-lost-place", "merge")];
     let star = Star::start(3, &[&SHORT_LOG[..], &merge].concat())?;
@@ -83,7 +83,7 @@ fn a_member_beyond_the_log_merges_by_itself() -> Result<()> {
 }
 
 #[test]
-fn a_member_beyond_the_log_waits_for_a_command_if_it_is_told_to() -> Result<()> {
+fn a_member_beyond_the_log_can_be_configured_to_wait_for_a_command() -> Result<()> {
     let _story = Story::begin();
     let star = Star::start(3, &SHORT_LOG)?;
     let loads = outgrow_the_log(&star)?;
@@ -94,7 +94,7 @@ fn a_member_beyond_the_log_waits_for_a_command_if_it_is_told_to() -> Result<()> 
     ensure!(reason.contains("TANDEM RESYNC"), "it says: {reason}");
     ensure!(
         star.hub.instance().keys()? != member.keys()?,
-        "nobody has asked"
+        "the member merged without a command"
     );
     member.ask::<String>(&["TANDEM", "RESYNC"])?;
     check_merged(&star, &loads)

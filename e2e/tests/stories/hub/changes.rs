@@ -1,4 +1,5 @@
-//! `tandem hub`: commands without a majority, on a stale node, twice, and interrupted. Their replies are true.
+//! `tandem hub`: commands without a majority, on a stale node, repeated, and interrupted. Each reply matches the
+//! effect.
 
 use anyhow::{Result, ensure};
 use tandem_e2e::client::wait_for;
@@ -215,7 +216,7 @@ fn a_change_whose_node_has_crashed_takes_effect_without_another_command() -> Res
     let replica = replica_of(hub.member(0).port, &[])?;
     hub.wait_for_info(0, "server_id:1,", 1)?;
     hub.members[0].kill();
-    // The file of a node that has accepted a `TRANSFER`, whose own node has crashed then.
+    // Simulate a node that has accepted a `TRANSFER` whose proposing node then crashed.
     hub.nodes[2].kill();
     hub.nodes[0].kill();
     let path = hub.nodes[0].data().join("registry.json");

@@ -1,4 +1,4 @@
-//! Everything that members write is everywhere, and crosses each line once.
+//! Every write reaches every member, and crosses each connection once.
 
 use std::time::{Duration, Instant};
 
@@ -12,10 +12,10 @@ use tandem_proto::words;
 use super::star::{HUB_ID, Star};
 use crate::stage::{TIMEOUT, replica_with_id};
 
-/// One way of the long lines.
+/// One-way delay of a long-distance connection.
 const DELAY: Duration = Duration::from_millis(25);
 
-/// Runs each load at its member, all at once.
+/// Runs each load at its member, concurrently.
 fn write_all(star: &Star, loads: &[Load]) -> Result<Duration> {
     let begun = Instant::now();
     std::thread::scope(|scope| {
@@ -108,7 +108,7 @@ fn the_last_of_several_concurrent_writes_wins_everywhere() -> Result<()> {
     let keys = scaled(1_000);
     for round in 0..10 {
         (0..3).for_each(|at| star.cut(at));
-        // The last round is in order, so that it is known who wins.
+        // The last round is sequential, so that the winner is known.
         let load = |at| Load::new("k", 0..keys).tagged(&format!("r{round}m{at}"));
         let loads: Vec<Load> = (0..3).map(load).collect();
         if round < 9 {
@@ -142,7 +142,7 @@ fn shown(value: &Value) -> String {
     }
 }
 
-/// Runs commands, separated by `;`, in a database; gives the last reply.
+/// Runs commands, separated by `;`, in a database, and returns the last reply.
 fn run(instance: Instance, database: usize, lines: &str) -> Result<String> {
     let mut client = Client::connect(instance.address())?;
     client.ask(["SELECT", &database.to_string()])?;
@@ -195,11 +195,11 @@ fn conflicts_end_as_documented_with_a_hub_between_the_masters() -> Result<()> {
     (0..2).for_each(|at| star.heal(at));
     equal()?;
     for (number, row) in cases.iter().enumerate() {
-        // A question that writes can be asked only once. The digests have shown that the masters agree.
+        // A query that writes can run only once. The digests have already shown that the masters agree.
         let writes = row[3].starts_with("XREADGROUP") || row[3].starts_with("XGROUP");
         for &at in &[a, b, star.hub.instance()][..if writes { 1 } else { 3 }] {
             let found = run(at, number, row[3])?;
-            // Some seconds of a TTL have passed.
+            // A TTL may have decreased by a few seconds.
             let is_expected = found == row[4]
                 || row[3].contains("TTL ")
                     && (0..60).contains(&(row[4].parse::<i64>()? - found.parse::<i64>()?));
@@ -214,7 +214,7 @@ fn conflicts_end_as_documented_with_a_hub_between_the_masters() -> Result<()> {
 fn a_long_line_carries_many_small_records() -> Result<()> {
     let story = Story::begin();
     let star = Star::start(1, &[])?;
-    // An empty hub would take the state instead of the log.
+    // An empty hub would receive a full resync instead of the log.
     Load::new("before", 0..1).write(star.member(0), 1)?;
     star.wait_until_equal()?;
     star.delay(Duration::from_millis(50));
@@ -236,7 +236,8 @@ fn a_long_line_carries_many_small_records() -> Result<()> {
         "{rate:.0} records of 100 bytes a second over 100 ms"
     ));
     star.check_that_nothing_travelled_twice()?;
-    // A window of 9,000 records allowed 90,000. Small runs share the machine with their load.
+    // The bound exceeds the 90,000 that a window of 9,000 records would allow. Small runs share the machine with their
+    // load.
     let least = if full_size() { 500_000.0 } else { 150_000.0 };
     ensure!(rate >= least, "{rate} records a second");
     Ok(())

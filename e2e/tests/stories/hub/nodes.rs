@@ -104,7 +104,7 @@ fn the_identity_of_a_lost_master_goes_to_its_replica() -> Result<()> {
     let port = replica.port().to_string();
     let admin = hub.admin[0];
     let transfer = ["TRANSFER", "1", "127.0.0.1", port.as_str()];
-    // One that hangs for a moment is not lost.
+    // A primary that hangs briefly does not count as lost.
     hub.members[0].pause()?;
     let pid = hub.members[0].id();
     let waking = std::thread::spawn(move || {
@@ -137,7 +137,7 @@ fn the_identity_of_a_lost_master_goes_to_its_replica() -> Result<()> {
     wait_for("the old master to become a replica", TIMEOUT, || {
         Ok((old.instance().status()?.role == Role::Replica).then_some(()))
     })?;
-    // The nodes keep it: no file has to be edited.
+    // The nodes persist the change, so no configuration file has to be edited.
     for node in &mut hub.nodes {
         node.kill();
     }
@@ -232,7 +232,7 @@ fn every_member_has_its_own_password_and_none_is_shown() -> Result<()> {
         told += &one.output();
     }
     ensure!(!told.contains("-word"), "a password is shown: {told}");
-    // Another password: the hub is told by the same command.
+    // The same command gives the hub a changed password.
     let port = first.port.to_string();
     first.ask::<String>(&["CONFIG", "SET", "requirepass", "next-word"])?;
     admin.ask::<String>(&["ADD", "1", "127.0.0.1", &port, "next-word"])?;
@@ -280,7 +280,7 @@ fn writes_that_only_a_lost_hub_node_has_return_with_it() -> Result<()> {
         })?;
     }
     hub.nodes[relay].start_again()?;
-    // The removal has seen 10. The rest was written at the same time.
+    // The removal has observed 10. The remainder was written concurrently.
     wait_for_value(second, "count", "5")?;
     hub.members.remove(0);
     hub.wait_until_equal()?;
@@ -304,7 +304,7 @@ fn a_node_of_another_hub_is_not_added() -> Result<()> {
 }
 
 #[test]
-fn strangers_do_not_keep_the_administrator_out() -> Result<()> {
+fn unauthenticated_connections_do_not_lock_the_administrator_out() -> Result<()> {
     let story = Story::begin();
     let hub = Hub::start(1, Some("hub-word"))?;
     let admin = hub.admin[0];

@@ -64,7 +64,7 @@ fn a_node_that_lost_its_disk_forms_no_second_hub() -> Result<()> {
     )?;
     hub.admin[1].ask::<String>(&["ADD", &hub.addresses[0]])?;
     hub.wait_for_info(0, "sync_status:1", 2)?;
-    // A removed relay ends its links.
+    // Removing the relay closes its links.
     let relay = hub.relay()?;
     hub.admin[relay].ask::<String>(&["REMOVE", &hub.addresses[relay]])?;
     wait_for("the end of its links", TIMEOUT, || {
@@ -75,7 +75,7 @@ fn a_node_that_lost_its_disk_forms_no_second_hub() -> Result<()> {
 }
 
 #[test]
-fn a_member_that_lost_its_disk_is_filled_again() -> Result<()> {
+fn a_member_that_lost_its_disk_is_rebuilt() -> Result<()> {
     let mut hub = Hub::with_members(1, 2)?;
     let before = hub.member(1).status()?.epoch;
     lose_disk(&mut hub.members[1])?;

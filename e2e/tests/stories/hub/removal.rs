@@ -16,7 +16,7 @@ fn a_removed_member_hands_over_and_does_not_come_back_with_its_data() -> Result<
     let last = Load::new("last", 0..1_000);
     last.write(star.member(2), 1)?;
     let hub = star.hub.instance();
-    // The command asks the member on its client port, which no proxy passes on.
+    // The command contacts the member on its client port, which the proxies do not forward.
     let mut peers = vec!["TANDEM".to_owned(), "PEERS".to_owned()];
     for (id, member) in (1..).zip(&star.members) {
         peers.extend([
@@ -37,7 +37,7 @@ fn a_removed_member_hands_over_and_does_not_come_back_with_its_data() -> Result<
     }
     last.check(hub, &[])?;
 
-    // A person starts the old volume again, and names it to the hub.
+    // An administrator restarts the old volume, and adds it to the hub.
     let mut gone = star.members.remove(2);
     gone.stop()?;
     gone.start_again()?;
@@ -53,6 +53,6 @@ fn a_removed_member_hands_over_and_does_not_come_back_with_its_data() -> Result<
         Ok(gone.output().contains("empty data directory").then_some(()))
     })?;
     let late: Option<String> = hub.ask(&["GET", "late"])?;
-    ensure!(late.is_none(), "the hub has taken what came late");
+    ensure!(late.is_none(), "the hub has accepted a late write");
     Ok(())
 }

@@ -28,7 +28,7 @@ pub(super) struct Hub {
     pub(super) nodes: Vec<Server>,
     /// Addresses of the nodes, as in `floyd-servers`.
     pub(super) addresses: Vec<String>,
-    /// Ports of administration.
+    /// Clients of the nodes' administration ports.
     pub(super) admin: Vec<Instance>,
     pub(super) members: Vec<Server>,
 }
@@ -75,7 +75,7 @@ impl Hub {
         Ok(hub)
     }
 
-    /// Waits until a node relays; gives its index.
+    /// Waits until a node is the relay, and returns its index.
     pub(super) fn relay(&self) -> Result<usize> {
         wait_for("a relay", TIMEOUT, || {
             let is_relay = |admin: &Instance| {
@@ -146,7 +146,7 @@ impl Hub {
         members.try_for_each(|one| one.wait_for_links(LinkKind::Peer, LinkState::Streaming, 1))
     }
 
-    /// Waits until the members and the nodes that run have the same data.
+    /// Waits until the members and the running nodes have the same data.
     pub(super) fn wait_until_equal(&self) -> Result<Duration> {
         let running = self.nodes.iter().filter(|node| node.id() != 0);
         let all = running.chain(&self.members).map(Server::instance);

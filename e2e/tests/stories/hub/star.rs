@@ -1,4 +1,4 @@
-//! A hub with members around it, started by hand. The line of each member passes two proxies.
+//! A hub and its members, without an operator. Each member is connected through two proxies.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub(super) struct Star {
     /// Replicas of the hub.
     pub(super) replicas: Vec<Server>,
     pub(super) members: Vec<Server>,
-    /// By member: what it pulls from the hub passes the first one, what the hub pulls from it the second.
+    /// The proxies of each member: the first carries records from the hub, and the second records to the hub.
     lines: Vec<[Proxy; 2]>,
 }
 
@@ -70,7 +70,7 @@ impl Star {
         (1..=self.members.len() as u32).collect()
     }
 
-    /// Names these members to each other and to the hub, and links them with it.
+    /// Lists these members on each other and on the hub, and links them with the hub.
     pub(super) fn introduce(&self, ids: &[u32]) -> Result<()> {
         let hub = HUB_ID.to_string();
         let names: Vec<String> = ids.iter().map(u32::to_string).collect();
@@ -169,7 +169,7 @@ impl Star {
         let owner = format!("member:{}", at + 1);
         let hub = self.hub.instance();
         wait_for("a purged log", TIMEOUT, || {
-            // Log that a restart would need stays: what it holds is saved first.
+            // Save first, because log that recovery needs is not purged.
             hub.ask::<String>(&["SAVE"])?;
             let reservations = hub.status()?.reservations;
             let has_ended = reservations

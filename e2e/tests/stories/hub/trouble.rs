@@ -1,4 +1,4 @@
-//! A line, a disk or a volume of one instance fails: the others notice nothing, and it recovers.
+//! The network, disk or volume of one instance fails. The others are unaffected, and the instance recovers.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ fn a_slow_line_of_one_member_slows_no_other() -> Result<()> {
     let story = Story::begin();
     let star = Star::start(4, &[])?;
     let load = Load::new("k", 0..20_000).with_value_bytes(500);
-    // Caches have their size before anything is measured.
+    // Warm up the caches before measuring.
     for round in 0..5 {
         load.tagged(&format!("warm{round}"))
             .write(star.member(0), 2)?;
@@ -56,7 +56,7 @@ fn a_slow_line_of_one_member_slows_no_other() -> Result<()> {
 
 #[test]
 #[ignore = "needs a mount namespace"]
-fn members_write_on_while_the_disk_of_the_hub_is_full() -> Result<()> {
+fn members_keep_writing_while_the_disk_of_the_hub_is_full() -> Result<()> {
     let story = Story::begin();
     let mut hub = Star::hub(&[])?;
     on_small_disk(&mut hub)?;
@@ -103,7 +103,7 @@ fn a_damaged_log_of_the_hub_is_reported_and_the_state_is_merged() -> Result<()> 
     ensure!(star.link_of(2)?.full_resyncs > 0, "it read damaged log");
     let output = star.hub.output();
     let told = output.lines().find(|line| line.contains("log damaged"));
-    let told = told.context("nothing tells the damage")?;
+    let told = told.context("the damage is not reported")?;
     ensure!(told.contains("offset"), "no position: {told}");
     story.says(format_args!(
         "merged and equal {} ms later",
@@ -133,7 +133,7 @@ fn the_clone_of_a_member_stops() -> Result<()> {
         let writable = [both[0].status()?.writable, both[1].status()?.writable];
         Ok((writable == [true, false]).then_some(()))
     })?;
-    ensure!(clone.output().contains("clone"), "it does not say why");
+    ensure!(clone.output().contains("clone"), "no reason is reported");
     Load::new("after", 0..1_000).write(star.member(2), 1)?;
     star.wait_until_equal()?;
     story.says("the clone stopped, the others are equal");

@@ -61,7 +61,7 @@ fn run(words: &[&str]) -> Result<String> {
     Ok(String::from_utf8(ended.stdout)?)
 }
 
-/// Returns what stands between each `start` and the next `end`.
+/// Returns the text between each `start` and the next `end`.
 fn between<'t>(text: &'t str, start: &str, end: char) -> Vec<&'t str> {
     let rests = text.split(start).skip(1);
     rests.filter_map(|rest| rest.split(end).next()).collect()

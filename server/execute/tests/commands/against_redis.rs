@@ -1,4 +1,4 @@
-//! The same command lines at Redis 7 itself and here: the case files, and random ones. What needs a server
+//! Runs the case files and random command lines on both Redis 7 and this crate. Anything that needs a server
 //! (transactions, databases, several clients) is compared by the node's tests.
 //!
 //! `TANDEM_SEED=n` adds a run with another seed.
@@ -48,7 +48,7 @@ fn case_files_are_what_redis_answers() {
                     let known = line.starts_with("OBJECT REFCOUNT");
                     assert!(
                         got == reply || known,
-                        "{line} wants {reply}, Redis gives {got}"
+                        "{line} expects {reply}, Redis returns {got}"
                     );
                 }
             }
@@ -155,7 +155,7 @@ fn compare_run(redis: &mut Redis, protocol: Protocol, seed: u64, mut generator: 
     }
 }
 
-/// COPY to another database is the node's.
+/// COPY to another database is implemented in the node.
 fn names_other_database(args: &[Vec<u8>]) -> bool {
     let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
     let request = CopyRequest::parse(lookup_name(args[0]).id, &args);

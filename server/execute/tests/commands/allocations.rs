@@ -1,5 +1,5 @@
-//! Heap memory as a measure of work: simple commands take none on a warm connection, and stream commands take no
-//! more with a larger backlog.
+//! Heap allocation as a measure of work. Simple commands allocate nothing on a warm connection, and stream commands
+//! allocate no more with a larger backlog.
 
 use crate::world::{World, list};
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -13,21 +13,21 @@ thread_local! {
     static TAKEN: Cell<usize> = const { Cell::new(0) };
 }
 
-/// The system's allocator, which counts the bytes that each thread asks for.
+/// Wraps the system allocator, and counts the bytes that each thread requests.
 struct Counting;
 
-// SAFETY: every call goes to the system's allocator as it came; counting touches a thread's own
-// cell, which needs no memory.
+// SAFETY: every call is forwarded unchanged to the system allocator. Counting only touches a thread-local cell, which
+// does not allocate.
 #[expect(unsafe_code, reason = "the trait of an allocator is unsafe")]
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         TAKEN.with(|taken| taken.set(taken.get() + layout.size()));
-        // SAFETY: the caller's promise, passed on.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        // SAFETY: the caller's promise, passed on.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { System.dealloc(pointer, layout) }
     }
 }
@@ -75,7 +75,7 @@ fn taken(site: &Site, line: &str) -> usize {
 }
 
 #[test]
-fn simple_commands_take_no_memory() {
+fn simple_commands_do_not_allocate() {
     let mut site = Site::new();
     for line in [
         "SET s value",

@@ -6,7 +6,7 @@ use tandem_merge::stamp::stamp_of_ms;
 use tandem_proto::value::{Value, decode};
 use tandem_proto::{Protocol, Reply, command, words};
 
-/// The wall clock of the start; everything else follows in the next milliseconds.
+/// The initial wall clock. All commands run in the following milliseconds.
 const START_MS: u64 = 1_700_000_000_000;
 
 struct World {
@@ -25,7 +25,7 @@ impl World {
         }
     }
 
-    /// Runs one line at one site and gives the words of its reply.
+    /// Runs one line at one site, and returns the reply as text.
     fn run(&mut self, at: usize, line: &str) -> String {
         let mut args = Vec::new();
         words::split(line.as_bytes(), |word| args.push(word.to_vec())).expect("quotes that close");
@@ -57,7 +57,7 @@ impl World {
         let (value, _) = decode(&out).expect("a reply").expect("the whole of it");
         assert!(
             !matches!(value, Value::Error(_)),
-            "{line:?} gives {value:?}"
+            "{line:?} returns {value:?}"
         );
         shown(&value)
     }
@@ -70,7 +70,7 @@ impl World {
         }
     }
 
-    /// Gives one site what it lacks of the other's log.
+    /// Replicates the missing records from the other site's log.
     fn pull(&mut self, to: usize) {
         let held = self.sites[to].data.held();
         let records = self.sites[1 - to].serve(&held).expect("nothing was purged");
@@ -100,7 +100,7 @@ fn shown(value: &Value) -> String {
 }
 
 #[test]
-fn both_sites_answer_what_the_page_about_conflicts_says() {
+fn conflicts_end_as_documented_on_both_sites() {
     let page = include_str!("../../../../docs/concepts/consistency.md");
     let (_, rest) = page.split_once("```cases\n").expect("the page has cases");
     let (cases, _) = rest.split_once("```").expect("they end");
@@ -111,7 +111,7 @@ fn both_sites_answer_what_the_page_about_conflicts_says() {
         let [start, one, other, question, answer] = columns[..] else {
             panic!("five columns in {case:?}");
         };
-        // Neither the order nor the way of the exchange may make a difference.
+        // The result must not depend on the order of the exchange, or on whether it uses the log or the state.
         for (first, by_state) in [(0, false), (1, false), (0, true), (1, true)] {
             let exchange = if by_state { World::merge } else { World::pull };
             let mut sites = World::new();

@@ -16,7 +16,7 @@ pub(crate) struct World {
     pub(crate) now_ms: u64,
     skews_ms: [u64; SITES],
     lives: [u32; SITES],
-    /// Everything that has happened, for the message of a failure.
+    /// A trace of all events, for failure messages.
     pub(crate) story: String,
 }
 

@@ -1,4 +1,4 @@
-//! Full resyncs: who starts one, what it leaves, and what may happen meanwhile.
+//! Full resyncs: their triggers, their results, and concurrent events.
 
 mod interrupted;
 mod modes;
@@ -11,7 +11,7 @@ use tandem_config::Config;
 use tandem_node::base::writes::Write;
 use tandem_proto::status::LinkState;
 
-/// Small segments, so that a log is lost soon.
+/// Returns a setup with small segments, so that log can be purged early.
 fn small(server_id: u32) -> Setup {
     Setup {
         segment_bytes: 64 << 10,
@@ -19,7 +19,7 @@ fn small(server_id: u32) -> Setup {
     }
 }
 
-/// Bytes a second at which a slowed receiver takes a state in.
+/// Bytes per second at which a throttled receiver accepts a state.
 const SLOW: u64 = 400_000;
 
 fn slowly(config: &mut Config) {
@@ -41,7 +41,7 @@ fn fill(node: &Node, number: u32, count: u32, word: &str) {
     }
 }
 
-/// A master with 1,500 keys whose log is gone.
+/// Starts a master with 1,500 keys whose log has been purged.
 async fn loaded(directory: &Path, server_id: u32) -> Node {
     let node = start(directory, &small(server_id)).await;
     node.promote();
@@ -63,7 +63,7 @@ async fn streams(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_new_replica_takes_the_state_when_the_log_is_gone() {
+async fn a_new_replica_gets_a_full_resync_when_the_log_is_purged() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let primary = loaded(dirs[0].path(), 1).await;
     let replica = start(dirs[1].path(), &small(0)).await;
@@ -89,21 +89,21 @@ async fn a_new_replica_takes_the_state_when_the_log_is_gone() {
         lsn: primary.database(0).commit().head(),
         ..write
     };
-    until("it is durable at the replica", || {
+    until("the data is durable at the replica", || {
         primary.links.count_durable(&[write]) == 1
     })
     .await;
     primary.set(0, "streamed", "v");
     converged(0, &[&primary, &replica]).await;
     took(&replica, 1).await;
-    until("it may be promoted", || {
+    until("the replica is eligible for promotion", || {
         replica.instance.not_eligible().is_none()
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_replica_that_lost_its_place_replaces_its_state_by_itself() {
+async fn a_replica_that_needs_purged_log_replaces_its_state_automatically() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let primary = start(dirs[0].path(), &small(1)).await;
     primary.promote();
@@ -133,7 +133,7 @@ async fn a_replica_that_lost_its_place_replaces_its_state_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_chain_behind_a_replaced_replica_is_replaced_too() {
+async fn chained_replicas_of_a_resynced_replica_are_resynced_too() {
     let dirs = [0, 1, 2].map(|_| tempfile::tempdir().expect("a directory"));
     let primary = start(dirs[0].path(), &small(1)).await;
     primary.promote();
@@ -157,7 +157,7 @@ async fn a_chain_behind_a_replaced_replica_is_replaced_too() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_replica_s_tail_is_handed_over_before_its_state_is_replaced() {
+async fn the_tail_of_a_replica_is_handed_over_before_its_state_is_replaced() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let a = start(dirs[0].path(), &small(1)).await;
     let b = start(dirs[1].path(), &small(1)).await;
@@ -178,7 +178,7 @@ async fn a_replica_s_tail_is_handed_over_before_its_state_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_tail_that_left_the_log_is_handed_over_as_a_state() {
+async fn a_tail_that_was_purged_from_the_log_is_handed_over_as_a_state() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let a = start(dirs[0].path(), &small(1)).await;
     let b = start(dirs[1].path(), &small(1)).await;
@@ -199,7 +199,7 @@ async fn a_tail_that_left_the_log_is_handed_over_as_a_state() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn more_replicas_than_places_come_up_one_after_the_other() {
+async fn replicas_beyond_the_limit_of_concurrent_resyncs_take_turns() {
     let dirs = [0, 1, 2, 3].map(|_| tempfile::tempdir().expect("a directory"));
     let one_place = Setup {
         change: |config| config.max_rsync_parallel_num = 1,
@@ -223,7 +223,7 @@ async fn more_replicas_than_places_come_up_one_after_the_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn several_databases_and_a_large_value_come_along() {
+async fn several_databases_and_a_large_value_are_transferred() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let primary = start(dirs[0].path(), &small(1)).await;
     primary.promote();

@@ -71,7 +71,7 @@ async fn a_second_master_with_the_id_of_the_other_one_is_refused() {
         password: None,
     };
     b.links.set_peers(vec![peer]).expect("has a peer");
-    // The one that is meant is not there yet.
+    // The intended peer is not running yet.
     twin.pair_with(&b);
     until("the twin is linked", || {
         twin.link_state() == Some(LinkState::Streaming)
@@ -150,11 +150,15 @@ async fn following_foreign_data_needs_force() {
         .expect("takes the role");
     refused(&b, "force").await;
     assert_eq!(b.get(0, "other").as_deref(), Some("b"), "its data stay");
-    assert_eq!(a.get(0, "other"), None, "nobody takes them over unasked");
+    assert_eq!(
+        a.get(0, "other"),
+        None,
+        "foreign data is not adopted without force"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn an_instance_that_dials_itself_is_told() {
+async fn an_instance_that_dials_itself_is_refused_with_the_reason() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Node::start(dir.path(), &Setup::new(1)).await;
     a.promote();
@@ -176,7 +180,7 @@ async fn an_instance_that_dials_itself_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_pair_takes_no_third_master() {
+async fn a_pair_refuses_a_third_master() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let a = Node::start(dirs[0].path(), &Setup::new(1)).await;
     let b = Node::start(dirs[1].path(), &Setup::new(2)).await;
@@ -192,7 +196,7 @@ async fn a_pair_takes_no_third_master() {
     );
     a.links.slaveof_no_one().expect("breaks the pair");
     assert_eq!(a.instance.meta().peers, []);
-    assert!(a.instance.is_writable(), "it goes on as a master");
+    assert!(a.instance.is_writable(), "the instance remains a master");
     assert!(a.links.status().0.is_empty());
 }
 
@@ -204,8 +208,8 @@ async fn a_cloned_volume_stops_writing() {
     let life = a.promote();
     b.promote();
     a.set(0, "k", "1");
-    // Somewhere a copy of the first volume went on writing under the same life, and the other
-    // master has heard of it.
+    // Simulate a copy of the first volume that kept writing under the same origin, and whose records have reached the
+    // other master.
     {
         let database = b.database(0);
         let mut commit = database.commit();
@@ -219,7 +223,7 @@ async fn a_cloned_volume_stops_writing() {
         a.instance.meta().role == StoredRole::Waiting
     })
     .await;
-    assert!(b.instance.is_writable(), "the honest one goes on");
+    assert!(b.instance.is_writable(), "the other master stays writable");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

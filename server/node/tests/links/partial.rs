@@ -1,4 +1,4 @@
-//! Continuations: replicas, pairs, rings, reconnects, handover.
+//! Partial resyncs and streaming: replicas, pairs, rings, reconnects and handovers.
 
 use crate::support::{Node, Setup, converged, until};
 use std::time::Duration;
@@ -57,7 +57,7 @@ async fn a_pair_agrees_on_one_data_set_and_its_members() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_replica_follows_and_passes_on_to_its_own_replica() {
+async fn a_replica_forwards_records_to_its_own_replica() {
     let dirs = [0, 1, 2].map(|_| tempfile::tempdir().expect("a directory"));
     let primary = Node::start(dirs[0].path(), &Setup::new(1)).await;
     let middle = Node::start(dirs[1].path(), &Setup::new(0)).await;
@@ -101,14 +101,11 @@ async fn a_replica_follows_and_passes_on_to_its_own_replica() {
             links.count_durable(&[write])
         })
         .await;
-    assert_eq!(
-        durable, 1,
-        "the link makes what it received durable by itself"
-    );
+    assert_eq!(durable, 1, "the link syncs the received records by itself");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_link_that_was_away_continues_from_the_log() {
+async fn an_interrupted_link_continues_from_the_log() {
     let (dirs, [a, b]) = pair().await;
     let setup = Setup {
         port: b.port,
@@ -197,7 +194,7 @@ async fn a_promotion_collects_what_another_replica_alone_holds() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn who_collects_need_not_have_the_sources_data_set_yet() {
+async fn a_handover_works_before_the_receiver_has_joined_the_data_set() {
     for (own, is_agreed) in [("1", false), ("3", false), ("3", true)] {
         let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
         let ahead = Node::start(dirs[0].path(), &Setup::new(1)).await;
@@ -241,7 +238,7 @@ async fn a_primary_pulls_from_a_replica_that_is_ahead_of_it() {
     b.links.follow(3, a.target()).expect("follows again");
     converged(0, &[&a, &b]).await;
     assert_eq!(a.get(0, "alone").as_deref(), Some("2"));
-    until("the replica link stands", || {
+    until("the replica link is up", || {
         b.link_state() == Some(LinkState::Streaming)
     })
     .await;
@@ -249,7 +246,7 @@ async fn a_primary_pulls_from_a_replica_that_is_ahead_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn cutting_links_again_and_again_loses_and_repeats_nothing() {
+async fn repeated_cuts_lose_and_duplicate_nothing() {
     let (_dirs, [a, b]) = pair().await;
     let mut random = fastrand::Rng::with_seed(12_345);
     for round in 0..20 {
@@ -270,14 +267,14 @@ async fn cutting_links_again_and_again_loses_and_repeats_nothing() {
     assert_eq!((a.echoes(), b.echoes()), (0, 0));
 }
 
-/// Flips a byte in the first log segment where this text stands.
+/// Flips a byte in the first log segment that contains this text.
 fn spoil(directory: &std::path::Path, text: &str) {
     let path = directory.join("db0/log/log.0000000001");
     let mut bytes = std::fs::read(&path).expect("the segment");
     let at = bytes
         .windows(text.len())
         .position(|window| window == text.as_bytes())
-        .expect("it stands in the segment");
+        .expect("the segment contains the text");
     bytes[at] ^= 1;
     std::fs::write(&path, bytes).expect("writes");
 }

@@ -1,5 +1,5 @@
-//! Places in the log: a receiver that was away continues where it stopped, whatever failed over or restarted
-//! meanwhile, and no log is kept for an instance that does not come back.
+//! Log reservations. An absent receiver continues where it stopped, despite failovers and restarts, and no log is kept
+//! for an instance that does not return.
 
 use crate::support::{Node, Setup, converged, until};
 use std::io;
@@ -18,7 +18,7 @@ fn small(server_id: u32) -> Setup {
     }
 }
 
-/// The same instance again: it keeps its port.
+/// Restarts an instance on the same port.
 async fn again(directory: &Path, port: u16, server_id: u32) -> Node {
     let setup = Setup {
         port,
@@ -64,7 +64,7 @@ fn reservation(node: &Node, owner: &str) -> ReservationStatus {
         .clone()
 }
 
-/// Waits until all log but the newest segments is gone from each of these.
+/// Waits until each of these nodes has purged all but its newest segments.
 async fn release(nodes: &[&Node]) {
     until("the logs are purged", || {
         for node in nodes {
@@ -118,7 +118,7 @@ async fn a_master_that_was_away_continues_although_the_other_one_failed_over() {
     b.stop();
     write(&a0, "before");
     converged(0, &[&a0, &a1]).await;
-    until("the replica was told whose place it keeps", || {
+    until("the replica has learned of the reservation", || {
         purge(&a0);
         purge(&a1);
         let told = a1.links.reservations();
@@ -153,7 +153,7 @@ async fn no_log_is_kept_for_a_former_primary_of_the_other_master() {
     converged(0, &[&a, &b0, &b1]).await;
     release(&[&a, &b0, &b1]).await;
     assert!(reservation(&a, "member:2").log_bytes < 128 << 10);
-    // Gone for good, the former primary holds nothing back either.
+    // Once it is gone for good, the former primary reserves no log either.
     let id = format!("replica:{}", b0.instance.meta().instance_id);
     b0.stop();
     until("the former primary is missed", || {
@@ -169,7 +169,7 @@ async fn no_log_is_kept_for_a_former_primary_of_the_other_master() {
     release(&[&a, &b1]).await;
 }
 
-/// The real disk with a volume of 4 MiB, of which logs take something.
+/// The real disk, reported as a volume of 4 MiB on which the logs use space.
 struct SmallVolume {
     logs: PathBuf,
 }
@@ -250,9 +250,12 @@ async fn a_master_that_is_away_does_not_fill_the_volume_and_is_named() {
     assert!(least_free > VOLUME_BYTES / 3, "{least_free} were free");
     assert!(most_segments > 20, "log is kept while there is room");
     assert!(reservation(&a, "member:2").needs_full_resync);
-    assert!(segments(&a) < 12, "nothing more is kept for it");
+    assert!(
+        segments(&a) < 12,
+        "no more log is reserved for the absent master"
+    );
     let b = again(dirs[1].path(), port, 2).await;
-    until("it is told that its place is lost", || {
+    until("the absent master learns that its log was purged", || {
         b.link_state() == Some(LinkState::LostPlace)
     })
     .await;

@@ -66,7 +66,7 @@ fn with_link_secret(config: &mut Config) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_long_hello_is_refused_by_its_beginning() {
+async fn an_oversized_hello_is_refused_by_its_header() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = node(directory.path(), with_password).await;
     let mut frame = Vec::new();
@@ -78,7 +78,7 @@ async fn a_long_hello_is_refused_by_its_beginning() {
         requested_resync: None,
     }];
     Message::Hello(Box::new(long)).encode(&mut frame);
-    // The frame promises 15 MB, of which only the first 64 KiB ever come.
+    // The frame announces 15 MB, but only the first 64 KiB are sent.
     frame[..4].copy_from_slice(&15_000_000_u32.to_le_bytes());
     frame.resize((64 << 10) + 8, 0);
     let mut socket = dial(&node).await;
@@ -88,7 +88,7 @@ async fn a_long_hello_is_refused_by_its_beginning() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn silent_connections_keep_no_receiver_out() {
+async fn idle_connections_do_not_lock_out_a_receiver() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let source = node(dirs[0].path(), with_password).await;
     source.set(0, "k", "v");
@@ -108,7 +108,7 @@ async fn silent_connections_keep_no_receiver_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_link_secret_counts_alone_and_both_sides_prove_it() {
+async fn a_link_secret_replaces_the_password_and_both_sides_prove_it() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let source = node(dirs[0].path(), with_link_secret).await;
     source.set(0, "k", "v");
@@ -127,12 +127,12 @@ async fn a_link_secret_counts_alone_and_both_sides_prove_it() {
     let follows = receiver.links.slaveof("127.0.0.1", source.port, false);
     follows.expect("takes the role");
     refused("wrong or no `link-secret`").await;
-    // The other way round, a source that knows the clients' password alone is no source.
+    // Conversely, the receiver rejects a source that knows only the client password.
     with_link_secret(&mut receiver.instance.config.write());
     source.instance.config.write().link_secret = None;
     refused("the source's `requirepass`").await;
     assert_eq!(receiver.get(0, "k"), None);
-    // While it is changed, either of the two is enough.
+    // During a rotation, either secret is accepted.
     {
         let mut config = source.instance.config.write();
         config.link_secret = Secret::new("another");
@@ -141,7 +141,7 @@ async fn a_link_secret_counts_alone_and_both_sides_prove_it() {
     converged(0, &[&source, &receiver]).await;
 }
 
-/// While instances are upgraded one by one, the former release dials this one.
+/// During a rolling upgrade, the previous release dials this one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_hello_of_the_former_release_is_answered() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -152,7 +152,7 @@ async fn a_hello_of_the_former_release_is_answered() {
     assert!(matches!(Message::decode(&answer), Ok(Message::Welcome(_))));
 }
 
-/// And this release dials the former one, which refuses the greeting and closes.
+/// This release also dials the previous one, which rejects the greeting and closes the connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_former_release_gets_the_password_only_if_allowed_and_never_a_link_secret() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -203,7 +203,7 @@ async fn the_former_release_gets_the_password_only_if_allowed_and_never_a_link_s
     .await;
 }
 
-/// A source that proves nothing cannot stop a master by the claim that its life went on elsewhere.
+/// An unauthenticated source cannot stop a master by claiming that a clone has written under its origin.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_clone_is_believed_only_from_a_side_that_proved_the_secret() {
     let directory = tempfile::tempdir().expect("a directory");

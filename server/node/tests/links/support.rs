@@ -23,14 +23,14 @@ use tandem_store::{Database, Options, Store};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// Longest wait for anything that has to come.
+/// Timeout for every wait.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Waits until `holds`; fails with `what` after [`TIMEOUT`].
 pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Moment::now() + TIMEOUT;
     while !holds() {
-        assert!(Moment::now() < deadline, "never happened: {what}");
+        assert!(Moment::now() < deadline, "timed out waiting for: {what}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }
@@ -40,7 +40,7 @@ pub(crate) fn free_port() -> u16 {
     tandem_testing::ports::free().expect("a free port")
 }
 
-/// How an instance is made.
+/// The configuration of a test instance.
 pub(crate) struct Setup {
     pub(crate) server_id: u32,
     pub(crate) port: u16,
@@ -70,7 +70,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Starts what lies in `directory`; a writer has to be able to go on.
+    /// Starts the instance in `directory`. A former writer must be able to resume.
     pub(crate) async fn start(directory: &Path, setup: &Setup) -> Self {
         let node = Self::start_as_it_may(directory, setup).await;
         let is_writer = node.instance.meta().role == StoredRole::Writer;
@@ -78,7 +78,7 @@ impl Node {
         node
     }
 
-    /// Starts what lies in `directory`; a writer goes on when its data are whole.
+    /// Starts the instance in `directory`. A former writer resumes only if its data is intact.
     pub(crate) async fn start_as_it_may(directory: &Path, setup: &Setup) -> Self {
         let disk = Arc::clone(&setup.disk);
         let mut config = Config {
@@ -142,7 +142,7 @@ impl Node {
             .expect("writes")
     }
 
-    /// Makes `other` its other master.
+    /// Makes `other` its peer.
     pub(crate) fn pair_with(&self, other: &Self) {
         self.exchange_with(&[other]);
     }
@@ -163,7 +163,7 @@ impl Node {
         Arc::clone(database.expect("exists"))
     }
 
-    /// SET without anything else; written to the log and announced to links.
+    /// Runs a plain SET, appends it to the log, and notifies the links.
     pub(crate) fn set(&self, number: u32, key: &str, value: &str) -> Dot {
         let database = self.database(number);
         let mut effects = EffectWriter::default();
@@ -186,7 +186,7 @@ impl Node {
         receipt.dot
     }
 
-    /// DEL; written to the log and announced to links.
+    /// Runs a DEL, appends it to the log, and notifies the links.
     pub(crate) fn delete(&self, number: u32, key: &str) {
         let database = self.database(number);
         let wall = self.instance.clock.now();
@@ -227,7 +227,7 @@ impl Node {
         }
     }
 
-    /// Digest of what a database shows.
+    /// Returns the digest of a database's visible content.
     pub(crate) fn digest(&self, number: u32) -> (u128, u64) {
         let database = self.database(number);
         let now = self.instance.clock.now();
@@ -279,7 +279,7 @@ impl Node {
         history.vv.rows().filter_map(row).collect()
     }
 
-    /// The one link that it dials.
+    /// Returns the status of its only outgoing link.
     pub(crate) fn link(&self) -> LinkStatus {
         let (links, _) = self.links.status();
         links.into_iter().next().expect("it dials")
@@ -289,7 +289,7 @@ impl Node {
         self.links.status().0.first().map(|link| link.state)
     }
 
-    /// Records that were sent to those who wrote them.
+    /// Returns the number of records that were sent back to their origin.
     pub(crate) fn echoes(&self) -> u64 {
         self.links
             .status()
@@ -299,7 +299,7 @@ impl Node {
             .sum()
     }
 
-    /// Makes all it has durable and stops.
+    /// Makes all data durable, and stops the instance.
     pub(crate) fn stop(self) {
         for database in self.instance.store.opened() {
             database.flush_all().expect("flushes");
@@ -308,7 +308,7 @@ impl Node {
     }
 }
 
-/// Waits until all of these hold the same, and checks that they show the same.
+/// Waits until all nodes have the same records, and checks that their visible data is equal.
 pub(crate) async fn converged(number: u32, nodes: &[&Node]) {
     let deadline = Moment::now() + TIMEOUT;
     let equal = || {

@@ -1,4 +1,4 @@
-//! No reply to a write leaves before the log has it.
+//! No write is acknowledged before it is in the log.
 
 use crate::gate::Gate;
 use crate::support::{Client, Site, primary_with_replica, until};
@@ -9,7 +9,7 @@ use tandem_node::base::machine::Machine;
 use tandem_proto::value::{Value, encode_command};
 use tandem_store::disk::SYNC_STEP_BYTES;
 
-/// One I/O thread, so that its turns are told from outside.
+/// Starts a site on a gated disk. It has one I/O thread, so that a test can observe the thread's turns.
 fn on_gate(words: &[&str]) -> (Site, Gate) {
     let gate = Gate::default();
     let mut site = Site::prepare(&[&["--io-threads", "1"], words].concat());
@@ -20,10 +20,10 @@ fn on_gate(words: &[&str]) -> (Site, Gate) {
     (site, gate)
 }
 
-/// Fails when a client has been sent anything. `other` is served by the same thread.
+/// Fails if `client` has received anything. `other` is served by the same thread.
 #[track_caller]
 fn assert_silent(client: &Client, other: &mut Client) {
-    // The first answer ends the turn in which a reply would have left, at the latest.
+    // By the first reply, the turn that could have sent a reply to `client` has ended.
     for _ in 0..2 {
         other.text(&["PING"]);
     }
@@ -46,8 +46,8 @@ fn a_full_disk_holds_back_every_reply_of_a_connection_that_is_served_twice_in_a_
     let (mut client, mut other) = (site.client(), site.client());
     client.ok(&["SET", "k", "before"]);
 
-    // While the thread is kept busy, a whole buffer of writes arrives: it is read at once, and the
-    // connection is served again because there might be more.
+    // A full buffer of writes arrives while the thread is blocked. It is read at once, and the connection is served
+    // again because more input might follow.
     gate.hold_writes("log");
     other.ask(&["SET", "busy", "1"]);
     until("a write to the log", || gate.is_reached());
@@ -95,7 +95,7 @@ fn with_always_a_reply_waits_for_all_databases_that_were_written_to() {
 }
 
 #[test]
-fn a_command_carried_out_elsewhere_does_not_take_earlier_replies_along() {
+fn an_offloaded_command_does_not_release_earlier_replies() {
     let (site, gate) = on_gate(&["--appendfsync", "always"]);
     let (mut client, mut other) = (site.client(), site.client());
     client.ok(&["SET", "k", "before"]);

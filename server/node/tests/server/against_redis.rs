@@ -1,5 +1,5 @@
-//! Random lines of several clients, at Redis 7 itself and here: transactions, watched keys, databases, and
-//! what asks about all keys. Single commands are compared in the execute crate.
+//! Runs random commands of several clients on both Redis 7 and this server: transactions, watched keys, databases, and
+//! keyspace-wide commands. Single commands are compared in the execute crate.
 
 use super::support::{Client, Site};
 use std::collections::VecDeque;
@@ -17,7 +17,7 @@ const SHOWN_MAX: usize = 25;
 /// Clients, of which the first is the busiest.
 const CLIENTS: usize = 3;
 
-/// Patterns as the generator has them.
+/// Command patterns in the syntax of the generator.
 const PATTERNS: &[&str] = &[
     "MULTI",
     "MULTI",
@@ -70,7 +70,7 @@ struct Twin {
 }
 
 impl Twin {
-    /// Puts both connections into the state of new ones.
+    /// Resets both connections.
     fn begin(&mut self, version: &str) {
         self.queued.clear();
         for line in [&["RESET"][..], &["HELLO", version]] {
@@ -80,8 +80,8 @@ impl Twin {
         }
     }
 
-    /// Runs a command at both servers. Returns whether they differ from now on by what a float does not
-    /// hold; `Err` has two replies that are not alike.
+    /// Runs a command on both servers. Returns whether float rounding may make their data differ from now on. `Err` has
+    /// the two replies if they differ.
     fn run(&mut self, args: &[Vec<u8>]) -> Result<bool, (Value, Value)> {
         let (ours, theirs) = (self.ours.call_bytes(args), self.theirs.call_bytes(args));
         let is_alike = agree_encoded(args, &ours, &theirs);

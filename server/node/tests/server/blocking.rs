@@ -1,4 +1,4 @@
-//! Commands that wait for content: who is served, when, and by what.
+//! Blocking commands: which client is served, when, and by which write.
 
 use super::support::{Client, Site, bulk, converged, pair, primary_with_replica, until};
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ fn call(client: &mut Client, line: &str) -> Value {
     client.reply()
 }
 
-/// Waits until this many clients of a site wait for content.
+/// Waits until this many clients of a site are blocked.
 fn blocked(site: &Site, count: usize) {
     let count = count.to_string();
     until("clients are blocked", || {
@@ -37,7 +37,7 @@ fn the_client_that_waits_longest_is_served_first() {
     let mut writer = site.client();
     assert_eq!(writer.integer(&["ZADD", "z", "1", "a"]), 1);
     assert_eq!(waiting[0].reply(), popped("z", "a", "1"));
-    // One record serves as many waiters as it has elements for; the rest stays.
+    // One record serves as many clients as it has elements. Surplus elements stay in the key.
     assert_eq!(writer.integer(&["ZADD", "other", "3", "c", "2", "b"]), 2);
     assert_eq!(waiting[1].reply(), popped("other", "b", "2"));
     assert_eq!(waiting[2].reply(), popped("other", "c", "3"));
@@ -47,7 +47,7 @@ fn the_client_that_waits_longest_is_served_first() {
     assert_eq!(waiting[3].reply(), popped("z", "a", "1"));
     assert_eq!(writer.integer(&["ZCARD", "z"]), 1);
     blocked(&site, 0);
-    // A client that was served goes on as any other.
+    // A client that was served can send further commands.
     assert_eq!(
         call(&mut waiting[0], "PING"),
         Value::Simple("PONG".to_owned())
@@ -55,7 +55,7 @@ fn the_client_that_waits_longest_is_served_first() {
 }
 
 #[test]
-fn what_is_there_is_returned_at_once_and_inside_a_transaction_nothing_waits() {
+fn existing_content_is_returned_at_once_and_a_transaction_never_blocks() {
     let site = Site::start(&[]);
     let mut client = site.client();
     client.integer(&["ZADD", "z", "1", "a", "2", "b"]);
@@ -81,7 +81,7 @@ fn what_is_there_is_returned_at_once_and_inside_a_transaction_nothing_waits() {
 }
 
 #[test]
-fn a_wait_ends_in_time_by_hand_or_with_its_connection() {
+fn a_wait_ends_by_timeout_unblock_or_disconnection() {
     let site = Site::start(&[]);
     let (mut client, mut other) = (site.client(), site.client());
     let begun = Instant::now();
@@ -96,7 +96,11 @@ fn a_wait_ends_in_time_by_hand_or_with_its_connection() {
         let command = [&["CLIENT", "UNBLOCK", &id], words].concat();
         assert_eq!(other.integer(&command), 1);
         assert_eq!(client.reply().as_error().is_some(), is_error);
-        assert_eq!(other.integer(&command), 0, "it does not wait any more");
+        assert_eq!(
+            other.integer(&command),
+            0,
+            "the client is no longer blocked"
+        );
     }
     ask(&mut client, "BZPOPMIN z 0");
     blocked(&site, 1);
@@ -116,7 +120,7 @@ fn a_wait_ends_in_time_by_hand_or_with_its_connection() {
 }
 
 #[test]
-fn a_transaction_serves_when_it_is_over() {
+fn a_transaction_serves_blocked_clients_after_it_ends() {
     let site = Site::start(&[]);
     let (mut waiting, mut writer) = (site.client(), site.client());
     ask(&mut waiting, "BZPOPMIN z 0");
@@ -137,7 +141,7 @@ fn a_transaction_serves_when_it_is_over() {
         Value::Integer(2)
     );
     assert_eq!(waiting.reply(), popped("z", "c", "1"));
-    // Another type is not what it waits for.
+    // A value of another type does not wake the client.
     ask(&mut waiting, "BZPOPMIN k 0");
     blocked(&site, 1);
     writer.ok(&["SET", "k", "v"]);
@@ -148,7 +152,7 @@ fn a_transaction_serves_when_it_is_over() {
 }
 
 #[test]
-fn a_record_of_the_other_master_serves_and_a_lost_role_ends_the_wait() {
+fn a_replicated_write_serves_a_client_and_a_demotion_unblocks_it() {
     let (one, two) = pair(&[]);
     let mut waiting = one.client();
     ask(&mut waiting, "BZPOPMIN z 0");
@@ -171,12 +175,12 @@ fn a_record_of_the_other_master_serves_and_a_lost_role_ends_the_wait() {
 }
 
 #[test]
-fn a_move_serves_those_that_wait_at_its_target() {
+fn a_move_serves_clients_blocked_on_its_target() {
     let site = Site::start(&[]);
     let mut last = site.client();
     ask(&mut last, "BLPOP end 0");
     blocked(&site, 1);
-    // Eight keys lie in different shards.
+    // Use eight keys, so that several shards are involved.
     let mut movers: Vec<Client> = Vec::new();
     for at in 0..8 {
         let mut client = site.client();
@@ -196,7 +200,7 @@ fn a_move_serves_those_that_wait_at_its_target() {
     }
     assert_eq!(last.reply(), Value::Array(vec![bulk("end"), bulk("a")]));
     assert_eq!(writer.integer(&["LLEN", "l0"]), 1);
-    // A target of another type refuses, and the element stays.
+    // A move to a target of another type fails, and leaves the element in the source.
     writer.ok(&["SET", "s", "v"]);
     ask(&mut last, "BRPOPLPUSH l9 s 0");
     blocked(&site, 1);
@@ -403,10 +407,10 @@ fn moves_to_several_targets_wake_the_clients_of_each() {
 }
 
 #[test]
-fn input_behind_a_blocked_command_is_kept_and_does_not_hide_a_disconnection() {
+fn input_after_a_blocked_command_is_kept_and_does_not_hide_a_disconnection() {
     let site = Site::start(&[]);
     let [mut gone, mut staying, mut writer] = [(); 3].map(|()| site.client());
-    // More than the buffers of the sockets hold.
+    // More than the socket buffers hold.
     let value = "v".repeat(1 << 20);
     for (count, client) in [(1, &mut gone), (2, &mut staying)] {
         ask(client, "BLPOP q 0");

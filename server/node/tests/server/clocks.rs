@@ -1,4 +1,4 @@
-//! A TTL lasts what was asked for, whatever clocks do.
+//! A TTL lasts for the requested time, however clocks are set.
 
 use crate::support::{Client, Site, converged, pair_on, star_on, until};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use tandem_proto::value::Value;
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// Clocks of a machine that can be set, and on which time can pass at once.
+/// Simulated clocks that a test can set or advance.
 #[derive(Debug, Clone, Default)]
 struct Time(Arc<[AtomicI64; 2]>);
 
@@ -19,7 +19,7 @@ impl Time {
         self.0[1].fetch_add(ms * 1000, Ordering::Relaxed);
     }
 
-    /// Lets time pass.
+    /// Advances both clocks.
     fn pass(&self, ms: i64) {
         self.0[0].fetch_add(ms * 1000, Ordering::Relaxed);
         self.set_by(ms);
@@ -51,7 +51,7 @@ fn exists(client: &mut Client, key: &str) -> bool {
     client.integer(&["EXISTS", key]) == 1
 }
 
-/// Sets a key for a minute, and sees that it is there for a minute.
+/// Sets a key with a TTL of a minute, and checks that it lasts that long.
 #[track_caller]
 fn assert_lasts_a_minute(client: &mut Client, time: &Time, key: &str) {
     client.ok(&["SET", key, "1", "PX", "60000", "NX"]);
@@ -62,7 +62,7 @@ fn assert_lasts_a_minute(client: &mut Client, time: &Time, key: &str) {
     time.pass(50_000);
     assert!(exists(client, key), "gone early");
     time.pass(11_000);
-    assert!(!exists(client, key), "there too long");
+    assert!(!exists(client, key), "the key outlived its TTL");
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn a_ttl_lasts_although_the_other_masters_clock_is_ahead() {
 }
 
 #[test]
-fn a_member_whose_clock_is_ahead_raises_an_alarm_and_wins_only_until_it_is_right() {
+fn a_member_whose_clock_is_ahead_raises_an_alarm_and_wins_only_until_it_is_corrected() {
     const AHEAD_MS: i64 = 600_000;
     let times = [Time::default(), Time::default()];
     times[0].set_by(AHEAD_MS);
@@ -150,7 +150,7 @@ fn a_member_whose_clock_is_ahead_raises_an_alarm_and_wins_only_until_it_is_right
     converged(&ahead, &right);
     assert_eq!(ahead.client().text(&["GET", "k"]), "informed");
 
-    // The instance follows the corrected clock by 1 % of the time that passes.
+    // The instance slews towards the corrected clock by 1 % of the elapsed time.
     times[0].set_by(-AHEAD_MS);
     for time in &times {
         time.pass(101 * AHEAD_MS);
@@ -161,7 +161,7 @@ fn a_member_whose_clock_is_ahead_raises_an_alarm_and_wins_only_until_it_is_right
 }
 
 #[test]
-fn times_of_day_are_those_of_the_wall_clock() {
+fn absolute_times_follow_the_wall_clock() {
     let time = Time::default();
     let mut site = Site::prepare(&[]);
     site.begin_on(time.machine());

@@ -216,7 +216,7 @@ fn a_transaction_fails_when_a_watched_key_changes() {
 }
 
 #[test]
-fn questions_about_all_keys_work_inside_a_transaction() {
+fn keyspace_wide_commands_work_inside_a_transaction() {
     let site = Site::start(&[]);
     let mut client = site.client();
     for n in 0..40 {
@@ -321,7 +321,7 @@ fn a_scan_sees_every_key_once_also_in_steps_inside_transactions() {
 }
 
 #[test]
-fn nothing_is_answered_before_the_password() {
+fn commands_are_refused_before_authentication() {
     let site = Site::start(&["--requirepass", "secret"]);
     let mut client = site.client();
     assert_eq!(
@@ -358,8 +358,8 @@ fn clients_are_listed_named_and_killed() {
     assert!(line.starts_with("id=") && line.contains(" db=0") && line.contains(" addr=127.0.0.1:"));
     let id = two.integer(&["CLIENT", "ID"]).to_string();
     assert_eq!(one.integer(&["CLIENT", "KILL", "ID", &id]), 1);
-    assert_eq!(two.next_reply(), None, "it is closed");
-    until("it is off the list", || {
+    assert_eq!(two.next_reply(), None, "the connection is closed");
+    until("the client is no longer listed", || {
         one.text(&["CLIENT", "LIST"]).lines().count() == 1
     });
     assert_eq!(
@@ -441,7 +441,7 @@ fn slow_commands_are_logged() {
 }
 
 #[test]
-fn bad_input_is_told_and_ends_the_connection() {
+fn a_protocol_error_is_reported_and_closes_the_connection() {
     let site = Site::start(&[]);
     for (bytes, expected) in [
         (&b"*1\r\n$9999999999\r\n"[..], "invalid bulk length"),

@@ -15,7 +15,7 @@ use tandem_config::LINK_PORT_OFFSET;
 use tandem_testing::client;
 use tempfile::TempDir;
 
-/// A certificate authority, and files of what it has signed.
+/// A certificate authority, and the files of the certificates that it has signed.
 struct Authority {
     directory: TempDir,
     issuer: Issuer<'static, KeyPair>,
@@ -41,7 +41,7 @@ impl Authority {
         self.path(name).display().to_string()
     }
 
-    /// Signs a certificate for `name`, over the one that is there.
+    /// Signs a certificate for `name`, replacing any existing one.
     fn sign(&self, name: &str) {
         let key = KeyPair::generate().expect("a key");
         let params = CertificateParams::new(vec!["tandem.test".to_owned()]).expect("parameters");
@@ -54,7 +54,7 @@ impl Authority {
         write("crt", certificate.pem());
     }
 
-    /// The configuration of a server that shows the certificate of this name.
+    /// Returns the configuration of a server that presents the certificate of this name.
     fn configuration(&self, name: &str) -> Vec<String> {
         let files = [
             ("--tls-cert-file", format!("{name}.crt")),
@@ -67,7 +67,7 @@ impl Authority {
         files.collect()
     }
 
-    /// Connects as a client that trusts this authority, with a certificate when it has a name.
+    /// Connects as a client that trusts this authority. With a `name`, it presents that certificate.
     fn connect(&self, port: u16, name: Option<&str>) -> Encrypted {
         let chain = |file: &Path| -> Vec<_> {
             let found = CertificateDer::pem_file_iter(file).expect("a file");
@@ -108,7 +108,7 @@ impl Encrypted {
         self.0.call_bytes(args)
     }
 
-    /// The serial number of the server's certificate, or what stands for it: the certificate itself.
+    /// Returns the certificate that the server presented.
     fn shown(&self) -> Vec<u8> {
         let shown = self
             .0
@@ -132,7 +132,7 @@ fn start(authority: &Authority, words: &[&str]) -> (Site, u16) {
 }
 
 #[test]
-fn clients_speak_tls_and_show_a_certificate_when_it_is_asked_for() {
+fn clients_use_tls_and_present_a_certificate_when_required() {
     let authority = Authority::new();
     authority.sign("server");
     authority.sign("client");
@@ -140,7 +140,7 @@ fn clients_speak_tls_and_show_a_certificate_when_it_is_asked_for() {
 
     let mut client = authority.connect(port, Some("client"));
     assert_eq!(client.call(&[b"PING"]).expect("a reply"), b"+PONG\r\n");
-    // More than any buffer on the way holds, in both directions.
+    // The value exceeds every buffer on the path, in both directions.
     let value = vec![b'x'; 20 << 20];
     assert_eq!(
         client.call(&[b"SET", b"k", &value]).expect("a reply"),
@@ -250,7 +250,7 @@ fn a_hub_relays_while_the_link_secret_and_the_certificates_change() {
     exchange(&sites);
 }
 
-/// Forwards connections, and keeps what passes.
+/// Forwards connections, and records their traffic.
 fn listen_in(from: u16, to: u16) -> Arc<Mutex<Vec<u8>>> {
     let passed = Arc::new(Mutex::new(Vec::new()));
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, from)).expect("listens");
@@ -285,7 +285,7 @@ fn listen_in(from: u16, to: u16) -> Arc<Mutex<Vec<u8>>> {
 }
 
 #[test]
-fn nothing_of_a_link_is_readable_on_its_way() {
+fn links_are_encrypted() {
     const SECRET: &str = "kept-from-those-who-listen";
     let authority = Authority::new();
     authority.sign("server");
@@ -326,7 +326,7 @@ fn nothing_of_a_link_is_readable_on_its_way() {
 }
 
 #[test]
-fn nothing_between_two_clusters_is_readable_on_its_way() {
+fn traffic_between_clusters_is_encrypted() {
     const VALUE: &str = "kept-from/those:who.listen";
     let (key, port, proxy) = ("5e".repeat(32), free_port(), free_port());
     let passed = listen_in(proxy, port);

@@ -92,7 +92,7 @@ fn clients_that_write_are_disconnected_between_two_commands() {
             None => break,
             other => panic!("{other:?}"),
         }
-        // As a client sees it that looks before it sends.
+        // Act as a client that checks its connection before it sends.
         if busy.is_closed() {
             break;
         }
@@ -104,7 +104,7 @@ fn clients_that_write_are_disconnected_between_two_commands() {
     assert_eq!(idle.next_reply(), None);
     until("they are gone", || gone_ms() > 0);
     assert_eq!(reader.integer(&["DBSIZE"]), acknowledged + 2);
-    // One that comes back is served as before.
+    // A client that reconnects is served as before.
     site.client().ok(&["SET", "again", "1"]);
 }
 
@@ -139,7 +139,7 @@ fn a_named_target_takes_over() {
 }
 
 #[test]
-fn priority_decides_between_replicas_that_hold_all() {
+fn priority_decides_between_replicas_that_are_up_to_date() {
     let (primary, never) = primary_with_replica(&["--replica-priority", "0"]);
     let follower = |priority: &str| {
         let site = Site::start(&["--replica-priority", priority]);
@@ -151,7 +151,9 @@ fn priority_decides_between_replicas_that_hold_all() {
     let mut client = primary.client();
     client.ok(&["SET", "k", "v"]);
     client.ok(&["FAILOVER"]);
-    until("it is given up", || phase(&primary) == "no-failover");
+    until("the failover is abandoned", || {
+        phase(&primary) == "no-failover"
+    });
     assert!(is_master(&primary), "the only replica has priority 0");
     client.ok(&["SET", "k", "w"]);
     let (late, early) = (follower("90"), follower("20"));
@@ -191,7 +193,7 @@ fn a_bad_target_or_none_is_refused() {
 }
 
 #[test]
-fn an_abort_lets_the_waiting_writes_go_on() {
+fn an_abort_releases_the_waiting_writes() {
     let (primary, replica) = primary_with_replica(&[]);
     let mut client = primary.client();
     client.ok(&["SET", "k", "0"]);
@@ -212,7 +214,7 @@ fn an_abort_lets_the_waiting_writes_go_on() {
     assert_eq!(
         client.call(&["GET", "k"]),
         bulk("1"),
-        "reads go on, the write waits"
+        "reads are served while the write waits"
     );
     client.ok(&["FAILOVER", "ABORT"]);
     assert_eq!(waiting.reply(), Value::Simple("OK".to_owned()));
@@ -233,7 +235,9 @@ fn a_timeout_gives_up_unless_forced() {
     let held = database.lock_all(0);
     client.ok(&["SET", "k", "1"]);
     client.ok(&["FAILOVER", "TIMEOUT", "50"]);
-    until("it is given up", || phase(&primary) == "no-failover");
+    until("the failover is abandoned", || {
+        phase(&primary) == "no-failover"
+    });
     assert!(is_master(&primary));
     client.ok(&["SET", "k", "2"]);
     let port = replica.port_text();
@@ -257,6 +261,6 @@ fn a_timeout_gives_up_unless_forced() {
     assert_eq!(
         replica.client().call(&["GET", "k"]),
         bulk("2"),
-        "what it lacked was handed over"
+        "the missing writes were handed over"
     );
 }

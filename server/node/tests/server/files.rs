@@ -265,7 +265,7 @@ fn a_renamed_command_has_only_its_new_name() {
 }
 
 #[test]
-fn users_that_redis_has_saved_work_and_outlast_a_new_password() {
+fn users_saved_by_redis_work_and_survive_a_password_change() {
     let default = format!("user default on sanitize-payload #{HASH_OF_X} ~* &* alldbs +@all");
     let files = Files::new(&format!(
         "requirepass \"x\"\n{default}\nuser app on >secret ~app:* +get +psync -migrate\n"
@@ -321,7 +321,7 @@ fn a_unix_socket_serves_clients_without_a_port() {
         taken.to_string().contains("another `unixsocket`"),
         "{taken}"
     );
-    // Its file stays, as after a crash.
+    // The socket file remains, as after a crash.
     drop(listening);
     until("nothing listens", || UnixStream::connect(&path).is_err());
     let running = Running::start(files.load().unwrap()).unwrap();

@@ -1,4 +1,4 @@
-//! A disk whose logs can be made to wait, and to be full.
+//! A disk on which a test can block writes and syncs, or simulate a lack of space.
 
 use parking_lot::{Condvar, Mutex};
 use std::io;
@@ -8,13 +8,13 @@ use tandem_store::disk::{Disk, DiskFile, RealDisk};
 
 #[derive(Debug, Default)]
 struct State {
-    /// Part of the paths whose writes wait.
+    /// Writes block if their path contains this text.
     held_writes: Option<&'static str>,
-    /// Part of the paths whose syncs wait.
+    /// Syncs block if their path contains this text.
     held_syncs: Option<&'static str>,
-    /// Calls that wait now.
+    /// Number of blocked calls.
     waiting: usize,
-    /// Writes that still find space; `None`: all.
+    /// Number of writes that succeed before the disk is full, or `None` for no limit.
     room: Option<usize>,
 }
 
@@ -23,22 +23,22 @@ struct State {
 pub(crate) struct Gate(Arc<(Mutex<State>, Condvar)>);
 
 impl Gate {
-    /// Lets writes to files with this in their path wait.
+    /// Blocks writes to files whose path contains this text.
     pub(crate) fn hold_writes(&self, path: &'static str) {
         self.0.0.lock().held_writes = Some(path);
     }
 
-    /// Lets syncs of files with this in their path wait.
+    /// Blocks syncs of files whose path contains this text.
     pub(crate) fn hold_syncs(&self, path: &'static str) {
         self.0.0.lock().held_syncs = Some(path);
     }
 
-    /// Whether anything waits.
+    /// Whether a call is blocked.
     pub(crate) fn is_reached(&self) -> bool {
         self.0.0.lock().waiting > 0
     }
 
-    /// Lets go what waits; only this many writes find space from now on.
+    /// Releases the blocked calls. The disk is full after `room` more writes.
     pub(crate) fn open(&self, room: Option<usize>) {
         let (state, signal) = &*self.0;
         let mut state = state.lock();

@@ -4,7 +4,7 @@ use super::support::{Site, bulk, pair, primary_with_replica, until};
 use std::collections::BTreeMap;
 use tandem_proto::value::Value;
 
-/// A section's fields; a line without a colon, other than a header, fails.
+/// Parses the fields of a section. Panics on a line that is neither a field nor a header.
 fn fields(text: &str) -> BTreeMap<String, String> {
     let mut fields = BTreeMap::new();
     for line in text.lines() {
@@ -143,13 +143,13 @@ fn role_answers_as_redis_does() {
 }
 
 #[test]
-fn a_pair_shows_pikas_section() {
+fn a_pair_shows_the_double_master_section_of_pika() {
     let (one, two) = pair(&[]);
     one.client().ok(&["SET", "k", "v"]);
     until("the write arrives", || {
         two.client().call(&["GET", "k"]) == bulk("v")
     });
-    until("its place is noted", || {
+    until("the position is recorded", || {
         let shown = two.client().info("doublemaster", "double_master_recv_info");
         shown.is_some_and(|shown| !shown.ends_with(" 0"))
     });
@@ -182,7 +182,7 @@ fn a_pair_shows_pikas_section() {
 }
 
 #[test]
-fn a_server_alone_has_no_pairs_section_unless_asked() {
+fn a_standalone_server_shows_the_double_master_section_only_on_request() {
     let site = Site::start(&[]);
     let mut client = site.client();
     assert!(!client.text(&["INFO"]).contains("DoubleMaster"));
@@ -191,7 +191,7 @@ fn a_server_alone_has_no_pairs_section_unless_asked() {
 }
 
 #[test]
-fn the_keyspace_counts_keys_with_an_end_also_after_restarts_and_eviction() {
+fn the_keyspace_counts_keys_with_a_ttl_also_after_restarts_and_eviction() {
     let mut site = Site::start(&[]);
     let mut client = site.client();
     client.ok(&["SET", "a", "1"]);

@@ -112,8 +112,7 @@ fn words(line: &str) -> Vec<Vec<u8>> {
     line.split(' ').map(Into::into).collect()
 }
 
-/// Runs the lines, and gives the events of each in an order of their own: where several keys are concerned, Redis
-/// reports them in arbitrary order.
+/// Runs the lines, and returns the sorted events of each. Redis reports the events of several keys in arbitrary order.
 fn events(port: u16) -> Vec<(&'static str, Vec<String>)> {
     let [mut client, mut listener, mut publisher] = [(); 3].map(|()| Client::connect(port));
     client.call_bytes(&words("CONFIG SET notify-keyspace-events KEAnm"));
@@ -151,7 +150,7 @@ fn events_are_those_of_redis() {
 }
 
 #[test]
-fn a_replica_tells_of_what_it_receives_and_of_expired_keys() {
+fn a_replica_publishes_events_for_replicated_writes_and_expired_keys() {
     let (primary, replica) = primary_with_replica(&["--notify-keyspace-events", "EA"]);
     let mut listener = Client::connect(replica.port);
     listener.call_bytes(&words("PSUBSCRIBE __keyevent*"));

@@ -1,5 +1,4 @@
-//! Writes at and above the bound of a record: what passes reaches the replica, what does not changes
-//! nothing anywhere.
+//! Writes at and above the size limit of a record. Accepted ones reach the replica, and rejected ones change nothing.
 
 use super::support::{Client, Site, bulk, converged, primary_with_replica, until};
 use tandem_merge::record::RECORD_BYTES_MAX;
@@ -11,7 +10,7 @@ fn megabytes(count: usize) -> Vec<u8> {
     vec![b'x'; count * 1_000_000]
 }
 
-/// The reply is the refusal of a record that is too large.
+/// Asserts that the reply rejects a record as too large.
 #[track_caller]
 fn refused(reply: &Value) {
     match reply {
@@ -28,7 +27,7 @@ fn offset(client: &mut Client) -> Option<String> {
 }
 
 #[test]
-fn a_write_above_the_bound_is_refused_whole_and_the_link_goes_on() {
+fn a_write_above_the_limit_is_refused_entirely_and_the_link_survives() {
     let (primary, replica) = primary_with_replica(&[]);
     let mut client = primary.client();
     client.ok(&["SET", "old", "1"]);
@@ -57,13 +56,13 @@ fn a_write_above_the_bound_is_refused_whole_and_the_link_goes_on() {
 }
 
 #[test]
-fn a_record_of_nearly_the_bound_passes_a_link() {
+fn a_record_just_below_the_limit_is_replicated() {
     let (primary, replica) = primary_with_replica(&[]);
     let mut client = primary.client();
     let value = vec![b'x'; RECORD_BYTES_MAX - 100];
     client.ok(&[b"SET".to_vec(), b"big".to_vec(), value.clone()]);
     client.ok(&["SET", "after", "1"]);
-    until("the replica has what came after", || {
+    until("the replica has the later write", || {
         replica.client().call(&["GET", "after"]) == bulk("1")
     });
     assert_eq!(
@@ -75,7 +74,7 @@ fn a_record_of_nearly_the_bound_passes_a_link() {
 }
 
 #[test]
-fn a_hash_above_the_bound_is_whole_on_a_replica_and_goes_by_one_del() {
+fn a_hash_above_the_limit_is_replicated_and_removed_by_one_del() {
     let (primary, replica) = primary_with_replica(&[]);
     let mut client = primary.client();
     for n in 0..70 {

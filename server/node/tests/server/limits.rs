@@ -1,5 +1,4 @@
-//! Connections: how many there may be, who is let in beyond that, and that none stays when its client
-//! has gone.
+//! The connection limit, the exception for administrators, and the cleanup after clients disconnect.
 
 use super::support::{Client, Site, until};
 use std::net::Shutdown;
@@ -10,7 +9,7 @@ fn connected(client: &mut Client) -> Option<String> {
 }
 
 #[test]
-fn clients_that_leave_while_they_wait_are_noticed() {
+fn clients_that_disconnect_while_blocked_are_noticed() {
     let site = Site::start(&[]);
     let mut client = site.client();
     for round in 0..2 {
@@ -30,7 +29,7 @@ fn clients_that_leave_while_they_wait_are_noticed() {
                 one.socket().shutdown(Shutdown::Write).expect("half closes");
             }
         }
-        // The first 20 are still there, and have only said that nothing more comes from them.
+        // The first 20 clients stay connected, and have only shut down their sending side.
         let kept = (round == 0).then_some(waiting);
         until("they are gone", || {
             connected(&mut client).as_deref() == Some("1")
@@ -40,7 +39,7 @@ fn clients_that_leave_while_they_wait_are_noticed() {
 }
 
 #[test]
-fn a_client_that_has_only_closed_its_own_end_gets_its_reply() {
+fn a_half_closed_client_gets_its_reply() {
     let site = Site::start(&[]);
     let mut client = site.client();
     client.ask(&["SET", "k", "v"]);
@@ -55,7 +54,7 @@ fn a_client_that_has_only_closed_its_own_end_gets_its_reply() {
 }
 
 #[test]
-fn a_full_server_can_be_looked_after_and_serves_nobody_else() {
+fn a_full_server_admits_only_administrators() {
     let site = Site::start(&["--maxclients", "3"]);
     let mut clients: Vec<Client> = (0..3).map(|_| site.client()).collect();
     for client in &mut clients {
@@ -67,7 +66,7 @@ fn a_full_server_can_be_looked_after_and_serves_nobody_else() {
         assert_eq!(late.error(command), full);
         assert_eq!(late.next_reply(), None);
     }
-    // Those who only take the places keep no administrator out.
+    // Idle connections do not lock out an administrator.
     let silent: Vec<Client> = (0..40).map(|_| site.client()).collect();
     let mut operator = site.client();
     let status = operator.text(&["TANDEM", "STATUS"]);

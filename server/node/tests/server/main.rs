@@ -1,4 +1,4 @@
-//! The server, started in this process and asked over its sockets.
+//! Tests that start the server in this process and use its sockets.
 
 #![expect(clippy::panic, reason = "what cannot go on fails the test")]
 

@@ -16,7 +16,7 @@ fn error(text: &str) -> Value {
 }
 
 #[test]
-fn client_reply_silences_itself_and_what_it_is_to_silence() {
+fn client_reply_suppresses_its_own_reply_and_the_selected_ones() {
     let site = Site::start(&[]);
     let mut client = site.client();
     for line in [
@@ -43,7 +43,7 @@ fn client_reply_silences_itself_and_what_it_is_to_silence() {
 }
 
 #[test]
-fn refusals_are_in_the_words_of_redis() {
+fn error_texts_match_those_of_redis() {
     let site = Site::start(&[]);
     let mut client = site.client();
     for (line, refusal) in [
@@ -146,7 +146,7 @@ fn help_names_the_subcommands() {
 }
 
 #[test]
-fn a_transaction_runs_all_that_it_queued_or_refuses_it_before() {
+fn a_transaction_runs_all_queued_commands_or_is_refused_up_front() {
     let site = Site::start(&[]);
     let mut client = site.client();
     assert_eq!(ask(&mut client, "SET k value"), ok());
@@ -281,7 +281,7 @@ fn sums_of_floats_keep_their_digits() {
 }
 
 #[test]
-fn a_watched_key_that_came_and_went_fails_the_transaction() {
+fn a_watched_key_that_was_created_and_deleted_fails_the_transaction() {
     let site = Site::start(&[]);
     let (mut client, mut other) = (site.client(), site.client());
     for written in [true, false] {
@@ -297,7 +297,7 @@ fn a_watched_key_that_came_and_went_fails_the_transaction() {
 }
 
 #[test]
-fn a_key_that_no_tree_could_hold_is_refused_wherever_it_stands() {
+fn a_key_too_long_for_the_tree_is_refused_in_any_position() {
     let site = Site::start(&[]);
     let mut client = site.client();
     let long = "k".repeat(70_000);

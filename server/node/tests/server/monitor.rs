@@ -44,7 +44,7 @@ fn sample(page: &str, name: &str) -> Option<f64> {
 }
 
 #[test]
-fn probes_tell_alive_and_ready_by_role() {
+fn probes_report_liveness_and_readiness_by_role() {
     let (mut primary, port) = watched(&["--server-id", "1", "--boot-role", "waiting"]);
     primary.begin();
     assert_eq!(get(port, "/livez"), (200, "alive\n".to_owned()));
@@ -55,13 +55,17 @@ fn probes_tell_alive_and_ready_by_role() {
     primary
         .client()
         .ok(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
-    until("it takes no writes", || {
+    until("the server accepts no writes", || {
         sample(&get(port, "/metrics").1, "tandem_writable") == Some(0.0)
     });
     let refused = primary.client().error(&["SET", "k", "v"]);
     assert!(refused.starts_with("NOREPLICAS"), "{refused}");
     let still = get(port, "/readyz");
-    assert_eq!(still, (200, "primary\n".to_owned()), "reads go on");
+    assert_eq!(
+        still,
+        (200, "primary\n".to_owned()),
+        "reads are still served"
+    );
     primary
         .client()
         .ok(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
@@ -90,7 +94,7 @@ fn probes_tell_alive_and_ready_by_role() {
 }
 
 #[test]
-fn what_is_no_request_for_a_page_is_refused() {
+fn invalid_http_requests_are_refused() {
     let (mut site, port) = watched(&[]);
     site.begin();
     assert_eq!(get(port, "/").0, 404);

@@ -1,4 +1,4 @@
-//! Two masters: made, moved and broken at run time.
+//! Pairs of masters that are formed, moved and dissolved at run time.
 
 use super::support::{Site, bulk, converged, pair, primary_with_replica, until, wait_for_link};
 use tandem_proto::status::Role;
@@ -68,7 +68,7 @@ fn a_pair_is_rebuilt_from_a_new_replica_without_a_restart() {
 }
 
 #[test]
-fn slaveof_no_one_breaks_the_pair_and_each_goes_on() {
+fn slaveof_no_one_dissolves_the_pair_and_both_masters_continue() {
     let (one, two) = pair(&[]);
     one.client().ok(&["SET", "a", "1"]);
     converged(&one, &two);
@@ -84,7 +84,7 @@ fn slaveof_no_one_breaks_the_pair_and_each_goes_on() {
 }
 
 #[test]
-fn settings_of_a_pair_that_cannot_be_are_refused() {
+fn invalid_pair_settings_are_refused() {
     let site = Site::start(&["--server-id", "1"]);
     let mut client = site.client();
     let refusal = client.error(&["CONFIG", "SET", "double-master-ip", "127.0.0.1"]);
@@ -112,7 +112,7 @@ fn a_handover_inside_a_pair_keeps_the_pair() {
         .ok(&["REPLICAOF", "127.0.0.1", &one.port_text()]);
     wait_for_link(&replica);
     one.client().ok(&["SET", "a", "1"]);
-    // A pair that agrees on its data set breaks the links of replicas for a moment.
+    // The links of replicas reconnect briefly when the pair agrees on its data set.
     until("the handover begins", || {
         one.client().call(&["FAILOVER"]).as_error().is_none()
     });
@@ -131,7 +131,7 @@ fn a_handover_inside_a_pair_keeps_the_pair() {
 }
 
 #[test]
-fn a_chained_replica_has_its_primarys_group() {
+fn a_chained_replica_joins_the_group_of_its_primary() {
     let (_primary, replica) = primary_with_replica(&[]);
     let chained = Site::start(&[]);
     chained

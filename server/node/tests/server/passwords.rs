@@ -1,4 +1,4 @@
-//! Passwords that change while everything runs, and passwords from files.
+//! Password changes at run time, and passwords from files.
 
 use super::support::{Site, bulk, until, wait_for_link};
 use std::os::unix::fs::PermissionsExt as _;
@@ -20,9 +20,9 @@ fn a_password_is_changed_without_breaking_a_link() {
     ]);
     wait_for_link(&replica);
     let connected = |client: &mut super::support::Client| client.info("stats", "sync_partial_ok");
-    // The first write opens the database, and the link's stream of it is counted then.
+    // The first write opens the database, which adds its stream to the link's counters.
     master.ok(&["SET", "k", "0"]);
-    until("the link brings it", || {
+    until("the write is replicated", || {
         replica.client().call(&["GET", "k"]) == bulk("0")
     });
     let before = connected(&mut master);
@@ -40,10 +40,10 @@ fn a_password_is_changed_without_breaking_a_link() {
     let wrong = primary.client().call(&["AUTH", "third"]);
     assert!(matches!(wrong, Value::Error(_)), "{wrong:?}");
     master.ok(&["SET", "k", "1"]);
-    until("the link goes on", || {
+    until("the link keeps replicating", || {
         replica.client().call(&["GET", "k"]) == bulk("1")
     });
-    assert_eq!(connected(&mut master), before, "it was not dialled again");
+    assert_eq!(connected(&mut master), before, "the link did not reconnect");
     // A link that reconnects is accepted with the old password as well.
     replica.client().ok(&["REPLICAOF", "NO", "ONE"]);
     replica
@@ -55,7 +55,7 @@ fn a_password_is_changed_without_breaking_a_link() {
     let refused = primary.client().call(&["AUTH", "old"]);
     assert!(matches!(refused, Value::Error(_)), "{refused:?}");
     master.ok(&["SET", "k", "2"]);
-    until("the link goes on", || {
+    until("the link keeps replicating", || {
         replica.client().call(&["GET", "k"]) == bulk("2")
     });
 }
@@ -122,7 +122,7 @@ fn passwords_are_read_from_files() {
 }
 
 #[test]
-fn what_applies_live_is_told() {
+fn live_settings_are_distinguished_from_those_that_need_a_restart() {
     for key in [
         "requirepass",
         "masterauth",
@@ -151,7 +151,7 @@ fn mode(path: &Path) -> u32 {
 }
 
 #[test]
-fn what_the_server_writes_is_read_by_its_own_user_only() {
+fn files_of_the_server_are_readable_only_by_its_user() {
     let site = Site::start(&[]);
     site.client().ok(&["SET", "k", "v"]);
     site.client().ok(&["DEBUG", "CHECKPOINT"]);
@@ -192,7 +192,7 @@ fn a_rewritten_configuration_keeps_its_mode() {
 }
 
 #[test]
-fn wrong_passwords_are_counted_and_slow_down_nobody_else() {
+fn wrong_passwords_are_counted_and_delay_no_other_client() {
     let site = Site::start(&["--requirepass", "right"]);
     let mut guessing = site.client();
     for _ in 0..10 {

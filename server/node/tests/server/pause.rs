@@ -1,4 +1,4 @@
-//! CLIENT PAUSE, LATENCY and MONITOR: answers as Redis gives them, and what waits.
+//! CLIENT PAUSE, LATENCY and MONITOR: their replies match Redis, and a pause blocks the right commands.
 
 use super::support::{Client, Site, until};
 use std::time::{Duration, Instant};
@@ -72,7 +72,7 @@ fn writes_wait_during_a_pause_and_reads_do_not() {
     wait_for_blocked(&mut admin, "3");
     assert!(admin.text(&["CLIENT", "LIST"]).contains("flags=b"));
     assert_eq!(admin.text(&["GET", "k"]), "v");
-    // A command that is wrong does not wait.
+    // An invalid command fails immediately.
     assert!(admin.error(&["SET", "k"]).contains("wrong number"));
     admin.ok(&["CLIENT", "UNPAUSE"]);
     assert!(matches!(writer.reply(), Value::Integer(2 | 3)));
@@ -83,7 +83,7 @@ fn writes_wait_during_a_pause_and_reads_do_not() {
 }
 
 #[test]
-fn a_pause_of_everything_ends_by_itself_and_hides_no_server() {
+fn a_pause_of_all_commands_times_out_and_does_not_block_the_status() {
     let site = Site::start(&[]);
     let mut admin = site.client();
     admin.ok(&["CLIENT", "PAUSE", "100000"]);
@@ -100,15 +100,17 @@ fn a_pause_of_everything_ends_by_itself_and_hides_no_server() {
 }
 
 #[test]
-fn expired_keys_are_hidden_during_a_pause_and_removed_behind_it() {
+fn expired_keys_are_hidden_during_a_pause_and_removed_after_it() {
     let site = Site::start(&["--hz", "100"]);
     let mut client = site.client();
     client.ok(&["SET", "k", "v", "PX", "1"]);
     client.ok(&["CLIENT", "PAUSE", "100000", "WRITE"]);
-    until("it is hidden", || client.call(&["GET", "k"]) == Value::Null);
+    until("the key is hidden", || {
+        client.call(&["GET", "k"]) == Value::Null
+    });
     let before = client.info("stats", "expired_keys");
     client.ok(&["CLIENT", "UNPAUSE"]);
-    until("it is removed", || {
+    until("the key is removed", || {
         let removed = client.info("stats", "expired_keys");
         removed.as_deref() == Some("1") && site.database(0).cells.keys() == 0
     });

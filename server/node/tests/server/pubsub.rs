@@ -1,4 +1,4 @@
-//! Publish and subscribe: as Redis answers, and across replicas and masters.
+//! Publish and subscribe: compatibility with Redis, and delivery across replicas and masters.
 
 use super::support::{Client, Site, pair, until, wait_for_replica};
 use std::time::Duration;
@@ -64,7 +64,7 @@ const DIALOGUE: &str = "
     ? 1
 ";
 
-/// Runs the dialogue and gives all answers.
+/// Runs the dialogue and returns all replies.
 fn answers(mut connect: impl FnMut() -> Client) -> Vec<(String, String)> {
     let mut clients = [connect(), connect(), connect(), connect()];
     let mut last = 0;
@@ -103,13 +103,13 @@ fn answers(mut connect: impl FnMut() -> Client) -> Vec<(String, String)> {
 
 #[test]
 #[ignore = "needs redis-server"]
-fn listeners_and_publishers_are_answered_as_by_redis() {
+fn subscribers_and_publishers_get_the_replies_of_redis() {
     let redis = Redis::start();
     let site = Site::start(&[]);
     let theirs = answers(|| Client::connect(redis.port));
     let ours = answers(|| Client::connect(site.port));
     assert_eq!(ours.len(), theirs.len());
-    // Names come in no order, and HELLO tells the connection's id.
+    // Names are unordered, and the reply to HELLO contains the connection's id.
     let sorted = |answer: &str| {
         let mut lines: Vec<String> = answer.lines().map(ToOwned::to_owned).collect();
         lines.sort_unstable();
@@ -150,7 +150,7 @@ fn messages_arrive_while_replies_are_turned_off() {
 }
 
 #[test]
-fn a_message_reaches_listeners_at_replicas_and_at_the_other_master() {
+fn a_message_reaches_subscribers_at_replicas_and_at_the_other_master() {
     let (one, two) = pair(&[]);
     let replica = Site::start(&[]);
     replica
@@ -169,7 +169,7 @@ fn a_message_reaches_listeners_at_replicas_and_at_the_other_master() {
             assert_eq!(site.client().text(&["GET", "k"]), text);
         }
     }
-    // Each came once, also where there are two ways back.
+    // Each message arrived once, even where there are two routes.
     for (_, listener) in &mut listeners {
         let socket = listener.socket();
         socket
@@ -179,7 +179,7 @@ fn a_message_reaches_listeners_at_replicas_and_at_the_other_master() {
     }
 }
 
-/// A message that says what a transaction has written must not come before it.
+/// A message that announces a transaction's writes must not arrive before them.
 #[test]
 fn a_message_of_a_transaction_follows_its_writes() {
     let (one, two) = pair(&[]);
@@ -196,9 +196,9 @@ fn a_message_of_a_transaction_follows_its_writes() {
 }
 
 #[test]
-fn a_message_comes_once_where_links_form_a_ring() {
+fn a_message_arrives_once_when_links_form_a_ring() {
     let ids = ["1", "2", "3"];
-    // Three that meet for the first time at once could agree on a data set two by two.
+    // Fix the cluster id: three masters that first meet at the same time could agree on different ones pairwise.
     let data_set = "0123456789abcdef0123456789abcdef01234567";
     let sites = ids.map(|id| Site::start(&["--server-id", id, "--cluster-id", data_set]));
     let ports = sites.each_ref().map(Site::port_text);
@@ -228,7 +228,7 @@ fn a_message_comes_once_where_links_form_a_ring() {
 }
 
 #[test]
-fn a_listener_that_takes_nothing_is_disconnected_and_others_go_on() {
+fn a_subscriber_that_does_not_read_is_disconnected_without_affecting_others() {
     let site = Site::start(&["--client-output-buffer-limit", "pubsub 4mb 1mb 60"]);
     let slow = listen(&site, "c");
     let mut quick = listen(&site, "c");

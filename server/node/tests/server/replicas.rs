@@ -4,7 +4,7 @@ use super::support::{Site, bulk, primary_with_replica, until, wait_for_link};
 use tandem_proto::value::Value;
 
 #[test]
-fn waitaof_counts_disks_here_and_there() {
+fn waitaof_counts_local_and_replica_syncs() {
     let (primary, _replica) = primary_with_replica(&[]);
     let mut client = primary.client();
     client.ok(&["SET", "k", "v"]);
@@ -25,7 +25,7 @@ fn waitaof_counts_disks_here_and_there() {
 }
 
 #[test]
-fn wait_returns_at_the_timeout_with_what_there_is() {
+fn wait_returns_the_current_count_at_the_timeout() {
     let site = Site::start(&[]);
     let mut client = site.client();
     client.ok(&["SET", "k", "v"]);
@@ -34,7 +34,7 @@ fn wait_returns_at_the_timeout_with_what_there_is() {
 }
 
 #[test]
-fn writes_are_refused_while_too_few_replicas_are_in_time() {
+fn writes_are_refused_while_too_few_replicas_are_current() {
     let (primary, mut replica) = primary_with_replica(&["--hz", "50"]);
     let mut client = primary.client();
     let set = [
@@ -59,13 +59,13 @@ fn writes_are_refused_while_too_few_replicas_are_in_time() {
     assert!(client.error(&["SET", "k", "3"]).starts_with("NOREPLICAS"));
     assert!(client.error(&["EXEC"]).starts_with("EXECABORT"));
     replica.begin();
-    until("writes are taken again", || {
+    until("writes are accepted again", || {
         client.call(&["SET", "k", "4"]).as_error().is_none()
     });
 }
 
 #[test]
-fn a_replica_refuses_writes_and_stale_reads_if_told_so() {
+fn a_replica_refuses_writes_and_optionally_stale_reads() {
     let (mut primary, replica) = primary_with_replica(&["--hz", "50"]);
     primary.client().ok(&["SET", "k", "v"]);
     let mut client = replica.client();

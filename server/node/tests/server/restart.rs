@@ -1,4 +1,4 @@
-//! Kills and restarts: which role an instance takes by itself.
+//! The role that an instance assumes after a kill and restart.
 
 mod promotion;
 
@@ -9,7 +9,7 @@ use tandem_node::process::start::Running;
 use tandem_proto::status::Role;
 use tandem_testing::child;
 
-/// Arguments of a server in a process of its own, one a line.
+/// Environment variable with the arguments of a child server, one per line.
 const ARGUMENTS: &str = "TANDEM_TEST_SERVER";
 
 /// A server in a process of its own, killed when dropped.
@@ -52,7 +52,7 @@ impl Drop for Process {
 }
 
 #[test]
-fn a_killed_master_resumes_its_role_under_a_new_incarnation() {
+fn a_killed_primary_resumes_its_role_under_a_new_incarnation() {
     Process::serve_if_child();
     let mut site = Site::prepare(&["--server-id", "1", "--appendfsync", "always"]);
     let mut acknowledged = 0;
@@ -71,7 +71,7 @@ fn a_killed_master_resumes_its_role_under_a_new_incarnation() {
         drop(process);
     }
     incarnations.dedup();
-    assert_eq!(incarnations.len(), 3, "each start is a life of its own");
+    assert_eq!(incarnations.len(), 3, "each start has a new incarnation");
     site.begin();
     assert_eq!(site.client().call(&["GET", "n"]), bulk("150"));
 }
@@ -92,11 +92,11 @@ fn a_killed_master_of_a_pair_resumes_and_is_linked_again() {
 }
 
 #[test]
-fn a_master_whose_role_was_claimed_meanwhile_waits() {
+fn a_primary_whose_role_was_claimed_meanwhile_waits() {
     let (mut primary, replica) = primary_with_replica(&["--hz", "50"]);
     primary.client().ok(&["SET", "k", "v"]);
     // The known instances are saved once a second.
-    until("the replica is written down", || {
+    until("the replica is persisted", || {
         let path = primary.directory().join("instance.json");
         let text = std::fs::read_to_string(path).expect("an identity");
         text.contains(&replica.status().instance_id)
@@ -114,12 +114,12 @@ fn a_master_whose_role_was_claimed_meanwhile_waits() {
     assert_eq!(
         primary.client().call(&["GET", "k"]),
         bulk("v"),
-        "it shows what it has"
+        "the instance serves its data"
     );
     primary.restart();
     assert!(
         !primary.status().writable,
-        "a second restart is no claim either"
+        "a second restart does not claim the role either"
     );
     primary
         .client()
@@ -127,10 +127,10 @@ fn a_master_whose_role_was_claimed_meanwhile_waits() {
     super::support::wait_for_link(&primary);
 }
 
-/// A file that is written beside the identity meets a full disk where its name leads to one.
+/// Simulates a full disk by linking the temporary file of the identity to `/dev/full`.
 #[cfg(target_os = "linux")]
 #[test]
-fn a_master_without_space_for_its_role_reads_and_resumes_when_there_is_some() {
+fn a_primary_that_cannot_store_its_role_serves_reads_and_resumes_when_space_is_freed() {
     let mut site = Site::start(&[]);
     site.client().ok(&["SET", "k", "v"]);
     site.end();
@@ -149,7 +149,7 @@ fn a_master_without_space_for_its_role_reads_and_resumes_when_there_is_some() {
 }
 
 #[test]
-fn a_master_resumes_while_nobody_can_be_asked() {
+fn a_primary_resumes_when_no_other_instance_is_reachable() {
     let (mut primary, mut replica) = primary_with_replica(&["--hz", "50"]);
     primary.client().ok(&["SET", "k", "v"]);
     replica.end();
@@ -159,7 +159,7 @@ fn a_master_resumes_while_nobody_can_be_asked() {
 }
 
 #[test]
-fn a_promotion_collects_from_who_lives_and_gives_up_who_has_ended() {
+fn a_promotion_collects_from_live_instances_and_skips_dead_ones() {
     let (primary, replica) = primary_with_replica(&[]);
     primary.client().ok(&["SET", "k", "v"]);
     until("the replica has it", || {

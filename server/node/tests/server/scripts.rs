@@ -1,4 +1,4 @@
-//! EVAL, SCRIPT, FUNCTION and FCALL: the same answers as Redis 7, and what a script leaves behind.
+//! EVAL, SCRIPT, FUNCTION and FCALL: their replies match Redis 7, and their effects are replicated.
 
 use super::support::{Client, Site, bulk, pair, primary_with_replica, until};
 use tandem_proto::value::Value;
@@ -98,7 +98,7 @@ const CASES: &[&[&str]] = &[
         "0",
     ],
     &["return redis.call('exists', 'there')", "0"],
-    // An error leaves what was written before it.
+    // An error does not undo earlier writes.
     &["redis.call('set', KEYS[1], 1) error('later')", "1", "half"],
     &["return redis.call('get', KEYS[1])", "1", "half"],
     &["error({err='CODE text'})", "0"],
@@ -300,7 +300,7 @@ fn scripts_answer_as_in_redis() {
 }
 
 #[test]
-fn a_script_is_one_record_and_may_ask_for_any_key() {
+fn a_script_is_one_record_and_may_access_any_key() {
     let mut site = Site::start(&[]);
     let mut client = site.client();
     for number in 0..100 {
@@ -340,7 +340,7 @@ fn scripts_are_known_until_they_are_flushed() {
     client.ok(&["SCRIPT", "FLUSH"]);
     let refusal = client.error(&["EVALSHA", &digest, "0"]);
     assert_eq!(refusal, "NOSCRIPT No matching script. Please use EVAL.");
-    // Only those that were loaded stay for ever.
+    // Only scripts from SCRIPT LOAD are never evicted.
     for number in 0..600 {
         client.call(&["EVAL", &format!("return {number}"), "0"]);
     }
@@ -349,7 +349,7 @@ fn scripts_are_known_until_they_are_flushed() {
 }
 
 #[test]
-fn a_script_that_runs_for_long_is_told_of_and_can_be_killed() {
+fn a_long_running_script_is_reported_and_can_be_killed() {
     let site = Site::start(&["--busy-reply-threshold", "20"]);
     let (mut running, mut other) = (site.client(), site.client());
     running.ask(&[
@@ -357,7 +357,7 @@ fn a_script_that_runs_for_long_is_told_of_and_can_be_killed() {
         "redis.call('set', 'k', 1) while true do pcall(function() while true do end end) end",
         "0",
     ]);
-    until("others are told", || {
+    until("other clients learn of the busy script", || {
         let reply = other.call(&["PING"]);
         reply
             .as_error()
@@ -374,7 +374,7 @@ fn a_script_that_runs_for_long_is_told_of_and_can_be_killed() {
         other.error(&["SCRIPT", "KILL"]),
         "NOTBUSY No scripts in execution right now."
     );
-    // One that ends in time has its writes.
+    // A slow script that finishes in time keeps its writes.
     let slow = "for n = 1, 3e7 do end return redis.call('incr', KEYS[1])";
     assert_eq!(running.integer(&["EVAL", slow, "1", "k"]), 1);
     assert_eq!(other.text(&["GET", "k"]), "1");
@@ -386,7 +386,7 @@ const LIBRARY: &str = "#!lua name=lib
         flags={'no-writes'}, description='Reads.'}";
 
 #[test]
-fn functions_are_replicated_and_stay() {
+fn functions_are_replicated_and_persisted() {
     let (mut primary, replica) = primary_with_replica(&[]);
     let mut client = primary.client();
     assert_eq!(client.text(&["FUNCTION", "LOAD", LIBRARY]), "lib");
@@ -430,7 +430,7 @@ fn functions_are_replicated_and_stay() {
 }
 
 #[test]
-fn libraries_of_two_masters_come_together() {
+fn libraries_of_two_masters_are_merged() {
     let (one, two) = pair(&[]);
     let library = |name: &str| {
         format!(
@@ -449,7 +449,7 @@ fn libraries_of_two_masters_come_together() {
 }
 
 #[test]
-fn messages_of_a_script_come_behind_its_writes() {
+fn messages_of_a_script_follow_its_writes() {
     let site = Site::start(&[]);
     let (mut listener, mut client) = (site.client(), site.client());
     listener.call(&["SUBSCRIBE", "c"]);
@@ -482,7 +482,7 @@ fn names_of_functions_and_subcommands_are_resolved_as_in_redis() {
 }
 
 #[test]
-fn the_threads_of_the_server_have_room_for_the_deepest_script() {
+fn server_threads_have_enough_stack_for_the_deepest_script() {
     let site = Site::start(&[]);
     let script = "local json = ('['):rep(1000) .. (']'):rep(1000)
         local function nest(depth)

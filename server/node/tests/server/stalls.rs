@@ -1,4 +1,5 @@
-//! Requests that have waited while the I/O thread of a primary was stalled, as by a disk. Its links go on.
+//! Requests that were buffered while the I/O thread of a primary was stalled, for example by a disk. The links keep
+//! running.
 
 use super::support::{Client, Site, pair_on, until, wait_for_replica};
 use parking_lot::Mutex;
@@ -11,7 +12,7 @@ use tandem_link::tenure::HANG_TIMEOUT_MS;
 use tandem_merge::steady::Reading;
 use tandem_node::base::machine::{Clocks, Machine, SystemClocks};
 
-/// Clocks that stop an I/O thread which reads them, for as long as the gate is locked.
+/// Clocks that block an I/O thread when it reads them, for as long as the gate is locked.
 #[derive(Default)]
 struct Brake {
     gate: Mutex<()>,
@@ -42,7 +43,7 @@ impl Brake {
         (brake, machine)
     }
 
-    /// Stalls the thread for longer than the hang timeout, and runs `meanwhile` before it goes on.
+    /// Stalls the thread for longer than the hang timeout, and runs `meanwhile` before releasing it.
     fn stall(&self, meanwhile: impl FnOnce()) {
         self.stall_beyond(HANG_TIMEOUT_MS, meanwhile);
     }
@@ -138,7 +139,7 @@ fn a_healthy_primary_runs_the_writes_of_clients_that_send_and_close() {
         });
     };
     (1..=20).for_each(&mut send_and_close);
-    // Now the verdict takes longer than other closed connections are kept.
+    // Without the replica, the check takes longer than closed connections are normally kept.
     drop(replica);
     send_and_close(21);
 }

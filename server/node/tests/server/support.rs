@@ -15,14 +15,14 @@ use tandem_store::Database;
 use tandem_testing::client;
 use tempfile::TempDir;
 
-/// Longest wait for anything that has to come.
+/// Timeout for every wait.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Waits until `holds`; fails with `what` after [`TIMEOUT`].
 pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + TIMEOUT;
     while !holds() {
-        assert!(Instant::now() < deadline, "never happened: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -41,14 +41,14 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Starts one with these configuration words (`--key value` each).
+    /// Starts a server with these arguments, in the form `--key value`.
     pub(crate) fn start(words: &[&str]) -> Self {
         let mut site = Self::prepare(words);
         site.begin();
         site
     }
 
-    /// Makes one that does not run yet.
+    /// Creates a server without starting it.
     pub(crate) fn prepare(words: &[&str]) -> Self {
         Self {
             port: free_port(),
@@ -58,7 +58,7 @@ impl Site {
         }
     }
 
-    /// Adds configuration words for the next start.
+    /// Adds arguments for the next start.
     pub(crate) fn configure(&mut self, words: &[&str]) {
         self.words.extend(words.iter().map(ToString::to_string));
     }
@@ -88,14 +88,14 @@ impl Site {
         self.begin_on(Machine::default());
     }
 
-    /// Starts it on another machine than the real one.
+    /// Starts the server on a simulated machine.
     pub(crate) fn begin_on(&mut self, machine: Machine) {
         let config = Config::load(&self.arguments()).expect("a configuration");
         let running = Running::start_on(config, machine).expect("the server starts");
         self.running = Some(running);
     }
 
-    /// Stops it in order.
+    /// Shuts the server down cleanly.
     pub(crate) fn end(&mut self) {
         if let Some(running) = self.running.take() {
             running.stop();
@@ -119,7 +119,7 @@ impl Site {
         self.port.to_string()
     }
 
-    /// One of its databases, past its sockets.
+    /// Returns direct access to one of its databases.
     pub(crate) fn database(&self, number: u32) -> Arc<Database> {
         let running = self.running.as_ref().expect("it runs");
         let store = &running.server().instance.store;
@@ -175,7 +175,7 @@ impl Client {
         self.next_reply().expect("a reply before the end")
     }
 
-    /// The next reply; `None` when the server has closed.
+    /// Returns the next reply, or `None` if the server has closed the connection.
     pub(crate) fn next_reply(&mut self) -> Option<Value> {
         match self.0.read() {
             Ok(value) => Some(value),
@@ -195,7 +195,7 @@ impl Client {
         self.reply_bytes()
     }
 
-    /// Whether the server has closed, by now.
+    /// Whether the server has already closed the connection.
     pub(crate) fn is_closed(&self) -> bool {
         self.socket().set_nonblocking(true).expect("nonblocking");
         let looked = self.socket().peek(&mut [0]);
@@ -209,7 +209,7 @@ impl Client {
         self.reply()
     }
 
-    /// A command's reply as text; an error fails.
+    /// Returns the reply to a command as text. Panics on an error reply.
     #[track_caller]
     pub(crate) fn text<A: AsRef<[u8]>>(&mut self, args: &[A]) -> String {
         let value = self.call(args);
@@ -333,7 +333,7 @@ pub(crate) fn pair(words: &[&str]) -> (Site, Site) {
     pair_on(words, [Machine::default(), Machine::default()])
 }
 
-/// The same, each on a machine of its own.
+/// Like [`pair`], with a separate machine for each master.
 pub(crate) fn pair_on(words: &[&str], machines: [Machine; 2]) -> (Site, Site) {
     let [first, second] = machines;
     let mut one = Site::prepare(&[&["--server-id", "1"], words].concat());
@@ -355,7 +355,7 @@ pub(crate) fn pair_on(words: &[&str], machines: [Machine; 2]) -> (Site, Site) {
     (one, two)
 }
 
-/// Waits until two instances show the same.
+/// Waits until two instances have the same visible data.
 pub(crate) fn converged(one: &Site, two: &Site) {
     until("equal digests", || {
         let digest = |site: &Site| site.client().text(&["DEBUG", "DIGEST"]);

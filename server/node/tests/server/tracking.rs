@@ -83,7 +83,7 @@ fn an_expired_key_is_invalidated_although_it_is_kept_for_an_absent_master() {
 }
 
 #[test]
-fn noloop_omits_only_the_own_writes() {
+fn noloop_omits_only_the_writes_of_the_client_itself() {
     let site = Site::start(&[]);
     let (mut client, mut other) = (tracking(&site, "NOLOOP"), site.client());
     let script = "redis.call('set','k',1) return redis.call('get','k')";

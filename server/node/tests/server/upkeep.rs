@@ -1,4 +1,4 @@
-//! Background tasks: sweeping, heartbeats, closing of lives.
+//! Background tasks: sweeping, heartbeats, and closing origins.
 
 use super::support::{
     Client, Site, bulk, converged, free_port, pair, primary_with_replica, until, wait_for_replica,
@@ -17,13 +17,13 @@ fn number(site: &Site, section: &str, field: &str) -> u64 {
     shown.parse().expect("a number")
 }
 
-/// Whether nothing at all is held of a key.
+/// Whether no state at all remains of a key.
 fn is_forgotten(site: &Site, key: &str) -> bool {
     site.client().call(&["DEBUG", "OBJECT", key]).as_error() == Some("ERR no such key")
 }
 
 #[test]
-fn a_writer_alone_sweeps_what_has_expired() {
+fn a_standalone_primary_sweeps_expired_keys() {
     let mut site = Site::start(&["--hz", "100"]);
     let mut client = site.client();
     for n in 0..300 {
@@ -41,7 +41,7 @@ fn a_writer_alone_sweeps_what_has_expired() {
 }
 
 #[test]
-fn expired_keys_on_disk_alone_are_swept_too() {
+fn expired_keys_that_are_only_on_disk_are_swept_too() {
     let mut site = Site::start(&["--hz", "100"]);
     let mut client = site.client();
     client.ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
@@ -55,19 +55,21 @@ fn expired_keys_on_disk_alone_are_swept_too() {
 }
 
 #[test]
-fn a_replica_hides_and_leaves_sweeping_to_its_primary() {
+fn a_replica_hides_expired_keys_and_leaves_sweeping_to_its_primary() {
     let (primary, replica) = primary_with_replica(&["--hz", "100"]);
     let mut client = primary.client();
     client.ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
     client.ok(&["SET", "k", "v", "PX", "20"]);
     assert_eq!(client.integer(&["WAIT", "1", "10000"]), 1);
     let mut reader = replica.client();
-    until("it is hidden", || reader.call(&["GET", "k"]) == Value::Null);
-    until("it is not counted", || keyspace(&replica).is_none());
-    assert!(!is_forgotten(&replica, "k"), "but it is there");
+    until("the key is hidden", || {
+        reader.call(&["GET", "k"]) == Value::Null
+    });
+    until("the key is not counted", || keyspace(&replica).is_none());
+    assert!(!is_forgotten(&replica, "k"), "but the key is still stored");
     client.ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "1"]);
     until(
-        "the primary sweeps, and the replica takes that over",
+        "the primary sweeps, and the replica applies the sweep",
         || is_forgotten(&primary, "k") && is_forgotten(&replica, "k"),
     );
     assert_eq!(number(&replica, "stats", "expired_keys"), 0);
@@ -103,11 +105,11 @@ fn an_idle_master_writes_heartbeats_while_the_other_waits_to_sweep_and_then_is_s
             break;
         }
     }
-    assert!(quiet, "heartbeats go on for ever");
+    assert!(quiet, "heartbeats never stop");
 }
 
 #[test]
-fn what_waits_for_an_absent_master_is_swept_past_the_bound() {
+fn keys_kept_for_an_absent_master_are_swept_past_the_bound() {
     let (one, mut two) = pair(&["--hz", "50", "--member-absence-bound", "4"]);
     two.client().ok(&["SET", "theirs", "v"]);
     until("the write arrives", || keyspace(&one).is_some());
@@ -115,15 +117,24 @@ fn what_waits_for_an_absent_master_is_swept_past_the_bound() {
     client.ok(&["SET", "k", "v", "PX", "300"]);
     converged(&one, &two);
     two.end();
-    until("it is hidden", || client.call(&["GET", "k"]) == Value::Null);
-    until("it is not counted", || client.integer(&["DBSIZE"]) == 1);
-    assert!(!is_forgotten(&one, "k"), "it waits for the other master");
-    until("it is swept past the bound", || is_forgotten(&one, "k"));
+    until("the key is hidden", || {
+        client.call(&["GET", "k"]) == Value::Null
+    });
+    until("the key is not counted", || {
+        client.integer(&["DBSIZE"]) == 1
+    });
+    assert!(
+        !is_forgotten(&one, "k"),
+        "the sweep waits for the other master"
+    );
+    until("the key is swept past the bound", || {
+        is_forgotten(&one, "k")
+    });
     assert_eq!(client.call(&["GET", "theirs"]), bulk("v"));
 }
 
 #[test]
-fn what_an_absent_master_never_heard_of_does_not_wait_for_it() {
+fn keys_that_an_absent_master_never_received_are_swept_without_it() {
     let (one, mut two) = pair(&["--hz", "50"]);
     one.client().ok(&["SET", "stays", "v"]);
     converged(&one, &two);
@@ -147,7 +158,7 @@ fn what_an_absent_master_never_heard_of_does_not_wait_for_it() {
     assert_eq!(client.call(&["RANDOMKEY"]), bulk("stays"));
 }
 
-/// Has a master look for the other one at this port.
+/// Configures the port and the server id of a master's peer.
 fn look_for_peer(site: &Site, port: &str, id: &str) {
     let peer = ["double-master-ip", "127.0.0.1", "double-master-port", port];
     let words = [
@@ -160,7 +171,7 @@ fn look_for_peer(site: &Site, port: &str, id: &str) {
 }
 
 #[test]
-fn a_life_that_is_lengthened_behind_a_cut_is_kept() {
+fn a_key_whose_ttl_is_extended_during_a_partition_is_kept() {
     let (one, two) = pair(&["--hz", "50"]);
     let mut client = one.client();
     client.ok(&["MSET", "session", "v", "over", "v"]);
@@ -177,7 +188,7 @@ fn a_life_that_is_lengthened_behind_a_cut_is_kept() {
     assert_eq!(client.call(&["GET", "session"]), Value::Null);
     look_for_peer(&one, &two.port_text(), "2");
     look_for_peer(&two, &one.port_text(), "1");
-    until("the longer life wins", || {
+    until("the longer TTL wins", || {
         client.call(&["GET", "session"]) == bulk("v")
     });
     until("the other one is forgotten", || {
@@ -187,8 +198,8 @@ fn a_life_that_is_lengthened_behind_a_cut_is_kept() {
     assert_eq!(client.integer(&["DBSIZE"]), 1);
 }
 
-/// Returns a failed primary, and its promoted replica on which `lease` and `session` have expired.
-/// Only the former has extended the one and added to the other.
+/// Returns a failed primary, and its promoted replica on which `lease` and `session` have expired. Only the failed
+/// primary has the writes that extended `lease` and added to `session`.
 fn failed_with_last_writes(words: &[&str]) -> (Site, Site) {
     let (mut failed, mut successor) = primary_with_replica(words);
     let mut client = failed.client();
@@ -240,7 +251,7 @@ fn expired_keys_do_not_wait_for_a_failed_primary_that_was_removed() {
 const COUNTERS: usize = 20_000;
 
 #[test]
-fn a_flush_of_counters_that_both_masters_count_ends_and_leaves_nothing() {
+fn a_flush_of_counters_that_both_masters_increment_completes_and_leaves_nothing() {
     let (one, two) = pair(&["--hz", "50"]);
     for site in [&one, &two] {
         let mut client = site.client();
@@ -275,7 +286,7 @@ fn count(client: &mut Client, key: &str, times: usize) {
 }
 
 #[test]
-fn dead_contributions_to_counters_go_on_both_masters() {
+fn dead_contributions_to_counters_are_removed_on_both_masters() {
     let (one, two) = pair(&["--hz", "50"]);
     count(&mut one.client(), "c", 3);
     until("the count arrives", || {
@@ -296,28 +307,28 @@ fn dead_contributions_to_counters_go_on_both_masters() {
 }
 
 #[test]
-fn earlier_lives_are_closed_and_nothing_waits_for_them() {
+fn earlier_origins_are_closed_and_nothing_waits_for_them() {
     let (mut one, two) = pair(&["--hz", "50"]);
     count(&mut one.client(), "c", 3);
     until("the count arrives", || {
         two.client().call(&["GET", "c"]) == bulk("3")
     });
     one.restart();
-    until("the old life is closed", || {
+    until("the old origin is closed", || {
         number(&one, "tandem", "lives_closed") >= 1
     });
     until("the link is back", || {
         two.client().info("doublemaster", "repl_state").as_deref() == Some("3")
     });
     assert_eq!(two.client().integer(&["DEL", "c"]), 1);
-    until("nothing is left of the old life's count", || {
+    until("nothing is left of the old origin's count", || {
         is_forgotten(&one, "c") && is_forgotten(&two, "c")
     });
     converged(&one, &two);
 }
 
 #[test]
-fn a_group_is_renumbered_alive_and_what_it_wrote_before_is_closed() {
+fn a_running_group_is_renumbered_and_its_earlier_origins_are_closed() {
     let (one, two) = pair(&["--hz", "50"]);
     let replica = Site::start(&["--hz", "50"]);
     replica
@@ -342,7 +353,7 @@ fn a_group_is_renumbered_alive_and_what_it_wrote_before_is_closed() {
     });
     assert_eq!(one.status().members, [2_000_000_071, 2]);
     assert_eq!(two.client().integer(&["DEL", "c"]), 1);
-    until("nothing is left of what the old number counted", || {
+    until("nothing is left of the old server id's count", || {
         is_forgotten(&one, "c") && is_forgotten(&two, "c") && is_forgotten(&replica, "c")
     });
     count(&mut one.client(), "c", 1);
@@ -356,7 +367,7 @@ fn a_group_is_renumbered_alive_and_what_it_wrote_before_is_closed() {
 }
 
 #[test]
-fn a_new_master_closes_the_lives_of_the_lost_one_and_a_third_one_is_refused() {
+fn a_new_master_closes_the_origins_of_the_lost_one_and_a_third_one_is_refused() {
     let (mut one, two) = pair(&["--hz", "50"]);
     count(&mut one.client(), "c", 3);
     until("the count arrives", || {
@@ -379,7 +390,7 @@ fn a_new_master_closes_the_lives_of_the_lost_one_and_a_third_one_is_refused() {
     let new = Site::start(&words);
     let told = ["CONFIG", "SET", "double-master-port", &new.port_text()];
     two.client().ok(&told);
-    until("the lost master's life is closed", || {
+    until("the lost master's origin is closed", || {
         number(&new, "tandem", "lives_closed") >= 1
     });
     assert_eq!(two.client().integer(&["DEL", "c"]), 1);
@@ -389,7 +400,7 @@ fn a_new_master_closes_the_lives_of_the_lost_one_and_a_third_one_is_refused() {
 }
 
 #[test]
-fn the_status_summarises_old_lives_and_still_counts_their_records() {
+fn the_status_summarises_old_origins_and_still_counts_their_records() {
     const LIVES: u64 = 100;
     let (one, two) = pair(&["--hz", "50"]);
     let database = one.database(0);
@@ -415,7 +426,7 @@ fn the_status_summarises_old_lives_and_still_counts_their_records() {
     };
     assert_eq!(of_one(&full), (100, LIVES + 1));
     for site in [&one, &two] {
-        // 80 lives in one row, 19 other closed ones, and the current one.
+        // 80 origins in one row, 19 other closed ones, and the current one.
         assert_eq!(of_one(&site.status()), (21, LIVES + 1));
     }
     let status = two.status();
@@ -424,12 +435,12 @@ fn the_status_summarises_old_lives_and_still_counts_their_records() {
 }
 
 #[test]
-fn a_life_before_the_server_had_a_number_is_closed() {
+fn an_origin_from_before_the_server_had_an_id_is_closed() {
     let mut site = Site::start(&["--hz", "50"]);
     count(&mut site.client(), "c", 1);
     site.configure(&["--server-id", "5"]);
     site.restart();
-    until("the earlier life is closed", || {
+    until("the earlier origin is closed", || {
         number(&site, "tandem", "lives_closed") == 1
     });
 }
@@ -464,7 +475,7 @@ fn memory_stays_within_its_bound_and_every_key_is_still_there() {
         client.ok(&["SET", &format!("k{n}"), &value]);
     }
     let budget = (24 << 20) - (8 << 20);
-    until("what is cold is on the disk alone", || {
+    until("cold keys are only on disk", || {
         number(&site, "memory", "used_memory") <= budget
     });
     assert_eq!(client.integer(&["DBSIZE"]), 4_000);
@@ -478,12 +489,12 @@ fn memory_stays_within_its_bound_and_every_key_is_still_there() {
 }
 
 #[test]
-fn no_life_is_closed_while_an_instance_of_the_group_is_away_unless_it_is_gone_for_good() {
+fn no_origin_is_closed_while_an_instance_of_the_group_is_absent_unless_it_is_gone_for_good() {
     let (mut primary, mut replica) = primary_with_replica(&["--hz", "50"]);
     primary.client().ok(&["SET", "k", "v"]);
     let id = replica.status().instance_id;
     // The known instances are saved once a second.
-    until("the replica is written down", || {
+    until("the replica is persisted", || {
         let path = primary.directory().join("instance.json");
         let text = std::fs::read_to_string(path).expect("an identity");
         text.contains(&id)
@@ -494,13 +505,13 @@ fn no_life_is_closed_while_an_instance_of_the_group_is_away_unless_it_is_gone_fo
     std::thread::sleep(Duration::from_millis(2500));
     assert_eq!(number(&primary, "tandem", "lives_closed"), 0);
     primary.client().ok(&["TANDEM", "INSTANCES"]);
-    until("the earlier life is closed", || {
+    until("the earlier origin is closed", || {
         number(&primary, "tandem", "lives_closed") == 1
     });
 }
 
 #[test]
-fn segments_that_are_older_than_the_configuration_says_are_removed() {
+fn segments_older_than_the_configured_retention_are_removed() {
     let site = Site::start(&["--binlog-file-size", "1mb", "--expire-logs-nums", "100"]);
     let mut client = site.client();
     let value = "x".repeat(1 << 20);
@@ -524,7 +535,7 @@ fn segments_that_are_older_than_the_configuration_says_are_removed() {
     client.ok(&["CONFIG", "SET", "hz", "100"]);
     client.ok(&["CONFIG", "SET", "expire-logs-days", "4"]);
     until("the old ones are removed", || {
-        // A file may have been created ahead meanwhile.
+        // A segment may have been preallocated in the meantime.
         segments().starts_with(&all[2..])
     });
 }

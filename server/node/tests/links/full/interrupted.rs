@@ -1,4 +1,4 @@
-//! Either side ends in the middle.
+//! Full resyncs that are interrupted on either side.
 
 use super::{fill, loaded, slowly, small, start, streams, took};
 use crate::support::{Node, Setup, converged, until};
@@ -17,7 +17,7 @@ async fn begun(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_source_that_ends_in_the_middle_is_asked_again() {
+async fn a_resync_is_retried_after_its_source_stops() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let primary = loaded(dirs[0].path(), 1).await;
     let again = Setup {
@@ -32,12 +32,12 @@ async fn a_source_that_ends_in_the_middle_is_asked_again() {
     replica.links.follow(1, primary.target()).expect("follows");
     begun(&replica).await;
     primary.stop();
-    until("it dials again", || {
+    until("the receiver reconnects", || {
         replica.link().state == LinkState::Connecting
     })
     .await;
     assert!(!replica.database(0).is_resyncing(), "nothing is left of it");
-    assert!(replica.all(0).is_empty(), "the old state is whole");
+    assert!(replica.all(0).is_empty(), "the old state is intact");
     replica.instance.config.write().throttle_bytes_per_second = 0;
     let primary = start(dirs[0].path(), &again).await;
     primary.set(0, "back", "v");
@@ -47,7 +47,7 @@ async fn a_source_that_ends_in_the_middle_is_asked_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_receiver_that_ends_in_the_middle_has_its_old_state() {
+async fn a_receiver_that_stops_during_a_resync_keeps_its_old_state() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let primary = loaded(dirs[0].path(), 1).await;
     let mut setup = small(2);
@@ -58,7 +58,7 @@ async fn a_receiver_that_ends_in_the_middle_has_its_old_state() {
     let old = other.all(0);
     primary.pair_with(&other);
     other.pair_with(&primary);
-    until("the place is lost", || {
+    until("the link reports a lost place", || {
         other.link().state == LinkState::LostPlace
     })
     .await;
@@ -85,7 +85,7 @@ async fn a_receiver_that_ends_in_the_middle_has_its_old_state() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_state_given_up_in_part_is_taken_over_after_a_restart() {
+async fn a_partly_discarded_state_is_replaced_after_a_restart() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let a = loaded(dirs[0].path(), 1).await;
     let setup = small(2);
@@ -95,17 +95,17 @@ async fn a_state_given_up_in_part_is_taken_over_after_a_restart() {
     let before = b.instance.meta().incarnation;
     a.pair_with(&b);
     b.pair_with(&a);
-    until("the place is lost", || {
+    until("the link reports a lost place", || {
         b.link().state == LinkState::LostPlace
     })
     .await;
-    // As a crash between the switches of two databases leaves it.
+    // Simulate a crash between the switches of two databases.
     b.instance
         .update(|meta| meta.unfinished_resync = true)
         .expect("is stored");
     b.stop();
     let b = Node::start_as_it_may(dirs[1].path(), &setup).await;
-    assert!(!b.instance.is_writable(), "its data are not whole");
+    assert!(!b.instance.is_writable(), "its data is incomplete");
     converged(0, &[&a, &b]).await;
     until("it writes again", || b.instance.is_writable()).await;
     assert!(!b.instance.meta().unfinished_resync);
@@ -118,7 +118,7 @@ async fn a_state_given_up_in_part_is_taken_over_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_promotion_in_the_middle_keeps_the_old_state() {
+async fn a_promotion_during_a_resync_keeps_the_old_state() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let primary = start(dirs[0].path(), &small(1)).await;
     primary.promote();
@@ -148,7 +148,7 @@ async fn a_promotion_in_the_middle_keeps_the_old_state() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn an_instance_without_data_is_not_promoted_in_the_middle() {
+async fn an_instance_without_data_is_not_promoted_during_a_resync() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let primary = loaded(dirs[0].path(), 1).await;
     let slow = Setup {
@@ -165,7 +165,7 @@ async fn an_instance_without_data_is_not_promoted_in_the_middle() {
     );
     replica.instance.config.write().throttle_bytes_per_second = 0;
     converged(0, &[&primary, &replica]).await;
-    until("it may be promoted", || {
+    until("the replica is eligible for promotion", || {
         replica.instance.not_eligible().is_none()
     })
     .await;

@@ -1,4 +1,4 @@
-//! Merge, force, and who has to ask.
+//! The merge and force modes of a full resync, and when they need a command.
 
 use super::{fill, loaded, slowly, small, start, streams, took};
 use crate::support::{Node, Setup, converged, until};
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tandem_proto::status::LinkState;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn an_empty_master_comes_up_by_itself() {
+async fn an_empty_master_resyncs_automatically() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let a = loaded(dirs[0].path(), 1).await;
     let b = start(dirs[1].path(), &small(2)).await;
@@ -24,7 +24,7 @@ async fn an_empty_master_comes_up_by_itself() {
     assert_eq!((a.echoes(), b.echoes()), (0, 0));
 }
 
-/// Two masters that wrote apart until neither log reaches back.
+/// Returns two masters that have written separately until each has purged log that the other needs.
 async fn apart(dirs: &[tempfile::TempDir; 2]) -> [Node; 2] {
     let a = start(dirs[0].path(), &small(1)).await;
     let b = start(dirs[1].path(), &small(2)).await;
@@ -49,7 +49,7 @@ async fn apart(dirs: &[tempfile::TempDir; 2]) -> [Node; 2] {
 }
 
 async fn lost(node: &Node) {
-    until("the place is lost", || {
+    until("the link reports a lost place", || {
         let link = node.link();
         link.state == LinkState::LostPlace && link.reason.contains("TANDEM RESYNC")
     })
@@ -57,7 +57,7 @@ async fn lost(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn masters_that_lost_their_place_wait_and_merge_when_asked() {
+async fn masters_that_need_purged_log_wait_and_merge_on_request() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let [a, b] = apart(&dirs).await;
     lost(&a).await;
@@ -105,11 +105,11 @@ async fn both_masters_may_merge_at_the_same_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn force_gives_up_the_own_state_and_begins_a_new_life() {
+async fn force_discards_the_local_state_and_starts_a_new_origin() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let [a, b] = apart(&dirs).await;
     lost(&b).await;
-    // The other master hears nothing of what is given up.
+    // Keep the writes that will be discarded from reaching the other master.
     a.links.set_peers(Vec::new()).expect("pulls no more");
     b.set(5, "in another database", "goes too");
     let before = b.instance.meta();
@@ -135,9 +135,9 @@ async fn force_gives_up_the_own_state_and_begins_a_new_life() {
     assert_eq!(a.get(0, "b1"), None);
 }
 
-/// All databases are switched together, so that none may wait for one that waits for its turn.
+/// All databases are switched together, so a finished one must not block one that is waiting to be sent.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn force_gives_up_more_databases_than_are_sent_at_a_time() {
+async fn force_discards_more_databases_than_are_sent_at_a_time() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let one_at_a_time = Setup {
         change: |config| config.max_rsync_parallel_num = 1,
@@ -151,7 +151,7 @@ async fn force_gives_up_more_databases_than_are_sent_at_a_time() {
             node.set(number, word, "its own");
         }
     }
-    // Only one of them has a peer: the other one hears nothing of what is given up.
+    // Only one master has a peer, so the other never receives the writes that will be discarded.
     a.instance
         .update(|meta| meta.members = vec![1, 2])
         .expect("knows of it");
@@ -179,7 +179,7 @@ async fn a_primary_with_foreign_data_follows_only_by_force() {
         .expect("takes the role");
     let refused = || b.link().state == LinkState::Refused && b.link().reason.contains("force");
     until("it is refused", refused).await;
-    // Again and again: the first refusal must not make its data any less foreign.
+    // Try repeatedly: the data must still count as foreign after the first refusal.
     b.links
         .request_full(&a.target(), tandem_link::FullMode::Replace)
         .expect("dials again");
@@ -197,7 +197,7 @@ async fn a_primary_with_foreign_data_follows_only_by_force() {
         .expect("takes the role");
     converged(0, &[&a, &b]).await;
     assert_eq!((b.get(0, "foreign"), a.get(0, "foreign")), (None, None));
-    until("it belongs to the new primary's data set", || {
+    until("the instance belongs to the new primary's data set", || {
         let meta = b.instance.meta();
         meta.cluster_id == a.instance.meta().cluster_id
             && (meta.server_id, meta.unfinished_resync) == (1, false)
@@ -208,7 +208,7 @@ async fn a_primary_with_foreign_data_follows_only_by_force() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn both_go_on_writing_and_nothing_acknowledged_is_lost() {
+async fn both_masters_keep_writing_and_no_acknowledged_write_is_lost() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let a = Arc::new(loaded(dirs[0].path(), 1).await);
     let slow = Setup {
@@ -244,7 +244,7 @@ async fn both_go_on_writing_and_nothing_acknowledged_is_lost() {
     b.links
         .slaveof("127.0.0.1", a.port, false)
         .expect("asks for a full resync");
-    until("it shows how far it is", || {
+    until("the link reports its progress", || {
         let link = b.link();
         link.state == LinkState::FullResync && link.reason.contains("bytes received")
     })
@@ -282,7 +282,7 @@ async fn both_go_on_writing_and_nothing_acknowledged_is_lost() {
 
 /// The source's view of a receiver is reset when the receiver discards its data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn what_force_gave_up_is_sent_again_by_the_others() {
+async fn records_discarded_by_force_are_sent_again_by_the_others() {
     let dirs = [0, 1, 2].map(|_| tempfile::tempdir().expect("a directory"));
     let mut nodes = Vec::new();
     for (directory, server_id) in dirs.iter().zip(1..) {
@@ -300,7 +300,7 @@ async fn what_force_gave_up_is_sent_again_by_the_others() {
     let (a, b, c) = (&nodes[0], &nodes[1], &nodes[2]);
     a.set(0, "of a", "1");
     c.set(0, "of c", "1");
-    // Only this one receives, so that a never holds what c writes.
+    // Only `b` receives, so that `a` never has the writes of `c`.
     b.exchange_with(&[a, c]);
     until("it holds both", || b.all(0).len() == 2).await;
     let life = b.instance.meta().incarnation;
@@ -308,6 +308,6 @@ async fn what_force_gave_up_is_sent_again_by_the_others() {
         .slaveof("127.0.0.1", a.port, true)
         .expect("asks for a full resync");
     let has_new_life = || b.instance.meta().incarnation != life;
-    until("it gives up its data", has_new_life).await;
+    until("the instance discards its data", has_new_life).await;
     until("it holds both again", || b.all(0).len() == 2).await;
 }

@@ -1,4 +1,4 @@
-//! A source that does not keep to what was agreed on.
+//! A source that violates the resync protocol.
 
 use super::{small, start};
 use crate::support::{Node, TIMEOUT, let_in, read_message, until};
@@ -11,7 +11,7 @@ use tandem_node::instance::identity::Target;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-/// Answers one hello with a full resync of database 0 by `mode`, then says `words`.
+/// Answers one hello with a full resync of database 0 in `mode`, and then sends `words`.
 async fn say(listener: &TcpListener, mode: FullMode, words: Vec<u8>) {
     let accepted = tokio::time::timeout(TIMEOUT, listener.accept());
     let (mut socket, _) = accepted.await.expect("somebody dials").expect("accepts");
@@ -38,7 +38,7 @@ async fn say(listener: &TcpListener, mode: FullMode, words: Vec<u8>) {
     Message::Welcome(Box::new(welcome)).encode(&mut bytes);
     bytes.extend_from_slice(&words);
     socket.write_all(&bytes).await.expect("writes");
-    // Whatever the receiver says until it ends the link.
+    // Drain the connection until the receiver closes it.
     let mut rest = Vec::new();
     drop(tokio::time::timeout(TIMEOUT, socket.read_to_end(&mut rest)).await);
 }
@@ -80,7 +80,7 @@ async fn ends_with(words: Vec<u8>, text: &str) {
     assert_eq!(
         node.get(0, "own").as_deref(),
         Some("v"),
-        "the own state stays"
+        "the local state is kept"
     );
     assert!(!node.database(0).is_resyncing());
 }
@@ -102,7 +102,7 @@ async fn an_end_without_the_scan_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_state_that_was_not_begun_is_refused() {
+async fn a_slice_before_the_start_of_the_resync_is_refused() {
     let mut words = Vec::new();
     Message::FullSlice {
         database: 0,

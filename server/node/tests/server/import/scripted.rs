@@ -1,4 +1,4 @@
-//! A source that sends exactly what the test says.
+//! An import source whose output the test scripts.
 
 use super::wait_for_state;
 use crate::support::{Client, Site, bulk, until};

@@ -1,5 +1,5 @@
-//! Objects, caches, checkpoints and compactions stay together within what `maxmemory` allows, however
-//! much is written.
+//! Objects, caches, checkpoints and compactions together stay within the bound for `maxmemory`, however much is
+//! written.
 
 use super::counting::Account;
 use crate::support::{Client, Site, pair, until};
@@ -8,13 +8,13 @@ use tandem_testing::child::isolated;
 
 const MIB: usize = 1 << 20;
 const MAXMEMORY: usize = 48 * MIB;
-/// Largest heap in hundredths of `maxmemory`. A process may use 1.3 times `maxmemory` and 32 MB: 197 % here, of which
-/// the program itself and the gaps of the allocator take a part.
+/// Limit for the heap, in percent of `maxmemory`. A process may use 1.3 times `maxmemory` plus 32 MB, which is 197 %
+/// here and also has to cover the program itself and fragmentation.
 const PEAK_MAX: usize = 150;
 /// Commands that are sent before their replies are read.
 const WINDOW: usize = 100;
 
-/// Runs this many commands, many at a time.
+/// Runs this many commands in pipelines.
 fn run(client: &mut Client, count: usize, command: impl Fn(usize) -> Vec<Vec<u8>>) {
     for begin in (0..count).step_by(WINDOW) {
         let window = begin..(begin + WINDOW).min(count);
@@ -31,12 +31,12 @@ fn run(client: &mut Client, count: usize, command: impl Fn(usize) -> Vec<Vec<u8>
 }
 
 fn set(number: usize, bytes: usize) -> Vec<Vec<u8>> {
-    // As long as keys are in practice: the tree's index keeps those of up to 12 bytes in another way.
+    // Use keys of a realistic length, because the tree's index stores keys of up to 12 bytes differently.
     let key = format!("customer:{number:012}").into_bytes();
     vec![b"SET".to_vec(), key, vec![b'x'; bytes]]
 }
 
-/// Most bytes that the heap took while `count` of these commands ran, in hundredths of `maxmemory`.
+/// Returns the peak heap size while `count` of these commands run, in percent of `maxmemory`.
 fn peak(count: usize, command: impl Fn(usize) -> Vec<Vec<u8>>) -> usize {
     let mut account = Account::open();
     let site = Site::start(&["--maxmemory", "48mb"]);

@@ -1,5 +1,5 @@
-//! A client takes memory for what it has sent and for what it is allowed to leave unread, not for what
-//! it announces or asks for.
+//! A client's memory depends on the bytes that it has sent and on its output limit, not on the sizes that it announces
+//! or requests.
 
 use super::counting::Account;
 use crate::support::{Client, Site, until};
@@ -18,8 +18,8 @@ fn drain(client: &Client) -> usize {
     total
 }
 
-/// Waits until all that was sent has been looked at: commands of one connection run in their order,
-/// and every worker has answered a later one.
+/// Waits until the server has processed all input sent so far. Commands of a connection run in order, and every worker
+/// has answered a later one.
 fn settled(site: &Site) {
     for _ in 0..4 {
         site.client().ok(&["SELECT", "0"]);
@@ -27,7 +27,7 @@ fn settled(site: &Site) {
 }
 
 #[test]
-fn an_announced_argument_takes_no_memory_before_it_comes() {
+fn an_announced_argument_takes_no_memory_before_it_arrives() {
     isolated(|| {
         let mut account = Account::open();
         let site = Site::start(&[]);
@@ -85,7 +85,7 @@ fn a_reply_beyond_its_limit_is_never_built() {
 }
 
 #[test]
-fn a_string_that_no_record_holds_is_refused_before_it_is_built() {
+fn a_string_too_large_for_a_record_is_refused_before_it_is_built() {
     isolated(|| {
         let mut account = Account::open();
         let site = Site::start(&[]);
@@ -100,7 +100,7 @@ fn a_string_that_no_record_holds_is_refused_before_it_is_built() {
         );
         let peak = account.peak();
         assert!(peak < MIB, "{peak} bytes for a refusal");
-        // Inside a transaction the parts count together, and all of it is refused.
+        // In a transaction the sizes add up, and the whole transaction is refused.
         client.ok(&["MULTI"]);
         for copy in 0..20 {
             client.call(&["COPY", "half", &format!("copy{copy}")]);
@@ -130,7 +130,7 @@ fn a_request_beyond_its_limit_is_refused_when_it_is_announced() {
             matches!(&refusal, Value::Error(text) if text.contains("client-query-buffer-limit")),
             "{refusal:?}"
         );
-        assert_eq!(client.next_reply(), None, "it is disconnected");
+        assert_eq!(client.next_reply(), None, "the client is disconnected");
         let mut client = site.client();
         client.ok(&["MULTI"]);
         let word = "x".repeat(1000);
@@ -143,7 +143,7 @@ fn a_request_beyond_its_limit_is_refused_when_it_is_announced() {
 }
 
 #[test]
-fn replies_that_were_sent_leave_memory_while_others_follow() {
+fn sent_replies_are_freed_while_others_are_pending() {
     isolated(|| {
         let mut account = Account::open();
         let site = Site::start(&[]);
@@ -151,7 +151,7 @@ fn replies_that_were_sent_leave_memory_while_others_follow() {
         client.ok(&[b"SET".to_vec(), b"big".to_vec(), vec![b'x'; MIB]]);
         settled(&site);
         account.begin();
-        // There are always some replies under way, so that the buffer is never empty.
+        // Keep some replies pending, so that the buffer is never empty.
         let mut asked = 0;
         let (mut chunk, mut received, one) =
             (vec![0; 256 << 10], 0, MIB + "$1048576\r\n\r\n".len());
@@ -174,7 +174,7 @@ fn a_client_that_stays_above_the_soft_limit_is_disconnected() {
         let mut client = site.client();
         client.ok(&[b"SET".to_vec(), b"big".to_vec(), vec![b'x'; 32 * MIB]]);
         client.ask(&["GET", "big"]);
-        // It reads nothing meanwhile.
+        // The client reads nothing in the meantime.
         until("the client is disconnected", || {
             site.client()
                 .info("clients", "connected_clients")

@@ -1,4 +1,4 @@
-//! The system's allocator with a count of the bytes in use and of their peak.
+//! Wraps the system allocator, and tracks the bytes in use and their peak.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,24 +13,24 @@ fn taken(bytes: usize) {
     PEAK.fetch_max(used, Ordering::Relaxed);
 }
 
-// SAFETY: every call goes to the system's allocator as it came; counting needs no memory.
+// SAFETY: every call is forwarded unchanged to the system allocator, and counting does not allocate.
 #[expect(unsafe_code, reason = "the trait of an allocator is unsafe")]
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         taken(layout.size());
-        // SAFETY: the caller's promise, passed on.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         taken(layout.size());
-        // SAFETY: the caller's promise, passed on.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { System.alloc_zeroed(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         USED.fetch_sub(layout.size(), Ordering::Relaxed);
-        // SAFETY: the caller's promise, passed on.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { System.dealloc(pointer, layout) }
     }
 }
@@ -55,13 +55,13 @@ impl Account {
         account
     }
 
-    /// Counts from here on.
+    /// Resets the baseline to the current usage.
     pub(crate) fn begin(&mut self) {
         self.before = USED.load(Ordering::Relaxed);
         PEAK.store(self.before, Ordering::Relaxed);
     }
 
-    /// Most bytes in use at a time since the beginning, beyond those from before.
+    /// Returns the peak usage above the baseline, in bytes.
     pub(crate) fn peak(&self) -> usize {
         PEAK.load(Ordering::Relaxed).saturating_sub(self.before)
     }

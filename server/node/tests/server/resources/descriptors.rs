@@ -58,7 +58,7 @@ fn connections_are_accepted_again_when_descriptors_are_free() {
         set_soft_limit(100);
         let site = Site::start(&[]);
         let mut other = site.client();
-        // 400 less 100 for tables, 32 for logs and 96 for all else.
+        // Of 400 descriptors, 100 are reserved for tables, 32 for logs and 96 for everything else.
         let clients_max = other.info("clients", "maxclients");
         assert_eq!(
             clients_max.as_deref(),
@@ -68,11 +68,11 @@ fn connections_are_accepted_again_when_descriptors_are_free() {
         let refused = other.error(&["CONFIG", "SET", "maxclients", "173"]);
         assert!(refused.contains("limit of open files"), "{refused}");
 
-        // Its database is open from now on.
+        // This write opens the database.
         other.ok(&["SET", "k", "v"]);
         let mut taken: Vec<File> = std::iter::from_fn(|| File::open("/dev/null").ok()).collect();
         drop(taken.pop());
-        // The kernel completes it; the server cannot accept it.
+        // The kernel completes the handshake, but the server cannot accept the connection.
         let mut late = site.client();
         late.ask(&["SET", "late", "1"]);
         other.ok(&["SET", "k", "v"]);

@@ -1,4 +1,4 @@
-//! A role that a command has assigned lasts through a restart with the same configuration.
+//! A role that was assigned by a command survives a restart with the same configuration.
 
 use crate::support::{Client, Site, until, wait_for_link, wait_for_replica};
 use std::path::PathBuf;
@@ -52,20 +52,20 @@ fn promote_and_restart(primary: u16) {
 }
 
 #[test]
-fn a_promotion_lasts() {
+fn a_promotion_survives_a_restart() {
     let primary = Site::start(&["--server-id", "1"]);
     promote_and_restart(primary.port);
 }
 
 #[test]
 #[ignore = "needs redis-server"]
-fn a_cut_over_from_redis_lasts() {
+fn a_cut_over_from_redis_survives_a_restart() {
     let redis = Redis::start_with(&["--repl-diskless-sync-delay", "0"]);
     promote_and_restart(redis.port);
 }
 
 #[test]
-fn a_failover_lasts_on_both_sides_and_back() {
+fn a_failover_and_its_reversal_survive_restarts_of_both_sides() {
     let mut old = Site::start(&["--server-id", "1"]);
     let mut new = replica_of(old.port, true);
     wait_for_replica(&old, &new);
@@ -76,7 +76,7 @@ fn a_failover_lasts_on_both_sides_and_back() {
     new.client().expect(&[("INCR n", "1")]);
     assert_eq!(primary_of(&old), Some(new.port));
 
-    // If the other one is promoted meanwhile, `replicaof` is right again.
+    // If the other instance is promoted in the meantime, `replicaof` applies again.
     wait_for_replica(&new, &old);
     new.end();
     old.client().ok(&["REPLICAOF", "NO", "ONE"]);
