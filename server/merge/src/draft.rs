@@ -19,8 +19,10 @@ mod string;
 pub use addition::AddError;
 pub use ordered::Elements;
 
+use crate::cell::counter::Amount;
+use crate::collection::rows::Rows;
 use crate::effect::{Kind, Number};
-use crate::object::{Amount, Object, Rows};
+use crate::object::Object;
 use crate::origin::{OriginIndex, Origins};
 
 use crate::record::{RECORD_BYTES_MAX, TooLarge};
@@ -357,7 +359,7 @@ impl<'o> Draft<'o> {
             .addition(kind, element, delta, own, origins)
             .filter(|_| target.is_contribution);
         let Some(addition) = addition else {
-            let value = crate::object::counter::value_of(kind, target.value);
+            let value = crate::cell::counter::value_of(kind, target.value);
             pending.put(kind, element, &value, origins);
             pending.set_field_deadline(kind, element, deadline, origins);
             return Ok(target.value);

@@ -13,7 +13,9 @@
 //! context, vv, origin, stamp causality and time
 //! ```
 
+mod cell;
 pub mod codec;
+mod collection;
 pub mod context;
 pub mod draft;
 pub mod effect;

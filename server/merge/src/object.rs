@@ -3,44 +3,34 @@
 //! An [`Object`] takes two words. A plain string or counter (`packed`) and a small collection (`small`) are each one
 //! allocation that holds key, dots and values. Any other object is a boxed `General`.
 
-mod cell;
 mod copy;
-pub(crate) mod counter;
 mod disk;
 mod encode;
 pub(crate) mod fields;
 mod general;
-mod leaf;
 mod merge;
-mod order;
 mod packed;
-mod pages;
 mod part;
 mod prefetch;
-mod rows;
 mod small;
 mod summary;
 mod table;
 mod unordered;
 mod view;
-mod written;
 
-pub use counter::Entry;
+pub use crate::cell::counter::Entry;
+pub use crate::collection::order::{place, score};
+pub use crate::collection::pages::{PageId, Pages};
 pub use disk::{NewPage, is_leaf, is_paged};
 pub use merge::merge_objects;
-pub use order::{place, score};
-pub use pages::{PageId, Pages};
 pub use part::PartEnd;
 pub use prefetch::Wanted;
 pub use summary::Summary;
 pub use unordered::is_unordered;
 
-pub(crate) use cell::Cell;
-pub(crate) use counter::{Amount, Parts, Share};
-pub(crate) use order::{Order, Target};
-pub(crate) use rows::Rows;
 pub(crate) use table::Table;
 
+use crate::cell::Cell;
 use crate::codec::DecodeError;
 use crate::context::Context;
 use crate::effect::{CellId, Effect, Kind, Watermark, Watermarks};

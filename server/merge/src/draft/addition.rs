@@ -1,7 +1,9 @@
 //! The local origin's contribution to a counter, before its record is written (MODEL.md, rule 9).
 
+use crate::cell::Cell;
+use crate::cell::counter::{Parts, Share};
 use crate::effect::{Kind, Number};
-use crate::object::{Cell, Object, Parts, Share};
+use crate::object::Object;
 use crate::origin::{Origin, OriginIndex, Origins};
 use crate::stamp::Stamp;
 

@@ -2,8 +2,9 @@
 //! stored object, and avoid allocations unless a watermark is needed.
 
 use super::addition::{AddError, Addition, addition, parts_with_addition};
+use crate::cell::counter::Amount;
 use crate::effect::{CellId, Effect, EffectWriter, Kind, Number, Watermarks};
-use crate::object::{Amount, Object, Observed};
+use crate::object::{Object, Observed};
 use crate::origin::{OriginIndex, Origins};
 use crate::position::{self, Inserter, Side};
 use crate::stamp::{End, NEVER, Stamp};
@@ -307,7 +308,7 @@ pub fn add(
     let addition =
         addition(left, kind, element, delta, own, hide, origins).filter(|_| target.is_contribution);
     let Some(addition) = addition else {
-        let value = crate::object::counter::value_of(kind, target.value);
+        let value = crate::cell::counter::value_of(kind, target.value);
         operand.put(left, CellId::Element(kind, element), &value, out);
         return Ok(target.value);
     };

@@ -9,8 +9,10 @@
 //! Ranges by score or name, ranks, cursors and random choices are all built on [`Elements`].
 
 use super::Draft;
+use crate::collection::order::{Order, Target};
+use crate::collection::rows::Rows;
 use crate::effect::Kind;
-use crate::object::{Object, Order, Rows, Table, Target};
+use crate::object::{Object, Table};
 use crate::origin::Origins;
 use crate::position::Side;
 use crate::stamp::Stamp;

@@ -1,8 +1,10 @@
 //! The pending writes of a draft to one key, as an overlay on its object.
 
 use super::addition::{Addition, addition, parts_with_addition};
+use crate::cell::Cell;
+use crate::cell::counter::Parts;
 use crate::effect::{Kind, Number};
-use crate::object::{Cell, Object, Parts, Table};
+use crate::object::{Object, Table};
 use crate::origin::{OriginIndex, Origins};
 use crate::patch::{self, Patch};
 use crate::position;

@@ -2,7 +2,7 @@
 
 use super::Object;
 use super::general::General;
-use super::rows::Redot;
+use crate::collection::rows::Redot;
 use crate::effect::Kind;
 use crate::origin::{Dot, Origins};
 use crate::stamp::Stamp;

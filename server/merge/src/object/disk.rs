@@ -7,12 +7,12 @@
 //! Unlike other states, this one is valid only within its LSM tree.
 
 use super::encode::{decode_key, encode_key};
-use super::leaf::Leaf;
-use super::order::Target;
-use super::pages::{PageId, Pages};
 use super::table::{Table, Tree};
 use super::{Form, Object, Repr};
 use crate::codec::{DecodeError, Reader, put_varint};
+use crate::collection::leaf::Leaf;
+use crate::collection::order::Target;
+use crate::collection::pages::{PageId, Pages};
 use crate::effect::{CellId, Effect, Kind};
 use crate::origin::Origins;
 use std::ops::Range;

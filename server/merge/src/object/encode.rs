@@ -8,15 +8,15 @@
 //! ```
 //! A large collection in an LSM tree has another encoding: see `disk`.
 
-use super::cell::Cell;
-use super::cell::encode::{Map, put_entry, put_written, take_entry, take_written};
 use super::general::{General, TtlDot, TypeDot};
-use super::leaf::LeafRow;
-use super::order::key_of;
 use super::packed::{self, Scalar};
 use super::table::TableBuilder;
 use super::{Form, Object, Repr};
+use crate::cell::Cell;
+use crate::cell::encode::{Map, put_entry, put_written, take_entry, take_written};
 use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};
+use crate::collection::leaf::LeafRow;
+use crate::collection::order::key_of;
 use crate::effect::Kind;
 use crate::origin::OriginIndex;
 use crate::position;

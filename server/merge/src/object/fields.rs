@@ -7,8 +7,8 @@
 //! ```
 
 use super::Object;
-use super::cell::{Sibling, rank};
 use super::table::Table;
+use crate::cell::{Sibling, rank};
 use crate::effect::Kind;
 use crate::origin::Origins;
 use crate::stamp::{End, NEVER, Stamp};

@@ -1,9 +1,9 @@
 //! The general form of an object, which can hold any state of a key.
 
-use super::cell::Cell;
-use super::counter::Entry;
 use super::packed::Scalar;
 use super::table::{Table, TableBuilder};
+use crate::cell::Cell;
+use crate::cell::counter::Entry;
 use crate::codec::DecodeError;
 use crate::context::Context;
 use crate::effect::{CellId, Effect, Kind, Watermark, Watermarks};

@@ -1,11 +1,11 @@
 //! Merges two states of one key without their logs (MODEL.md, rule 6). A write on both sides is kept. A write on one
 //! side is kept unless the other side's version vector covers it.
 
-use super::cell::Cell;
 use super::general::General;
-use super::leaf::LeafRow;
 use super::table::{Table, TableBuilder};
 use super::{Object, Repr};
+use crate::cell::Cell;
+use crate::collection::leaf::LeafRow;
 use crate::effect::Kind;
 use crate::origin::{Dot, Origins};
 use crate::vv::VersionVector;

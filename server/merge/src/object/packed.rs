@@ -12,9 +12,9 @@ mod change;
 
 pub(crate) use change::{add, changed, put_deadline, put_value, set_string};
 
-use super::cell::Cell;
-use super::counter::Entry;
-use super::written::{
+use crate::cell::Cell;
+use crate::cell::counter::Entry;
+use crate::cell::written::{
     WRITTEN_BYTES as DOT_BYTES, Written, put_written, u32_at, u64_at, written_at,
 };
 use crate::context::Context;

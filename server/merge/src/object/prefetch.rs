@@ -1,8 +1,8 @@
 //! Addresses of the memory that a command will need, for prefetching. Never reads from disk.
 
 use super::general::General;
-use super::order::Target;
 use super::{Object, Repr};
+use crate::collection::order::Target;
 use crate::effect::Kind;
 use crate::position::Side;
 

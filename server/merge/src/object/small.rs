@@ -9,10 +9,10 @@
 //! Changes other than those of [`apply`] go through a `General`.
 
 use super::general::{General, TtlDot, TypeDot, Writer};
-use super::leaf::{BYTES_MAX, Content, Leaf, LeafRow, ROWS_MAX, Splice};
-use super::order::{Order, Target};
 use super::table::Table;
-use super::written::{WRITTEN_BYTES, put_written, u64_at, written_at};
+use crate::cell::written::{WRITTEN_BYTES, put_written, u64_at, written_at};
+use crate::collection::leaf::{BYTES_MAX, Content, Leaf, LeafRow, ROWS_MAX, Splice};
+use crate::collection::order::{Order, Target};
 use crate::effect::{CellId, Effect, Kind};
 use crate::origin::Origins;
 use crate::stamp::Stamp;

@@ -12,12 +12,12 @@ pub(crate) use builder::TableBuilder;
 pub(crate) use disk::Tree;
 pub(crate) use part::shown_value;
 
-use super::cell::Cell;
-use super::counter::Entry;
-use super::leaf::{Content, Leaf, LeafRow};
-use super::order::{Order, Target};
-use super::rows::{Rows, RowsBuilder};
-use super::written::{UNWRITTEN, Written};
+use crate::cell::Cell;
+use crate::cell::counter::Entry;
+use crate::cell::written::{UNWRITTEN, Written};
+use crate::collection::leaf::{Content, Leaf, LeafRow};
+use crate::collection::order::{Order, Target};
+use crate::collection::rows::{Rows, RowsBuilder};
 use crate::context::Context;
 use crate::effect::{Kind, Watermark};
 use crate::origin::{Dot, OriginIndex, OriginSet, Origins};

@@ -6,12 +6,12 @@
 //! ```
 
 use super::Object;
-use super::cell::Cell;
-use super::cell::encode::Map;
 use super::encode::decode_key;
-use super::order::key_of;
 use super::table::{Table, TableBuilder};
+use crate::cell::Cell;
+use crate::cell::encode::Map;
 use crate::codec::{DecodeError, Reader};
+use crate::collection::order::key_of;
 use crate::effect::Kind;
 use crate::origin::{OriginIndex, Origins};
 

@@ -1,12 +1,12 @@
 //! A key as clients see it at a given time (MODEL.md, rules 1, 9, 11 and 12).
 
-use super::cell::{Cell, Rank, rank};
-use super::counter::Parts;
 use super::general::{General, TypeDot};
-use super::leaf::Pair;
 use super::small::Small;
 use super::table::{Table, TableBuilder};
 use super::{Form, Object, packed};
+use crate::cell::counter::Parts;
+use crate::cell::{Cell, Rank, rank};
+use crate::collection::leaf::Pair;
 use crate::effect::{CellId, Kind};
 use crate::origin::{Dot, OriginIndex, Origins};
 use crate::position::Side;

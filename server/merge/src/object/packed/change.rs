@@ -4,10 +4,10 @@ use super::{
     HAS_ENTRY, HAS_VALUE, LONG_KEY, Scalar, TTL_MASK, TTL_NEVER, TTL_OWN_DOT, TTL_SAME_DOT,
     VALUE_DOT, number_bytes, offsets,
 };
+use crate::cell::counter::Entry;
+use crate::cell::written::{Written, set_written, u32_at, u64_at, written_at};
 use crate::context::Context;
 use crate::effect::{CellId, Effect, Kind};
-use crate::object::counter::Entry;
-use crate::object::written::{Written, set_written, u32_at, u64_at, written_at};
 use crate::origin::{Dot, OriginIndex};
 use crate::stamp::{End, NEVER, Stamp};
 

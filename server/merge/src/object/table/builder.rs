@@ -1,11 +1,11 @@
 //! Builds a table from sorted elements in linear time.
 
 use super::{CounterCounts, Latest, Table};
+use crate::cell::Cell;
+use crate::collection::leaf::{Content, LeafRow};
+use crate::collection::order::key_of;
+use crate::collection::rows::RowsBuilder;
 use crate::effect::Kind;
-use crate::object::cell::Cell;
-use crate::object::leaf::{Content, LeafRow};
-use crate::object::order::key_of;
-use crate::object::rows::RowsBuilder;
 use crate::origin::OriginSet;
 
 /// Builds a table from sorted elements.

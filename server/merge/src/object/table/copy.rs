@@ -1,7 +1,7 @@
 //! Copies a collection to another key (MODEL.md, rule 19).
 
 use super::Table;
-use crate::object::rows::Redot;
+use crate::collection::rows::Redot;
 use crate::origin::Origins;
 
 impl Table {

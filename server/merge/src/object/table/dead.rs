@@ -1,9 +1,9 @@
 //! Drops dead contributions (MODEL.md, rule 9). Only the first attempt after a load searches the collection.
 
 use super::{CounterCounts, Stored, Table, change_side, name_only};
-use crate::object::counter::Entry;
-use crate::object::order::{Order, Target};
-use crate::object::rows::Rows;
+use crate::cell::counter::Entry;
+use crate::collection::order::{Order, Target};
+use crate::collection::rows::Rows;
 use crate::origin::{OriginIndex, Origins};
 use crate::position::Side;
 

@@ -3,12 +3,12 @@
 use super::part::shown_value;
 use super::{CounterCounts, Latest, Table, TableBuilder, is_before};
 use crate::codec::{DecodeError, Reader, put_varint};
+use crate::collection::leaf::{Leaf, LeafRow};
+use crate::collection::order::{Order, Target};
+use crate::collection::pages::{PageId, Pages};
+use crate::collection::rows::{Redot, Rows};
 use crate::context::Context;
 use crate::effect::Kind;
-use crate::object::leaf::{Leaf, LeafRow};
-use crate::object::order::{Order, Target};
-use crate::object::pages::{PageId, Pages};
-use crate::object::rows::{Redot, Rows};
 use crate::origin::{OriginSet, Origins};
 use crate::position::Side;
 use crate::stamp::Stamp;

@@ -1,10 +1,10 @@
 //! The latest write of each origin to a large collection. A removal that has seen all of them need not visit the
 //! elements, even if it is concurrent with writes to other keys.
 
+use crate::cell::Cell;
 use crate::codec::{DecodeError, Reader, put_varint};
+use crate::collection::rows::Rows;
 use crate::context::Context;
-use crate::object::cell::Cell;
-use crate::object::rows::Rows;
 use crate::origin::{Dot, ORIGINS_MAX, put_dot, take_dot};
 use smallvec::SmallVec;
 

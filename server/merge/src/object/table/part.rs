@@ -1,8 +1,8 @@
 //! Reading a collection from a given element on, and reassembling it from parts.
 
 use super::{CounterCounts, Stored, Table};
-use crate::object::leaf::{Content, LeafRow};
-use crate::object::rows::Rows;
+use crate::collection::leaf::{Content, LeafRow};
+use crate::collection::rows::Rows;
 use crate::origin::Origins;
 
 /// Returns the visible value of an element, ignoring expiry.

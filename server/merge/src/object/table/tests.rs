@@ -1,9 +1,9 @@
 //! Tests of the latest writes that a table tracks.
 
 use super::{Table, TableBuilder};
+use crate::collection::rows::Redot;
 use crate::context::Context;
 use crate::effect::Kind;
-use crate::object::rows::Redot;
 use crate::origin::{Dot, OriginIndex, Origins};
 use crate::vv::VersionVector;
 use std::ops::RangeInclusive;

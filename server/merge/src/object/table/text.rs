@@ -1,9 +1,9 @@
 //! A string with patches (MODEL.md, rule 18). The visible value is built on first use and updated from then on.
 
 use super::Table;
+use crate::cell::written::Written;
 use crate::context::Context;
 use crate::effect::Kind;
-use crate::object::written::Written;
 use crate::origin::Origins;
 use crate::patch::Patch;
 use crate::stamp::{NEVER, Stamp};

@@ -1,9 +1,9 @@
 //! Changes to a tree: shared nodes on the path are copied, full nodes are split, and sparse nodes are merged.
 
 use super::{CHILDREN_MAX, Child, Node, Rows, pick};
-use crate::object::leaf::{BYTES_MAX, Leaf, LeafBuilder, LeafRow, ROWS_MAX};
-use crate::object::order::{Order, Target};
-use crate::object::pages::Pages;
+use crate::collection::leaf::{BYTES_MAX, Leaf, LeafBuilder, LeafRow, ROWS_MAX};
+use crate::collection::order::{Order, Target};
+use crate::collection::pages::Pages;
 use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;

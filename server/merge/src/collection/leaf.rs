@@ -15,9 +15,11 @@ mod splice;
 
 pub(crate) use splice::Splice;
 
-use super::cell::Cell;
 use super::order::{Order, Target};
-use super::written::{UNWRITTEN, WRITTEN_BYTES, Written, set_written, u32_at, u64_at, written_at};
+use crate::cell::Cell;
+use crate::cell::written::{
+    UNWRITTEN, WRITTEN_BYTES, Written, set_written, u32_at, u64_at, written_at,
+};
 use crate::codec::{take_varint, unzigzag, zigzag};
 use crate::origin::OriginIndex;
 use slots::Slots;

@@ -2,8 +2,8 @@
 
 use super::slots::{HEAD, Slots, VARIES, expected_counter, read_write};
 use super::{Content, Encoded, Leaf, LeafBuilder, LeafRow, SLOTTED};
+use crate::cell::written::Written;
 use crate::codec::zigzag;
-use crate::object::written::Written;
 use std::sync::Arc;
 
 /// Minimum number of elements for which the conversion pays off.
@@ -137,7 +137,7 @@ fn uniform_length<'a>(mut parts: impl Iterator<Item = &'a [u8]>) -> u8 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::object::order::Target;
+    use crate::collection::order::Target;
     use crate::origin::{Dot, OriginIndex};
     use fastrand::Rng;
 

@@ -9,9 +9,9 @@
 use super::builder::build_root;
 use super::{Child, Node, Rows, pick};
 use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};
-use crate::object::leaf::Leaf;
-use crate::object::order::Target;
-use crate::object::pages::{Page, PageId, Pages};
+use crate::collection::leaf::Leaf;
+use crate::collection::order::Target;
+use crate::collection::pages::{Page, PageId, Pages};
 use std::ops::Range;
 use std::sync::Arc;
 

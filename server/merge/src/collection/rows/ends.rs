@@ -2,8 +2,8 @@
 //! shape of the tree are left to [`Rows::change`].
 
 use super::{Node, Rows};
-use crate::object::leaf::{Leaf, LeafRow, Pair};
-use crate::object::order::Target;
+use crate::collection::leaf::{Leaf, LeafRow, Pair};
+use crate::collection::order::Target;
 use crate::position::{self, Side};
 use std::cmp::Ordering;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Builds a tree from sorted elements in linear time.
 
 use super::{CHILDREN_MAX, Child, Rows};
-use crate::object::leaf::{Leaf, LeafBuilder, LeafRow};
-use crate::object::order::Order;
+use crate::collection::leaf::{Leaf, LeafBuilder, LeafRow};
+use crate::collection::order::Order;
 use std::sync::Arc;
 
 /// Builds a tree from sorted elements.

@@ -8,8 +8,8 @@
 //! All slots have the same size, so there is no list of ends. A slot has a length only if that length varies between
 //! the elements. Trailing differences that are zero are omitted.
 
+use crate::cell::written::{Written, u64_at};
 use crate::codec::{take_varint, unzigzag};
-use crate::object::written::{Written, u64_at};
 use crate::origin::{Dot, OriginIndex};
 use std::ops::Range;
 

@@ -2,8 +2,8 @@
 
 use super::{Node, Rows, RowsBuilder};
 use crate::codec::{put_varint, zigzag};
-use crate::object::leaf::{Content, LeafRow};
-use crate::object::order::{Order, Target};
+use crate::collection::leaf::{Content, LeafRow};
+use crate::collection::order::{Order, Target};
 use crate::origin::{Dot, OriginIndex, Origins};
 use crate::position::Side;
 use std::collections::{BTreeMap, VecDeque};

@@ -4,10 +4,10 @@
 //! record that made the copy.
 
 use super::Rows;
+use crate::cell::encode::{put_written, take_written};
+use crate::cell::written::Written;
 use crate::codec::{DecodeError, Reader};
-use crate::object::cell::encode::{put_written, take_written};
-use crate::object::leaf::{Content, LeafRow};
-use crate::object::written::Written;
+use crate::collection::leaf::{Content, LeafRow};
 use crate::origin::{Dot, ORIGINS_MAX};
 use crate::vv::VersionVector;
 use std::sync::Arc;

@@ -4,8 +4,8 @@ use super::{
     BYTES_MAX, Encoded, HEAD, KEYED, Leaf, LeafBuilder, LeafRow, ROWS_MAX, SHARED_BYTES, allocate,
     set_end,
 };
-use crate::object::order::{Order, Target};
-use crate::object::written::u32_at;
+use crate::cell::written::u32_at;
+use crate::collection::order::{Order, Target};
 use std::ops::Range;
 use std::sync::Arc;
 

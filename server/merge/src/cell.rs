@@ -1,16 +1,18 @@
 //! A cell: its live writes, and the contributions of origins that have incremented it.
 
+pub(crate) mod counter;
 pub(crate) mod encode;
+pub(crate) mod written;
 
-use super::counter::{Entry, Parts, Share};
-use super::written::Written;
 use crate::context::Context;
 use crate::effect::{Kind, Watermark};
 use crate::hyperloglog;
 use crate::origin::{Dot, OriginIndex, Origins};
 use crate::stamp::{NEVER, Stamp};
+use counter::{Entry, Parts, Share};
 use smallvec::{SmallVec, smallvec};
 use std::borrow::Cow;
+use written::Written;
 
 /// One live write of a cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,10 +5,10 @@
 //! ```
 
 use super::{Cell, Sibling};
+use crate::cell::counter::Entry;
+use crate::cell::written::Written;
 use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use crate::effect::Number;
-use crate::object::counter::Entry;
-use crate::object::written::Written;
 use crate::origin::{Dot, OriginIndex, put_dot};
 use crate::stamp::Stamp;
 

@@ -1,7 +1,7 @@
 //! Iteration over the elements of a tree, from either end.
 
 use super::{Child, Node, Rows};
-use crate::object::leaf::{Leaf, LeafRow, Pair};
+use crate::collection::leaf::{Leaf, LeafRow, Pair};
 use crate::position::Side;
 use std::ops::Range;
 

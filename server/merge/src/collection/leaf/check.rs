@@ -1,8 +1,8 @@
 //! Validates the elements of a leaf from disk, so that the accessors of [`Leaf`] can index its bytes without checks.
 
 use super::{FAR, FULL, Leaf, NEAR, SHORT_NAME};
+use crate::cell::Cell;
 use crate::codec::{DecodeError, Reader};
-use crate::object::cell::Cell;
 
 impl Leaf<'_> {
     /// Whether the elements are well formed and fill the bytes from the offset `first` to the end.
