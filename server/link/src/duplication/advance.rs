@@ -49,7 +49,8 @@ impl Catalog {
             {
                 if is_direct {
                     return Err(format!(
-                        "another connected cluster is called {remote}; stop one of the two, or give the newer one another name and key"
+                        "another connected cluster is called {remote}; stop one of the two, or give the newer one \
+                         another name and key"
                     ));
                 }
             } else if known.is_none() && self.summaries.len() >= CLUSTERS_MAX {

@@ -86,8 +86,8 @@ impl Object {
         tables.any(|table| table.has_pages() || (is_large && has_leaves(table)))
     }
 
-    /// Estimates the bytes that an effect copies because a checkpoint shares its leaves. Lists and streams do not count:
-    /// they are mostly changed at their ends.
+    /// Estimates the bytes that an effect copies because a checkpoint shares its leaves. Lists and streams do not
+    /// count: they are mostly changed at their ends.
     pub fn copied_bytes(&self, effect: &Effect<'_>) -> usize {
         let (Effect::Put {
             cell: CellId::Element(kind, name),
