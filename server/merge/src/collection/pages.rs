@@ -55,7 +55,7 @@ impl Pages {
 
 /// A cached copy of a stored leaf.
 #[derive(Debug)]
-struct Held {
+struct CachedLeaf {
     leaf: Arc<[u8]>,
     /// Whether it was used since it was read, or since [`Page::cool`] passed.
     is_used: AtomicBool,
@@ -63,7 +63,7 @@ struct Held {
     pages: Arc<Pages>,
 }
 
-impl Held {
+impl CachedLeaf {
     fn new(leaf: Arc<[u8]>, was_read: bool, pages: &Arc<Pages>) -> Arc<Self> {
         let held = Self {
             leaf,
@@ -81,7 +81,7 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for CachedLeaf {
     fn drop(&mut self) {
         self.pages.held.fetch_sub(self.bytes(), Ordering::Relaxed);
     }
@@ -91,7 +91,7 @@ impl Drop for Held {
 #[derive(Debug, Clone)]
 pub(crate) struct Page {
     pub(crate) id: PageId,
-    held: OnceLock<Arc<Held>>,
+    held: OnceLock<Arc<CachedLeaf>>,
 }
 
 impl Page {
@@ -109,7 +109,7 @@ impl Page {
 
     /// Creates a page for a leaf that was just stored, and keeps it cached.
     pub(crate) fn written(id: PageId, leaf: &Arc<[u8]>, pages: &Arc<Pages>) -> Self {
-        let held = Held::new(Arc::clone(leaf), false, pages);
+        let held = CachedLeaf::new(Arc::clone(leaf), false, pages);
         Self {
             id,
             held: held.into(),
@@ -126,7 +126,12 @@ impl Page {
             return Some(&held.leaf);
         }
         let leaf = (pages.read)(self.id)?;
-        Some(&self.held.get_or_init(|| Held::new(leaf, true, pages)).leaf)
+        Some(
+            &self
+                .held
+                .get_or_init(|| CachedLeaf::new(leaf, true, pages))
+                .leaf,
+        )
     }
 
     /// Like [`leaf`](Self::leaf), without caching the bytes.
@@ -145,7 +150,7 @@ impl Page {
 
     /// Evicts the bytes unless they were used since the last call. Returns how many that frees.
     pub(crate) fn cool(&mut self) -> usize {
-        let is_unused = |held: &Arc<Held>| !held.is_used.swap(false, Ordering::Relaxed);
+        let is_unused = |held: &Arc<CachedLeaf>| !held.is_used.swap(false, Ordering::Relaxed);
         if !self.held.get().is_some_and(is_unused) {
             return 0;
         }
