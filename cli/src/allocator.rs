@@ -1,6 +1,6 @@
 //! The global allocator and its options.
 
-/// Small short-lived objects of many sizes, freed on other threads than made them: what mimalloc is for.
+/// mimalloc suits the server's load: small, short-lived allocations of many sizes that other threads free.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

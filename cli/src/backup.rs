@@ -4,7 +4,7 @@
 //! server ─ TANDEM BACKUP ─▶ create ─▶ archive (directory or S3) ─▶ restore ─ TANDEM RESTORE ─▶ server
 //! ```
 //!
-//! Servers never see the credentials of the store, and these tools never look into the bytes.
+//! Servers never see the credentials of the store, and these tools treat the data as opaque bytes.
 
 mod archive;
 pub(crate) mod create;

@@ -1,6 +1,6 @@
-//! The `tandem` binary: the server, the local runtime, and what goes with them.
+//! The `tandem` program: parses the command line and starts the server, the hub, the operator or a tool.
 
-#![deny(clippy::print_stderr, reason = "panics when it cannot be written")]
+#![deny(clippy::print_stderr, reason = "`eprintln!` panics if stderr is closed")]
 
 mod allocator;
 mod backup;
@@ -142,7 +142,7 @@ fn main() -> ExitCode {
 fn run(command: Command) -> anyhow::Result<ExitCode> {
     match command {
         Command::Server { mut words } => {
-            // Never on a command line, where every user of the machine could read it.
+            // Secrets come from the environment, because every user of the machine can read a command line.
             if let Some(password) = deployment::password() {
                 for key in ["requirepass", "masterauth"] {
                     words.push(format!("--{key}={password}"));
@@ -193,9 +193,9 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         }
         Command::Operator(options) => {
             telemetry::to_stderr();
-            // Faster with much data only; a page of 2 MiB is resident as soon as a part of it is used.
+            // Huge pages pay off only with much data, and a 2 MiB page is resident as soon as any part of it is used.
             if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-                tracing::debug!(%error, "huge pages not disabled, which takes more memory");
+                tracing::debug!(%error, "failed to disable huge pages, memory use will be higher");
             }
             let _traces = Exporter::from_environment()?;
             runtime()?.block_on(controller::run(options, &LOG_LINES_DROPPED))?;

@@ -21,7 +21,7 @@ use log_file::LogFile;
 
 const DEFAULT_FILTER: &str = "info";
 
-/// Takes one log line at each write, and never fails. The function returns whether it has written the line.
+/// An infallible writer that receives one log line per call. `F` returns whether it wrote the line.
 struct Lines<F>(Mutex<F>);
 
 impl<F: FnMut(&str) -> bool> io::Write for &Lines<F> {
@@ -51,12 +51,12 @@ fn one_line(text: &str) -> String {
     line + "\n"
 }
 
-/// Logs as a server is configured to; `RUST_LOG` wins over its level.
+/// Sets up logging from the configuration of a server. `RUST_LOG` overrides the level.
 pub(crate) fn for_server(config: &Config) -> Result<()> {
     as_configured(config, Rolling::default())
 }
 
-/// Logs as a hub node is configured to. Creates the directory of its log file.
+/// Sets up logging from the configuration of a hub node, and creates the directory of its log file.
 pub(crate) fn for_hub(config: &HubConfig) -> Result<()> {
     if let Some(directory) = config.server.logfile.as_deref().and_then(Path::parent) {
         std::fs::create_dir_all(directory).with_context(|| failed_to_write(directory))?;
@@ -103,11 +103,11 @@ fn log_to(put: impl FnMut(&str) -> bool + Send + 'static, level: &str) {
     let outcome = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(Arc::new(Lines(Mutex::new(put))))
-        // Told on stderr, by a macro that panics when that fails.
+        // The subscriber reports its errors with `eprintln!`, which panics if stderr is closed.
         .log_internal_errors(false)
         .with_ansi(false)
         .try_init();
     if outcome.is_err() {
-        tracing::debug!("log lines already have a subscriber");
+        tracing::debug!("a log subscriber is already installed");
     }
 }

@@ -40,12 +40,12 @@ pub(super) struct Manifest {
     begun_ms: i64,
     /// Cluster id of the server.
     pub(super) data_set: String,
-    /// Number of keys at the beginning.
+    /// Number of keys when the backup began.
     pub(super) keys: u64,
     /// Size of all parts.
     pub(super) bytes: u64,
     pub(super) databases: BTreeMap<u32, Vec<String>>,
-    /// Version vector of each database at the beginning.
+    /// Version vector of each database when the backup began.
     pub(super) vectors: BTreeMap<u32, Vec<VvRow>>,
     /// Part with the reply to `FUNCTION DUMP`, if there are functions.
     pub(super) functions: Option<String>,
@@ -63,8 +63,8 @@ impl Manifest {
         })
     }
 
-    /// Whether this backup has seen all writes that `other` had at its beginning. A later backup has not if
-    /// its server was behind, or had lost data.
+    /// Whether this backup contains all writes that `other` had when it began. A later backup may not, if its server
+    /// was lagging or had lost data.
     pub(super) fn supersedes(&self, other: &Self) -> bool {
         other.vectors.iter().all(|(number, rows)| {
             let held = self.vectors.get(number);
@@ -211,8 +211,8 @@ impl Archive {
         Ok(all)
     }
 
-    /// Keeps `count` backups of the data set of `newest`, and deletes abandoned ones. Backups of other data
-    /// sets stay, so that an empty successor never displaces what it is about to be restored from.
+    /// Keeps `count` backups of the data set of `newest`, and deletes abandoned ones. Backups of other data sets are
+    /// kept, so that a new, empty deployment never deletes the backup that it is about to restore.
     pub(super) async fn retain(&self, newest: &Manifest, count: usize) -> Result<()> {
         let Listing {
             complete,
@@ -241,7 +241,7 @@ impl Archive {
         Ok(())
     }
 
-    /// Deletes the parts of a backup if all were written before these Unix seconds.
+    /// Deletes the parts of a backup if all of them were written before `before`, in Unix seconds.
     async fn delete_parts(&self, id: &str, before: i64) -> Result<()> {
         let folder = Path::from(id);
         let listing = self.request(async || self.store.list(Some(&folder)).try_collect().await);

@@ -89,7 +89,7 @@ fn s3() -> Result<AmazonS3Builder> {
         }
         builder = builder.with_config(key, value);
     }
-    // `Retry` has the timeouts, and does the long waiting.
+    // `Retry` applies the timeouts and the long backoff.
     let mut options = ClientOptions::new()
         .with_timeout_disabled()
         .with_allow_http(allows_http);

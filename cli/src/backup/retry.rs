@@ -1,4 +1,4 @@
-//! Repeats requests to an object store while it is overloaded, unreachable or silent.
+//! Retries requests to an object store while it is overloaded, unreachable or unresponsive.
 //!
 //! The retries of `object_store` do not suffice. They reuse the signature, which expires, and leave out a stalled
 //! `DELETE`, a broken listing and the `400 RequestTimeout` of S3. Every request of a backup is idempotent.

@@ -12,7 +12,6 @@ use tandem_operator_core::system::output::Output;
 /// Number of rolled files that are kept.
 const ROLLED_MAX: u32 = 9;
 
-/// An open log file.
 pub(super) struct LogFile {
     path: PathBuf,
     rolling: Rolling,
@@ -75,7 +74,7 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
-    /// Writes each line this many seconds from now, and returns the contents of the files, newest first.
+    /// Writes each line at its offset in seconds, and returns the contents of the files, newest first.
     fn files(rolling: Rolling, lines: &[(u64, &str)]) -> Vec<String> {
         let directory = tempfile::tempdir().unwrap();
         let mut file = LogFile::open(&directory.path().join("log"), rolling).unwrap();

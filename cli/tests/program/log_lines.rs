@@ -58,7 +58,7 @@ fn start(directory: &Path, options: &[&str]) -> (Server, TcpStream) {
 }
 
 #[test]
-fn logfile_receives_the_log_in_which_no_script_forges_a_line() {
+fn the_logfile_receives_the_log_and_scripts_cannot_forge_lines() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("server.log");
     let options = ["--logfile", path.to_str().unwrap()];
@@ -75,7 +75,7 @@ fn logfile_receives_the_log_in_which_no_script_forges_a_line() {
 }
 
 #[test]
-fn a_server_whose_log_has_no_reader_serves_and_counts_the_lines() {
+fn a_server_keeps_serving_and_counts_dropped_lines_when_stderr_is_closed() {
     let directory = tempfile::tempdir().unwrap();
     let (_server, mut socket) = start(directory.path(), &[]);
     socket.write_all(b"INFO stats\r\n").unwrap();

@@ -1,6 +1,7 @@
-//! Act: carries out a plan. Services first (their targets are usable already), then the claims, side by
-//! side, and behind each claim the steps of its group, each in a task of its own. Only a claim that is not
-//! made stops anything, the steps of its group; whatever else fails is tried again in the next round.
+//! Carries out a plan. Services are switched first, because their targets are already usable. The claims are then
+//! written concurrently, and after each claim the steps of its group start, each in its own task.
+//!
+//! A failed claim blocks the steps of its group. Any other failure is retried in the next reconcile.
 
 mod rw;
 mod steps;
@@ -27,7 +28,7 @@ pub struct Actor<R> {
 }
 
 impl<R: Runtime> Actor<R> {
-    /// An actor; promotions collect for up to `collect_ms`.
+    /// Creates an actor. A promotion may collect missing writes for up to `collect_ms`.
     pub fn new(
         runtime: Arc<R>,
         tracker: Arc<Tracker>,
@@ -42,10 +43,10 @@ impl<R: Runtime> Actor<R> {
         }
     }
 
-    /// Carries out a plan. Steps go on in the background.
+    /// Carries out a plan. Its steps continue in the background.
     ///
     /// # Errors
-    /// The first of all failures, after everything was tried.
+    /// Returns the first failure, after everything has been attempted.
     pub async fn act<S>(&self, plan: &Plan<S>, now_ms: u64, span: &Span) -> Result<(), R::Error> {
         let before = self.runtime.services();
         let switched = self.runtime.switch(&plan.services, &plan.rw_ports).await;
@@ -69,7 +70,7 @@ impl<R: Runtime> Actor<R> {
         all.collect()
     }
 
-    /// Makes the claim of a group, when there is one.
+    /// Writes the claim of a group, if the plan has one.
     ///
     /// Returns whether its steps may go ahead.
     async fn claim(

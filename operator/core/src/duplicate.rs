@@ -18,7 +18,7 @@ use crate::runtime::Runtime;
 use crate::system::clock::unix_ms;
 use crate::view::Announcer;
 
-/// Pause after commands, in which a probe fetches their effect. It also limits the rate of retries.
+/// Delay after commands, during which a probe observes their effect. It also limits the rate of retries.
 const SETTLE_DELAY: Duration = Duration::from_millis(300);
 
 /// Maintains the duplications of one resource.
@@ -89,7 +89,7 @@ impl Duplicator {
     }
 }
 
-/// Sends all steps. One that is refused does not hold up the others.
+/// Sends all steps, even if some of them are rejected.
 async fn send(address: Address, access: Access, steps: Vec<Step>) -> Vec<Outcome> {
     let mut client = InstanceClient::connect_with_any(&address, &access, COMMAND_TIMEOUT).await;
     let mut outcomes = Vec::new();

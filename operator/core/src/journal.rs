@@ -1,5 +1,5 @@
-//! The failover reports: opened with a claim, marked as phases are reached, written on every change, announced when
-//! clients are served again and when everything is restored.
+//! Maintains the failover reports. A claim opens a report, and each phase that is reached updates and stores it. Events
+//! announce when clients are served again and when the group is fully restored.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -66,7 +66,7 @@ struct Entry {
 }
 
 impl Journal {
-    /// New reports continue the numbers of the `recent` ones.
+    /// Creates a journal that continues the numbering of the `recent` reports.
     pub fn new(
         resource: ResourceName,
         store: Box<dyn ReportStore>,
@@ -90,7 +90,7 @@ impl Journal {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Opens the report of a claim that was just made; `before` is where services pointed.
+    /// Opens the report for a new claim. `before` holds the targets of the services before the claim.
     pub fn open(&self, start: FailoverStart, before: &Services, now_ms: u64) {
         if start.kind == Kind::First {
             return;
@@ -119,7 +119,7 @@ impl Journal {
         });
     }
 
-    /// Notes the answer to a promotion.
+    /// Records the reply to a promotion.
     pub fn promoted(&self, instance: &InstanceName, promotion: &Promotion) {
         let now_ms = unix_ms();
         self.update(|report| {
@@ -132,7 +132,7 @@ impl Journal {
         });
     }
 
-    /// Marks what holds by a plan that was carried out.
+    /// Marks the phases that have been reached according to an executed plan.
     pub fn advance(&self, groups: &[GroupPlan], services: &Services) {
         let now_ms = unix_ms();
         let resource = self.resource.clone();
@@ -182,7 +182,7 @@ impl Journal {
     }
 }
 
-/// The number that a report's name begins with.
+/// Returns the sequence number at the start of a report's name.
 pub fn number_of(name: &str) -> u32 {
     name.split('-')
         .next()
@@ -190,7 +190,7 @@ pub fn number_of(name: &str) -> u32 {
         .unwrap_or(0)
 }
 
-/// Adds the latest of these reports and the latest failure to a status. `place` locates a report by its name.
+/// Adds the latest report and the latest failure to a status. `location` describes where a report is stored.
 pub fn summarize(recent: &Recent, place: impl Fn(&str) -> String, status: &mut FleetStatus) {
     let summary = |(report, name): &(FailoverReport, String)| report.summary(&place(name));
     status.last_failover = recent.last().map(summary);
@@ -211,7 +211,7 @@ pub fn trim<T>(entries: &mut Vec<T>, count: usize, is_failure: impl Fn(&T) -> bo
     entries.drain(..excess).collect()
 }
 
-/// Parses the latest of these reports, and the latest failure. Those that cannot be read are left out.
+/// Parses the latest reports and the latest failure, skipping unreadable reports.
 pub fn latest(mut names: Vec<String>, read: impl Fn(&str) -> Option<String>) -> Recent {
     names.sort_by_key(|name| number_of(name));
     let parse = |name: String| Some((serde_json::from_str(&read(&name)?).ok()?, name));

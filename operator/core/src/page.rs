@@ -1,4 +1,4 @@
-//! The live page. It shows what the controllers have observed, and never asks an instance or the API server itself.
+//! The live page. It shows what the controllers have observed, and never queries an instance or the API server.
 //!
 //! ```text
 //! GET  /api/resources                  all resources
@@ -28,7 +28,7 @@ pub use fault::{Fault, FaultInjector};
 /// Port of the page in the pod of the operator.
 pub const OPERATOR_PORT: u16 = 8081;
 
-/// Header of requests for faults. A browser does not let other sites send it.
+/// Header that a fault request must have. Browsers do not let other origins send it.
 const FAULT_HEADER: &str = "x-tandem-page";
 const POLICY: &str = "default-src 'self'; img-src data:; frame-ancestors 'none'";
 
@@ -39,7 +39,7 @@ struct Page {
     is_loopback: bool,
 }
 
-/// Serves until the future is dropped. With `faults`, the page has buttons that cause faults in that runtime.
+/// Serves the page until the future is dropped. With `faults`, the page has buttons that inject faults.
 pub async fn serve(listener: TcpListener, board: Board, faults: Option<Arc<dyn FaultInjector>>) {
     let is_loopback = listener
         .local_addr()

@@ -25,7 +25,7 @@ pub trait Publish<S>: Send + Sync + 'static {
     /// Completes the status with what only the runtime knows, and publishes it.
     fn publish(&self, status: &mut S);
 
-    /// Notes how long a round took, and whether it failed.
+    /// Records the duration and the outcome of a reconcile.
     fn round(&self, took: Duration, failed: bool) {
         tracing::trace!(?took, failed, "round");
     }
@@ -47,7 +47,7 @@ pub struct Controller<K: Kind, R, P> {
     pause: Duration,
 }
 
-/// Two rounds are at least this far apart, so that a burst of answers costs one plan.
+/// Minimum interval between reconciles, so that a burst of answers costs one plan.
 const ROUND_PAUSE: Duration = Duration::from_millis(2);
 
 /// Interval at which a controller that was stalled checks for new answers.
@@ -58,18 +58,17 @@ pub struct Parts<K: Kind, R, P> {
     /// The specification. An update takes effect with the next reconcile.
     pub specification: watch::Receiver<Arc<K::Valid>>,
     pub runtime: Arc<R>,
-    /// Failover reports.
     pub journal: Arc<Journal>,
     pub announcer: Announcer,
     pub publisher: P,
-    /// Its place on the live page.
+    /// The entry of the resource on the live page.
     pub panel: Arc<Panel>,
-    /// Conditions as they were published last.
+    /// The conditions that were published last.
     pub conditions: Vec<Condition>,
 }
 
 impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
-    /// A controller that has seen nothing yet.
+    /// Creates a controller without observations.
     pub fn new(parts: Parts<K, R, P>) -> Self {
         let Parts {
             specification,
@@ -98,7 +97,7 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
         }
     }
 
-    /// Keeps rounds at least this far apart, where many controllers share a machine.
+    /// Sets the minimum interval between reconciles, for a process with many controllers.
     #[must_use]
     pub fn with_pause(mut self, pause: Duration) -> Self {
         self.pause = pause;
@@ -108,12 +107,12 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
     /// Reconciles until the future is dropped.
     pub async fn run(&mut self) {
         loop {
-            // A plan must not rest on answers from before a stall of the operator.
+            // A plan must not rely on answers from before a stall of the operator.
             while self.tracker.is_catching_up() {
                 tokio::time::sleep(CATCH_UP_PAUSE).await;
             }
             let began = Instant::now();
-            // On the heap while it runs: most of the time a controller only waits.
+            // Boxed, so that an idle controller does not hold the memory of this large future.
             let outcome = Box::pin(self.reconcile()).await;
             self.publisher.round(began.elapsed(), outcome.is_err());
             let requeue_after = match outcome {
@@ -125,7 +124,7 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
                 }
             };
             tokio::time::sleep(self.pause.saturating_sub(began.elapsed())).await;
-            // Woken or not: every round looks at everything.
+            // Reconciles are level-triggered, so a timeout serves as well as a notification.
             if timeout(requeue_after, self.changed.notified())
                 .await
                 .is_err()
@@ -172,7 +171,7 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
         add_summary(plan.status.as_mut(), summary, &self.conditions);
         self.journal
             .advance(&plan.groups, &self.runtime.services_in_force());
-        // The status of the previous operator stays until this one has heard from the instances.
+        // Keep the status of the previous operator until the instances have answered this one.
         if !observed.is_incomplete(&fleet.timing) {
             self.status(&plan, &observed);
         }

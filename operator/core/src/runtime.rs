@@ -20,14 +20,14 @@ pub type RwPorts = BTreeMap<InstanceName, Option<u16>>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Seen {
     pub process: Process,
-    /// Number of this life of its process; changes with each start.
+    /// Identifies the current process of the instance. It changes with each start.
     pub life: u64,
-    /// Whether this life began before this runtime looked.
+    /// Whether the process was already running when this runtime first observed it.
     pub ran_before: bool,
     /// Client address. The host is empty until one is assigned.
     pub address: Address,
     pub placement: Placement,
-    /// Settings that this life of it is known to have; `None` when they cannot change while it runs.
+    /// Settings that the current process is known to have; `None` if they cannot change while it runs.
     pub settings: Option<BTreeMap<String, String>>,
 }
 
@@ -38,7 +38,7 @@ pub struct Arrangement<'a> {
     pub services: &'a BTreeMap<ServiceName, Vec<InstanceName>>,
     /// The ports for `-rw`.
     pub rw_ports: &'a RwPorts,
-    /// The groups, as they were found.
+    /// The plans of the groups, with their observed states.
     pub groups: &'a [GroupPlan],
     /// Requests that were answered.
     pub replies: &'a [Reply],
@@ -47,37 +47,37 @@ pub struct Arrangement<'a> {
 /// Outcome of a compare-and-swap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Claimed {
-    /// The claim is on record.
+    /// The claim was stored.
     Yes,
-    /// Something else was there: plan again.
+    /// The stored claim was not the expected one. The caller must plan again.
     Conflict,
 }
 
-/// A machine that instances run on.
+/// A platform that runs instances.
 pub trait Runtime: Send + Sync + 'static {
     /// A failure of this runtime.
     type Error: std::error::Error + Send + Sync + 'static;
 
-    /// Processes and addresses of the instances it knows.
+    /// Returns the processes and addresses of all known instances.
     fn instances(&self) -> BTreeMap<InstanceName, Seen>;
 
     fn instance(&self, name: &InstanceName) -> Option<Seen> {
         self.instances().remove(name)
     }
 
-    /// All claims, as good as is known without asking far away.
+    /// Returns all claims, possibly from a cache.
     fn claims(
         &self,
     ) -> impl Future<Output = Result<BTreeMap<GroupName, Claim>, Self::Error>> + Send;
 
-    /// All claims, read where they are kept.
+    /// Reads all claims from their authoritative store.
     fn claims_uncached(
         &self,
     ) -> impl Future<Output = Result<BTreeMap<GroupName, Claim>, Self::Error>> + Send {
         self.claims()
     }
 
-    /// Replaces a claim if it is what the step expects.
+    /// Replaces a claim by compare-and-swap.
     fn claim(&self, step: &ClaimStep) -> impl Future<Output = Result<Claimed, Self::Error>> + Send;
 
     /// Returns the service targets of the latest plan, or the observed ones before the first plan.
@@ -88,16 +88,15 @@ pub trait Runtime: Send + Sync + 'static {
         self.services()
     }
 
-    /// Points services at their targets, and `-rw` at the port of its target. Called in each round, does nothing
-    /// when they point there.
+    /// Points services at their targets, and `-rw` at the port of its target. Idempotent: every reconcile calls it.
     fn switch(
         &self,
         services: &BTreeMap<ServiceName, Vec<InstanceName>>,
         rw_ports: &RwPorts,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
-    /// Instances that a service for writes leads to (0), or milliseconds since it did, for as long as
-    /// nodes may still send clients there; empty where services move at once.
+    /// Returns the instances to which nodes may still route writers, with the milliseconds since they were the target
+    /// of a service (0 for a current target). Empty if services switch instantly.
     fn sent_to(&self) -> BTreeMap<InstanceName, u64> {
         BTreeMap::new()
     }
@@ -108,19 +107,19 @@ pub trait Runtime: Send + Sync + 'static {
         instance: &DesiredInstance,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
-    /// Ends an instance's process at once and starts it again.
+    /// Kills the process of an instance and starts it again.
     fn restart(
         &self,
         instance: &DesiredInstance,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
-    /// Ends an instance in order and starts it again as the specification wants it now.
+    /// Stops an instance gracefully and starts it with the current specification.
     fn replace(
         &self,
         instance: &DesiredInstance,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
-    /// Changes the requests and limits of an instance. By default, that takes a replacement.
+    /// Changes the requests and limits of an instance. By default, this replaces the instance.
     fn resize(
         &self,
         instance: &DesiredInstance,
@@ -128,7 +127,7 @@ pub trait Runtime: Send + Sync + 'static {
         self.replace(instance)
     }
 
-    /// Stops an instance; its data stays.
+    /// Stops an instance and keeps its data.
     fn stop(&self, instance: &InstanceName)
     -> impl Future<Output = Result<(), Self::Error>> + Send;
 
@@ -138,8 +137,7 @@ pub trait Runtime: Send + Sync + 'static {
     /// Returns the duplications that are declared for the resource, without waiting.
     fn duplications(&self) -> Declared;
 
-    /// Stores the status of each `Duplication`. Events go to `announcer` where objects have none of
-    /// their own.
+    /// Stores the status of each `Duplication`. A runtime without events for objects sends them to `announcer`.
     fn report_duplications(
         &self,
         reports: Vec<Report>,
@@ -154,7 +152,7 @@ pub trait Runtime: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Volumes that were found, with whose data they hold.
+    /// Returns the identity of the data on each existing volume.
     fn retained(&self) -> BTreeMap<InstanceName, Retained> {
         BTreeMap::new()
     }
@@ -164,13 +162,12 @@ pub trait Runtime: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Notes settings that an instance has taken.
+    /// Records that an instance has applied these settings.
     fn configured(&self, instance: &InstanceName, settings: &BTreeMap<String, String>) {
-        tracing::debug!(%instance, ?settings, "settings taken");
+        tracing::debug!(%instance, ?settings, "settings applied");
     }
 
-    /// Arranges what follows from a plan and is no step: called in each round, does nothing when all
-    /// is as it should be.
+    /// Applies the parts of a plan other than steps. Idempotent: every reconcile calls it.
     fn arrange(
         &self,
         arrangement: Arrangement<'_>,
@@ -179,6 +176,6 @@ pub trait Runtime: Send + Sync + 'static {
         async { Ok(()) }
     }
 
-    /// Woken by every change of a process.
+    /// Returns a handle that is notified whenever a process changes.
     fn changed(&self) -> Arc<Notify>;
 }

@@ -15,12 +15,12 @@ use crate::error::chain;
 
 const SERVICE: &str = "tandem-operator";
 
-/// Sends spans from a thread of its own, and the remaining ones when it is dropped.
+/// Exports spans from a background thread, and flushes them when it is dropped.
 #[derive(Debug)]
 pub struct Exporter(SdkTracerProvider);
 
 impl Exporter {
-    /// Starts if the standard variables name a collector. Must be called outside of an async runtime.
+    /// Starts an exporter if the standard variables name a collector. Must be called outside an async runtime.
     pub fn from_environment() -> anyhow::Result<Option<Self>> {
         if setting("ENDPOINT").is_none() {
             return Ok(None);
@@ -49,7 +49,7 @@ impl Exporter {
 impl Drop for Exporter {
     fn drop(&mut self) {
         if let Err(error) = self.0.shutdown() {
-            tracing::warn!(%error, "the last spans were not sent");
+            tracing::warn!(%error, "failed to export the last spans");
         }
     }
 }

@@ -21,7 +21,7 @@ pub use table::render;
 
 /// Capacity of the output queue. Excess lines appear only in the log.
 const LINES_MAX: usize = 1024;
-/// The table is drawn at most this often.
+/// Minimum interval between redraws of the table.
 const DRAW_PAUSE: Duration = Duration::from_millis(250);
 const WIDTH_DEFAULT: usize = 160;
 
@@ -31,7 +31,7 @@ pub struct Announcer {
     lines: mpsc::Sender<Announcement>,
 }
 
-/// Something that is said.
+/// An event or an informational line for the user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Announcement {
     /// Unix time in milliseconds.
@@ -50,13 +50,13 @@ impl std::fmt::Display for Announcement {
 }
 
 impl Announcer {
-    /// An announcer and where its lines come out.
+    /// Creates an announcer and the receiver of its announcements.
     pub fn channel() -> (Self, mpsc::Receiver<Announcement>) {
         let (lines, out) = mpsc::channel(LINES_MAX);
         (Self { lines }, out)
     }
 
-    /// Says a line.
+    /// Announces an informational line.
     pub fn say(&self, line: impl Into<String>) {
         self.send(None, line.into());
     }
@@ -104,8 +104,8 @@ pub async fn show(
     }
 }
 
-/// Standard output, with the lines of the table that stand on it. Nothing waits for a terminal that
-/// was stopped: what it misses is in the log.
+/// Standard output and the table that it currently shows. Writes never wait for a stopped terminal; the log has the
+/// lines that it misses.
 struct Screen {
     output: Output<Stdout>,
     is_terminal: bool,
@@ -173,7 +173,7 @@ fn width() -> usize {
         .unwrap_or(WIDTH_DEFAULT)
 }
 
-/// Writes to standard error; nothing happens when that cannot be written.
+/// Writes to standard error, ignoring failures.
 pub fn complain(text: &str) {
     drop(std::io::stderr().write_all(text.as_bytes()));
 }

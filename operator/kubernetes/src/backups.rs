@@ -19,10 +19,10 @@ use self::outcome::Outcomes;
 use crate::desired::Wanted;
 use crate::watch::world::World;
 
-/// Result of the latest poll; `None` before the first one.
+/// Result of the latest poll; `None` before the first.
 type Latest = Option<Result<Outcomes, String>>;
 
-/// The poll of one resource, while it has `spec.backup`.
+/// The polling task of one resource. It runs while the resource has `spec.backup`.
 #[derive(Debug, Default)]
 pub(crate) struct Backups(Mutex<Option<(JoinSet<()>, watch::Receiver<Latest>)>>);
 

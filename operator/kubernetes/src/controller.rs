@@ -126,7 +126,7 @@ pub async fn run(mut options: Options, log_lines_dropped: &'static AtomicU64) ->
     health.set_ready();
     tracing::info!(namespaces = ?scope.namespaces, image = options.image, "all watches are synchronised");
 
-    // A connection of its own: the renewal does not wait behind other calls.
+    // A separate client, so that renewals of the Lease never queue behind other requests.
     let (leading, _) = connect(&metrics).await?;
     let namespace = options.leader_namespace.as_ref().unwrap_or(&namespace);
     let lease = format!("{namespace}/{}", options.leader_lease);
@@ -159,8 +159,8 @@ pub async fn run(mut options: Options, log_lines_dropped: &'static AtomicU64) ->
     Ok(())
 }
 
-/// Runs the controllers whenever `candidate` leads, or all the time without one. An operator that loses the
-/// Lease stops them and becomes a standby. So does one that cannot work, which leaves the Lease to others meanwhile.
+/// Runs the controllers while `candidate` is the leader, or always if there is no election. An operator that loses the
+/// Lease stops them and becomes a standby. An unhealthy operator does the same and releases the Lease.
 pub async fn manage(
     candidate: Option<&Candidate>,
     shared: &Shared,

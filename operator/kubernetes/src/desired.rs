@@ -21,13 +21,13 @@ pub struct Wanted {
     pub key: Key,
     pub kind: &'static str,
     pub valid: Fleet,
-    /// Makes what is built the resource's own.
+    /// Owner reference for the objects of the resource.
     pub owner: OwnerReference,
     /// Default server image.
     pub image: String,
-    /// Configuration that takes effect at once.
+    /// Settings that apply without a restart.
     pub live: BTreeMap<String, String>,
-    /// Configuration that a server takes at its start.
+    /// Settings that need a restart.
     pub at_start: BTreeMap<String, String>,
     /// Errors in `spec.config` and `spec.extras`. While there are any, instances keep their configuration, so that a
     /// typo does not disable failover.
@@ -68,7 +68,7 @@ impl Wanted {
         Ok((valid, wanted))
     }
 
-    /// The instance of that name, if its group is one of ours.
+    /// Returns the instance with this name, if its group is in the specification.
     pub fn instance(&self, name: &InstanceName) -> Option<DesiredInstance> {
         let group = self.valid.group_of(name)?;
         Some(DesiredInstance {
@@ -87,8 +87,8 @@ impl Wanted {
     }
 }
 
-/// Settings that former releases took and ignored. Objects that have them must go on being served, and
-/// now they would be refused.
+/// Whether earlier releases accepted and ignored this setting. The server now rejects it, but resources that have it
+/// must keep working.
 fn had_no_effect(key: &str, value: &str) -> bool {
     let is_read_only = ["replica-read-only", "slave-read-only"].contains(&key);
     key == "protected-mode" || (is_read_only && value == "no")
@@ -106,14 +106,14 @@ fn requests(meta: &ObjectMeta) -> Vec<Request> {
         .collect()
 }
 
-/// The annotation that carries a request.
+/// Returns the name of the annotation that carries a request.
 pub fn request_annotation(kind: RequestKind) -> String {
     format!("{}/{}", tandem_api::labels::PREFIX, kind.as_str())
 }
 
 type Settings = BTreeMap<String, String>;
 
-/// Keys that a running server takes, and those that need a start.
+/// Splits the settings into those that apply without a restart and those that need one.
 fn split_config(valid: &Fleet) -> (Settings, Settings) {
     let config = valid.config.clone().into_iter();
     let (mut live, at_start): (Settings, Settings) =
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_told_apart_by_whether_a_running_server_takes_them() {
+    fn settings_are_split_by_whether_they_need_a_restart() {
         let spec = serde_json::json!({"config": {"maxmemory": "1gb", "databases": "4"}, "sync": {"durableAcks": 1}});
         let (_, wanted) = Wanted::read(&object(&spec), "tandem:1").unwrap();
         let live: Vec<&str> = wanted.live.keys().map(String::as_str).collect();
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_no_server_has_is_refused_in_its_words_and_the_rest_is_wanted() {
+    fn invalid_keys_are_reported_and_the_valid_ones_are_kept() {
         let spec =
             serde_json::json!({"config": {"maxmemry": "1gb", "port": "1", "databases": "4"}});
         let (_, wanted) = Wanted::read(&object(&spec), "tandem:1").unwrap();

@@ -9,17 +9,15 @@ use tandem_plan::fleet::InvalidSpec;
 /// A failure to manage a resource on Kubernetes.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A value could not be written as JSON.
     #[error("failed to encode {what}")]
     Encode {
         what: &'static str,
         #[source]
         source: serde_json::Error,
     },
-    /// A specification cannot be planned for.
     #[error("invalid specification")]
     Spec(#[from] InvalidSpec),
-    /// The API server did not do it.
+    /// A request to the API server failed.
     #[error("failed to {verb} `{name}`")]
     Api {
         verb: &'static str,
@@ -27,7 +25,6 @@ pub enum Error {
         #[source]
         source: Box<kube::Error>,
     },
-    /// There is no API server to talk to.
     #[error(
         "failed to connect to Kubernetes; give a kubeconfig, or run in a pod with a service account"
     )]
@@ -35,62 +32,52 @@ pub enum Error {
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// An object that was never stored.
     #[error("the object has no uid: it is not from an API server")]
     NotStored,
-    /// An object that a resource needs is not the resource's own.
+    /// An object that the resource needs belongs to something else.
     #[error("{kind} `{name}` {whose}")]
     NameTaken {
-        /// Kind of the object.
         kind: String,
         name: String,
         /// Description of the owner.
         whose: String,
     },
-    /// An object is about to go, and nothing can take its name until then.
+    /// The name of an object is unavailable until its deletion completes.
     #[error("{kind} `{name}` is being deleted; another one is made when it is gone")]
     Goes {
-        /// Kind of the object.
         kind: &'static str,
         name: String,
     },
-    /// An object of a deleted resource of the same name is about to go.
+    /// An object of a deleted resource with the same name awaits garbage collection.
     #[error("{kind} `{name}` of the former resource of this name is being deleted")]
     FormerObject {
-        /// Kind of the object.
         kind: String,
         name: String,
     },
-    /// The API server stored something else than was written.
+    /// The stored object differs from the one that was written.
     #[error(
-        "{kind} `{name}` was written and is not as it was written: an admission webhook or another program changes it"
+        "{kind} `{name}` differs from what was written: an admission webhook or another program changes it"
     )]
     ChangedBack {
-        /// Kind of the object.
         kind: &'static str,
         name: String,
     },
-    /// An object that the operator makes is not there yet.
-    #[error("{kind} `{name}` is not there yet")]
+    /// The operator has not created the object yet.
+    #[error("{kind} `{name}` does not exist yet")]
     NotYet {
-        /// Kind of the object.
         kind: &'static str,
         name: String,
     },
-    /// The API server took too long.
     #[error("the API server did not answer in time about {kind} `{name}`")]
     NoAnswer {
-        /// Kind of the object.
         kind: &'static str,
         name: String,
     },
-    /// The resource was deleted meanwhile.
-    #[error("the resource is gone: nothing is made for it any more")]
+    #[error("the resource has been deleted, so no objects are created for it")]
     ResourceGone,
-    /// The specification's configuration was refused before there was any other.
+    /// The configuration is invalid, and there is no earlier valid one.
     #[error("spec.config or spec.extras is invalid; the condition ConfigApplied says why")]
     NoConfig,
-    /// The node of a pod does not report.
     #[error(
         "the node of `{name}` does not report, so its pod cannot be ended; the taint node.kubernetes.io/out-of-service gives it up"
     )]
@@ -98,25 +85,21 @@ pub enum Error {
     /// A new pod could not start, because its password is missing.
     #[error("secret `{secret}` has no text under the key `{key}`, so no pod is replaced; add it")]
     NoPassword { key: String, secret: String },
-    /// There is no Secret with the certificate of the instances.
     #[error(
         "secret `{secret}` of spec.tls does not exist; create it, for example with cert-manager"
     )]
     NoCertificate { secret: String },
-    /// A Secret holds no certificate that can be used.
     #[error("secret `{secret}` of spec.tls cannot be used")]
     Certificate {
         secret: String,
         #[source]
         source: IdentityError,
     },
-    /// The system gives no random bytes.
-    #[error("failed to draw a random password")]
+    #[error("failed to generate a password")]
     Random {
         #[source]
         source: io::Error,
     },
-    /// A port of the operator is taken.
     #[error("failed to listen on {address}; give another {option}")]
     Serve {
         option: &'static str,
@@ -127,7 +110,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// A failed call of the API server.
+    /// Returns a function that wraps the error of a request to the API server.
     pub fn api(verb: &'static str, name: &str) -> impl FnOnce(kube::Error) -> Self {
         let name = name.to_string();
         move |source| Self::Api {
@@ -158,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_of_the_api_server_is_told_in_its_own_words() {
+    fn a_rejected_request_is_reported_with_the_message_of_the_api_server() {
         let status = kube::core::Status::failure("the pod is invalid", "Invalid");
         let error = Error::api("create", "dm-a-0")(kube::Error::Api(status.into()));
         assert_eq!(sentence(&error), "the pod is invalid.");

@@ -1,4 +1,4 @@
-//! Names, labels, annotations and ports on Kubernetes, in one place.
+//! Names, labels, annotations and ports of the Kubernetes objects.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use tandem_proto::status::duplication::DUPLICATION_PORT_OFFSET;
 /// Field manager of everything that the operator applies.
 pub const FIELD_OWNER: &str = "tandem-operator";
 
-/// Parameters of a create in that name.
+/// Returns the parameters for creating an object with [`FIELD_OWNER`] as its field manager.
 pub fn created_by_us() -> PostParams {
     PostParams {
         field_manager: Some(FIELD_OWNER.into()),
@@ -39,24 +39,24 @@ pub const ROLE_PRIMARY: &str = "primary";
 /// Label value of every other instance.
 pub const ROLE_REPLICA: &str = "replica";
 
-/// Annotation of a pod: hash of what the specification wanted when it was made.
+/// Annotation of a pod: hash of the desired specification at its creation.
 pub const REVISION: &str = "tandem.dev/revision";
-/// Annotation of a pod: hash per part of that, to say what differs.
+/// Annotation of a pod: hash of each part of that specification, to report which part differs.
 pub const REVISION_PARTS: &str = "tandem.dev/revision-parts";
 /// Annotation of a pod: the revision to which Kubernetes refused to resize it in place.
 pub const RESIZE_REFUSED: &str = "tandem.dev/resize-refused";
-/// Annotation of a claim: when it was made, Unix milliseconds.
+/// Annotation of a claim: its time in Unix milliseconds.
 pub const CLAIMED_AT: &str = "tandem.dev/claimed-at-ms";
-/// Annotation of a claim: whether it rests on silence alone.
+/// Annotation of a claim: whether the only evidence for the failover was silence.
 pub const BY_SILENCE: &str = "tandem.dev/by-silence";
-/// Annotation of a claim: who had the role open last.
+/// Annotation of a claim: the last instance that accepted writes as the primary.
 pub const CLAIMED_FROM: &str = "tandem.dev/claimed-from";
-/// Annotation of a claim: instances that were claimed lately and did not open, as JSON.
+/// Annotation of a claim: recent candidates whose promotion did not complete, as JSON.
 pub const PASSED_OVER: &str = "tandem.dev/passed-over";
-/// Taint of a node whose pods and volumes may be taken for gone.
+/// Taint that declares a node shut down, so that its pods and volumes can be released.
 pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
-/// Label of a pod: its own name, by which a service selects one and no other in a single write.
+/// Label of a pod with its own name. A Service can thus switch to exactly one pod in a single write.
 pub const POD: &str = "tandem.dev/pod";
 /// Label of an `EndpointSlice` with the name of its Service.
 pub const SLICE_SERVICE: &str = "kubernetes.io/service-name";
@@ -66,7 +66,7 @@ pub const NO_POD: &str = "nobody";
 const NAME: &str = "app.kubernetes.io/name";
 const INSTANCE: &str = "app.kubernetes.io/instance";
 
-/// Label that the service of the readers selects by.
+/// Label that the `-ro` Service selects.
 pub const READER: &str = "tandem.dev/service-ro";
 
 /// Label of the Jobs that take a backup: the name of the resource.
@@ -86,7 +86,7 @@ pub fn backup(resource: &str) -> String {
     format!("{resource}-backup")
 }
 
-/// Labels of everything that belongs to a resource.
+/// Returns the labels of all objects of a resource.
 pub fn resource_labels(resource: &ResourceName) -> BTreeMap<String, String> {
     [
         (NAME, labels::MANAGER),
@@ -99,7 +99,7 @@ pub fn resource_labels(resource: &ResourceName) -> BTreeMap<String, String> {
     .collect()
 }
 
-/// Labels that select the pods of a resource.
+/// Returns the labels that select the pods of a resource.
 pub fn selector(resource: &ResourceName) -> BTreeMap<String, String> {
     let mut labels = resource_labels(resource);
     labels.remove(labels::MANAGED_BY);
@@ -107,7 +107,7 @@ pub fn selector(resource: &ResourceName) -> BTreeMap<String, String> {
     labels
 }
 
-/// Labels that select one pod, or none.
+/// Returns the labels that select one pod, or none.
 pub fn pod_selector(
     resource: &ResourceName,
     pod: Option<&InstanceName>,
@@ -117,7 +117,7 @@ pub fn pod_selector(
     labels
 }
 
-/// Labels of what belongs to one slot.
+/// Returns the labels of the objects of one slot.
 pub fn slot_labels(resource: &ResourceName, slot: &GroupName) -> BTreeMap<String, String> {
     let mut all = resource_labels(resource);
     all.insert(labels::SLOT.into(), slot.to_string());
@@ -139,25 +139,25 @@ pub fn claim(resource: &ResourceName, group: &GroupName) -> String {
     format!("{}{group}", claim_prefix(resource))
 }
 
-/// Begins the names of all claims of a resource.
+/// Returns the common prefix of the claims of a resource.
 pub fn claim_prefix(resource: &ResourceName) -> String {
     format!("{resource}-")
 }
 
-/// The object that holds the configuration that applies without a restart.
+/// Returns the name of the `ConfigMap` with the settings that apply without a restart.
 pub fn config(resource: &ResourceName) -> String {
     format!("{resource}-config")
 }
 
-/// The Secret with all that a client needs to connect.
+/// Returns the name of the Secret with the connection details for clients.
 pub fn connection(resource: &ResourceName) -> String {
     format!("{resource}-connection")
 }
 
-/// Ends the name of the object that holds the failover reports.
+/// Suffix of the `ConfigMap` with the failover reports.
 pub const REPORTS_SUFFIX: &str = "-failovers";
 
-/// The object that holds the failover reports.
+/// Returns the name of the `ConfigMap` with the failover reports.
 pub fn failovers(resource: &ResourceName) -> String {
     format!("{resource}{REPORTS_SUFFIX}")
 }

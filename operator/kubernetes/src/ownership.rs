@@ -1,7 +1,7 @@
 //! Ownership of objects. Pure.
 //!
-//! Names are first come, first served: an object that is not the resource's own is never written, even
-//! when its name is one that the resource needs.
+//! Names are first come, first served: the operator never writes an object that the resource does not own, even if the
+//! resource needs that name.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use tandem_api::labels;
@@ -9,14 +9,14 @@ use tandem_api::labels;
 use crate::desired::Wanted;
 use crate::error::Error;
 
-/// Checks that an object is the resource's own.
+/// Checks that the resource owns an object.
 ///
 /// A resource owns the objects that it controls by owner reference. It also owns an object without a controller that
 /// the operator has made for a resource of this name and kind: a retained volume, an orphan, or one from a backup.
 ///
 /// # Errors
-/// [`Error::FormerObject`] when it belonged to a deleted resource of the same name, and is about to go;
-/// [`Error::NameTaken`] when it has any other owner.
+/// [`Error::FormerObject`] if it belonged to a deleted resource of the same name and awaits garbage collection;
+/// [`Error::NameTaken`] if it has any other owner.
 pub fn check(kind: &str, meta: &ObjectMeta, wanted: &Wanted) -> Result<(), Error> {
     check_for(kind, meta, &wanted.owner)
 }
@@ -59,7 +59,7 @@ pub(crate) fn is_controlled(meta: &ObjectMeta, wanted: &Wanted) -> bool {
     controller(meta).is_some_and(|owner| owner.uid == wanted.owner.uid)
 }
 
-/// Whether annotations and labels say that an object without a controller is the resource's.
+/// Whether annotations and labels assign an object without a controller to the resource.
 fn is_marked(kind: &str, meta: &ObjectMeta, own: &OwnerReference) -> bool {
     let annotation = |key: &str| Some(meta.annotations.as_ref()?.get(key)?.as_str());
     let label = |key: &str| Some(meta.labels.as_ref()?.get(key)?.as_str());
@@ -68,7 +68,7 @@ fn is_marked(kind: &str, meta: &ObjectMeta, own: &OwnerReference) -> bool {
     let is_volume = annotation(labels::SERVER_ID).is_some();
     // Users put the labels on their own objects too, but not the annotations. Secrets of former releases have none.
     let is_made = annotation(labels::OWNER).is_some() || is_volume || kind == "Secret";
-    // Volumes of former releases belong to the only kind that there was.
+    // Volumes of earlier releases have no kind, because `DoubleMaster` was the only one.
     let made_for = annotation(labels::KIND).or(is_volume.then_some("DoubleMaster"));
     annotation(labels::OWNER) == Some(own.uid.as_str())
         || (has_labels && is_made && made_for.is_none_or(|kind| kind == own.kind))
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_resource_controls_is_its_own() {
+    fn an_object_that_the_resource_controls_is_owned() {
         let own = json!({"ownerReferences": owner("DoubleMaster", "dm", "u", true)});
         assert_eq!(said(own), "own");
         let marked = json!({"annotations": {"tandem.dev/owner": "u"}});
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_deleted_resource_of_the_name_left_is_about_to_go() {
+    fn an_object_of_a_deleted_namesake_awaits_deletion() {
         let former = json!({"ownerReferences": owner("DoubleMaster", "dm", "old", true)});
         assert!(said(former).contains("is being deleted"));
     }

@@ -9,14 +9,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use serde_json::{Map, Value, json};
 use tandem_api::labels::OWNER;
 
-/// Annotation of an object: the labels and annotations that the specification stated for it, so that those
-/// are taken away which it states no longer.
+/// Annotation with the keys of the labels and annotations that came from the specification, so that they can be removed
+/// when the specification drops them.
 pub(crate) const STATED: &str = "tandem.dev/stated";
 
-/// Labels or annotations by key; `None` for one that must not be there.
+/// Labels or annotations by key; `None` for one that must be absent.
 pub(crate) type Entries = BTreeMap<String, Option<String>>;
 
-/// Whether an object goes with its resource.
+/// Whether an object is garbage collected with its resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tie {
     /// It is deleted with the resource.
@@ -25,7 +25,7 @@ pub(crate) enum Tie {
     Free,
 }
 
-/// Returns what to merge into the metadata of `live`; empty when nothing is missing.
+/// Returns the merge patch for the metadata of `live`. It is empty if nothing differs.
 pub(crate) fn metadata(
     live: &ObjectMeta,
     labels: &Entries,
@@ -76,7 +76,7 @@ pub(crate) fn present(all: BTreeMap<String, String>) -> Entries {
     all.map(|(key, value)| (key, Some(value))).collect()
 }
 
-/// Returns the labels and annotations of `desired`, and those that `live` has to lose.
+/// Returns the labels and annotations of `desired`, and removals for those that `live` must lose.
 pub(crate) fn entries(desired: &ObjectMeta, live: &ObjectMeta) -> (Entries, Entries) {
     let mut labels = present(desired.labels.clone().unwrap_or_default());
     let mut annotations = present(desired.annotations.clone().unwrap_or_default());
@@ -85,7 +85,7 @@ pub(crate) fn entries(desired: &ObjectMeta, live: &ObjectMeta) -> (Entries, Entr
     (labels, annotations)
 }
 
-/// Adds to `wanted` what the specification stated once for an object, and states no longer.
+/// Adds a removal for each label and annotation that the specification no longer has.
 fn take_away_unstated(live: &ObjectMeta, labels: &mut Entries, annotations: &mut Entries) {
     let stated = live.annotations.as_ref().and_then(|all| all.get(STATED));
     for word in stated.into_iter().flat_map(|text| text.split(' ')) {
@@ -108,8 +108,8 @@ pub(crate) fn stated<'a>(
     (!words.is_empty()).then(|| words.join(" "))
 }
 
-/// Returns what to merge into `live` so that all of `wanted` stands in it; `None` when it does. With
-/// `is_exact` nothing else may stand there.
+/// Returns the merge patch that makes `live` contain `desired`, or `None` if it does. With `is_exact`, the patch also
+/// removes all other fields.
 pub(crate) fn content(wanted: &Value, live: Option<&Value>, is_exact: bool) -> Option<Value> {
     match (wanted, live) {
         (_, None) => (!is_empty(wanted)).then(|| wanted.clone()),
@@ -142,7 +142,7 @@ pub(crate) fn content(wanted: &Value, live: Option<&Value>, is_exact: bool) -> O
     }
 }
 
-/// Whether a change that was merged into an object stands in it.
+/// Whether a stored object reflects a merge patch.
 pub(crate) fn is_merged(change: &Value, stored: Option<&Value>) -> bool {
     match (change, stored) {
         (Value::Object(fields), stored) => fields
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_add_to_metadata_stays_and_what_is_missing_comes_back() {
+    fn foreign_metadata_is_kept_and_missing_metadata_is_restored() {
         let live: ObjectMeta = serde_json::from_value(json!({
             "labels": {"role": "replica", "theirs": "1"}, "annotations": {"tandem.dev/owner": "u"},
             "ownerReferences": [owner("x", false)],
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_label_that_the_specification_states_no_longer_is_taken_away() {
+    fn a_label_that_the_specification_drops_is_removed() {
         let team = ["team".to_string()];
         let stated = stated(team.iter(), ["a.b/c".to_string()].iter()).unwrap();
         let live = ObjectMeta {
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_of_the_api_server_are_no_difference() {
+    fn defaults_of_the_api_server_are_not_a_difference() {
         let wanted = json!({"spec": {"ports": [{"port": 6379, "protocol": "TCP"}], "selector": {"a": "b"},
             "data": {}, "is": false}});
         let mut live = json!({"spec": {"ports": [{"port": 6379, "protocol": "TCP", "nodePort": 30001}],
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_was_merged_is_told_from_one_that_was_undone() {
+    fn an_applied_patch_is_distinguished_from_a_reverted_one() {
         let stored = json!({"spec": {"selector": {"a": "b", "c": "d"}}});
         let is_merged = |change: Value| super::is_merged(&change, Some(&stored));
         assert!(is_merged(

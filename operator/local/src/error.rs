@@ -10,28 +10,25 @@ use tandem_plan::fleet::InvalidSpec;
 /// A failure of `tandem local` or `tandem status`.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A file could not be read.
     #[error("failed to read `{}`", path.display())]
     Read {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    /// A file or directory could not be written.
     #[error("failed to write `{}`", path.display())]
     Write {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    /// A file of ours does not parse.
+    /// A file that the runtime has written does not parse.
     #[error("failed to decode `{}`", path.display())]
     Decode {
         path: PathBuf,
         #[source]
         source: serde_json::Error,
     },
-    /// A value could not be written as JSON.
     #[error("failed to encode {what}")]
     Encode {
         what: &'static str,
@@ -50,7 +47,7 @@ pub enum Error {
     /// A manifest has a wrong field, or a change that cannot be applied.
     #[error("failed to use `{}`: {problem}", path.display())]
     InvalidManifest { path: PathBuf, problem: String },
-    /// A manifest is of another kind.
+    /// The manifest has an object of an unsupported kind.
     #[error("`{}` {found}, expected a {expected}", path.display())]
     Kind {
         path: PathBuf,
@@ -68,28 +65,24 @@ pub enum Error {
         "Duplication `{name}` is for a resource that is not in this file; set its spec.source to {expected}"
     )]
     ForeignDuplication { name: String, expected: String },
-    /// A manifest without content.
     #[error("`{}` is empty; it needs one {expected}", path.display())]
     EmptyManifest {
         path: PathBuf,
         /// Supported API version and kinds.
         expected: String,
     },
-    /// A manifest with several resources.
     #[error(
-        "`{}` has {count} documents with a resource to run; keep one of them, each further one goes \
-         into a file and a --dir of its own",
+        "`{}` has {count} documents with a resource to run; keep one, and give each of the others its own file and --dir",
         path.display()
     )]
     SeveralDocuments { path: PathBuf, count: usize },
-    /// The runtime's directory cannot be made.
+    /// The runtime's directory cannot be created.
     #[error("failed to write `{}`; give another --dir", path.display())]
     Directory {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    /// A specification cannot be planned for.
     #[error("invalid specification")]
     Spec(#[from] InvalidSpec),
     /// Another local runtime holds the directory.
@@ -110,9 +103,9 @@ pub enum Error {
     )]
     ForeignDirectory {
         path: PathBuf,
-        /// The resource it belongs to.
+        /// Name of the stored resource.
         found: String,
-        /// The resource asked for.
+        /// Name of the resource in the manifest.
         wanted: String,
     },
     /// The built-in example would replace the specification of a resource of the same name.
@@ -121,15 +114,14 @@ pub enum Error {
         path.display()
     )]
     NotTheExample { path: PathBuf },
-    /// A directory with something that is not ours.
+    /// The directory has files that no runtime has written.
     #[error(
-        "`{}` is not empty and no directory of `tandem local`; it is not touched, give another --dir",
+        "`{}` is not empty and is not a directory of `tandem local`; it is not touched, give another --dir",
         path.display()
     )]
     NotOurs { path: PathBuf },
-    /// A port is taken.
     #[error(
-        "failed to listen on {address} for {what}; stop who uses it, or give another --base-port"
+        "failed to listen on {address} for {what}; stop the program that uses it, or give another --base-port"
     )]
     Listen {
         address: String,
@@ -137,15 +129,13 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
-    /// Ports run out of the 16 bits.
+    /// The highest port would exceed 65535.
     #[error("base port {base} leaves no room: instances need up to base + {last}, links 2000 more")]
     BasePort {
-        /// The port asked for.
         base: u16,
         /// Offset of the last port.
         last: u16,
     },
-    /// A process could not be started.
     #[error("failed to start {instance}")]
     Spawn {
         instance: String,
@@ -160,7 +150,7 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
-    /// An old process of an instance does not end.
+    /// A process from an earlier run survives `SIGKILL`.
     #[error("process {pid} of {instance} from an earlier run does not end; kill it")]
     WillNotEnd { instance: String, pid: u32 },
     /// The directory of the runtime could not be determined.
@@ -172,7 +162,6 @@ pub enum Error {
     NotRunning(String),
     #[error("failed to cut the links")]
     Cut(#[source] instance_client::Error),
-    /// An instance is not known.
     #[error("instance `{0}` is not known to the runtime")]
     UnknownInstance(String),
     #[error(transparent)]
@@ -182,13 +171,13 @@ pub enum Error {
 }
 
 impl Error {
-    /// A failed read of `path`.
+    /// Returns a function that wraps the error of reading `path`.
     pub fn read(path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_path_buf();
         move |source| Self::Read { path, source }
     }
 
-    /// A failed write of `path`.
+    /// Returns a function that wraps the error of writing `path`.
     pub fn write(path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_path_buf();
         move |source| Self::Write { path, source }

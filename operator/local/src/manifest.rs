@@ -100,8 +100,8 @@ impl Manifest {
         })
     }
 
-    /// Returns the resource. Unknown fields are errors here. The API server removes them by itself, and the types
-    /// ignore them: the definitions may be of another release than the operator.
+    /// Returns the resource, and rejects unknown fields. On Kubernetes the API server prunes them and the types ignore
+    /// them, because the definitions may come from another release than the operator.
     pub fn object<K: Object>(&self) -> Result<K, Error> {
         self.strictly(&self.resource)
     }
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn one_document_is_taken_and_empty_ones_do_not_count() {
+    fn empty_documents_are_ignored_and_a_second_resource_is_rejected() {
         let path = Path::new("x.yaml");
         let one = "apiVersion: tandem.dev/v1alpha1\nkind: DoubleMaster\nmetadata: {name: dm}\n\
                    spec: {}\n";
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn the_examples_can_be_planned_for() {
+    fn all_examples_are_valid() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../e2e/examples");
         let mut seen = 0;
         for entry in std::fs::read_dir(root).unwrap() {

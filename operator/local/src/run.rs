@@ -34,7 +34,7 @@ use crate::runtime::backend::{Options, ProcessRuntime};
 /// Default parent directory of local runtimes.
 pub const DIRECTORY: &str = ".tandem";
 
-/// The status file is written at most this often.
+/// Minimum interval between writes of the status file.
 const STATUS_PAUSE: Duration = Duration::from_millis(100);
 
 /// Interval at which the manifest is checked for changes.
@@ -144,12 +144,12 @@ pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error>
     announcer.say("stopped; the data is kept for the next start");
     writing.abort();
     drop(announcer);
-    // Steps that were under way may still hold an announcer: the last lines get a moment.
+    // Running steps may still hold an announcer, so wait only briefly for the last lines.
     if tokio::time::timeout(Duration::from_millis(200), showing)
         .await
         .is_err()
     {
-        tracing::debug!("the view did not end by itself");
+        tracing::debug!("timed out waiting for the last lines of output");
     }
     Ok(())
 }
@@ -256,7 +256,7 @@ async fn reload<K: Kind>(
     loop {
         tokio::time::sleep(RELOAD_INTERVAL).await;
         let read = Manifest::read(path, &[&applied.kind]).map_err(|error| chain(&error));
-        // Only what is read twice counts: the file may be half written.
+        // Act only on contents that were read twice, because the file may be half written.
         if std::mem::replace(&mut previous, read.clone()) != read {
             continue;
         }
@@ -398,7 +398,7 @@ async fn write_status(
             status: latest.borrow_and_update().clone(),
         };
         if let Err(error) = published.write(&layout) {
-            tracing::error!(error = %chain(&error), "status not written");
+            tracing::error!(error = %chain(&error), "failed to write the status");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Status of a local runtime and its instances.
 //!
-//! Services and the latest failover come from the runtime's files; members are queried concurrently, and the same
-//! pure planning, paused, turns the answers into a status.
+//! Services and the latest failover come from the runtime's files. The instances are queried concurrently, and the
+//! planner, in paused mode, turns their answers into a status.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -33,7 +33,7 @@ use crate::runtime::duplications::{DuplicationStatuses, read_duplications};
 /// Timeout of the status query.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// Everything that `tandem status` says.
+/// The output of `tandem status`.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Report<S> {
@@ -60,7 +60,7 @@ pub struct Report<S> {
 /// Output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
-    /// Table for people
+    /// Human-readable table
     Table,
     /// JSON
     Json,
@@ -119,7 +119,7 @@ pub async fn run<K: Kind>(root: PathBuf, format: Format) -> Result<(), Error> {
     Ok(())
 }
 
-/// The only directory below `parent`, or what to do when there is not exactly one.
+/// Returns the only runtime directory in `parent`.
 fn only_directory(parent: &Path) -> Result<PathBuf, Error> {
     let entries = std::fs::read_dir(parent).map(|entries| {
         entries

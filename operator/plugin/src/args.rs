@@ -338,7 +338,7 @@ pub struct Logs {
 /// Output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// Table for people
+    /// Human-readable table
     Table,
     /// JSON
     Json,
@@ -377,7 +377,7 @@ mod tests {
     fn a_switchover_names_slot_target_and_deadline() {
         let arguments = parse("switchover demo b --to demo-b-2 --timeout 2m -n prod").unwrap();
         let Verb::Switchover(asked) = arguments.verb else {
-            panic!("another verb");
+            panic!("wrong subcommand");
         };
         assert_eq!(
             (asked.name.as_str(), asked.slot, asked.to.as_deref()),
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn the_target_may_stand_before_the_verb() {
+    fn global_options_may_precede_the_subcommand() {
         let arguments = parse("--context east --namespace prod status demo -o yaml").unwrap();
         assert_eq!(arguments.target.context.as_deref(), Some("east"));
         assert!(matches!(
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_slot_or_deadline_is_refused_with_what_is() {
+    fn an_invalid_slot_or_timeout_is_rejected_with_a_hint() {
         let error = parse("failover demo demo-a-0").unwrap_err();
         assert!(error.contains("give letters and digits"), "{error}");
         let error = parse("digest demo --timeout soon").unwrap_err();
@@ -413,11 +413,11 @@ mod tests {
     #[test]
     fn logs_take_one_instance_or_all() {
         let Verb::Logs(all) = parse("logs demo").unwrap().verb else {
-            panic!("another verb");
+            panic!("wrong subcommand");
         };
         assert_eq!((all.instance, all.follow), (None, false));
         let Verb::Logs(one) = parse("logs demo demo-a-0 -f --tail 5").unwrap().verb else {
-            panic!("another verb");
+            panic!("wrong subcommand");
         };
         assert_eq!(
             (one.instance.as_deref(), one.follow, one.tail),

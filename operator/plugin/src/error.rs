@@ -2,11 +2,11 @@
 //!
 //! | code | meaning                                                        |
 //! |------|----------------------------------------------------------------|
-//! | 0    | done; equal; shown                                             |
+//! | 0    | success                                                        |
 //! | 1    | failed, or refused by the operator                             |
-//! | 2    | wrong words (clap)                                             |
+//! | 2    | invalid arguments                                              |
 //! | 3    | `digest`: the instances hold different data                    |
-//! | 4    | not finished at the deadline; the operator goes on             |
+//! | 4    | timed out; the operator continues                              |
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,22 +22,18 @@ use tandem_operator_core::view;
 /// Failure of a plugin command.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    /// No event loop.
+    /// The async runtime or the random generator is unavailable.
     #[error("failed to start")]
     Runtime(#[source] io::Error),
-    /// No usable kubeconfig.
     #[error("failed to read the kubeconfig")]
     Kubeconfig(#[source] kube::config::KubeconfigError),
-    /// A client could not be made.
     #[error("failed to connect to the API server")]
     Connect(#[source] kube::Error),
-    /// No such resource.
     #[error("there is no {} `{name}` in namespace `{namespace}`", kind_names())]
     Missing { name: String, namespace: String },
     /// The definitions are not installed.
     #[error("the API server does not know the kind {}", kind_names())]
     NotInstalled,
-    /// The user may not.
     #[error("you are not allowed to {what}")]
     Forbidden {
         what: String,
@@ -51,10 +47,8 @@ pub(crate) enum Error {
         #[source]
         source: kube::Error,
     },
-    /// The operator has said nothing of it yet.
     #[error("the operator has not reported a status for `{0}` yet")]
     NoStatus(String),
-    /// No operator is running.
     #[error("no operator has been running since {0}, so the request was not made")]
     NoOperator(String),
     /// The request is invalid.
@@ -69,17 +63,15 @@ pub(crate) enum Error {
         /// Progress at the timeout.
         state: String,
     },
-    /// An instance could not be asked.
+    /// A command to an instance failed.
     #[error("failed to ask {instance}")]
     Ask {
         instance: String,
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// The password could not be found.
     #[error("Secret `{secret}` has no key `{key}`")]
     NoPassword { secret: String, key: String },
-    /// The certificate cannot be used.
     #[error("failed to use the certificate in Secret `{secret}`")]
     Certificate {
         secret: String,
@@ -96,13 +88,11 @@ pub(crate) enum Error {
     JobFailed(String),
     #[error("job/{0} has not finished yet, and continues")]
     JobRuns(String),
-    /// Data differ.
+    /// The digests of the instances differ.
     #[error("the instances hold different data: {0}")]
     Different(String),
-    /// The answer could not be written down.
     #[error("failed to encode the answer")]
     Json(#[source] serde_json::Error),
-    /// The answer could not be written down.
     #[error("failed to encode the answer")]
     Yaml(#[source] serde_saphyr::ser::Error),
     #[error("failed to write `{}`", path.display())]
@@ -135,7 +125,7 @@ impl Error {
         }
     }
 
-    /// Says on stderr what went wrong.
+    /// Prints the error and its causes to stderr.
     pub(crate) fn complain(&self) {
         view::complain(&format!("kubectl tandem: {}\n", chain(self)));
     }
@@ -221,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_can_tell_different_data_from_a_deadline_and_from_a_failure() {
+    fn different_data_timeouts_and_failures_have_distinct_exit_codes() {
         let deadline = Error::Deadline {
             waited: Duration::from_mins(1),
             state: "claimed".into(),
@@ -233,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_person_can_mend_comes_with_the_remedy() {
+    fn an_error_that_the_user_can_fix_has_a_remedy() {
         let missing = Error::Missing {
             name: "demo".into(),
             namespace: "prod".into(),

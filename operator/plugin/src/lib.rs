@@ -1,21 +1,21 @@
-//! `kubectl tandem`: what a person asks of a resource, and asks the operator to do.
+//! `kubectl tandem`: inspects resources and submits requests to the operator.
 //!
 //! ```text
-//! args ─▶ cluster (API server) ─▶ picture ─▶ status, explain      reads
+//! args ─▶ cluster (API server) ─▶ snapshot ─▶ status, explain     read only
 //!                              ├▶ request ─▶ annotation, waits    failover, switchover, resync
 //!                              ├▶ tunnel ─▶ digest, compare       through a forwarded port
 //!                              ├▶ maintenance ─▶ spec, waits      fence, hibernate, restart, resize, pause
 //!                              ├▶ rebuild                         fence, delete the volume, unfence
 //!                              ├▶ report, page
-//!                              ├▶ volume                          deletes one that nobody uses
+//!                              ├▶ volume                          deletes an unused volume
 //!                              ├▶ invite, dups                    other clusters
 //!                              ├▶ backup                          runs a Job
 //!                              └▶ logs
 //! ```
 //!
-//! Nothing here decides anything: what may be done is for the operator, which answers by events and status.
+//! The operator decides whether to carry out a request, and answers through events and the status.
 
-#![deny(clippy::print_stderr, reason = "panics when it cannot be written")]
+#![deny(clippy::print_stderr, reason = "`eprintln!` panics if stderr is closed")]
 
 mod args;
 mod cluster;
@@ -53,7 +53,7 @@ pub fn parse_arguments() -> Arguments {
     Plugin::parse().arguments
 }
 
-/// Carries out one invocation; says what went wrong and what to do about it.
+/// Runs one subcommand. Prints a failure with its remedy.
 pub fn run(arguments: Arguments) -> ExitCode {
     let ended = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_plugin_is_known_by_its_name() {
+    fn the_plugin_is_detected_by_the_name_of_the_program() {
         let named = |name: &str| is_named_so(Some(OsStr::new(name)));
         assert!(named("kubectl-tandem"));
         assert!(named("/usr/local/bin/kubectl-tandem"));

@@ -5,7 +5,7 @@
 //! former holder   serves     │ closes its clients, forwards new ones ─────────────────────
 //! ```
 //!
-//! The first catching up keeps the pause short, and lets a planned move fail before clients notice anything.
+//! The first catch-up keeps the pause short, and lets a planned move fail before clients notice it.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub(super) enum MoveError {
     Behind,
 }
 
-/// Makes `holder` serve the clients that `former` have served. A planned move fails rather than miss a write of those.
+/// Moves the clients of the `former` holders to `holder`. A planned move fails rather than miss one of their writes.
 pub(super) async fn take(
     holder: &mut InstanceClient,
     former: &mut [InstanceClient],

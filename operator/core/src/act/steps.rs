@@ -13,31 +13,28 @@ use crate::error::{BoxError, chain};
 use crate::instance_client::{self, COMMAND_TIMEOUT, InstanceClient, Promotion};
 use crate::runtime::Runtime;
 
-/// A promotion gets its time to collect and this much more.
+/// Added to the collection time to get the timeout of a promotion.
 const PROMOTION_MARGIN: Duration = Duration::from_secs(4);
 
-/// Following may hand over first.
+/// Longer than other commands, because the instance may have to hand over its writes first.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Failure of a step.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StepError {
-    /// The runtime could not do it.
     #[error(transparent)]
     Runtime(BoxError),
-    /// The instance could not, or would not.
+    /// The instance is unreachable or rejected the command.
     #[error("the instance failed")]
     Instance(#[from] instance_client::Error),
-    /// The clients of `-rw` could not be moved.
     #[error(transparent)]
     Move(#[from] MoveError),
-    /// The claim is another one by now.
-    #[error("the claim moved on, epoch {epoch} is not the present one")]
+    /// The claim has changed since the step was planned.
+    #[error("the claim has changed, epoch {epoch} is no longer current")]
     ClaimMoved {
-        /// Epoch of the step.
         epoch: u64,
     },
-    /// An instance of the step is not known to the runtime.
+    /// The runtime does not know an instance of the step, or its address.
     #[error("instance {0} is not known")]
     Unknown(InstanceName),
 }
@@ -63,7 +60,7 @@ pub(super) struct StepTask<R> {
 }
 
 impl<R: Runtime> StepTask<R> {
-    /// Carries it out, within bounds.
+    /// Runs the step. Every command has a timeout.
     pub(super) async fn run(&self) -> Result<Done, StepError> {
         self.check_claim().await?;
         let mut done = Done::default();
@@ -150,7 +147,7 @@ impl<R: Runtime> StepTask<R> {
             match self.client(name, COMMAND_TIMEOUT).await {
                 Ok(client) => former.push(client),
                 Err(error) if is_planned => return Err(error),
-                // It is told when it answers again.
+                // The instance receives the new route when it is reachable again.
                 Err(_) => {}
             }
         }
@@ -180,7 +177,7 @@ impl<R: Runtime> StepTask<R> {
         if matches!(self.step, Step::Fence { .. })
             && let Err(error) = client.disconnect_clients().await
         {
-            tracing::debug!(%instance, error = %chain(&error), "clients stay connected");
+            tracing::debug!(%instance, error = %chain(&error), "failed to disconnect the clients");
         }
         Ok(())
     }

@@ -1,8 +1,7 @@
-//! Probes: one task per instance asks for its status at a fixed pace, over one kept connection.
+//! Probes: one task per instance requests its status at a fixed interval over a persistent connection.
 //!
-//! A probe that is not answered when the next one is due counts as missed and goes on being waited
-//! for: so a hang is found within the hang timeout, not within a sum of timeouts, and an operator that
-//! was stopped itself has missed nothing.
+//! A probe that is unanswered when the next one is due counts as missed, but stays pending. A hang is therefore
+//! detected within the hang timeout instead of a sum of timeouts, and a stall of the operator itself adds no misses.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -20,13 +19,13 @@ use super::tracker::Tracker;
 use crate::instance_client::{Access, Error, Failure, InstanceClient};
 use crate::runtime::Runtime;
 
-/// A question that is not answered for so long is given up together with its connection.
+/// Time after which a pending probe and its connection are abandoned.
 const GIVE_UP: Duration = Duration::from_secs(2);
 
 type Asked = (Option<InstanceClient>, Result<InstanceStatus, Error>);
 type Pending = Pin<Box<dyn Future<Output = Asked> + Send>>;
 
-/// The probing tasks; they end with this value.
+/// The probe tasks of a resource. Dropping the value aborts them.
 #[derive(Debug, Default)]
 pub struct Prober {
     tasks: JoinSet<()>,
@@ -35,8 +34,8 @@ pub struct Prober {
 }
 
 impl Prober {
-    /// Probes every instance that the runtime knows now, each at its interval. To be called whenever there
-    /// may be other ones.
+    /// Starts and stops tasks so that exactly the instances of the runtime are probed. Call it whenever they may have
+    /// changed.
     pub fn cover<R: Runtime>(&mut self, runtime: &Arc<R>, tracker: &Arc<Tracker>, timing: Timing) {
         let known = runtime.instances();
         if self.timing.replace(timing) != Some(timing) {
@@ -66,14 +65,14 @@ impl Prober {
         while self.tasks.try_join_next().is_some() {}
     }
 
-    /// Ends all probes.
+    /// Aborts all probes.
     pub fn stop(&mut self) {
         self.tasks.abort_all();
         self.probed.clear();
     }
 }
 
-/// Asks one instance once, with a connection of its own.
+/// Requests the status of an instance over a new connection.
 pub async fn ask_once(
     address: &Address,
     password: Option<&str>,

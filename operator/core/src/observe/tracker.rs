@@ -1,4 +1,4 @@
-//! The latest word of every instance, and which steps are under way. Instants in, ages out.
+//! Tracks the latest status of each instance and the running steps. Stores instants, and reports ages to the planner.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,18 +14,18 @@ use tokio::sync::Notify;
 
 use crate::runtime::Seen;
 
-/// A finished step's effect has to show in an answer within this, or it is planned again.
+/// Time in which the effect of a finished step must show in a probe. Otherwise the step is planned again.
 const EFFECT_WAIT: Duration = Duration::from_secs(1);
 
-/// Tries of a step are counted together when no more than this lies between them.
+/// Attempts of a step count as one series if they are at most this far apart.
 const ATTEMPT_MEMORY: Duration = Duration::from_secs(10);
 
-/// The latest word of every instance.
+/// The probe results and step attempts of one resource.
 #[derive(Debug)]
 pub struct Tracker {
     inner: Mutex<Inner>,
     changed: Arc<Notify>,
-    /// Whether the age of unsynced writes says anything (not with `appendfsync no`).
+    /// Whether the age of unsynced writes is meaningful. It is not with `appendfsync no`.
     syncs: AtomicBool,
     /// Whether the plan waits for nothing. If so, an unchanged answer does not trigger a reconcile.
     is_calm: AtomicBool,
@@ -63,7 +63,7 @@ struct Tried {
     at: Instant,
     count: u32,
     error: String,
-    /// Whether the latest try has not ended.
+    /// Whether the latest attempt is still running.
     is_running: bool,
 }
 
@@ -113,13 +113,13 @@ impl Tracker {
         }
     }
 
-    /// Says whether the last plan had nothing to wait for. Positions and ages alone are then looked at
-    /// when the plan wants to look again, and not with each answer.
+    /// Sets whether the last plan waited for nothing. If so, an answer that changes only positions and ages does not
+    /// trigger a reconcile.
     pub fn set_calm(&self, is_calm: bool) {
         self.is_calm.store(is_calm, Ordering::Relaxed);
     }
 
-    /// Says whether the instances make their writes durable by themselves.
+    /// Sets whether the instances sync their logs.
     pub fn set_syncs(&self, syncs: bool) {
         self.syncs.store(syncs, Ordering::Relaxed);
     }
@@ -129,7 +129,7 @@ impl Tracker {
         self.lock().timing = timing;
     }
 
-    /// Notes that the operator is running, and calls `act` with the current time.
+    /// Records that the operator is running, and calls `act` with the current time.
     fn with_stalls<T>(&self, act: impl FnOnce(&mut Stalls, u64, &Timing) -> T) -> T {
         let inner = &mut *self.lock();
         let now_ms = inner.created.elapsed().as_millis() as u64;
@@ -137,12 +137,12 @@ impl Tracker {
         act(&mut inner.stalls, now_ms, &inner.timing)
     }
 
-    /// Notes that a probe is due. A gap between two calls is a stall of the operator.
+    /// Records that a probe is due. A gap between two calls is a stall of the operator.
     pub fn tick(&self) {
         self.with_stalls(|_, _, _| ());
     }
 
-    /// Notes that an instance refuses connections, or has no process.
+    /// Records that an instance refuses connections or has no process.
     pub fn refused(&self, name: &InstanceName) {
         self.with_stalls(|stalls, _, _| stalls.refused(name));
     }
@@ -165,12 +165,12 @@ impl Tracker {
         act(tracked)
     }
 
-    /// Woken when an instance shall be asked at once.
+    /// Returns the trigger for an immediate probe of an instance.
     pub fn probe_trigger(&self, name: &InstanceName) -> Arc<Notify> {
         self.with(name, |tracked| Arc::clone(&tracked.probe_now))
     }
 
-    /// Notes an answer to a question asked at `asked`, by the process in its `life`.
+    /// Records the answer of the process `start_number` to a probe that was sent at `asked`.
     pub fn answered(&self, name: &InstanceName, life: u64, asked: Instant, status: InstanceStatus) {
         self.with_stalls(|stalls, now_ms, timing| stalls.answered(name, life, now_ms, timing));
         let syncs = self.syncs.load(Ordering::Relaxed);
@@ -204,7 +204,7 @@ impl Tracker {
         }
     }
 
-    /// Notes a probe without answer.
+    /// Records an unanswered probe.
     pub fn missed(&self, name: &InstanceName, life: u64) {
         self.with(name, |tracked| {
             tracked.enter_life(life);
@@ -213,7 +213,7 @@ impl Tracker {
         self.changed.notify_one();
     }
 
-    /// Notes that a step begins.
+    /// Records the start of a step.
     pub fn begin(&self, step: &Step) {
         let key = step.key();
         let mut inner = self.lock();
@@ -240,7 +240,7 @@ impl Tracker {
         }
     }
 
-    /// Notes how a step ended, and has the instance asked at once.
+    /// Records the outcome of a step, and triggers a probe of its instance.
     pub fn finish(&self, step: &Step, error: Option<String>) {
         let key = step.key();
         let mut inner = self.lock();
@@ -326,8 +326,8 @@ impl Tracker {
     }
 }
 
-/// The status without positions, lags and ages, which differ each time. An idle link hears a ping once a
-/// second, so the age of its last contact says nothing that the next regular round would not see.
+/// Returns the status without positions, lags and ages, which differ in every answer. An idle link receives a ping once
+/// a second, so the next periodic reconcile is soon enough for the age of its last contact.
 fn without_positions(status: &InstanceStatus) -> InstanceStatus {
     let mut status = status.clone();
     (status.now_ms, status.uptime_ms, status.clock_skew_ms) = (0, 0, 0);
@@ -359,8 +359,8 @@ fn without_positions(status: &InstanceStatus) -> InstanceStatus {
     status
 }
 
-/// Since when writes wait for the disk: the first change of a log head that was seen after the last
-/// finished fsync. Seen late by at most a probe interval, so the age is a lower bound.
+/// Returns since when writes have been waiting for an fsync: the first observed move of a log head after the last
+/// completed fsync. The observation is up to one probe interval late, so the age is a lower bound.
 fn unsynced_since(tracked: &Tracked, status: &InstanceStatus) -> Option<Instant> {
     let now = Instant::now();
     let synced_at = now.checked_sub(Duration::from_millis(status.last_sync_age_ms));
@@ -404,30 +404,30 @@ mod tests {
         serde_json::from_value(value).unwrap()
     }
 
-    /// Whether an answer after a first one, at rest, asks for a round.
+    /// Whether a second answer triggers a reconcile while the resource is stable.
     fn wakes(second: InstanceStatus) -> bool {
         let changed = Arc::new(Notify::new());
         let tracker = Tracker::new(Arc::clone(&changed));
         let name = InstanceName::parse("dm-a-0").unwrap();
         let asked = Instant::now();
         tracker.answered(&name, 1, asked, status(1, 10, "streaming"));
-        assert!(changed.notified().now_or_never().is_some(), "the first");
+        assert!(changed.notified().now_or_never().is_some(), "the first answer");
         tracker.set_calm(true);
         tracker.answered(&name, 1, asked, second);
         changed.notified().now_or_never().is_some()
     }
 
     #[test]
-    fn at_rest_only_news_asks_for_a_round() {
+    fn a_stable_resource_reconciles_only_on_material_changes() {
         assert!(!wakes(status(2, 200, "streaming")));
-        // An idle link hears a ping once a second: its age goes up and down all the time.
+        // An idle link receives a ping once a second, so the age of its last contact varies constantly.
         assert!(!wakes(status(2, 990, "streaming")));
         assert!(wakes(status(1, 10, "connecting")), "another state");
     }
 
-    /// A pod that is being made is no instance yet.
+    /// A pod that is being created is not an instance yet, so it cannot be marked busy.
     #[test]
-    fn a_step_that_takes_long_is_not_planned_again_meanwhile() {
+    fn a_slow_step_is_not_planned_again_while_it_runs() {
         let tracker = Tracker::new(Arc::new(Notify::new()));
         let instance = InstanceName::parse("dm-a-0").unwrap();
         let step = Step::Start { instance };

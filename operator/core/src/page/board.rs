@@ -16,7 +16,7 @@ use crate::system::clock::unix_ms;
 #[derive(Debug, Clone, Default)]
 pub struct Board(Arc<Mutex<BTreeMap<String, Weak<Panel>>>>);
 
-/// One resource.
+/// The state of one resource on the page.
 #[derive(Debug)]
 pub struct Panel {
     /// Kind, namespace if there is one, and name, separated by `/`.
@@ -63,7 +63,7 @@ impl Board {
 }
 
 impl Panel {
-    /// Takes the result of a reconcile.
+    /// Stores the result of a reconcile.
     pub fn update(&self, status: FleetStatus, observed: &Observed) {
         self.history
             .lock()

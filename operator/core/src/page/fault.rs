@@ -39,7 +39,7 @@ impl Fault {
     }
 }
 
-/// The effect, in words that follow the name of the instance.
+/// Describes the effect as a predicate that follows the name of the instance.
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = Self::DURATION.as_secs();

@@ -1,4 +1,4 @@
-//! The curves of a resource: a sample per second for the last minute, and one per 15 seconds for the last hour.
+//! Time series of a resource: one sample per second for the last minute, and one per 15 seconds for the last hour.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -41,7 +41,7 @@ pub(super) struct Reading {
 pub(super) struct History {
     coarse: VecDeque<Sample>,
     fine: Vec<Sample>,
-    /// Highest counters so far. They fall while the instance with the newest writes is away.
+    /// Highest counters so far. The observed ones drop while the instance with the newest writes is unreachable.
     written: BTreeMap<u32, u64>,
 }
 

@@ -1,4 +1,4 @@
-//! Whether servers start with the configuration of a specification: asked of the server's own parser.
+//! Validates `spec.config` with the server's own parser.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ pub enum SettingError {
     Rejected(String),
 }
 
-/// Separates the settings that servers take, alone and together, from those that they refuse.
+/// Splits the settings into those that a server accepts, individually and together, and errors for the others.
 pub fn separate(
     config: &BTreeMap<String, String>,
 ) -> (BTreeMap<String, String>, Vec<SettingError>) {
@@ -29,7 +29,7 @@ pub fn separate(
             refused.push(error.into());
             continue;
         }
-        // A map has no order in which the later name of a key could win.
+        // A map is unordered, so neither of two aliases can override the other.
         let name = primary_name(key);
         let differs = |(other, set): &(&String, &String)| {
             name.is_some() && primary_name(other) == name && *set != value
@@ -47,7 +47,7 @@ pub fn separate(
             Err(source) => {
                 words.truncate(before);
                 let said = source.to_string();
-                // That it was asked by way of a command line is nothing to the reader.
+                // Drop the prefix that names the command line, which the user never wrote.
                 let said = said
                     .split_once(": ")
                     .map_or(said.as_str(), |(_, said)| said);

@@ -1,6 +1,6 @@
-//! The wall clock, where the shell reads it.
+//! The wall clock. The planner receives the time as an argument.
 
-/// Unix time in milliseconds.
+/// Returns the Unix time in milliseconds.
 pub fn unix_ms() -> u64 {
     std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)

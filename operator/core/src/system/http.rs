@@ -1,4 +1,4 @@
-//! The HTTP server behind the probes, the metrics and the live page.
+//! The HTTP server for the probes, the metrics and the live page.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -14,7 +14,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
-/// One more connection closes the oldest, so that stalled clients cannot keep the liveness probe out.
+/// At this limit a new connection closes the oldest one, so that stalled clients cannot block the liveness probe.
 const CONNECTIONS_MAX: usize = 64;
 const HEADER_BYTES_MAX: usize = 64 << 10;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ pub async fn serve<F>(
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
-                tracing::warn!(%error, "connection not accepted");
+                tracing::warn!(%error, "failed to accept a connection");
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             }
@@ -86,10 +86,10 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn clients_that_stop_reading_keep_nobody_out() {
+    async fn stalled_clients_do_not_block_new_ones() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        // More than the buffers of a socket hold.
+        // Larger than the socket buffers.
         let body = Bytes::from(vec![0; 32 << 20]);
         tokio::spawn(serve(listener, move |_| {
             std::future::ready(content("text/plain", body.clone()))

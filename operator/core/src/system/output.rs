@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
-/// Bytes that a pipe takes without blocking once it is ready: `PIPE_BUF` of pipe(7).
+/// Bytes that a writable pipe accepts without blocking: `PIPE_BUF` of pipe(7).
 const CHUNK_BYTES: usize = 4096;
 /// Time that a slow reader has to make room. After a timeout, writes do not wait until one succeeds.
 const ROOM_TIMEOUT: Timespec = Timespec {
@@ -22,14 +22,14 @@ const AT_ONCE: Timespec = Timespec {
 #[derive(Debug)]
 pub struct Output<F> {
     file: F,
-    /// The last attempt found no room.
+    /// Whether the last write timed out.
     is_stuck: bool,
-    /// The last text was written in part.
+    /// Whether the last text was truncated.
     is_cut: bool,
 }
 
 impl<F: AsFd> Output<F> {
-    /// Text for this descriptor.
+    /// Wraps a descriptor.
     pub fn new(file: F) -> Self {
         Self {
             file,
@@ -92,7 +92,7 @@ mod tests {
         let mut output = Output::new(writer);
         let long = format!("{}\n", "x".repeat(10_000));
         let written = (0..100).take_while(|_| output.put(&long)).count();
-        assert!(written < 100, "a pipe is full at some time");
+        assert!(written < 100, "the pipe never filled up");
         assert!(!output.put("lost\n"));
 
         let mut buffer = vec![0; 1 << 20];

@@ -1,4 +1,4 @@
-//! The signals that end a program in order.
+//! The signals that request a graceful shutdown.
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -26,7 +26,7 @@ async fn wait(stream: std::io::Result<Signal>) {
             stream.recv().await;
         }
         Err(error) => {
-            tracing::error!(%error, "signal cannot be awaited");
+            tracing::error!(%error, "failed to install a signal handler");
             std::future::pending::<()>().await;
         }
     }

@@ -1,4 +1,4 @@
-//! A status as a table.
+//! Renders a status as a table.
 
 use std::fmt::Write as _;
 
@@ -10,10 +10,10 @@ const REMOTE_HEAD: [&str; 5] = ["REMOTE", "STATE", "WRITER", "LAG", "REASON"];
 const HEAD: [&str; 10] = [
     "MEMBER", "SLOT", "ROLE", "ID", "EPOCH", "ADDRESS", "PID", "LAG", "LINKS", "REASON",
 ];
-/// Column that only processes on this machine have.
+/// Index of the column that only the local runtime fills.
 const PID: usize = 6;
 
-/// Members, services, conditions and what is awaited.
+/// Renders the members, services and conditions, and what the plan waits for.
 pub fn render(status: &FleetStatus) -> String {
     let mut rows = vec![HEAD.map(String::from).to_vec()];
     rows.extend(status.members.iter().map(|member| row(status, member)));
@@ -24,7 +24,7 @@ pub fn render(status: &FleetStatus) -> String {
     }
     let mut text = align(&rows);
     text.push('\n');
-    // The table of members says it all of a pair.
+    // For two groups, this table would only repeat the table of members.
     if status.groups.len() > 2 {
         let mut rows = vec![GROUP_HEAD.map(String::from).to_vec()];
         rows.extend(status.groups.iter().map(group));

@@ -14,7 +14,7 @@ const PATIENCE: SignedDuration = SignedDuration::from_mins(5);
 /// Characters that are kept of the cause of a failure.
 const CAUSE_MAX: usize = 800;
 
-/// The objects that tell how the backups of a resource went.
+/// The objects that record the backups of a resource.
 #[derive(Debug, Default)]
 pub struct Found {
     pub schedule: Option<CronJob>,
@@ -60,7 +60,7 @@ impl Found {
         newest_unsuccessful(&self.jobs).is_some_and(|job| end(job, "Failed").is_none())
     }
 
-    /// Returns the outcomes at the time `now`.
+    /// Returns the outcomes as of `now`.
     pub fn outcomes(&self, now: Timestamp) -> Outcomes {
         let completed = |job: &Job| Some(end(job, "Complete")?.last_transition_time.as_ref()?.0);
         let scheduled = self.schedule.as_ref().and_then(|it| it.status.as_ref());
@@ -77,7 +77,7 @@ impl Found {
         }
     }
 
-    /// Returns the latest refusal of a Job or of its pod.
+    /// Returns the latest failure to create a Job or its pod.
     fn refusal(&self) -> Option<(Timestamp, String)> {
         let refusal = |event: &Event| {
             let (object, message) = (&event.involved_object, event.message.as_ref()?);

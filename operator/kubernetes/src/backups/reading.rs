@@ -19,7 +19,7 @@ use crate::watch::world::World;
 
 /// Interval between two polls. A change of the `CronJob` ends it early.
 const PERIOD: Duration = Duration::from_secs(30);
-/// The same while a Job has not ended.
+/// Interval between polls while a Job is active.
 const PERIOD_ACTIVE: Duration = Duration::from_secs(5);
 /// Interval at which the cached `CronJob` is checked for a change.
 const TICK: Duration = Duration::from_secs(1);
@@ -57,7 +57,7 @@ pub(super) async fn poll(
 async fn read(world: &World, key: &Key) -> Result<Box<Found>, Error> {
     let (namespace, name) = (Some(key.namespace.as_str()), names::backup(&key.name));
     let mut found = Box::<Found>::default();
-    // First, so that the Job of its last schedule time is in the list.
+    // Read before the Jobs, so that their list includes the Job of the last schedule time.
     found.schedule = world
         .api::<CronJob>(namespace)
         .get_opt(&name)

@@ -5,19 +5,18 @@ use k8s_openapi::api::core::v1::Node;
 /// Taints with which the Cluster Autoscaler and Karpenter begin a drain. They do not cordon the node.
 const DRAIN_TAINTS: [&str; 2] = ["ToBeDeletedByClusterAutoscaler", "karpenter.sh/disrupted"];
 
-/// The state of a node that affects planning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeView {
-    /// Whether its kubelet reports.
+    /// Whether the kubelet sends heartbeats.
     pub reports: bool,
-    /// No new pods are placed there.
+    /// Whether the node is cordoned or being drained.
     pub cordoned: bool,
-    /// A person said that it is off.
+    /// Whether an administrator has declared the node shut down.
     pub out_of_service: bool,
 }
 
 impl NodeView {
-    /// The view of a node.
+    /// Extracts the state from a node.
     pub fn of(node: &Node) -> Self {
         let spec = node.spec.as_ref();
         let conditions = node

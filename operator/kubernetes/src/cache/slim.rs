@@ -69,8 +69,9 @@ fn essentials(container: Container, namespace: Option<&str>) -> Option<Container
     })
 }
 
-/// Whether a cached pod was restored from another namespace, so that its server takes itself for the original. That
-/// counts only once the server has started, because an init container may still be restoring the volume.
+/// Whether a cached pod was restored from another namespace, so that its server has the deployment name of the
+/// original. This applies only once the server has started, because an init container may still be restoring the
+/// volume.
 pub(crate) fn is_misplaced(pod: &Pod) -> bool {
     let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
     let statuses = pod.status.iter().flat_map(|it| &it.container_statuses);
@@ -140,7 +141,7 @@ impl Cached for DynamicObject {
             return;
         };
         fields.remove("status");
-        // As text, it takes a tenth of the memory. `field` reads it.
+        // The text takes a tenth of the memory of the parsed value. `field` parses it again.
         if let Some(spec) = fields.get_mut("spec").filter(|spec| spec.is_object()) {
             *spec = spec.to_string().into();
         }

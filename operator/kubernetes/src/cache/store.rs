@@ -1,7 +1,7 @@
 //! Cache of watched objects, indexed by resource so that a lookup does not depend on the number of resources.
 //!
-//! Answers to our own writes go in, too, so that a round never plans from what it has just changed. An
-//! event that is older than what is there changes nothing.
+//! Responses to the operator's writes are cached too, so that a reconcile never plans from stale data. Events that are
+//! older than the cached version are ignored.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -12,7 +12,7 @@ use tandem_api::labels;
 
 use super::slim::Cached;
 
-/// A resource: its namespace and its name.
+/// Namespace and name of a resource.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
     pub namespace: String,
@@ -20,7 +20,6 @@ pub struct Key {
 }
 
 impl Key {
-    /// The resource `name` in `namespace`.
     pub fn new(namespace: impl Into<String>, name: impl Into<String>) -> Self {
         Self {
             namespace: namespace.into(),
@@ -87,7 +86,7 @@ impl<K> Default for Cache<K> {
 }
 
 impl<K: Resource + Cached> Cache<K> {
-    /// The objects of a resource, by name.
+    /// Returns the objects of a resource by name.
     pub fn of(&self, key: &Key) -> BTreeMap<String, Arc<K>> {
         let objects = self.objects.read().unwrap_or_else(PoisonError::into_inner);
         let own = objects.get(key).into_iter().flatten();
@@ -205,17 +204,17 @@ mod tests {
     }
 
     #[test]
-    fn an_older_event_does_not_undo_the_answer_to_an_own_write() {
+    fn an_older_event_does_not_undo_the_response_to_a_write() {
         let cache = Cache::default();
         let key = Key::new("ns", "dm");
         assert!(cache.put(&key, pod("p", "u", 7)));
         assert!(!cache.put(&key, pod("p", "u", 6)));
         assert!(!cache.put(&key, pod("p", "u", 7)));
-        assert!(cache.put(&key, pod("p", "u", 10)), "9 < 10 as numbers");
+        assert!(cache.put(&key, pod("p", "u", 10)), "versions compare as numbers");
     }
 
     #[test]
-    fn of_the_specification_of_a_pod_its_node_and_limits_are_kept() {
+    fn a_cached_pod_keeps_only_its_node_and_limits() {
         let (cache, key) = (Cache::default(), Key::new("ns", "dm"));
         let mut pod = pod("p", "u", 7);
         pod.spec = Some(PodSpec {
@@ -243,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn of_reports_and_of_what_others_say_nothing_is_kept() {
+    fn reports_and_statuses_are_not_cached() {
         let (cache, key) = (Cache::default(), Key::new("ns", "dm"));
         let kept = |name: &str| {
             let object =
@@ -257,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_an_old_object_leaves_its_successor() {
+    fn deleting_an_old_object_keeps_its_successor() {
         let cache = Cache::default();
         let key = Key::new("ns", "dm");
         cache.put(&key, pod("p", "new", 9));
@@ -268,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_about_a_deleted_object_that_comes_late_does_not_bring_it_back() {
+    fn a_late_response_does_not_restore_a_deleted_object() {
         let cache = Cache::default();
         let key = Key::new("ns", "dm");
         cache.put(&key, pod("p", "u", 7));
@@ -283,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_whose_label_was_taken_and_put_back_is_news() {
+    fn an_object_returns_when_its_label_is_restored() {
         let cache = Cache::default();
         let key = Key::new("ns", "dm");
         cache.put(&key, pod("p", "u", 7));
@@ -293,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_tells_what_is_missing() {
+    fn objects_that_a_list_lacks_are_reported_as_missing() {
         let cache = Cache::default();
         let key = Key::new("ns", "dm");
         cache.put(&key, pod("p", "u", 9));

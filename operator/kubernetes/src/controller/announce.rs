@@ -11,12 +11,12 @@ use tandem_plan::events::Severity;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-/// Longest note that the API server takes.
+/// Longest note that the API server accepts.
 const NOTE_MAX_BYTES: usize = 1000;
-/// Longest action that it takes.
+/// Longest action that the API server accepts.
 const ACTION_MAX_BYTES: usize = 128;
 
-/// Time after a warning in which a repetition is counted with it.
+/// Time in which repetitions of a warning are aggregated into one series.
 const WARNING_SERIES: Duration = Duration::from_mins(6);
 /// The same for normal events. Every new resource has a dozen, and they rarely repeat.
 const NORMAL_SERIES: Duration = Duration::from_secs(2);
@@ -29,7 +29,6 @@ pub(super) struct Recorder {
 }
 
 impl Recorder {
-    /// Creates a recorder that publishes as `reporter`.
     pub(super) fn new(client: Client, reporter: Reporter) -> Self {
         Self { client, reporter }
     }
@@ -83,7 +82,7 @@ pub(super) async fn publish(
     }
 }
 
-/// The beginning of a text, whole characters only.
+/// Truncates a text at a character boundary.
 fn cut(text: &str, max_bytes: usize) -> String {
     let end = (0..=max_bytes.min(text.len()))
         .rev()

@@ -11,13 +11,13 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower::{BoxError, Layer, Service};
 
-/// Calls of each class at once.
+/// Concurrent requests per class.
 const CALLS_MAX: usize = 16;
-/// A call without an answer fails after this, and is made again by its caller.
+/// Timeout of a request. The caller retries.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The same for a call that a failover waits for. It allows for an admission webhook that times out after 10 s.
+/// Timeout of a request that a failover waits for. It allows for an admission webhook that times out after 10 s.
 const URGENT_TIMEOUT: Duration = Duration::from_secs(15);
-/// The same for the start of a watch.
+/// Timeout for the start of a watch.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The queue of a request.
@@ -49,7 +49,7 @@ impl Class {
     }
 }
 
-/// Makes a client limit its calls.
+/// A layer that limits concurrent requests.
 #[derive(Debug, Clone)]
 pub(super) struct Limit {
     urgent: Arc<Semaphore>,
@@ -57,7 +57,6 @@ pub(super) struct Limit {
 }
 
 impl Limit {
-    /// A limit of its own.
     pub(super) fn new() -> Self {
         Self {
             urgent: Arc::new(Semaphore::new(CALLS_MAX)),
@@ -77,7 +76,7 @@ impl<S> Layer<S> for Limit {
     }
 }
 
-/// A service whose calls are limited.
+/// The service that [`Limit`] produces.
 #[derive(Debug, Clone)]
 pub(super) struct Limited<S> {
     inner: S,
@@ -104,7 +103,7 @@ where
             Class::Urgent => (Some(Arc::clone(&self.limit.urgent)), URGENT_TIMEOUT),
             Class::Usual => (Some(Arc::clone(&self.limit.usual)), ANSWER_TIMEOUT),
         };
-        // Nothing is sent before the answer is first asked for.
+        // The future is lazy, so the request is not sent before the permit is acquired.
         let answer = self.inner.call(request);
         Box::pin(async move {
             let _permit = match permits {
@@ -134,7 +133,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn many_calls_wait_for_each_other_and_hold_up_no_claim_and_no_watch() {
+    async fn queued_requests_block_neither_urgent_ones_nor_watches() {
         let begun = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&begun);
         let server = service_fn(move |_: Request<()>| {
@@ -161,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_clients_wait_for_is_urgent() {
+    fn requests_that_a_failover_waits_for_are_urgent() {
         let class = |method, uri: &str| Class::of(&method, &uri.parse().unwrap());
         let leases = "/apis/coordination.k8s.io/v1/namespaces/ns/leases/dm-a";
         assert_eq!(class(Method::PUT, leases), Class::Urgent);

@@ -14,7 +14,7 @@ use tandem_operator_core::error::chain;
 use tokio::time::timeout;
 use tower::Service;
 
-/// A request without an answer for this long makes later ones use new connections. It goes on waiting itself.
+/// If a response takes this long, later requests use new connections. The slow request keeps waiting.
 const LATE: Duration = Duration::from_secs(3);
 /// Minimum age of a pool that is replaced, so that a slow API server is not flooded with handshakes.
 const AGE_MIN: Duration = Duration::from_secs(8);
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_late_answer_gives_up_all_pooled_connections() {
+    async fn one_late_response_replaces_all_pooled_connections() {
         drop(rustls::crypto::ring::default_provider().install_default());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());

@@ -35,7 +35,7 @@ use crate::watch::decoded::Decoded;
 use crate::watch::stream;
 use crate::watch::world::{Listener, Scope, World};
 
-/// Rounds of one resource are at least this far apart: many share this process.
+/// Minimum interval between reconciles of one resource, because many resources share this process.
 const ROUND_PAUSE: Duration = Duration::from_millis(10);
 /// Delay before a controller that failed to start is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
@@ -61,7 +61,7 @@ impl Shared {
         self.beginning.acquire().await.ok()
     }
 
-    /// `lease` is the leader election Lease as `namespace/name`, if there is one.
+    /// Creates the shared state. `lease` is the leader election Lease as `namespace/name`, if there is one.
     pub fn new(
         world: Arc<World>,
         image: String,
@@ -239,7 +239,7 @@ impl<K: Kind> Dispatcher<K> {
             running.generation = wanted.valid.generation;
             running.requests.clone_from(&wanted.requests);
             self.shared.world.name_secrets(&key, K::KIND, secrets);
-            // In this order, so that no status of the new generation calls outdated pods up to date.
+            // Update the runtime first, so that no status of the new generation reports outdated pods as up to date.
             running.runtime.want(wanted);
             running.specification.send_replace(Arc::new(valid));
             self.shared.world.reconcile_now(&key);

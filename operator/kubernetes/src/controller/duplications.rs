@@ -83,7 +83,7 @@ async fn follow(shared: &Shared, only: Option<String>) {
     }
 }
 
-/// Stands for an object of which only the metadata can be decoded. Its source is unknown.
+/// Returns a substitute for an object of which only the metadata can be decoded. Its source is unknown.
 fn placeholder(metadata: ObjectMeta) -> Duplication {
     let source = Source {
         kind: String::new(),

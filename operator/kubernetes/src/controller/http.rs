@@ -32,7 +32,7 @@ impl Readiness {
         self.watches.problem().or_else(starting)
     }
 
-    /// Everything was listed once.
+    /// Records that all initial lists are complete.
     pub(super) fn set_ready(&self) {
         self.ready.store(true, Ordering::Relaxed);
     }

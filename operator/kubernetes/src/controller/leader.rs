@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use standby::Rival;
 use timing::{DURATION, RENEW};
 
-/// A holder that could not renew for so long stops leading, before its Lease runs out.
+/// A leader that fails to renew for this long steps down, before its Lease expires.
 const GIVE_UP: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout of a renewal. It allows for an API server that is short of CPU.
@@ -28,7 +28,7 @@ const RENEW_TIMEOUT: Duration = Duration::from_secs(4);
 /// Annotation of the Lease with the address at which standbys probe the leader.
 const PROBE_ADDRESS: &str = "tandem.dev/leader-address";
 
-/// An operator that wants to lead.
+/// A participant in the leader election.
 #[derive(Clone)]
 pub struct Candidate {
     api: Api<Lease>,
@@ -36,7 +36,7 @@ pub struct Candidate {
     identity: String,
     /// Address of this operator's `/livez`.
     probe_address: Option<SocketAddr>,
-    /// The Lease as this one wrote it last: it is written again without being read.
+    /// The Lease as this operator last wrote it, which saves a read before each renewal.
     written: Arc<Mutex<Option<Lease>>>,
 }
 
@@ -50,7 +50,7 @@ impl std::fmt::Debug for Candidate {
 
 enum Try {
     Held,
-    /// The record was changed by another one in this moment.
+    /// Another candidate updated the Lease concurrently.
     Outrun,
     HeldBy {
         holder: String,
@@ -77,7 +77,7 @@ impl Candidate {
         }
     }
 
-    /// Waits until this one leads.
+    /// Waits until this operator is the leader.
     pub(super) async fn acquire(&self) {
         let mut rival: Option<Rival> = None;
         loop {
@@ -91,7 +91,7 @@ impl Candidate {
                     version,
                     probe_address,
                 })) => {
-                    // Time is measured from when the record was first seen, by this clock.
+                    // Expiry is measured on the local clock, from the first observation of this version.
                     if let Some(known) = rival
                         .as_mut()
                         .filter(|rival| rival.is(&holder, probe_address))
@@ -118,7 +118,7 @@ impl Candidate {
         }
     }
 
-    /// Renews for as long as it can. Returns why it does not lead any more.
+    /// Renews the Lease until leadership is lost, and returns the reason.
     pub(super) async fn keep(&self) -> String {
         let mut renewed = Instant::now();
         loop {
@@ -138,7 +138,7 @@ impl Candidate {
         }
     }
 
-    /// Lets another one lead at once.
+    /// Releases the Lease, so that a standby can take over immediately.
     pub(super) async fn release(&self) {
         let release = async {
             let mut lease = self.api.get(&self.name).await?;
@@ -228,7 +228,7 @@ impl Candidate {
         self.written.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes this one its holder, from now on.
+    /// Sets this operator as the holder, with the current time.
     fn hold(&self, lease: &mut Lease) {
         let now = MicroTime(Timestamp::now());
         let is_new = holder(lease) != Some(&self.identity);
@@ -260,7 +260,7 @@ fn probe_address(lease: &Lease) -> Option<SocketAddr> {
     annotations.get(PROBE_ADDRESS)?.parse().ok()
 }
 
-/// A name that no other running operator has.
+/// Generates a unique identity.
 fn own_name() -> String {
     let random = random_password().unwrap_or_default();
     let part = random.get(..8).unwrap_or_default();

@@ -56,7 +56,7 @@ struct OfDuplication {
     reason: String,
 }
 
-/// The series of one `Duplication`, which ends with this value.
+/// The time series of one `Duplication`. Dropping the value removes it.
 #[derive(Debug)]
 pub(super) struct DuplicationState {
     family: Family<OfDuplication, Gauge>,
@@ -225,7 +225,7 @@ impl Metrics {
         );
     }
 
-    /// The text that Prometheus reads.
+    /// Returns all metrics in the `OpenMetrics` text format.
     pub fn encode(&self) -> String {
         let source = self.log_lines_dropped_source;
         let dropped = source.map_or(0, |count| count.load(Ordering::Relaxed));
@@ -233,17 +233,16 @@ impl Metrics {
             .inc_by(dropped.saturating_sub(self.log_lines_dropped.get()));
         let mut text = String::new();
         if let Err(error) = encode(&mut text, &self.registry) {
-            tracing::error!(%error, "metrics not encoded");
+            tracing::error!(%error, "failed to encode the metrics");
         }
         text
     }
 
-    /// Whether this operator leads.
     pub(super) fn set_leader(&self, leads: bool) {
         self.leader.set(i64::from(leads));
     }
 
-    /// A call of the API server.
+    /// Counts a request to the API server.
     pub(super) fn api_request(&self, method: &str, uri: &hyper::Uri) {
         let is_watch = uri
             .query()
@@ -255,7 +254,7 @@ impl Metrics {
         self.calls.get_or_create(&of).inc();
     }
 
-    /// A round of a resource.
+    /// Counts a reconcile and records its duration.
     pub(super) fn round(&self, key: &Key, took: Duration, failed: bool) {
         self.rounds.get_or_create(&key.into()).inc();
         self.round_time.observe(took.as_secs_f64());
@@ -320,7 +319,7 @@ impl Metrics {
         self.failovers.get_or_create(&of).inc();
     }
 
-    /// A failover of which everything is restored.
+    /// Records the phases of a completed failover.
     pub fn failover_ended(&self, report: &FailoverReport) {
         for time in &report.phases {
             let of = OfPhase {
@@ -332,7 +331,7 @@ impl Metrics {
         }
     }
 
-    /// Forgets a resource.
+    /// Removes the series of a resource.
     pub(super) fn forget(&self, key: &Key) {
         let of = Of::from(key);
         self.rounds.remove(&of);
@@ -346,7 +345,7 @@ impl Metrics {
     }
 }
 
-/// The kind of a cause, without what is different each time.
+/// Returns the kind of the cause without its details, to keep the cardinality of the label low.
 fn cause(report: &FailoverReport) -> String {
     let value = serde_json::to_value(&report.start.cause).unwrap_or_default();
     match &value {
@@ -361,7 +360,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_counted_can_be_read() {
+    fn recorded_values_appear_in_the_output() {
         let metrics = Metrics::new();
         let key = Key::new("ns", "dm");
         metrics.round(&key, Duration::from_millis(3), true);

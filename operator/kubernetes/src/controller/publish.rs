@@ -1,5 +1,5 @@
-//! Status to the API server: at once when something material changes, within seconds when the lag does,
-//! and once a minute with new ages and positions, which also shows that an operator looks.
+//! Writes the status to the API server: immediately after a material change, within seconds after a change of the lag,
+//! and otherwise once a minute, which also shows that an operator is active.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
@@ -23,17 +23,17 @@ use crate::names;
 use crate::runtime::backend::KubernetesRuntime;
 use crate::watch::decoded::Decoded;
 
-/// A status is written this often when it says nothing new but its time.
+/// Interval between writes that update only times, ages and positions.
 const HEARTBEAT: Duration = Duration::from_mins(1);
-/// Least distance of writes for another lag.
+/// Minimum interval between writes that update the lag.
 const LAG_PAUSE: Duration = Duration::from_secs(3);
-/// Fewer records than this are no lag while more are being written.
+/// Under load, fewer records than this count as in flight rather than as lag.
 const ON_THEIR_WAY: u64 = 1000;
-/// Patches are at least this far apart.
+/// Minimum interval between any two writes.
 const PAUSE: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Takes the status of each round.
+/// Receives the status of each reconcile.
 pub(super) struct Publisher<S> {
     pub(super) key: Key,
     pub(super) runtime: Arc<KubernetesRuntime>,
@@ -74,7 +74,7 @@ impl<S: Status> Publish<S> for Publisher<S> {
     }
 }
 
-/// Patches the status until its sender is gone.
+/// Writes changes of the status until the sender is dropped.
 pub(super) async fn patch_all<K: Object>(
     api: Api<Decoded<K>>,
     name: String,
@@ -139,20 +139,20 @@ pub(super) async fn patch<K: Resource<DynamicType = ()> + DeserializeOwned>(
     api.patch_status(name, &params, &Patch::Apply(&patch)).await
 }
 
-/// A part of `whole` that differs from name to name.
+/// Returns a fraction of `whole` that depends on the hash of `name`.
 fn share_of(name: &str, whole: Duration) -> Duration {
     let mut hasher = DefaultHasher::new();
     name.hash(&mut hasher);
     whole.mul_f64((hasher.finish() % 1000) as f64 / 1000.0)
 }
 
-/// The least time between two writes of which the second says `status`. `before` is what was seen in the
-/// round before it.
+/// Returns the minimum time between the writes of `published` and `status`. `before` is the status of the previous
+/// reconcile.
 fn pause<S: Status>(published: &S, before: &S, status: &S) -> Duration {
     if material(status) != material(published) {
         return PAUSE;
     }
-    // While a resource is written to, some records are always on their way.
+    // Under write load, some records are always in flight.
     let positions = |status: &S| -> Vec<String> {
         let members = status.as_ref().members.iter();
         members.map(|member| member.position.clone()).collect()
@@ -169,13 +169,13 @@ fn pause<S: Status>(published: &S, before: &S, status: &S) -> Duration {
     }
 }
 
-/// A number with all but its first digit zeroed.
+/// Rounds down to one significant digit.
 fn leading_digit(number: u64) -> u64 {
     let unit = 10_u64.pow(number.checked_ilog10().unwrap_or(0));
     number / unit * unit
 }
 
-/// Says in a status that the resource is not ready, before or instead of any plan.
+/// Sets `Ready` to false, for a resource that cannot be planned for.
 pub(super) fn refuse(status: &mut FleetStatus, generation: i64, reason: &str, message: String) {
     let condition = Condition {
         kind: "Ready".into(),
@@ -272,23 +272,23 @@ mod tests {
     }
 
     #[test]
-    fn the_lag_is_published_within_seconds_and_not_what_is_always_on_its_way() {
+    fn lag_is_published_within_seconds_but_records_in_flight_are_not() {
         let at = |lag, position| status(lag, position, "");
         let cases = [
-            // (published, round before, now)
+            // (published lag and position, previous position, current lag and position)
             (
                 (0, "1"),
                 "1",
                 (500, "2"),
                 HEARTBEAT,
-                "under load some are on their way",
+                "records in flight under load",
             ),
             (
                 (0, "1"),
                 "2",
                 (500, "2"),
                 LAG_PAUSE,
-                "nothing is written, and they do not arrive",
+                "no load, but the records do not arrive",
             ),
             ((37, "1"), "2", (0, "2"), LAG_PAUSE, "the load has ended"),
             ((0, "1"), "1", (1000, "2"), LAG_PAUSE, "too many"),

@@ -1,8 +1,8 @@
-//! Tells the changes of mutating admission from those of other clients. Pure.
+//! Distinguishes changes by mutating admission from changes by other clients. Pure.
 //!
-//! Admission changes an object within the operator's own write, and any other client needs a write of its own, which
-//! raises `metadata.generation`. The operator therefore notes in an annotation which specification it wrote, and the
-//! generation that results. While both match, the stored specification is the admitted form of the desired one.
+//! Admission changes an object within the operator's write. Any other client needs a separate write, which raises
+//! `metadata.generation`. The operator therefore records in an annotation which specification it wrote and the
+//! resulting generation. While both match, the stored specification is the admitted form of the desired one.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
@@ -22,7 +22,7 @@ pub(super) fn written(spec: &Value, generation: i64) -> String {
 pub(super) fn is_as_written(spec: &Value, live: &ObjectMeta) -> bool {
     let noted = || {
         let (noted_hash, generation) = live.annotations.as_ref()?.get(WRITTEN)?.split_once('/')?;
-        // The generation stays behind if admission has undone the whole write.
+        // The generation does not increase if admission has undone the whole write.
         Some(noted_hash == hash(spec) && live.generation? <= generation.parse::<i64>().ok()?)
     };
     noted().unwrap_or(false)

@@ -1,5 +1,4 @@
-//! The objects beside pods and volumes, which are written when they differ from what is wanted and left
-//! alone otherwise.
+//! The objects of a resource other than pods and volumes. They are written only if they differ from the desired state.
 
 use std::fmt::Write as _;
 
@@ -37,7 +36,7 @@ impl Child {
         self.metadata.name.as_deref().unwrap_or_default()
     }
 
-    /// Returns what has to be merged into `live` so that it is as it is wanted; `None` when it is.
+    /// Returns the merge patch that brings `live` to the desired state, or `None` if it needs none.
     pub fn difference(&self, live: &DynamicObject, owner: &OwnerReference) -> Option<Value> {
         let (labels, mut annotations) = entries(&self.metadata, &live.metadata);
         let mut change = Map::new();
@@ -73,7 +72,7 @@ impl Child {
         if spec["selector"].get(POD).is_some() {
             spec.as_object_mut()?.remove("selector");
         }
-        // So does the target port of `-rw`.
+        // The target port of `-rw` is written with the selector.
         let port = stored.and_then(|stored| stored.pointer(TARGET_PORT));
         if let Some(port) = port.filter(|port| **port == PORT_RW)
             && self.name().ends_with(&format!("-{SUFFIX_RW}"))
@@ -108,7 +107,7 @@ impl Child {
     }
 }
 
-/// The kinds of the objects below.
+/// The kinds of all objects that this module builds.
 pub const KINDS: [&str; 6] = [
     ServiceAccount::KIND,
     ConfigMap::KIND,
@@ -185,8 +184,8 @@ where
     })
 }
 
-/// The file that a server reads at its start. What is in it can be changed while it runs, so it is no
-/// part of a pod's revision.
+/// Builds the configuration file of the servers. Its settings can change at run time, so it is not part of the revision
+/// of a pod.
 fn config(wanted: &Wanted) -> ConfigMap {
     let mut text =
         String::from("# Settings that take effect at once; the operator keeps this file.\n");
@@ -201,9 +200,11 @@ fn config(wanted: &Wanted) -> ConfigMap {
     }
 }
 
-/// One budget per role. A primary may be evicted once its role has moved, which takes its label away;
-/// where there is no replica to move to, one of them may go while the others serve. One replica of
-/// each group may go: two may be on one node, and what is evicted from it may have no other place.
+/// Builds one budget per role. A primary may be evicted only after a switchover has changed its label. If a group has
+/// no replica to switch to, one primary may be evicted while the others serve.
+///
+/// As many replicas may be evicted as there are groups: two can share a node, and an evicted one may be unschedulable
+/// elsewhere.
 fn budgets(wanted: &Wanted) -> Vec<PodDisruptionBudget> {
     let groups = &wanted.valid.groups;
     if wanted.valid.budgets.allow_consolidation {

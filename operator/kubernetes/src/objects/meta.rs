@@ -1,4 +1,4 @@
-//! Metadata of the objects of a resource: that of the operator, and what the specification adds.
+//! Metadata of the objects of a resource: the operator's entries and those from the specification.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
@@ -19,7 +19,7 @@ const NEVER_PRUNED: [(&str, &str); 2] = [
     ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),
 ];
 
-/// Name, labels, annotations and owner of an object of a resource.
+/// Returns the name, labels, annotations and owner of an object of a resource.
 pub fn meta(wanted: &Wanted, name: &str) -> ObjectMeta {
     meta_with(wanted, name, &Metadata::default())
 }
@@ -47,7 +47,7 @@ pub(super) fn meta_with(wanted: &Wanted, name: &str, own: &Metadata) -> ObjectMe
     }
 }
 
-/// Metadata of an object that outlives the resource, unless `spec.reclaimPolicy` is `Delete`.
+/// Returns the metadata of an object that outlives the resource, unless `spec.reclaimPolicy` is `Delete`.
 pub fn retained_meta(wanted: &Wanted, name: &str) -> ObjectMeta {
     retained(wanted, meta(wanted, name))
 }
@@ -59,7 +59,7 @@ pub(super) fn retained(wanted: &Wanted, mut meta: ObjectMeta) -> ObjectMeta {
     }
     let annotations = meta.annotations.get_or_insert_default();
     for (key, value) in NEVER_PRUNED {
-        // The specification may have other options for Argo CD. These stay, and come last.
+        // Keep any Argo CD options from the specification, after the operator's.
         let all = annotations.entry(key.into()).or_default();
         *all = [value, all.as_str()].join(",").trim_end_matches(',').into();
     }

@@ -1,5 +1,5 @@
-//! The network policies: clients may reach the client ports, and the pods of the resource the link port. Egress
-//! rules are optional, because they cut off everything else that a pod reaches.
+//! The network policies: clients may reach the client ports, and the pods of the resource may reach the link port.
+//! Egress rules are optional, because they block all other outgoing traffic of a pod.
 
 use k8s_openapi::api::networking::v1::{
     NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyIngressRule, NetworkPolicyPeer,
@@ -79,7 +79,7 @@ pub(super) fn for_backups(wanted: &Wanted) -> Option<NetworkPolicy> {
         &[]
     };
     Some(NetworkPolicy {
-        // No resource has a dot in its name.
+        // Resource names have no dots, so this name cannot collide with the policy of another resource.
         metadata: meta(wanted, &format!("{}.backup", valid.name)),
         spec: Some(NetworkPolicySpec {
             pod_selector: Some(LabelSelector {
@@ -93,7 +93,7 @@ pub(super) fn for_backups(wanted: &Wanted) -> Option<NetworkPolicy> {
     })
 }
 
-/// The policy of a resource's pods.
+/// Returns the policy of the instances.
 pub(super) fn policy(wanted: &Wanted) -> NetworkPolicy {
     let own = instances(wanted);
     let allowed = wanted.valid.network_policy.egress.as_ref();

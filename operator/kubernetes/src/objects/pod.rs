@@ -1,7 +1,7 @@
-//! The pod of an instance, and the hash by which it is known to be what is wanted.
+//! The pod of an instance, and the revision hash that shows whether it is up to date.
 //!
-//! The hash is over what a person can write, not over the pod: another release of the operator that
-//! builds pods otherwise finds the old ones as they should be, and restarts nothing.
+//! The hash covers the user's specification, not the pod. An operator release that builds pods differently therefore
+//! finds the existing ones up to date, and restarts none.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -42,7 +42,7 @@ pub(super) const CERTIFICATE: &str = "/etc/tandem-tls";
 /// Mount point of the Secret of `spec.auth.usersSecretName`, which is renewed in the same way.
 const USERS: &str = "/etc/tandem-users";
 const USERS_KEY: &str = "users.acl";
-/// Permissions of these files: the group is that of the server.
+/// Mode of the mounted Secret files, which the server reads through its group.
 const SECRET_MODE: i32 = 0o440;
 const HOST: &str = "kubernetes.io/hostname";
 const ZONE: &str = "topology.kubernetes.io/zone";
@@ -50,9 +50,9 @@ const HEX_DIGITS: usize = 16;
 /// Link timeouts in seconds. Reconnecting uses a restored network sooner than TCP retransmission would.
 const LINK_TIMEOUTS: [(&str, &str); 2] =
     [("repl-timeout", "10"), ("repl-ping-replica-period", "3")];
-/// Seconds for which a pod that was deleted goes on serving, so that its clients and its role can go.
+/// Seconds for which a deleted pod keeps serving, so that its role and its clients can move.
 const LEAVE_SECONDS: i64 = 2;
-/// A container that does not even answer that it lives is given this many seconds.
+/// Seconds that a new container has to answer `/livez`, at one probe per second.
 const STARTUP_FAILURES: i32 = 600;
 
 /// Default key of the password in its Secret.
@@ -70,7 +70,7 @@ pub fn revision_parts(wanted: &Wanted, template: &Template) -> BTreeMap<&'static
     let security: Vec<_> = wanted.valid.security_context.iter().collect();
     let key = Some(wanted.valid.auth.key()).filter(|key| *key != PASSWORD_KEY);
     let parts = [
-        // Without an image of its own a resource takes the operator's for new pods, and keeps old ones.
+        // The operator's default image is not hashed: new pods use it, and existing pods are kept.
         ("image", json!(template.image)),
         ("resources", value(&template.resources)),
         ("config", value(&wanted.at_start)),
@@ -92,7 +92,7 @@ pub fn revision_parts(wanted: &Wanted, template: &Template) -> BTreeMap<&'static
         .collect()
 }
 
-/// The hash over all parts.
+/// Returns the hash of all parts.
 pub fn revision(wanted: &Wanted, template: &Template) -> String {
     hash(&value(&revision_parts(wanted, template)))
 }
@@ -110,7 +110,7 @@ fn is_nothing(value: &Value) -> bool {
     }
 }
 
-/// Hashes the canonical form: keys in order, no blanks.
+/// Hashes the canonical JSON: sorted keys, no whitespace.
 pub(super) fn hash(value: &Value) -> String {
     let digest = Sha256::digest(value.to_string().as_bytes());
     let mut text = String::with_capacity(HEX_DIGITS);
@@ -275,8 +275,7 @@ fn probe(path: &str) -> Probe {
     }
 }
 
-/// Returns the address that stands for all of a pod's in this cluster: pods have the family of the
-/// operator's own.
+/// Returns the wildcard address of the cluster's IP family, which is that of the operator's pod.
 fn every_address(own_ip: Option<&str>) -> &'static str {
     if own_ip.is_some_and(|ip| ip.contains(':')) {
         "::"
@@ -285,7 +284,7 @@ fn every_address(own_ip: Option<&str>) -> &'static str {
     }
 }
 
-/// Arguments of an instance. It boots without a new role: the operator gives it one.
+/// Returns the arguments of an instance. It resumes its stored role, and only the operator assigns a new one.
 fn arguments(wanted: &Wanted, instance: &DesiredInstance) -> Vec<String> {
     let own_ip = std::env::var("POD_IP").ok();
     let mut arguments = vec![
@@ -360,7 +359,7 @@ fn settings(wanted: &Wanted) -> Vec<EnvVar> {
     all.map(variable).into()
 }
 
-/// The secrets of an instance, as variables.
+/// Returns the environment variables that refer to the Secrets of an instance.
 pub(super) fn secrets(wanted: &Wanted) -> Vec<EnvVar> {
     let (password, link) = (&wanted.valid.secret_name, &wanted.valid.link_secret);
     [
@@ -434,8 +433,8 @@ fn volumes(wanted: &Wanted, instance: &DesiredInstance) -> Vec<Volume> {
         .collect()
 }
 
-/// Away from the others of its group first, from the other groups next; on a small cluster together
-/// rather than not at all.
+/// Returns an anti-affinity to the instances of the same group first, and to other groups second. It is only a
+/// preference, so that a small cluster can still schedule all pods.
 fn away(wanted: &Wanted, instance: &DesiredInstance) -> Affinity {
     let all = selector(&wanted.valid.name);
     let mut slot = all.clone();

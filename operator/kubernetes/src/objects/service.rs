@@ -1,4 +1,4 @@
-//! The services: those that follow the roles, and one for identity.
+//! The Services: those that follow the roles, and a headless one for the DNS names of the pods.
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -53,7 +53,7 @@ pub(super) fn pointed(wanted: &Wanted, suffix: &str) -> Service {
             ports: Some(vec![port]),
             publish_not_ready_addresses: Some(suffix != SUFFIX_RO),
             type_: Some(offered.kind.as_str().into()),
-            // Any other value would keep clients from a writer on another node, or at one that it left.
+            // Any other value could keep clients from a writer on another node, or tie them to a former writer.
             internal_traffic_policy: Some("Cluster".into()),
             session_affinity: Some("None".into()),
             ..ServiceSpec::default()
@@ -62,7 +62,7 @@ pub(super) fn pointed(wanted: &Wanted, suffix: &str) -> Service {
     }
 }
 
-/// The service that gives each pod a name of its own.
+/// Builds the headless Service, which gives each pod a DNS name.
 pub(super) fn headless(wanted: &Wanted) -> Service {
     Service {
         metadata: meta(wanted, wanted.valid.name.as_str()),

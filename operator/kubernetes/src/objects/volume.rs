@@ -22,7 +22,7 @@ pub fn volume_meta(wanted: &Wanted, name: &str, group: &GroupName) -> ObjectMeta
     retained(wanted, meta)
 }
 
-/// The claim, for a volume of this size.
+/// Builds the claim for a volume of this size.
 pub fn volume(wanted: &Wanted, instance: &DesiredInstance, size: String) -> PersistentVolumeClaim {
     let class = &wanted.template(&instance.group).storage.class_name;
     let mut metadata = volume_meta(wanted, &names::volume(&instance.name), &instance.group);

@@ -3,14 +3,14 @@
 use k8s_openapi::api::core::v1::{ContainerState, ContainerStatus, PersistentVolumeClaim, Pod};
 use tandem_plan::Trouble;
 
-/// Reason of a container's end that the kubelet gives when it was killed at its memory limit.
+/// Termination reason of a container that exceeded its memory limit.
 const OUT_OF_MEMORY: &str = "OOMKilled";
-/// Annotation of a volume claim: the node that its volume was made on.
+/// Annotation of a volume claim: the node on which its volume was provisioned.
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// Reasons of the scheduler for a volume that is on another node, by older and newer releases of Kubernetes.
 const ELSEWHERE: [&str; 2] = ["volume node affinity", "PersistentVolume's node affinity"];
 
-/// Whether the pod is over: nothing starts its container again.
+/// Whether the pod is in a terminal phase, so that the kubelet does not restart its container.
 pub(crate) fn has_ended(pod: &Pod) -> bool {
     let status = pod.status.as_ref();
     let phase = status.and_then(|status| status.phase.as_deref());
@@ -31,7 +31,7 @@ pub(crate) fn ended(state: &ContainerState) -> Option<String> {
     }
 }
 
-/// Whether a condition holds, and its message.
+/// Returns whether a condition of a pod is true, and its message.
 pub(crate) fn condition(pod: &Pod, kind: &str) -> Option<(bool, String)> {
     let conditions = pod.status.as_ref()?.conditions.as_ref()?;
     let found = conditions
@@ -99,7 +99,7 @@ fn unschedulable(message: &str, volume: Option<&PersistentVolumeClaim>) -> Strin
         let name = name.unwrap_or("its volume");
         return format!("{name} is not bound to a volume; check spec.storage.className");
     }
-    // Behind the first sentence stands what preemption could not do.
+    // Drop the scheduler's preemption details.
     let (reason, _) = message.split_once(". ").unwrap_or((message, ""));
     reason.trim_end_matches('.').into()
 }
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
     use crate::cache::slim::Cached as _;
 
-    /// The trouble of a pod whose container waits, with how it ended last.
+    /// Diagnoses a pod from the waiting state and the last termination of its container.
     fn trouble_of(waiting: &serde_json::Value, last: &serde_json::Value) -> String {
         let mut pod = json!({"spec": {"containers": [
             {"name": "tandem", "resources": {"limits": {"memory": "160Mi"}}}]}});
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn what_keeps_a_container_from_running_is_told_by_its_cause() {
+    fn a_waiting_container_is_diagnosed_with_its_cause() {
         let looping = json!({"reason": "CrashLoopBackOff", "message": "back-off 5m0s restarting"});
         let oom = json!({"exitCode": 137, "reason": "OOMKilled"});
         let failed = json!({"exitCode": 1, "reason": "Error"});
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_no_node_takes_says_why() {
+    fn an_unschedulable_pod_is_diagnosed_with_its_cause() {
         let why = |message: &str, volume: Option<&PersistentVolumeClaim>| {
             let refusal = json!({"type": "PodScheduled", "status": "False", "message": message});
             let pod = json!({"status": {"conditions": [refusal]}});

@@ -1,4 +1,4 @@
-//! Whether the cluster sends clients of `-rw` where the service points: its slices say so. Pure.
+//! Checks in the `EndpointSlices` that the cluster routes `-rw` to the pod that the Service selects. Pure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::names::SLICE_SERVICE;
 /// How long `EndpointSlices` may lag behind a Service before that is reported. Usually they take milliseconds.
 const SLICE_DELAY_MAX: Duration = Duration::from_secs(2);
 
-/// Since when slices have not followed.
+/// The target that the slices lack, and since when.
 #[derive(Debug, Default)]
 pub(crate) struct Endpoints {
     behind: Option<(InstanceName, Instant)>,
@@ -49,8 +49,8 @@ impl Endpoints {
     }
 }
 
-/// Whether there are slices of the service and none has the pod. Without any nothing can be said: the
-/// operator may not see them.
+/// Whether the Service has slices and none contains the pod. Having no slices proves nothing, because the operator may
+/// not be allowed to list them.
 fn is_missing(
     service: &ServiceName,
     target: &InstanceName,
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn slices_that_do_not_follow_are_reported_after_a_while() {
+    fn stale_slices_are_reported_after_a_delay() {
         let service = ServiceName::parse("dm-rw").unwrap();
         let (a, b) = ("dm-a-0", "dm-b-0");
         let (a, b) = (
@@ -128,7 +128,7 @@ mod tests {
         );
         assert!(
             !is_reported(Some(&b), &BTreeMap::new(), 3 * SLICE_DELAY_MAX),
-            "not seen"
+            "no slices are visible"
         );
         assert!(!is_reported(None, &stale, 9 * SLICE_DELAY_MAX), "no target");
     }

@@ -13,22 +13,22 @@ use crate::names::{CONTAINER, PORT_REDIS, RESIZE_REFUSED, REVISION, REVISION_PAR
 /// State of the container of a pod.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum RunState {
-    /// It was not started yet.
+    /// The container has not started yet.
     Pending,
     Running,
-    /// It ended, and the kubelet starts it again.
+    /// The container has exited, and the kubelet will restart it.
     Ended {
         how: String,
     },
-    /// Its node does not report.
+    /// The node sends no heartbeats.
     Unknown,
 }
 
-/// A pod, seen.
+/// The observed state of a pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SeenPod {
     pub doing: RunState,
-    /// Number of the container's life.
+    /// Identifies the current run of the container.
     pub life: u64,
     pub restarts: u32,
     /// Client address. The host is empty until one is assigned.
@@ -36,8 +36,8 @@ pub struct SeenPod {
     pub placement: Placement,
 }
 
-/// Looks at a pod. `node` is `None` when nodes cannot be seen, or the pod has none yet; `volume` is the
-/// claim of its data.
+/// Observes a pod. `node` is `None` if nodes cannot be listed or the pod is not scheduled, and `Some(None)` if its node
+/// does not exist. `volume` is the claim of its data.
 pub fn look(
     pod: &Pod,
     node: Option<Option<NodeView>>,
@@ -65,7 +65,7 @@ pub fn look(
         },
         placement: Placement {
             trouble: trouble(pod, container, volume),
-            // A pod that has ended as a whole is not started again by its kubelet.
+            // The kubelet does not restart a pod in a terminal phase.
             restarts_itself: container.is_some() && !has_ended(pod),
             ..placement(pod, node, volume, wanted)
         },
@@ -158,7 +158,7 @@ impl Revision {
     }
 }
 
-#[expect(clippy::option_option, reason = "as the world says it")]
+#[expect(clippy::option_option, reason = "a node can be unknown, missing or present")]
 fn placement(
     pod: &Pod,
     node: Option<Option<NodeView>>,
@@ -191,7 +191,7 @@ fn placement(
     }
 }
 
-/// The control plane is about to end the pod.
+/// Returns why the control plane is about to terminate the pod, if it is.
 fn disruption(pod: &Pod) -> Option<String> {
     match condition(pod, "DisruptionTarget")? {
         (true, message) => Some(message),
@@ -228,7 +228,7 @@ mod tests {
     };
 
     #[test]
-    fn a_restart_of_the_container_is_another_life() {
+    fn a_restart_of_the_container_changes_the_start_id() {
         let before = look(&running(), Some(Some(WELL)), None, &Revision::default());
         assert_eq!(before.doing, RunState::Running);
         assert_eq!(before.address.to_string(), "10.0.0.1:6379");
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_tells_how() {
+    fn an_exit_is_reported_with_its_cause() {
         let mut ended = running();
         let status = ended
             .status
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_known_of_a_pod_whose_node_does_not_report() {
+    fn the_state_of_a_pod_on_an_unreachable_node_is_unknown() {
         let lost = NodeView {
             reports: false,
             ..WELL
@@ -288,12 +288,12 @@ mod tests {
         assert_eq!(
             look(&pod, None, None, &Revision::default()).doing,
             RunState::Running,
-            "nodes not seen"
+            "nodes cannot be listed"
         );
     }
 
     #[test]
-    fn a_cordon_and_a_deletion_are_told_apart() {
+    fn a_cordon_is_not_a_deletion() {
         let cordoned = NodeView {
             cordoned: true,
             ..WELL
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_is_named() {
+    fn the_outdated_parts_of_a_pod_are_named() {
         let mut pod = running();
         pod.metadata.annotations = Some(
             [

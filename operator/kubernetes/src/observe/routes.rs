@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use tandem_api::InstanceName;
 
-/// A node that lost the API server asks it again after at most 30 s, or twice that with its share of
-/// chance (the reflector's back-off in client-go), and sends clients to old targets until then.
+/// A node that has lost the API server retries after at most 30 s, or 60 s with jitter (the reflector's backoff in
+/// client-go). Until then it routes clients to old targets.
 const NODES_LATE_MAX: Duration = Duration::from_mins(1);
 
 /// The last time that each instance was the target of a Service.
@@ -17,8 +17,8 @@ pub(crate) struct Routes {
 }
 
 impl Routes {
-    /// Notes the present targets. Returns all that clients may be sent to, with the milliseconds since each
-    /// was a target.
+    /// Records the current targets. Returns all instances that clients may reach, with the milliseconds since each was
+    /// a target.
     pub(crate) fn note(
         &self,
         targets: impl Iterator<Item = InstanceName>,

@@ -1,25 +1,25 @@
-//! Sizes of volumes: which have to change, and what a new one gets. Pure.
+//! Decides which volumes to resize, and the size of a new one. Pure.
 //!
-//! A volume grows and never shrinks. An expansion that did not happen can be taken back: the API server
-//! compares with the capacity that a volume really has, and so does this file.
+//! A volume never shrinks, but a failed expansion can be withdrawn. Like the API server, this module compares with the
+//! actual capacity.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use tandem_api::instances::{Storage, bytes};
 use tandem_plan::{Obstacle, ObstacleKind};
 
-/// The size that has to be asked for, when a volume asks for another one.
+/// Returns the size to request, if it differs from the current request of the volume.
 pub(crate) fn change(volume: &PersistentVolumeClaim, storage: &Storage) -> Option<String> {
     let (asked, capacity) = sizes(volume)?;
     let size = &storage.size;
     let wanted_bytes = bytes(size)?;
     let grows = storage.expand && wanted_bytes > bytes(asked)?;
-    // The volume has not grown to what it asks for.
+    // The requested expansion has not happened.
     let is_taken_back = wanted_bytes < bytes(asked)? && wanted_bytes > bytes(capacity?)?;
     (grows || is_taken_back).then(|| size.clone())
 }
 
-/// The size of a new volume: at least that of the smallest one of the same storage, since all instances of
-/// a resource hold the same data.
+/// Returns the size of a new volume: at least that of the smallest volume with the same settings, because all instances
+/// of a resource hold the same data.
 pub(crate) fn of_new<'a>(
     volumes: impl Iterator<Item = &'a PersistentVolumeClaim>,
     storage: &Storage,
@@ -53,7 +53,7 @@ pub(crate) fn obstacle<'a>(
 fn smallest<'a>(volumes: impl Iterator<Item = &'a PersistentVolumeClaim>) -> Option<&'a str> {
     let size = |volume: &'a PersistentVolumeClaim| {
         let (asked, capacity) = sizes(volume)?;
-        // Storage may round up what it is asked for.
+        // The provisioner may round the request up.
         let capacity = capacity.filter(|capacity| bytes(capacity) < bytes(asked));
         Some(capacity.unwrap_or(asked))
     };
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_grows_and_an_expansion_that_did_not_happen_is_taken_back() {
+    fn a_volume_grows_and_a_failed_expansion_is_withdrawn() {
         let change = |size: &str, asked: &str, capacity: &str| {
             super::change(&volume(asked, capacity), &storage(size))
         };
@@ -113,18 +113,18 @@ mod tests {
         assert_eq!(
             change("2Gi", "5Gi", "1Gi"),
             Some("2Gi".into()),
-            "storage could not"
+            "the expansion failed"
         );
         assert_eq!(
             change("1Gi", "5Gi", "1Gi"),
             None,
-            "the API server does not take it"
+            "the API server would reject it"
         );
         assert_eq!(change("1Gi", "5Gi", "5Gi"), None, "it cannot shrink");
     }
 
     #[test]
-    fn a_new_volume_holds_what_the_others_hold() {
+    fn a_new_volume_is_as_large_as_the_existing_ones() {
         let of_new = |size: &str, others: &[PersistentVolumeClaim]| {
             let storage = storage(size);
             let told = obstacle(others.iter(), &storage).map(|told| told.message);

@@ -1,4 +1,4 @@
-//! Evaluates the volumes of a resource: sizes, unused volumes, and the ids noted on them.
+//! Evaluates the volumes of a resource: sizes, unused volumes, and the ids in their annotations.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub(crate) fn unused<'a>(volumes: Volumes, members: impl Iterator<Item = &'a str
     volumes.filter(|name| !used.contains(name)).collect()
 }
 
-/// Returns the server id and epoch noted on each volume.
+/// Returns the server id and epoch in the annotations of each volume.
 pub(crate) fn retained(volumes: &Volumes) -> BTreeMap<InstanceName, Retained> {
     let noted = |(name, volume): (&String, &Arc<PersistentVolumeClaim>)| {
         let annotations = volume.metadata.annotations.as_ref()?;

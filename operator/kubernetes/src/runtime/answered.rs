@@ -5,7 +5,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tandem_plan::Request;
 
-/// Answered requests.
 #[derive(Debug, Default)]
 pub(crate) struct Answered(Mutex<BTreeSet<Request>>);
 
@@ -14,7 +13,6 @@ impl Answered {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds requests.
     pub(crate) fn note(&self, requests: impl Iterator<Item = Request>) {
         self.lock().extend(requests);
     }
@@ -31,7 +29,6 @@ impl Answered {
         open.cloned().collect()
     }
 
-    /// Returns all answered requests.
     pub(crate) fn all(&self) -> BTreeSet<Request> {
         self.lock().clone()
     }

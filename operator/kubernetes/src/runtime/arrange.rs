@@ -32,11 +32,11 @@ use crate::write::failures::{Part, Target};
 /// Targets of the services.
 pub(crate) type Services = BTreeMap<ServiceName, Vec<InstanceName>>;
 
-/// A change that is due.
+/// A pending patch.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Repair {
     pub(crate) target: Target,
-    /// The object as it was seen.
+    /// Metadata of the object that the patch was computed for.
     pub(crate) live: ObjectMeta,
     /// A JSON merge patch.
     pub(crate) change: Value,
@@ -57,7 +57,7 @@ impl Repair {
         }
     }
 
-    /// A repair of labels, annotations and owner; none when nothing is missing.
+    /// Creates a repair of labels, annotations and owner, unless `change` is empty.
     fn of_metadata(
         kind: &'static str,
         live: &ObjectMeta,
@@ -104,7 +104,7 @@ pub(crate) fn services(
     pointed.filter_map(repair).collect()
 }
 
-/// Pods without their labels: those that never change, their role, and whether they serve readers.
+/// Returns patches for pods with wrong labels: the fixed ones, the role, and the label for `-ro`.
 pub(crate) fn pods(
     specification: &Specification,
     pods: &BTreeMap<InstanceName, Arc<Pod>>,
@@ -134,7 +134,7 @@ pub(crate) fn pods(
     pods.iter().filter_map(repair).collect()
 }
 
-/// The role of an instance; `None` while its group is not certain of it.
+/// Returns the role label of an instance; `None` while its group has no known primary.
 fn role(name: &InstanceName, group: Option<&GroupPlan>) -> Option<&'static str> {
     let group = group?;
     let is_primary = group.state.primary()? == name && !group.released.contains(name);
@@ -145,8 +145,7 @@ fn role(name: &InstanceName, group: Option<&GroupPlan>) -> Option<&'static str> 
     })
 }
 
-/// Volumes that do not say whose data they hold and under which epoch it was last written, that do not stay
-/// or go with the resource as it is wanted, or that have another size.
+/// Returns patches for volumes: their server id and epoch, the owner reference for the reclaim policy, and the size.
 pub(crate) fn volumes(
     wanted: &Wanted,
     volumes: &BTreeMap<String, Arc<PersistentVolumeClaim>>,
@@ -198,7 +197,7 @@ pub(crate) fn volumes(
     volumes.iter().filter_map(repairs).flatten().collect()
 }
 
-/// Claims without their labels or owner.
+/// Returns patches for claims with wrong labels or owners.
 pub(crate) fn leases(wanted: &Wanted, leases: &BTreeMap<String, Arc<Lease>>) -> Vec<Repair> {
     let repair = |lease: &Arc<Lease>| {
         let name = lease.metadata.name.as_deref()?;
@@ -213,7 +212,7 @@ pub(crate) fn leases(wanted: &Wanted, leases: &BTreeMap<String, Arc<Lease>>) -> 
     leases.values().filter_map(repair).collect()
 }
 
-/// Requests that were answered and still stand on the resource.
+/// Returns the patch that removes the annotations of answered requests from the resource.
 pub(crate) fn answered(wanted: &Wanted, answered: &BTreeSet<Request>) -> Option<Repair> {
     let requests = wanted.requests.iter();
     let answered = requests.filter(|request| answered.contains(request));

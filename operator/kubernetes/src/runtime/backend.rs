@@ -1,5 +1,5 @@
-//! The runtime itself: what the caches show, as the planner wants it, and steps as calls. What a plan says of
-//! services, roles and volumes is only taken down here; [`super::repair::Keeper`] writes it.
+//! Implements [`Runtime`]: observations come from the caches, and steps become requests to the API server. Changes to
+//! Services, labels and volumes are only queued here, and [`super::repair::Repairer`] writes them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -37,14 +37,14 @@ use crate::watch::world::World;
 use crate::write::failures::{Part, Target};
 use crate::write::writer::Writes;
 
-/// Instances as pods.
+/// Runs the instances of one resource as pods.
 #[derive(Debug)]
 pub struct KubernetesRuntime {
     world: Arc<World>,
     writes: Writes,
     specification: RwLock<Specification>,
     access: RwLock<Access>,
-    /// What is wrong with the Secrets that pods need.
+    /// Problems with the Secrets that pods need.
     secret_problems: Mutex<Vec<String>>,
     lives: Lives,
     answered: Answered,
@@ -58,12 +58,12 @@ pub struct KubernetesRuntime {
     /// Pending patches of the latest reconcile.
     due: Mutex<Vec<Repair>>,
     changed: Arc<Notify>,
-    /// Wakes who writes what is due.
+    /// Wakes the task that writes the pending patches.
     kept: Arc<Notify>,
 }
 
 impl KubernetesRuntime {
-    /// The runtime of one resource.
+    /// Creates the runtime. It notifies `changed` to request a reconcile, and `repair_due` when writes are pending.
     pub fn new(world: Arc<World>, wanted: Wanted, changed: Arc<Notify>, kept: Arc<Notify>) -> Self {
         Self {
             writes: Writes::new(Arc::clone(&world)),
@@ -85,7 +85,7 @@ impl KubernetesRuntime {
         }
     }
 
-    /// Takes a newer specification.
+    /// Replaces the desired state.
     pub fn want(&self, wanted: Wanted) {
         self.answered.keep(&wanted.requests);
         let mut specification = self
@@ -114,23 +114,23 @@ impl KubernetesRuntime {
         &self.world
     }
 
-    /// The way to write objects of the resource.
+    /// Returns the writer for the objects of the resource.
     pub(crate) fn writes(&self) -> &Writes {
         &self.writes
     }
 
-    /// Takes the present password, and those that an instance may still have.
+    /// Sets the current password, followed by those that an instance may still have.
     pub fn take_passwords(&self, passwords: Vec<String>) {
         let mut access = self.access.write().unwrap_or_else(PoisonError::into_inner);
         access.passwords = passwords;
     }
 
-    /// Reports what is wrong with the Secrets in the next status.
+    /// Sets the problems with Secrets that the next status reports.
     pub(crate) fn report_secrets(&self, problems: Vec<String>) {
         *lock(&self.secret_problems) = problems;
     }
 
-    /// Takes the certificate for connections from now on.
+    /// Sets the certificate for new connections.
     pub(crate) fn take_identity(&self, identity: Identity) {
         let mut access = self.access.write().unwrap_or_else(PoisonError::into_inner);
         access.identity = Some(identity);
@@ -148,7 +148,7 @@ impl KubernetesRuntime {
         }
     }
 
-    /// Volume claims that no instance uses and none is wanted for: those of `members` are.
+    /// Returns the volume claims that belong to none of `members`.
     pub fn unused_volumes<'a>(&self, members: impl Iterator<Item = &'a str>) -> Vec<String> {
         volumes::unused(self.own(&self.wanted()).volumes(), members)
     }
@@ -174,7 +174,7 @@ impl KubernetesRuntime {
         seen
     }
 
-    /// Takes what has to be written after the latest round.
+    /// Removes and returns the pending patches.
     pub(crate) fn take_due(&self) -> Vec<Repair> {
         std::mem::take(&mut *lock(&self.due))
     }
@@ -204,7 +204,7 @@ impl KubernetesRuntime {
         }
     }
 
-    /// Notes that answered requests were taken off the resource.
+    /// Records that the annotations of the answered requests have been removed.
     pub(crate) fn note_taken_off(&self) {
         let mut specification = self
             .specification
@@ -351,7 +351,8 @@ impl Runtime for KubernetesRuntime {
             invitations: invitations
                 .map(|(name, found)| (name, found.unwrap_or_else(pending)))
                 .collect(),
-            // Until then the objects keep their status, so that a new operator causes no false alarm.
+            // Until all invitations are read, the objects keep their status, so that a new operator raises no false
+            // alarm.
             ..if is_read {
                 declared
             } else {

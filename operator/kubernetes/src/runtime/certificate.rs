@@ -9,7 +9,7 @@ use super::backend::KubernetesRuntime;
 use crate::cache::store::Key;
 use crate::error::Error;
 
-/// The certificate of one resource, as it was read last.
+/// The certificate of one resource, as last read.
 #[derive(Debug, Default)]
 pub(crate) struct Certificate {
     version: Option<String>,

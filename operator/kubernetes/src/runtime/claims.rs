@@ -25,7 +25,7 @@ use crate::names::{
 use crate::ownership;
 use crate::watch::world::World;
 
-/// The claim in a Lease; `None` when it holds none that can be read.
+/// Returns the claim in a Lease, or `None` if it holds no valid one.
 pub fn read(lease: &Lease) -> Option<Claim> {
     let spec = lease.spec.as_ref()?;
     let annotations = lease.metadata.annotations.as_ref();
@@ -48,7 +48,7 @@ pub fn read(lease: &Lease) -> Option<Claim> {
     })
 }
 
-/// Writes a claim over what is in `lease`; whatever else is there stays.
+/// Stores a claim in `lease`, and keeps its other fields.
 fn write(wanted: &Wanted, mut lease: Lease, step: &ClaimStep) -> Lease {
     let claim = &step.claim;
     let name = names::claim(&wanted.valid.name, &step.group);
@@ -110,7 +110,7 @@ impl Claims<'_> {
         wanted.chain(own).collect()
     }
 
-    /// As the watch has brought them.
+    /// Returns the claims in the cache.
     pub fn seen(&self) -> BTreeMap<GroupName, Claim> {
         let claim = |group: &GroupName| {
             let name = names::claim(&self.wanted.valid.name, group);
@@ -138,7 +138,7 @@ impl Claims<'_> {
         Ok(found)
     }
 
-    /// Read from the API server now.
+    /// Reads the claims from the API server.
     pub async fn fresh(&self) -> Result<BTreeMap<GroupName, Claim>, Error> {
         let mut claims = BTreeMap::new();
         for group in self.groups() {
@@ -150,7 +150,7 @@ impl Claims<'_> {
         Ok(claims)
     }
 
-    /// Replaces a claim if it is what the step expects.
+    /// Replaces a claim if the stored one equals `step.expected`.
     pub async fn compare_and_swap(&self, step: &ClaimStep) -> Result<Claimed, Error> {
         let name = names::claim(&self.wanted.valid.name, &step.group);
         let params = PostParams {
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_without_holder_is_no_claim() {
+    fn a_lease_without_a_holder_is_not_a_claim() {
         assert_eq!(read(&Lease::default()), None);
     }
 }

@@ -17,7 +17,7 @@ use crate::observe::volumes::Volumes;
 use crate::ownership;
 use crate::watch::world::World;
 
-/// Cached objects that a resource owns.
+/// A view of the caches that shows only the objects of one resource.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Owned<'a> {
     pub(crate) world: &'a World,
@@ -25,7 +25,6 @@ pub(crate) struct Owned<'a> {
 }
 
 impl Owned<'_> {
-    /// Returns the pods.
     pub(crate) fn pods(self) -> BTreeMap<InstanceName, Arc<Pod>> {
         let pods = self.world.pods.of(&self.wanted.key).into_iter();
         pods.filter(|(_, pod)| self.is_instance(pod))
@@ -33,7 +32,6 @@ impl Owned<'_> {
             .collect()
     }
 
-    /// Returns the pod of an instance.
     pub(crate) fn pod(self, name: &InstanceName) -> Option<Arc<Pod>> {
         let pod = self.world.pods.get(&self.wanted.key, name.as_str())?;
         self.is_instance(&pod).then_some(pod)
@@ -50,13 +48,12 @@ impl Owned<'_> {
     }
 
     /// Returns the state of the node of a pod.
-    #[expect(clippy::option_option, reason = "as the world says it")]
+    #[expect(clippy::option_option, reason = "a node can be unknown, missing or present")]
     pub(crate) fn node_of(self, pod: &Pod) -> Option<Option<NodeView>> {
         let name = pod.spec.as_ref()?.node_name.as_deref()?;
         self.world.node(name)
     }
 
-    /// Returns the volumes.
     pub(crate) fn volumes(self) -> Volumes {
         let mut volumes = self.world.volumes.of(&self.wanted.key);
         let kind = "PersistentVolumeClaim";
@@ -64,7 +61,6 @@ impl Owned<'_> {
         volumes
     }
 
-    /// Returns a Service.
     pub(crate) fn service(self, name: &str) -> Option<Arc<DynamicObject>> {
         let services = self.world.children.get("Service")?;
         services.get(&self.wanted.key, name)

@@ -1,9 +1,8 @@
 //! The secrets of the instances. The operator generates and restores its own, and waits for those of the user. A
 //! changed Secret is applied to the running instances.
 //!
-//! First every instance takes the new password as well as the old one, then it gives the new one to the
-//! others, and only later it takes the new one alone: no link is refused at any moment, and clients have
-//! some time to follow.
+//! A rotation has three phases. All instances first accept both passwords, then use the new one on their links, and
+//! later reject the old one. No link is ever refused, and clients have time to follow.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,12 +35,12 @@ use crate::{names, ownership};
 /// Annotation of a link Secret whose value the running instances may not have yet.
 const UNDISTRIBUTED: &str = "tandem.dev/undistributed";
 
-/// Looked at again after this long when nothing woke it.
+/// Interval between checks without a notification.
 const IDLE: Duration = Duration::from_mins(5);
-/// After a failure, or while an instance still has an old password.
+/// Delay after a failure, or while an instance still has an old password.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
-/// Older passwords that are still tried.
+/// Number of passwords that are tried, including the current one.
 const KEPT_MAX: usize = 3;
 
 /// Time for which the old password stays valid after all instances have the new one.
@@ -50,12 +49,12 @@ const BOTH: Duration = Duration::from_mins(1);
 /// Progress of a password rotation.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 enum Change {
-    /// All instances have the present one.
+    /// All instances accept only the current password.
     #[default]
     None,
     /// The instances are receiving the new password.
     Distributing,
-    /// All have it, and still take the old one.
+    /// All instances have the new password, and still accept the old one.
     Both { since: Instant },
 }
 
@@ -65,11 +64,11 @@ pub struct Passwords {
     certificate: Certificate,
     password: SecretValue,
     link: SecretValue,
-    /// The present one first, older ones behind it.
+    /// The current password, followed by older ones.
     known: Vec<String>,
     change: Change,
-    /// Whether all instances give the present one to each other. Those that were started without a
-    /// password do not, and would be refused by the first one that is replaced.
+    /// Whether all instances authenticate their links with the current password. Those that started without a password
+    /// do not, and the first replaced instance would refuse them.
     is_given: bool,
     /// Whether the link secret has changed, and some instances may still have the old one.
     is_link_changed: bool,
@@ -78,7 +77,7 @@ pub struct Passwords {
 }
 
 impl Passwords {
-    /// Keeps the instances at what the Secret says until the future is dropped.
+    /// Keeps the instances in sync with the Secrets until the future is dropped.
     pub async fn run(
         mut self,
         runtime: Arc<KubernetesRuntime>,
@@ -105,16 +104,16 @@ impl Passwords {
         }
     }
 
-    /// Brings the instances to what the Secret says. Returns whether all of them are there.
+    /// Applies the Secrets to the instances. Returns whether all instances are up to date.
     pub async fn keep(
         &mut self,
         runtime: &KubernetesRuntime,
         announcer: &Announcer,
     ) -> Result<bool, Error> {
-        // First: instances with a certificate take no password without one.
+        // The certificate comes first, because a password cannot be set on a TLS instance without it.
         self.certificate.keep(runtime).await?;
         let wanted = &*runtime.wanted();
-        // Neither is a Secret made meanwhile nor a password changed.
+        // A paused resource gets no new Secrets and no new password.
         if wanted.valid.pause && !self.known.is_empty() {
             return Ok(true);
         }
@@ -186,16 +185,16 @@ impl Passwords {
                 announcer.event(&Event::new(Reason::PasswordChanging, line));
             }
         }
-        // Servers of earlier releases take a line end for a part of the password.
+        // Servers of earlier releases treat a trailing newline as part of the password.
         let verbatim = value.filter(|value| !self.known.contains(value));
         runtime.take_passwords(self.known.iter().cloned().chain(verbatim).collect());
         Ok(())
     }
 
-    /// Makes a password the present one.
+    /// Makes a password the current one.
     fn take(&mut self, password: String) {
         self.change = if self.known.is_empty() {
-            // An operator before this one may have ended while both were good.
+            // The previous operator may have stopped while both passwords were valid.
             let since = Instant::now();
             Change::Both { since }
         } else {
@@ -241,7 +240,7 @@ impl Passwords {
         Ok(())
     }
 
-    /// Gives a changed link secret to the running instances. Returns whether all of them have it.
+    /// Sends a changed link secret to the running instances. Returns whether all of them have it.
     async fn distribute_link(
         &mut self,
         runtime: &KubernetesRuntime,
@@ -353,7 +352,7 @@ async fn published_password(
     Ok(own.and_then(|own| secret::text(&own, "password")))
 }
 
-/// Sets something on every running instance. Returns whether all have it.
+/// Applies settings to every running instance. Returns whether all succeeded.
 async fn configure_all(runtime: &KubernetesRuntime, settings: &[(String, String)]) -> bool {
     let access = runtime.access();
     let addresses = runtime

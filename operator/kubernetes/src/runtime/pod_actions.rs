@@ -40,7 +40,7 @@ impl PodActions<'_> {
                     let (kind, name) = ("Pod", instance.name.to_string());
                     return Err(Error::Goes { kind, name });
                 }
-                tracing::warn!(instance = %instance.name, "its node is gone: the old pod is given up");
+                tracing::warn!(instance = %instance.name, "the node is gone, force-deleting the old pod");
                 self.delete(&pod, Some(0)).await?;
             } else if has_ended(&pod) {
                 self.delete(&pod, Some(0)).await?;
@@ -83,7 +83,7 @@ impl PodActions<'_> {
         }
     }
 
-    /// Has Kubernetes validate the next pod of an instance, so that a mistake does not cost the running one.
+    /// Validates the next pod of an instance with a dry run, so that a mistake does not cost the running pod.
     async fn check_successor(self, instance: &DesiredInstance) -> Result<(), Error> {
         let Owned { world, wanted } = self.own;
         if let Some(name) = &wanted.valid.secret_name {
@@ -112,7 +112,7 @@ impl PodActions<'_> {
         }
     }
 
-    /// Resizes a pod in place. If Kubernetes refuses, that is noted on the pod, and the next plan replaces it.
+    /// Resizes a pod in place. A refusal is recorded on the pod, and the next plan replaces it.
     pub(crate) async fn resize(self, instance: &DesiredInstance, pod: &Pod) -> Result<(), Error> {
         let Owned { world, wanted } = self.own;
         let (template, name) = (wanted.template(&instance.group), instance.name.to_string());

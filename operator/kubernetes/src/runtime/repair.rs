@@ -1,5 +1,5 @@
-//! Brings the objects of a resource back to what is wanted, whatever changed them: level based, woken by
-//! changes. Writes run side by side, and each is repeated by itself; at rest nothing is written.
+//! Repairs the objects of a resource, whatever has changed them. The task is level-triggered, and writes nothing in a
+//! steady state. Writes run concurrently and are retried independently.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,12 +23,12 @@ use crate::objects::children::{Child, KINDS, children, for_remotes};
 use crate::ownership;
 use crate::write::failures::{Part, Target};
 
-/// Looked at again after this long when nothing woke it.
+/// Interval between checks without a notification.
 const IDLE: Duration = Duration::from_mins(5);
-/// A write that takes longer is given up, and tried again.
+/// Timeout of a write, after which it is retried.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
-/// The other services follow `-rw` after this: nodes take changes of services into their rules at once, but
-/// not more often than once a second, and the first one shall be that which clients wait for.
+/// Delay of other Services after `-rw`. Nodes apply the first change of a Service immediately and later ones at most
+/// once a second, so the change that clients wait for must come first.
 const HEAD_START: Duration = Duration::from_millis(100);
 
 /// Name suffixes of the objects that only some specifications have.
@@ -42,7 +42,7 @@ const OPTIONAL_SUFFIXES: [&str; 7] = [
     "-duplication",
 ];
 
-/// Keeps the objects of one resource.
+/// The task that repairs the objects of one resource.
 #[derive(Debug)]
 pub struct Keeper {
     runtime: Arc<KubernetesRuntime>,
@@ -61,7 +61,7 @@ enum Write {
 }
 
 impl Keeper {
-    /// A keeper that is woken by `changed`.
+    /// Creates a task that `changed` wakes.
     pub fn new(
         runtime: Arc<KubernetesRuntime>,
         announcer: Announcer,
@@ -76,7 +76,7 @@ impl Keeper {
         }
     }
 
-    /// Keeps them until the future is dropped.
+    /// Repairs objects until the future is dropped.
     pub async fn run(mut self) {
         loop {
             let next = self.begin_due();
@@ -95,7 +95,7 @@ impl Keeper {
         }
     }
 
-    /// Begins every write that is due and does not rest after the one before. Returns when to look again.
+    /// Starts all pending writes that are not in backoff. Returns the time of the next check.
     fn begin_due(&mut self) -> Instant {
         let mut next = Instant::now() + IDLE;
         let wanted = self.runtime.wanted();
@@ -202,8 +202,8 @@ impl Keeper {
         found
     }
 
-    /// Whether an object that is not wanted may be deleted. Without an owner reference it could be a user's copy of
-    /// one of ours, so it also needs a name that the operator gives.
+    /// Whether an object that is not desired may be deleted. Without an owner reference it could be a user's copy of a
+    /// managed object, so its name must also be one that the operator uses.
     fn is_deletable(&self, kind: &str, live: &ObjectMeta, wanted: &Wanted) -> bool {
         let name = live.name.as_deref().unwrap_or_default();
         let has_own_name = || {
@@ -217,7 +217,7 @@ impl Keeper {
     }
 }
 
-/// A write under way.
+/// A running write.
 struct Task {
     runtime: Arc<KubernetesRuntime>,
     announcer: Announcer,

@@ -1,4 +1,4 @@
-//! Failover reports as keys of one `ConfigMap`, the latest twenty. The latest failure is always among them.
+//! Stores the latest 20 failover reports as keys of a `ConfigMap`. The latest failure is always among them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,13 +18,13 @@ use crate::write::failures::{Part, Target};
 
 /// Number of reports to keep.
 const KEPT: usize = 20;
-/// A write that failed rests for this long at least.
+/// Minimum delay before a failed write is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Reports to write, by name.
 type Pending = Arc<Mutex<BTreeMap<String, FailoverReport>>>;
 
-/// Callback for each report that is opened or closed.
+/// Called when a report is opened (`false`) or closed (`true`).
 pub type OnReport = Arc<dyn Fn(&FailoverReport, bool) + Send + Sync>;
 
 /// Stores reports in a `ConfigMap`, from a background task.
@@ -45,7 +45,7 @@ impl std::fmt::Debug for ReportMap {
 }
 
 impl ReportMap {
-    /// The reports of a resource: where to put them, the latest, and the task that writes.
+    /// Reads the stored reports. Returns the store, the latest reports, and the task that writes new ones.
     pub async fn open(
         runtime: Arc<KubernetesRuntime>,
         told: OnReport,
@@ -58,7 +58,7 @@ impl ReportMap {
         };
         let data = match runtime.writes().read(&runtime.wanted(), &target).await {
             Ok(found) => found.map(|map| data(&map)).unwrap_or_default(),
-            // The status says so; reports wait until the name is free.
+            // The status reports the conflict, and reports are queued until the name is free.
             Err(Error::NameTaken { .. } | Error::FormerObject { .. }) => BTreeMap::new(),
             Err(error) => return Err(error),
         };

@@ -26,7 +26,7 @@ pub(crate) struct Replacement {
     pub(crate) annotations: BTreeMap<String, String>,
 }
 
-/// A value as it was read last.
+/// The value in a Secret, as last read.
 #[derive(Debug, Default)]
 pub(crate) struct SecretValue {
     /// The latest usable value. It stays while the Secret is missing.
@@ -131,7 +131,7 @@ pub(crate) fn target(name: &str) -> Target {
     }
 }
 
-/// Restores the value and the metadata of a Secret, if it is the resource's own.
+/// Restores the value and the metadata of a Secret that the resource owns.
 async fn repair(
     wanted: &Wanted,
     writes: &Writes,

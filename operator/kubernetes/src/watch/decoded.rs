@@ -1,4 +1,4 @@
-//! Decodes watched objects one by one, so that a value which the API server accepts and our types do not harms only
+//! Decodes watched objects individually, so that a value which the API server accepts but our types reject affects only
 //! its own object. Pure.
 
 use std::borrow::Cow;

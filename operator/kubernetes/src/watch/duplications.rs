@@ -1,5 +1,4 @@
-//! The `Duplication` objects of all namespaces, between their watch and the controllers of their
-//! sources.
+//! Passes the `Duplication` objects from their watch to the controllers of their sources.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,7 +13,7 @@ use tokio::task::JoinSet;
 
 use crate::cache::store::Key;
 
-/// One object, and the tasks that publish its status and events. They end with this value.
+/// One object and the tasks that publish its status and events. Dropping the value aborts them.
 #[derive(Debug)]
 pub struct Watched {
     /// The object with the status of the latest plan, which the API server may not have yet. Only
@@ -24,7 +23,6 @@ pub struct Watched {
     pub announcer: Announcer,
     /// Why the object cannot be decoded completely. It is not applied then, and its remote is not removed.
     pub problem: Option<String>,
-    /// The tasks.
     pub tasks: JoinSet<()>,
 }
 

@@ -1,7 +1,7 @@
 //! Decides from the state of its watches whether the operator can work.
 //!
-//! It cannot if no namespace is left in which it could carry out a failover. A smaller failure must not make it give
-//! up the Lease, because the other operators probably share it.
+//! The operator cannot work if there is no namespace in which it could carry out a failover. A smaller failure must not
+//! cost it the Lease, because the other operators probably have the same problem.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,7 +14,7 @@ use tandem_operator_core::error::chain;
 const GRACE: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The reason why the operator needs a watch.
+/// The purpose of a watch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Need {
     /// It only affects the status.

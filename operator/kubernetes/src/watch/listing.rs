@@ -8,7 +8,7 @@ use tokio::sync::watch;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Listing {
     Pending,
-    /// The API server refuses it: the namespace is gone, or the rights in it.
+    /// The API server rejects the list: the namespace or the permission is missing.
     Refused,
     Done,
 }
@@ -20,7 +20,7 @@ pub(crate) struct Listings {
 }
 
 impl Listings {
-    /// Adds a list; its stream says how far it is.
+    /// Registers a list, and returns the sender for its progress.
     pub(crate) fn add(&self, namespace: Option<&str>) -> watch::Sender<Listing> {
         let (sender, receiver) = watch::channel(Listing::Pending);
         let mut all = self.all.write().unwrap_or_else(PoisonError::into_inner);
@@ -49,7 +49,7 @@ impl Listings {
         }
     }
 
-    /// Waits until everything in a namespace was listed.
+    /// Waits until all lists of a namespace are complete.
     pub(crate) async fn complete(&self, namespace: &str) {
         for mut list in self.of(Some(namespace)) {
             if list.wait_for(|list| *list == Listing::Done).await.is_err() {
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_namespace_that_cannot_be_listed_holds_up_no_other() {
+    fn a_namespace_that_cannot_be_listed_blocks_no_other() {
         let listings = Listings::default();
         let (gone, here) = (listings.add(Some("gone")), listings.add(Some("here")));
         here.send_replace(Listing::Done);

@@ -1,7 +1,7 @@
 //! The watches that fill the caches: one stream per kind and namespace, however many resources there are.
 //!
-//! Objects are selected by labels, which users can change. An object that is no longer selected is looked up by its
-//! name: while it exists it stays in its cache, and the missing label shows there as a difference.
+//! Watches select objects by labels, which users can change. An object that leaves the selection is fetched by name.
+//! While it exists it stays in the cache, so that the missing label is repaired.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Debug;
@@ -31,14 +31,14 @@ use crate::cache::store::{Cache, Key};
 use crate::names::FIELD_OWNER;
 use crate::objects::children::KINDS;
 
-/// The watching tasks; they end with this value.
+/// The watch tasks. Dropping the value aborts them.
 #[derive(Debug, Default)]
 pub struct Watching {
     tasks: JoinSet<()>,
 }
 
 impl Watching {
-    /// Ends all watches.
+    /// Aborts all watches.
     pub fn stop(&mut self) {
         self.tasks.abort_all();
     }
@@ -126,12 +126,11 @@ fn usable<K: Resource>(client: &Client, kind: &str, event: Event<Decoded<K>>) ->
 /// Finds the cache of a kind.
 type CacheOf<K> = for<'a> fn(&'a World, &'static str) -> Option<&'a Cache<K>>;
 
-/// One kind that is watched, in one namespace or in all.
+/// The watch of one kind, in one namespace or in all.
 struct Watched<K> {
     world: Arc<World>,
     namespace: Option<String>,
     api: fn(&World, Option<&str>, &'static str) -> Api<Decoded<K>>,
-    /// Name of the kind.
     kind: &'static str,
     cache: CacheOf<K>,
     wakes: Wakes,
@@ -139,7 +138,7 @@ struct Watched<K> {
 }
 
 impl World {
-    /// Begins to watch.
+    /// Starts all watches for `scope`.
     pub fn watch(self: &Arc<Self>, scope: &Scope) -> Watching {
         let mut watching = Watching::default();
         for namespace in scope.streams() {
@@ -173,12 +172,12 @@ impl World {
         watching
     }
 
-    /// Waits until everything in a namespace was listed once.
+    /// Waits until the initial lists of a namespace are complete.
     pub async fn listed(&self, namespace: &str) {
         self.listings.complete(namespace).await;
     }
 
-    /// Waits until everything that can be listed was listed once.
+    /// Waits until every initial list is complete or rejected.
     pub async fn settled(&self) {
         self.listings.settled().await;
     }
@@ -303,7 +302,7 @@ where
         }
     }
 
-    /// An object that the labels do not select any more: it is gone, or its labels are.
+    /// Handles an object that has left the label selection: it was either deleted or relabelled.
     async fn not_selected(&self, cache: &Cache<K>, key: &Key, object: &K) {
         let is_same = |now: &K| now.meta().uid == object.meta().uid;
         let now = if object.meta().deletion_timestamp.is_some() {
@@ -325,7 +324,7 @@ where
     }
 }
 
-/// Whether the API server has the right to say no: trying again at once changes nothing.
+/// Whether the API server rejected the watch, so that an immediate retry would fail too.
 fn is_refused(error: &watcher::Error) -> bool {
     match error {
         watcher::Error::InitialListFailed(kube::Error::Api(status))

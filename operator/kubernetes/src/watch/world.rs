@@ -36,7 +36,7 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// One entry per stream: a namespace, or `None` for all of them at once.
+    /// Returns one entry per watch stream: a namespace, or `None` for all namespaces.
     pub fn streams(&self) -> Vec<Option<String>> {
         if self.namespaces.is_empty() {
             vec![None]
@@ -49,13 +49,13 @@ impl Scope {
 /// Notifications of changes to the objects of a resource.
 #[derive(Debug, Clone)]
 pub struct Listener {
-    /// Woken by what a plan is made from: pods, volumes, claims, nodes.
+    /// Notified of changes to the inputs of a plan: pods, volumes, claims and nodes.
     pub changed: Arc<Notify>,
-    /// Woken by what is kept beside the pods.
+    /// Notified of changes to objects that may need a repair.
     pub kept: Arc<Notify>,
-    /// Woken by the password and the certificate.
+    /// Notified of changes to `secrets`.
     pub password: Arc<Notify>,
-    /// The Secrets that hold them.
+    /// Names of the Secrets with the passwords and the certificate.
     pub secrets: Vec<String>,
 }
 
@@ -74,17 +74,15 @@ const POD_STARTS: usize = 16;
 
 /// The operator's view of the cluster.
 pub struct World {
-    /// The way to the API server.
     pub client: Client,
     pub pods: Cache<Pod>,
-    /// Volume claims of ours.
+    /// Managed volume claims.
     pub volumes: Cache<PersistentVolumeClaim>,
     pub leases: Cache<Lease>,
     /// Endpoints of the managed Services.
     pub slices: Cache<EndpointSlice>,
     /// All other managed objects, by kind.
     pub children: BTreeMap<&'static str, Cache<DynamicObject>>,
-    /// The `Duplication` objects.
     pub duplications: Duplications,
     /// State of the watches.
     pub health: Arc<Health>,
@@ -128,7 +126,7 @@ impl World {
         })
     }
 
-    /// Wakes `listener` whenever something of the resource of this kind changes.
+    /// Registers the listener for the objects of a resource.
     pub fn listen(&self, key: &Key, kind: &'static str, listener: Listener) {
         let mut listeners = self
             .listeners
@@ -140,7 +138,7 @@ impl World {
             .insert(kind, listener);
     }
 
-    /// Takes the names of the Secrets whose changes wake the listener of a resource.
+    /// Sets the names of the Secrets whose changes notify the listener of a resource.
     pub fn name_secrets(&self, key: &Key, kind: &str, secrets: Vec<String>) {
         let mut listeners = self
             .listeners
@@ -203,7 +201,7 @@ impl World {
         }
     }
 
-    /// Takes the answer to an own write, so that nothing is planned from what was there before.
+    /// Caches the response to a write, to avoid planning from stale data.
     pub(crate) fn learn(&self, key: &Key, kind: &str, object: DynamicObject) {
         fn put<K>(cache: &Cache<K>, key: &Key, object: DynamicObject)
         where
@@ -212,7 +210,7 @@ impl World {
             let value = serde_json::to_value(object).unwrap_or_default();
             match serde_json::from_value(value) {
                 Ok(object) => drop(cache.put(key, object)),
-                Err(error) => tracing::error!(%error, "an answer of the API server does not parse"),
+                Err(error) => tracing::error!(%error, "failed to parse a response of the API server"),
             }
         }
         match kind {
@@ -241,7 +239,7 @@ impl World {
         }
     }
 
-    /// Returns the state of a node. `None` when nodes cannot be seen; `Some(None)` when it does not exist.
+    /// Returns the state of a node: `None` if nodes cannot be listed, `Some(None)` if it does not exist.
     pub fn node(&self, name: &str) -> Option<Option<NodeView>> {
         let node = self.nodes.get()?.get(&ObjectRef::new(name));
         Some(node.as_deref().map(NodeView::of))
@@ -282,7 +280,7 @@ impl World {
         }
     }
 
-    /// An API of `namespace`, or of all of them.
+    /// Returns the API of `K` in `namespace`, or in all namespaces.
     pub fn api<K>(&self, namespace: Option<&str>) -> Api<K>
     where
         K: Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>,

@@ -1,4 +1,4 @@
-//! Writes that fail: how long each object rests before the next try, and what the status says of it.
+//! Tracks failed writes: the backoff of each object, and the problems that the status reports.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,11 +11,11 @@ use crate::error::{Error, sentence};
 /// The part of an object that a write changes. Parts are retried independently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
-    /// All that the specification says of it.
+    /// All fields that the operator manages.
     Whole,
     /// Labels, annotations and owner.
     Metadata,
-    /// The pod that a service points at.
+    /// The selector of a Service.
     Selector,
     /// Size of a volume.
     Size,
@@ -26,7 +26,6 @@ pub enum Part {
 /// The target of a write.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Target {
-    /// Kind of the object.
     pub kind: &'static str,
     pub name: String,
     pub part: Part,
@@ -39,7 +38,7 @@ impl fmt::Display for Target {
 }
 
 impl Target {
-    /// Longest rest between two tries. Clients wait for a selector, and drains for a label.
+    /// Returns the longest backoff. It is short for selectors and labels, because clients and drains wait for them.
     fn backoff_max(&self) -> Duration {
         match self.part {
             Part::Metadata | Part::Selector => Duration::from_secs(1),
@@ -48,11 +47,11 @@ impl Target {
     }
 }
 
-/// Rest after a first failure; doubled with each that follows.
+/// Backoff after the first failure. It doubles with each further one.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// Consecutive successful writes without backoff. More than this means that another controller keeps reverting them.
 const WITHOUT_BACKOFF: u32 = 30;
-/// Writes of a target follow each other when no more than this lies between them.
+/// Writes of a target count as consecutive if they are at most this far apart.
 const MEMORY: Duration = Duration::from_mins(1);
 /// Consecutive failures after which the status reports them.
 const REPORT_AFTER: u32 = 6;
@@ -66,15 +65,15 @@ pub struct Failures {
 #[derive(Debug)]
 struct Latest {
     at: Instant,
-    /// Writes in a row.
+    /// Consecutive writes.
     count: u32,
-    /// The latest of them that failed in a row.
+    /// Consecutive failures at the end of those writes.
     failures: u32,
     error: Option<Obstacle>,
 }
 
 impl Failures {
-    /// Notes the outcome of a write.
+    /// Records the outcome of a write.
     pub fn note(&mut self, target: Target, outcome: Result<(), &Error>, now: Instant) {
         self.latest.retain(|_, latest| now - latest.at < MEMORY);
         let error = outcome.err().map(|error| obstacle(&target, error));
@@ -176,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_rests_longer_with_each_failure_up_to_its_bound() {
+    fn the_backoff_doubles_with_each_failure_up_to_a_limit() {
         let begun = Instant::now();
         let selector = target("Service", "dm-rw", Part::Selector);
         let whole = target("Service", "dm-rw", Part::Whole);
@@ -194,7 +193,7 @@ mod tests {
         assert_eq!(
             failures.backoff_until(&whole, begun),
             None,
-            "each part by itself"
+            "parts are independent"
         );
         for _ in 0..40 {
             failures.note(selector.clone(), failed, begun);
@@ -215,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_undone_again_and_again_is_written_ever_more_slowly() {
+    fn an_object_that_is_reverted_repeatedly_is_written_more_slowly() {
         let begun = Instant::now();
         let budget = target("PodDisruptionBudget", "dm-primary", Part::Whole);
         let mut failures = Failures::default();
@@ -239,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_taken_name_is_reported_at_once_and_other_failures_when_they_last() {
+    fn a_name_conflict_is_reported_at_once_and_other_failures_if_they_persist() {
         let now = Instant::now();
         let mut failures = Failures::default();
         failures.note(
@@ -268,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn what_keeps_clients_from_the_writer_says_so() {
+    fn a_name_conflict_of_the_rw_service_cuts_off_clients() {
         let now = Instant::now();
         let mut failures = Failures::default();
         failures.note(

@@ -1,5 +1,5 @@
-//! Every write of an object that belongs to a resource passes here: what is not the resource's own is left
-//! alone, whatever its name, and the outcome is noted for back-off and status.
+//! All writes to the objects of a resource. Objects of other owners are never changed, and each outcome is recorded for
+//! the backoff and the status.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -19,7 +19,7 @@ use crate::ownership;
 use crate::patch::is_merged;
 use crate::watch::world::World;
 
-/// The writes of one resource.
+/// Writes the objects of one resource.
 #[derive(Debug)]
 pub struct Writes {
     world: Arc<World>,
@@ -48,7 +48,7 @@ impl Writes {
         self.failures().obstacles(Instant::now())
     }
 
-    /// Notes an outcome, and passes it on.
+    /// Records an outcome and returns it.
     pub fn noted<T>(&self, target: &Target, outcome: Result<T, Error>) -> Result<T, Error> {
         let told = outcome.as_ref().map(drop);
         self.failures().note(target.clone(), told, Instant::now());
@@ -60,7 +60,7 @@ impl Writes {
         self.world.api_of(&kind, Some(&wanted.key.namespace))
     }
 
-    /// Reads an object as it is now. `None` when there is none.
+    /// Reads an object from the API server. Returns `None` if it does not exist.
     ///
     /// # Errors
     /// Fails if the request fails or the object has another owner.
@@ -81,7 +81,7 @@ impl Writes {
         Ok(found)
     }
 
-    /// Makes an object, unless the resource has it already.
+    /// Creates an object, unless the resource already owns one of that name.
     pub async fn create(
         &self,
         wanted: &Wanted,
@@ -116,7 +116,7 @@ impl Writes {
         }
     }
 
-    /// Merges a change into the object that was seen as `live`, and into no later one of its name.
+    /// Applies a merge patch to the object `live`, but never to a successor with the same name.
     pub async fn merge(
         &self,
         wanted: &Wanted,
@@ -153,7 +153,7 @@ impl Writes {
             Ok(object) => {
                 let stored = serde_json::to_value(&object).unwrap_or_default();
                 self.world.learn(&wanted.key, target.kind, object);
-                // The API server writes sizes in another way.
+                // The API server normalises quantities, so sizes cannot be compared as text.
                 if target.part != Part::Size && !is_merged(&change, Some(&stored)) {
                     let (kind, name) = (target.kind, target.name.clone());
                     return Err(Error::ChangedBack { kind, name });
@@ -183,8 +183,8 @@ impl Writes {
         is_there.then_some(()).ok_or(Error::ResourceGone)
     }
 
-    /// Deletes the object that was seen as `live`, and no later one of its name. A pod ends within
-    /// `grace_seconds`, by default within those of its specification.
+    /// Deletes the object `live`, but never a successor with the same name. `grace_seconds` overrides the termination
+    /// grace period of a pod.
     pub async fn delete(
         &self,
         wanted: &Wanted,
@@ -226,7 +226,7 @@ impl Writes {
                 }
                 Ok(())
             }
-            // Gone, or another one by now.
+            // The object is already deleted or replaced.
             Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => {
                 Ok(())
             }

@@ -1,4 +1,4 @@
-//! Compare-and-swap of claims against an API server that answers as it does.
+//! Compare-and-swap of claims against the in-memory API server.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use serde_json::json;
@@ -49,7 +49,7 @@ async fn try_swap(
 }
 
 #[tokio::test]
-async fn of_two_claims_on_the_same_record_one_is_refused() {
+async fn only_one_of_two_competing_claims_succeeds() {
     let server = Server::new();
     assert_eq!(swap(&server, None, claim(1, "dm-a-0")).await, Claimed::Yes);
     assert_eq!(
@@ -72,7 +72,7 @@ async fn of_two_claims_on_the_same_record_one_is_refused() {
 }
 
 #[tokio::test]
-async fn what_changes_between_read_and_write_refuses_the_claim() {
+async fn a_change_between_read_and_write_is_a_conflict() {
     let server = Server::new();
     assert_eq!(swap(&server, None, claim(1, "dm-a-0")).await, Claimed::Yes);
     let somebody = server.clone();
@@ -90,7 +90,7 @@ async fn what_changes_between_read_and_write_refuses_the_claim() {
 }
 
 #[tokio::test]
-async fn a_claim_that_is_gone_is_not_the_expected_one() {
+async fn a_deleted_claim_is_a_conflict() {
     let server = Server::new();
     let expected = Some(claim(1, "dm-a-0"));
     assert_eq!(
@@ -99,7 +99,7 @@ async fn a_claim_that_is_gone_is_not_the_expected_one() {
     );
 }
 
-/// Programs elect their leaders by Leases that are named like them.
+/// Other programs use Leases with their own names for leader election.
 #[tokio::test]
 async fn a_foreign_lease_is_neither_read_nor_written() {
     let server = Server::new();

@@ -85,7 +85,7 @@ async fn a_double_master_of_the_same_name_keeps_its_objects() {
         };
         tokio::select! {
             () = dispatch::<HubCluster>(shared, scope) => panic!("the controllers ended"),
-            () = server.wait("the second resource says whose the name is", is_reported) => {}
+            () = server.wait("the second resource reports the owner of the name", is_reported) => {}
         }
         assert_eq!(server.names("pods"), pods);
         assert_eq!(server.names("persistentvolumeclaims").len(), pods.len());
@@ -103,7 +103,7 @@ async fn a_double_master_of_the_same_name_keeps_its_objects() {
 
 /// The Duplications are never listed here, as if their definition were missing.
 #[tokio::test]
-async fn an_external_member_has_no_pods_but_a_way_to_the_hub() {
+async fn an_external_member_has_no_pods_and_the_hub_is_exposed() {
     let server = Server::new();
     let mut spec = spec();
     spec["members"][0]["external"] = json!({"secretName": "east"});

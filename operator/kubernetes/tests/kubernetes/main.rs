@@ -1,10 +1,10 @@
-//! The Kubernetes runtime without a cluster: what is built from a specification, and what becomes of it on
-//! an API server in memory.
+//! Tests of the Kubernetes runtime without a cluster: the objects built from a specification, and the controllers
+//! against an in-memory API server.
 
 #![expect(
     clippy::unwrap_used,
     clippy::panic,
-    reason = "helpers of a test fail the test"
+    reason = "a failed setup fails the test"
 )]
 
 mod adoption;
@@ -37,7 +37,7 @@ fn object(spec: &serde_json::Value) -> DoubleMaster {
     object
 }
 
-/// Reads the wanted state from a specification.
+/// Returns the desired state for a specification.
 fn wanted(spec: &serde_json::Value) -> Wanted {
     Wanted::read(&object(spec), "tandem:operator").unwrap().1
 }

@@ -1,4 +1,4 @@
-//! Builders.
+//! The builders of pods, volumes and the other objects.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +36,7 @@ fn the_pod_of_an_empty_specification_is_restricted_and_spread() {
 }
 
 #[test]
-fn what_a_person_says_of_pods_is_in_them() {
+fn pod_settings_of_the_specification_reach_the_pod() {
     let wanted = wanted(&json!({
         "image": "tandem:7", "imagePullPolicy": "Never",
         "resources": {"limits": {"memory": "1Gi"}},
@@ -82,7 +82,7 @@ fn what_a_person_says_of_pods_is_in_them() {
 }
 
 #[test]
-fn a_resource_that_is_new_has_a_password_and_a_secret_for_its_links() {
+fn a_new_resource_has_a_password_and_a_link_secret() {
     let variables = |spec: Value, is_secured: &str| {
         let mut object = super::object(&spec);
         let annotation = (labels::SECURED.to_string(), is_secured.to_string());
@@ -113,7 +113,7 @@ fn a_resource_that_is_new_has_a_password_and_a_secret_for_its_links() {
 }
 
 #[test]
-fn a_pod_requests_what_has_neither_a_request_nor_a_limit() {
+fn default_requests_apply_without_a_request_or_a_limit() {
     let resources = |spec: Value| {
         let wanted = wanted(&spec);
         let pod = json!(pod(&wanted, &instance(&wanted, "dm-a-0")));
@@ -174,8 +174,8 @@ fn the_secret_with_users_is_the_acl_file_of_new_pods() {
     assert_eq!(container["volumeMounts"][2], mount);
 }
 
-/// The revisions of pods that earlier releases made. A line that changes here restarts every pod of
-/// every user whose specification is like it, when the operator is upgraded: never change one.
+/// Pins the revisions of pods from earlier releases. Never change a line of the snapshot: an operator upgrade would
+/// then restart every pod with a similar specification.
 #[test]
 fn an_upgrade_of_the_operator_restarts_nothing() {
     let cases = [
@@ -213,7 +213,7 @@ fn an_upgrade_of_the_operator_restarts_nothing() {
 }
 
 #[test]
-fn only_what_needs_another_pod_makes_another_revision() {
+fn the_revision_changes_only_with_settings_that_need_a_new_pod() {
     let plain = revision(&wanted(&json!({})));
     for same in [
         json!({"replicasPerMaster": 3}),
@@ -238,7 +238,7 @@ fn only_what_needs_another_pod_makes_another_revision() {
 }
 
 #[test]
-fn objects_beside_the_pods() {
+fn the_other_objects_match_their_snapshot() {
     let wanted = wanted(&json!({"config": {"maxmemory": "1gb"},
         "services": {"rw": {"type": "LoadBalancer", "annotations": {"lb": "x"}}}}));
     let all: Vec<Value> = children::children(&wanted)
@@ -249,7 +249,7 @@ fn objects_beside_the_pods() {
 }
 
 #[test]
-fn without_replicas_one_of_two_may_go() {
+fn without_replicas_one_of_two_primaries_may_be_evicted() {
     let budgets = |replicas: u8| -> Vec<(String, Value)> {
         children::children(&wanted(&json!({"replicasPerMaster": replicas})))
             .into_iter()
@@ -271,7 +271,7 @@ fn without_replicas_one_of_two_may_go() {
 }
 
 #[test]
-fn a_volume_says_whose_data_it_holds_and_stays_unless_told_otherwise() {
+fn a_volume_identifies_its_data_and_is_retained_by_default() {
     let retained = wanted(&json!({"storage": {"size": "3Gi", "className": "fast"}}));
     let claim = volume(&retained, &instance(&retained, "dm-b-0"), "3Gi".into());
     expect![[r#"
@@ -312,7 +312,7 @@ fn yaml_without_kind(value: &impl serde::Serialize) -> String {
     yaml(&value)
 }
 
-/// All names of up to three parts that the API server admits, from parts that the operator uses itself.
+/// Returns all valid resource names of up to three parts, built from words that the operator uses in names.
 fn admitted_names() -> Vec<String> {
     let parts = [
         "dm",
@@ -349,7 +349,7 @@ fn admitted_names() -> Vec<String> {
 }
 
 #[test]
-fn no_two_resources_need_an_object_of_one_name() {
+fn object_names_of_different_resources_never_collide() {
     let mut owners: BTreeMap<(&str, String), String> = BTreeMap::new();
     let resources = admitted_names();
     assert!(resources.len() > 500);

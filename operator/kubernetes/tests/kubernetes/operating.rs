@@ -1,4 +1,4 @@
-//! The whole operator on the API server in memory: secrets of resources, and the loss of the leader Lease.
+//! The whole operator against the in-memory API server: secrets of resources, and the loss of the leader Lease.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ pub(crate) async fn with_operator<T>(server: &Server, story: impl AsyncFnOnce(&M
         () = Box::pin(manage(Some(&candidate), &shared, &scope, &kinds)) => panic!("the operator has ended"),
         outcome = story(&metrics) => outcome,
     };
-    // The next operator need not wait for it to expire.
+    // Spare the next operator the wait for its expiry.
     server.delete("leases", "leader");
     outcome
 }
@@ -67,7 +67,7 @@ fn pod_of(is_secured: bool) -> Value {
     json!(pod(&wanted, &instance.unwrap()))
 }
 
-/// Returns the decision about a resource without the annotation, of which this object is left.
+/// Returns the value of the `secured` annotation that the operator gives a resource whose only object is `left`.
 async fn decision(plural: &str, name: &str, left: Value) -> Value {
     let server = Server::new();
     server.put(plural, name, left);

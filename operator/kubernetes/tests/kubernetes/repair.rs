@@ -1,5 +1,4 @@
-//! Objects of a resource come back to what is wanted, whatever is done to them; those of others are never
-//! touched.
+//! Changed or deleted objects of a resource are repaired, and objects of other owners are never touched.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +22,7 @@ use tokio::task::JoinHandle;
 use super::server::Server;
 use super::wanted;
 
-/// A resource whose objects are kept on a server.
+/// The runtime and the repair task of one resource, connected to an in-memory API server.
 struct Kept {
     runtime: Arc<KubernetesRuntime>,
     keeper: JoinHandle<()>,
@@ -66,7 +65,7 @@ impl Kept {
         }
     }
 
-    /// A round whose plan has dm-a-0 as the writer.
+    /// Applies a plan with `dm-a-0` as the writer.
     async fn round(&self) {
         let primary = name("dm-a-0");
         let services = ["rw", "ro", "a"].map(|suffix| {
@@ -101,7 +100,7 @@ impl Kept {
         self.runtime.arrange(arrangement).await.unwrap();
     }
 
-    /// Makes rounds until something holds.
+    /// Reapplies the plan until `holds` is true.
     async fn wait(&self, server: &Server, what: &str, holds: impl Fn(&Server) -> bool) {
         let holds = |server: &Server| {
             self.round().now_or_never().unwrap();
@@ -141,7 +140,7 @@ const CHILDREN: [(&str, &str); 11] = [
     ("pods", "dm-a-0"),
 ];
 
-/// A resource with one pod, everything in place.
+/// Returns a resource with one pod and all its objects.
 async fn settled(server: &Server) -> Kept {
     let kept = Kept::on(
         server,
@@ -163,11 +162,11 @@ async fn settled(server: &Server) -> Kept {
             role.is_some_and(|it| it["metadata"]["labels"]["tandem.dev/role"] == "primary");
         all && pointed("dm-rw") && pointed("dm-a") && has_role
     };
-    kept.wait(server, "all is in place", is_pointed).await;
+    kept.wait(server, "all objects are up to date", is_pointed).await;
     kept
 }
 
-/// Every change of one field of an object: taken away, and another value in its place.
+/// Returns a patch for each way to remove or replace one field of an object.
 fn disturbances(object: &Value) -> Vec<Value> {
     let mut changes = Vec::new();
     for part in ["labels", "annotations"] {
@@ -199,7 +198,7 @@ fn disturbances(object: &Value) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn whatever_is_changed_of_an_owned_object_comes_back() {
+async fn every_change_to_an_owned_object_is_reverted() {
     let server = Server::new();
     let kept = settled(&server).await;
     for (plural, name) in CHILDREN {
@@ -222,7 +221,7 @@ async fn whatever_is_changed_of_an_owned_object_comes_back() {
 }
 
 #[tokio::test]
-async fn an_owned_object_that_is_deleted_is_made_again() {
+async fn a_deleted_object_is_recreated() {
     let server = Server::new();
     let kept = settled(&server).await;
     for (plural, name) in CHILDREN.into_iter().filter(|(plural, _)| *plural != "pods") {
@@ -238,7 +237,7 @@ async fn an_owned_object_that_is_deleted_is_made_again() {
     }
 }
 
-/// Objects of a program `dm` that has nothing to do with the resource `dm`.
+/// Returns objects of an unrelated application that is also called `dm`.
 fn strangers() -> Vec<(&'static str, &'static str, Value)> {
     let owner = json!([{"apiVersion": "apps/v1", "kind": "Deployment", "name": "dm", "uid": "w",
         "controller": true}]);
@@ -286,14 +285,14 @@ async fn foreign_objects_are_reported_and_never_touched() {
     };
     let before = stand(&server);
     let kept = Kept::on(&server, wanted(&json!({}))).await;
-    // The rest works: the pod is made, and `-rw` leads to it.
+    // Everything else works: the pod is created, and `-rw` selects it.
     kept.start("dm-a-0").await.unwrap();
     let leads = |server: &Server| {
         let rw = server.get("services", "dm-rw");
         rw.is_some_and(|rw| rw["spec"]["selector"]["tandem.dev/pod"] == "dm-a-0")
             && kept.told(ObstacleKind::NameTaken).len() >= 5
     };
-    kept.wait(&server, "-rw leads to the pod", leads).await;
+    kept.wait(&server, "-rw selects the pod", leads).await;
     let told = kept.told(ObstacleKind::NameTaken).join("\n");
     for wanted in [
         "Service `dm` was not made by the operator, and is left alone. Delete or rename it",
@@ -311,7 +310,7 @@ async fn foreign_objects_are_reported_and_never_touched() {
         let service = server.get("services", "dm-a");
         service.is_some_and(|it| it["spec"]["selector"]["tandem.dev/pod"] == "dm-a-0")
     };
-    kept.wait(&server, "the name is free and taken", is_ours)
+    kept.wait(&server, "the operator uses the freed name", is_ours)
         .await;
     assert!(
         !kept
@@ -322,7 +321,7 @@ async fn foreign_objects_are_reported_and_never_touched() {
 }
 
 #[tokio::test]
-async fn a_pod_is_not_made_with_what_belongs_to_others() {
+async fn a_pod_is_not_created_with_foreign_objects() {
     for (plural, name) in [
         ("configmaps", "dm-config"),
         ("persistentvolumeclaims", "data-dm-a-0"),
@@ -353,7 +352,7 @@ async fn a_pod_is_not_made_with_what_belongs_to_others() {
 }
 
 #[tokio::test]
-async fn a_pod_that_lost_its_labels_is_not_taken_for_gone() {
+async fn a_pod_without_its_labels_does_not_count_as_deleted() {
     let server = Server::new();
     let kept = settled(&server).await;
     let before = server.get("pods", "dm-a-0").unwrap();
@@ -366,7 +365,7 @@ async fn a_pod_that_lost_its_labels_is_not_taken_for_gone() {
 }
 
 #[tokio::test]
-async fn a_service_that_cannot_be_written_is_reported_and_holds_up_nothing() {
+async fn a_service_that_cannot_be_written_is_reported_and_blocks_no_other() {
     let server = Server::new();
     let kept = settled(&server).await;
     server.refuse(|call| (call.verb == "PATCH" && call.name == "dm-rw").then_some(500));
@@ -384,7 +383,7 @@ async fn a_service_that_cannot_be_written_is_reported_and_holds_up_nothing() {
         let other = server.get("services", "dm-a").unwrap();
         other["spec"]["selector"]["mine"].is_null() && !kept.runtime.obstacles().is_empty()
     };
-    kept.wait(&server, "the other service is mended", is_reported)
+    kept.wait(&server, "the other service is repaired", is_reported)
         .await;
     let [told] = &kept.runtime.obstacles()[..] else {
         panic!("{:?}", kept.runtime.obstacles());
@@ -404,11 +403,11 @@ async fn a_service_that_cannot_be_written_is_reported_and_holds_up_nothing() {
         let service = server.get("services", "dm-rw").unwrap();
         service["spec"]["selector"]["mine"].is_null() && kept.runtime.obstacles().is_empty()
     };
-    kept.wait(&server, "it is mended, too", is_mended).await;
+    kept.wait(&server, "-rw is repaired", is_mended).await;
 }
 
 #[tokio::test]
-async fn a_namespace_that_is_gone_ends_nothing_in_the_others() {
+async fn a_forbidden_namespace_does_not_block_the_others() {
     let server = Server::new();
     server.refuse(|call| (call.namespace == "gone").then_some(403));
     let world = World::new(server.client());
@@ -424,7 +423,7 @@ async fn a_namespace_that_is_gone_ends_nothing_in_the_others() {
 }
 
 #[tokio::test]
-async fn nothing_is_made_for_a_configuration_that_no_server_takes_and_what_runs_stays() {
+async fn an_invalid_configuration_creates_no_pods_and_keeps_the_running_ones() {
     let server = Server::new();
     let kept = Kept::on(&server, wanted(&json!({"config": {"maxmemry": "1gb"}}))).await;
     let refused = kept.start("dm-a-0").await.unwrap_err();
@@ -486,7 +485,7 @@ async fn nothing_is_adopted_for_a_resource_that_is_being_deleted() {
 }
 
 #[tokio::test]
-async fn a_pod_is_not_deleted_for_one_whose_secret_is_missing() {
+async fn a_pod_is_not_replaced_if_the_new_secret_is_missing() {
     let server = Server::new();
     let kept = settled(&server).await;
     kept.runtime
@@ -498,7 +497,7 @@ async fn a_pod_is_not_deleted_for_one_whose_secret_is_missing() {
 }
 
 #[tokio::test]
-async fn a_pod_is_not_deleted_for_one_that_kubernetes_finds_invalid() {
+async fn a_pod_is_not_replaced_if_the_dry_run_fails() {
     let server = Server::new();
     let kept = settled(&server).await;
     let instance = kept.runtime.wanted().instance(&name("dm-a-0")).unwrap();

@@ -1,5 +1,5 @@
-//! An API server in memory: objects with versions, merge patches, selectors and watches. It can refuse what
-//! a test wants refused.
+//! An in-memory API server with resource versions, merge patches, selectors and watches. Tests can make it reject
+//! requests.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -15,13 +15,13 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tower::BoxError;
 
-/// A thing may take this long; what is awaited takes milliseconds.
+/// Timeout of a wait. The awaited conditions normally take milliseconds.
 const LIMIT: Duration = Duration::from_secs(20);
 
 type Answer = hyper::Response<UnsyncBoxBody<Bytes, BoxError>>;
 type Refuses = Arc<dyn Fn(&Call<'_>) -> Option<u16> + Send + Sync>;
 
-/// The server; clones are the same one.
+/// A handle to the server. Clones share its state.
 #[derive(Clone)]
 pub(crate) struct Server {
     state: Arc<Mutex<State>>,
@@ -30,28 +30,25 @@ pub(crate) struct Server {
 
 struct State {
     objects: BTreeMap<Path, Value>,
-    /// Every change: where, what was there, what is there.
+    /// All changes: the path, the old object and the new object.
     log: Vec<(Path, Option<Value>, Option<Value>)>,
     refuses: Refuses,
 }
 
-/// Where an object is: namespace, kind in the plural, name.
+/// Namespace, plural of the kind, and name.
 type Path = (String, String, String);
 
 /// A request to the mock API server.
 pub(crate) struct Call<'a> {
     /// GET, POST, PATCH, PUT, DELETE; LIST and WATCH.
     pub(crate) verb: &'a str,
-    /// Where.
     pub(crate) namespace: &'a str,
-    /// Of which kind, in the plural.
     pub(crate) plural: &'a str,
-    /// Of which object; empty for many.
+    /// Empty for a collection.
     pub(crate) name: &'a str,
 }
 
 impl Server {
-    /// An empty one.
     pub(crate) fn new() -> Self {
         let state = State {
             objects: BTreeMap::new(),
@@ -64,7 +61,7 @@ impl Server {
         }
     }
 
-    /// A client of it.
+    /// Returns a client that talks to this server.
     pub(crate) fn client(&self) -> Client {
         let server = self.clone();
         let service = tower::service_fn(move |request: hyper::Request<Body>| {
@@ -78,7 +75,7 @@ impl Server {
         self.state.lock().unwrap()
     }
 
-    /// Refuses calls with the code that `refuses` gives. It is asked before each, and may change something.
+    /// Installs a hook that runs before each request and returns the status code with which to reject it, if any.
     pub(crate) fn refuse(
         &self,
         refuses: impl Fn(&Call<'_>) -> Option<u16> + Send + Sync + 'static,
@@ -86,7 +83,7 @@ impl Server {
         self.state().refuses = Arc::new(refuses);
     }
 
-    /// An object of the namespace `ns`, without version and time.
+    /// Returns an object in the namespace `ns`, without its resource version.
     pub(crate) fn get(&self, plural: &str, name: &str) -> Option<Value> {
         let path = ("ns".into(), plural.into(), name.into());
         let mut object = self.state().objects.get(&path)?.clone();
@@ -102,7 +99,7 @@ impl Server {
         of_kind.map(|path| path.2.clone()).collect()
     }
 
-    /// Makes an object in `ns`, as another client would.
+    /// Stores an object in `ns`, as another client would.
     pub(crate) fn put(&self, plural: &str, name: &str, mut object: Value) {
         object["metadata"]["name"] = json!(name);
         let path = ("ns".into(), plural.into(), name.into());
@@ -122,16 +119,16 @@ impl Server {
         self.store(("ns".into(), plural.into(), name.into()), None);
     }
 
-    /// Waits until something holds of the server.
+    /// Waits until `holds` is true.
     pub(crate) async fn wait(&self, what: &str, holds: impl Fn(&Self) -> bool) {
         let mut version = self.version.subscribe();
         let waited = tokio::time::timeout(LIMIT, async {
             while !holds(self) {
-                // Not everything that is awaited is a change here.
+                // Some conditions change without a write to this server.
                 let _ = tokio::time::timeout(Duration::from_millis(20), version.changed()).await;
             }
         });
-        assert!(waited.await.is_ok(), "not so after {LIMIT:?}: {what}");
+        assert!(waited.await.is_ok(), "timed out after {LIMIT:?} waiting until: {what}");
     }
 
     fn store(&self, path: Path, object: Option<Value>) -> Value {
@@ -264,7 +261,7 @@ impl Server {
             "metadata": {"resourceVersion": state.log.len().to_string()}})
     }
 
-    /// Changes after the version `since`, as they come.
+    /// Streams the changes after the version `since`.
     fn watch(&self, call: &Call<'_>, selector: String, since: usize) -> Answer {
         let call = (call.namespace.to_string(), call.plural.to_string());
         let begun = (self.clone(), self.version.subscribe(), since);
@@ -329,7 +326,7 @@ fn is_selected(call: &Call<'_>, selector: &str, path: &Path, object: &Value) -> 
         })
 }
 
-/// RFC 7396.
+/// Applies a JSON merge patch (RFC 7396).
 fn merge(object: &mut Value, change: &Value) {
     let Some(fields) = change.as_object() else {
         *object = change.clone();

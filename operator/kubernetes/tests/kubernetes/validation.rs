@@ -1,5 +1,5 @@
-//! The rules of the definition, evaluated as an API server does: an object that each refuses, with its
-//! message, and one beside it that passes.
+//! The CEL rules of the definitions, evaluated as the API server does. Each rule has a rejected object with its
+//! message, and a similar valid one.
 
 use kube::core::cel::{validate_cel, validate_cel_update};
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ use tandem_api::instances::{OPERATOR_KEYS, user_keys};
 use tandem_api::names::SERVICE_SUFFIXES;
 use tandem_api::{DoubleMaster, Duplication, HubCluster};
 
-/// An object as it stands after the API server filled in the defaults.
+/// Returns an object with the defaults that the API server would add.
 fn object(name: &str, spec: Value) -> DoubleMaster {
     DoubleMaster::new(name, serde_json::from_value(spec).unwrap())
 }
@@ -26,7 +26,7 @@ fn an_empty_specification_passes() {
 }
 
 #[test]
-fn each_rule_refuses_what_it_says_and_passes_what_is_beside_it() {
+fn each_rule_rejects_a_bad_object_and_accepts_a_similar_one() {
     let label = |key: &str| json!({"scheduling": {"podLabels": {key: "x"}}});
     let annotation = |key: &str| json!({"scheduling": {"podAnnotations": {key: "x"}}});
     let service = |key: &str| json!({"services": {"rw": {"labels": {key: "x"}}}});
@@ -113,8 +113,8 @@ fn a_name_leaves_room_for_suffixes_and_is_a_label() {
     }
 }
 
-/// That one which has such a name may still be changed is shown on a real API server: this evaluator has
-/// another idea of an absent `oldSelf`.
+/// A cluster test shows that an existing resource with such a name can still be changed, because this evaluator treats
+/// an absent `oldSelf` differently.
 #[test]
 fn a_name_is_not_that_of_another_resources_service() {
     for suffix in SERVICE_SUFFIXES {
@@ -141,7 +141,7 @@ fn every_key_of_the_operator_is_refused_and_every_other_one_passes() {
 }
 
 #[test]
-fn what_is_part_of_the_data_does_not_change() {
+fn settings_that_are_part_of_the_data_are_immutable() {
     let size = |size: &str| json!({"storage": {"size": size}});
     let class = |class: &str| json!({"storage": {"className": class}});
     let ids = |a: u32| json!({"serverIds": {"a": a, "b": 9}});
@@ -165,7 +165,7 @@ fn what_is_part_of_the_data_does_not_change() {
     let passing = [
         (size("10Gi"), size("10Gi")),
         (size("900Mi"), size("1Gi")),
-        // An expansion that was refused is taken back; the operator compares with the volumes.
+        // A failed expansion can be withdrawn; the operator compares the size with the volumes.
         (size("1Ti"), size("1000Gi")),
         (class("fast"), class("slow")),
         (json!({}), json!({"auth": {}})),
@@ -190,7 +190,7 @@ fn hub(spec: Value) -> HubCluster {
 }
 
 #[test]
-fn members_of_a_hub_cluster_are_told_apart() {
+fn the_members_of_a_hub_cluster_are_validated() {
     let members = |more: &str| {
         let more: Value = serde_json::from_str(more).unwrap();
         json!({"members": [{"name": "a", "serverId": 3}, more], "sync": {"durableAcks": 1}})

@@ -23,7 +23,7 @@ fn is_managed(server: &Server, name: &str) -> bool {
 }
 
 #[tokio::test]
-async fn a_resource_that_cannot_be_decoded_says_so_and_harms_no_other() {
+async fn a_resource_that_cannot_be_decoded_is_reported_and_affects_no_other() {
     let server = Server::new();
     server.put("doublemasters", "bad", resource(&too_skewed()));
     let mut odd = resource(&json!({}));

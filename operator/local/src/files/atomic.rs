@@ -1,4 +1,4 @@
-//! Whole files or none: written beside, then renamed.
+//! Replaces files atomically, by writing a temporary file and renaming it.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -6,8 +6,8 @@ use std::path::Path;
 
 use crate::error::Error;
 
-/// Replaces `path` by `bytes`; a reader sees the old or the new content. With `durable`, the new one
-/// survives a power loss when this returns.
+/// Replaces the contents of `path`. A reader sees either the old or the new contents. With [`Durable::Yes`], the new
+/// contents survive a power loss once this returns.
 pub fn write_atomically(path: &Path, bytes: &[u8], durable: Durable) -> Result<(), Error> {
     let beside = path.with_extension(format!("tmp{}", std::process::id()));
     let written = File::create(&beside).and_then(|mut file| {

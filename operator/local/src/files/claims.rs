@@ -13,14 +13,13 @@ use super::atomic::{Durable, write_atomically};
 use super::layout::Layout;
 use crate::error::Error;
 
-/// The claims below one directory. Several processes may use them at once.
+/// The claims in one directory. Several processes may use them concurrently.
 #[derive(Debug, Clone)]
 pub struct ClaimFiles {
     layout: Layout,
 }
 
 impl ClaimFiles {
-    /// The claims of a runtime's directory.
     pub fn new(layout: Layout) -> Self {
         Self { layout }
     }
@@ -53,7 +52,7 @@ impl ClaimFiles {
         Ok(claims)
     }
 
-    /// Replaces a claim if it is what the step expects, durably.
+    /// Durably replaces a claim if the stored one equals `step.expected`.
     pub fn compare_and_swap(&self, step: &ClaimStep) -> Result<Claimed, Error> {
         let directory = self.layout.claims();
         std::fs::create_dir_all(&directory).map_err(Error::write(&directory))?;
@@ -105,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_claims_on_the_same_record_one_is_refused() {
+    fn only_one_of_two_competing_claims_succeeds() {
         let directory = tempfile::tempdir().unwrap();
         let claims = ClaimFiles::new(Layout::new(directory.path()));
         let step = |expected, claim| ClaimStep {
@@ -136,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn one_winner_among_many_at_once() {
+    fn exactly_one_of_many_concurrent_claims_succeeds() {
         let directory = tempfile::tempdir().unwrap();
         let claims = ClaimFiles::new(Layout::new(directory.path()));
         let wins: usize = std::thread::scope(|scope| {

@@ -1,13 +1,13 @@
 //! Layout of the directory of a local runtime.
 //!
 //! ```text
-//! .tandem/dm/  lock            held by the one runtime that works here
+//! .tandem/dm/  lock            held by the running runtime
 //!              state.json      resource, ports, processes
 //!              status.json     the latest status, for `tandem status`
 //!              duplications.json   the status of each Duplication
 //!              runtime.log     log lines of the runtime
-//!              claims/a.json   who may be primary, under which epoch
-//!              failovers/      one report a failover
+//!              claims/a.json   the primary of a group and its epoch
+//!              failovers/      one report per failover
 //!              secrets/        passwords, readable by their owner
 //!              instances/dm-a-0/data/  server.log  server.conf
 //! ```
@@ -23,7 +23,6 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// The layout below `root`.
     pub fn new(root: impl Into<PathBuf>) -> Self {
         Self { root: root.into() }
     }
@@ -32,7 +31,7 @@ impl Layout {
         &self.root
     }
 
-    /// Whether this is a name that a runtime gives to something right below the root.
+    /// Whether `path` is an entry that a runtime creates directly in the root.
     pub fn is_ours(&self, path: &Path) -> bool {
         let own = [
             self.lock(),
@@ -45,7 +44,7 @@ impl Layout {
             self.root.join("secrets"),
             self.root.join("instances"),
         ];
-        // A file that is written beside its place has the same stem.
+        // The temporary file of an atomic write has the same stem.
         own.iter().any(|known| {
             known == path || (known.file_stem() == path.file_stem() && known.extension().is_some())
         })
@@ -116,7 +115,7 @@ impl Layout {
         self.instance(name).join("server.log")
     }
 
-    /// Configuration of an instance that must not stand on a command line.
+    /// File with the settings of an instance that must not appear on a command line.
     pub fn instance_config(&self, name: &InstanceName) -> PathBuf {
         self.instance(name).join("server.conf")
     }

@@ -9,14 +9,14 @@ use tandem_plan::report::FailoverReport;
 use super::atomic::{Durable, write_atomically};
 use crate::error::Error;
 
-/// Reports as files of a directory.
+/// A directory of failover reports.
 #[derive(Debug)]
 pub struct ReportFiles {
     directory: PathBuf,
 }
 
 impl ReportFiles {
-    /// Makes the directory when it is not there.
+    /// Creates the directory if it does not exist.
     pub fn new(directory: PathBuf) -> Result<Self, Error> {
         std::fs::create_dir_all(&directory).map_err(Error::write(&directory))?;
         Ok(Self { directory })

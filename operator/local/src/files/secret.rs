@@ -1,4 +1,4 @@
-//! Passwords as files that only their owner reads; made when absent, never on a command line.
+//! Passwords in files that only their owner can read.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -10,8 +10,8 @@ use tandem_operator_core::system::random::random_password;
 use super::layout::Layout;
 use crate::error::Error;
 
-/// Reads a secret, and makes it with a random password when there is none. An empty file, which a crash can
-/// leave behind, counts as none.
+/// Reads a secret, or creates it with a random password. An empty file, which a crash can leave behind, counts as
+/// missing.
 pub(crate) fn read_or_create(layout: &Layout, name: &str) -> Result<String, Error> {
     if let Some(password) = read_password(layout, name)?.filter(|text| !text.trim().is_empty()) {
         return Ok(password);
@@ -25,7 +25,7 @@ pub(crate) fn read_or_create(layout: &Layout, name: &str) -> Result<String, Erro
     Ok(password)
 }
 
-/// Reads a secret; `None` when there is none.
+/// Reads a secret. Returns `None` if it does not exist.
 pub fn read_password(layout: &Layout, name: &str) -> Result<Option<String>, Error> {
     let path = layout.secret(name);
     match std::fs::read_to_string(&path) {

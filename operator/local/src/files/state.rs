@@ -1,4 +1,4 @@
-//! The files that outlive the runtime: what it started where, and what it last said.
+//! The files that outlive the runtime: its processes and ports, and its last status.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -15,31 +15,30 @@ use crate::error::Error;
 use crate::net::ports::Ports;
 use crate::process::table::ProcessId;
 
-/// Version of both layouts.
+/// Format version of both files.
 const FORMAT: u32 = 1;
 
 /// `state.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct State {
-    /// Version of this layout.
     pub format: u32,
     /// Name of the resource the directory belongs to.
     pub resource: String,
     /// First port.
     pub base_port: u16,
-    /// Groups that have ports, by their numbers.
+    /// Groups with assigned ports, in the order of their numbers.
     #[serde(default)]
     pub groups: Vec<GroupName>,
-    /// The runtime that wrote this.
+    /// The runtime that wrote the file.
     pub runtime: ProcessId,
-    /// Processes that run, or ran when this was written.
+    /// The servers that were running when the file was written.
     pub processes: BTreeMap<InstanceName, ProcessId>,
-    /// The manifest, so that `tandem status` knows what is wanted.
+    /// The resource, from which `tandem status` takes the desired state.
     pub manifest: serde_json::Value,
 }
 
 impl State {
-    /// The state of a runtime that has started nothing yet.
+    /// Creates a state without processes.
     pub fn new(
         resource: &str,
         ports: &Ports,
@@ -58,7 +57,7 @@ impl State {
         }
     }
 
-    /// Reads it; `None` when the directory has none.
+    /// Reads the file. Returns `None` if it does not exist.
     pub fn read(layout: &Layout) -> Result<Option<Self>, Error> {
         read_json(&layout.state())
     }
@@ -68,7 +67,7 @@ impl State {
     }
 }
 
-/// Instances of a resource that have a directory.
+/// Returns the instances of a resource that have a directory.
 pub(crate) fn with_directory(layout: &Layout, resource: &ResourceName) -> Vec<InstanceName> {
     let entries = std::fs::read_dir(layout.instances()).into_iter().flatten();
     entries
@@ -87,8 +86,8 @@ pub fn retained(layout: &Layout, resource: &ResourceName) -> BTreeMap<InstanceNa
                 .data(&name)
                 .join(tandem_config::deployment::IDENTITY_FILE);
             let found = read_json::<Identity>(&path).unwrap_or_else(|error| {
-                // The server says the same and does not start.
-                tracing::warn!(error = %chain(&error), "an instance's identity is not known");
+                // The server reports the same error and does not start.
+                tracing::warn!(error = %chain(&error), "failed to read the identity of an instance");
                 None
             });
             let Identity { server_id, epoch } = found?;
@@ -108,7 +107,7 @@ struct Identity {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PublishedStatus {
-    /// Unix milliseconds of this.
+    /// Time of the write in Unix milliseconds.
     pub updated_at_ms: u64,
     /// Targets of the services.
     pub services: BTreeMap<ServiceName, Vec<InstanceName>>,
@@ -116,7 +115,7 @@ pub struct PublishedStatus {
 }
 
 impl PublishedStatus {
-    /// Reads it; `None` when the directory has none.
+    /// Reads the file. Returns `None` if it does not exist.
     pub fn read(layout: &Layout) -> Result<Option<Self>, Error> {
         read_json(&layout.status())
     }
@@ -137,7 +136,7 @@ impl PublishedStatus {
 pub(crate) fn read_json<T: for<'de> Deserialize<'de>>(path: &Path) -> Result<Option<T>, Error> {
     let bytes = match std::fs::read(path) {
         Ok(bytes) => bytes,
-        // Below a file there is nothing either; writing there says what is wrong.
+        // If a parent is a regular file, the first write reports a clearer error.
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
             return Ok(None);
         }

@@ -1,4 +1,4 @@
-//! Ports of new services and instances: the services' are taken, the instances' have to be free.
+//! Binds the ports of new services, and checks that those of new instances are free.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub(crate) async fn check_ports(name: &InstanceName, address: &Address) -> Resul
     Ok(())
 }
 
-/// Listens for these services.
+/// Starts a proxy for each service.
 pub(crate) async fn listen(
     services: BTreeMap<ServiceName, Address>,
 ) -> Result<BTreeMap<ServiceName, Front>, Error> {

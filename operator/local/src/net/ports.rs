@@ -1,4 +1,4 @@
-//! Stable ports from one base.
+//! Assigns stable ports relative to a base port.
 //!
 //! ```text
 //! base + 0  -rw    base + 1  -ro    base + 2 + g   service of group g
@@ -21,7 +21,7 @@ use tandem_plan::suffix::{SUFFIX_RO, SUFFIX_RW};
 
 use crate::error::Error;
 
-/// Base when nothing says otherwise.
+/// Default base port.
 pub const BASE_DEFAULT: u16 = 7000;
 
 /// Distance of link ports from client ports, as in Pika v4.
@@ -43,7 +43,7 @@ pub struct Ports {
 }
 
 impl Ports {
-    /// Ports from `base` on. `former` are the groups that have ports already, by their numbers.
+    /// Assigns ports from `base`. `former` lists the groups that already have ports, in the order of their numbers.
     pub fn new(base: u16, fleet: &Fleet, former: &[GroupName]) -> Result<Self, Error> {
         let mut groups = former.to_vec();
         let named = fleet.groups.iter().map(|group| &group.name);
@@ -99,7 +99,7 @@ impl Ports {
         self.base
     }
 
-    /// The groups that have ports, by their numbers.
+    /// Returns the groups with assigned ports, in the order of their numbers.
     pub fn groups(&self) -> &[GroupName] {
         &self.groups
     }
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn no_two_things_share_a_port() {
+    fn all_ports_are_distinct() {
         for (count, first) in [(2, 7011), (3, 7101), (12, 7101)] {
             let fleet = fleet(count);
             let ports = Ports::new(7000, &fleet, &[]).unwrap();

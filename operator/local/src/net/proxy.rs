@@ -1,7 +1,7 @@
-//! A service's TCP front: a stable port whose connections go to the service's present targets.
+//! A TCP proxy that acts as a Service: connections to a stable port are forwarded to the current targets.
 //!
-//! A connection whose target is no target any more is closed, so that the client comes back and is
-//! led to the new one. A new connection without target waits a little, then is closed.
+//! A connection to a former target is closed, so that the client reconnects to the new one. Without a target, a new
+//! connection waits briefly and is then closed.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Connections a front holds at once; more wait in the listener's backlog.
+/// Maximum of open connections. Further ones wait in the backlog of the listener.
 const CONNECTIONS_MAX: usize = 10_000;
 /// How long a new connection waits for a target.
 const TARGET_WAIT: Duration = Duration::from_secs(1);
-/// Deadline of one attempt to reach a target.
+/// Timeout of one attempt to connect to a target.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
-/// Pause after a target refused, unless the targets change first.
+/// Delay after a refused connection, unless the targets change first.
 const REFUSED_PAUSE: Duration = Duration::from_millis(10);
 const BUFFER_BYTES: usize = 64 * 1024;
 
@@ -39,7 +39,7 @@ struct Targets {
     kept: Vec<Target>,
 }
 
-/// A listening front. Dropping it closes the port and every connection.
+/// A listening proxy. Dropping it closes the port and every connection.
 #[derive(Debug)]
 pub(crate) struct Front {
     targets: watch::Sender<Targets>,
@@ -47,7 +47,7 @@ pub(crate) struct Front {
 }
 
 impl Front {
-    /// Listens; there is no target yet.
+    /// Starts listening, without a target.
     pub(crate) async fn listen(address: &Address) -> std::io::Result<Self> {
         let listener = TcpListener::bind((address.host.as_str(), address.port)).await?;
         let (targets, _) = watch::channel(Targets::default());
@@ -111,8 +111,8 @@ async fn accept(listener: TcpListener, targets: watch::Sender<Targets>) {
                 });
             }
             Err(error) => {
-                // Out of descriptors, or a client that went away at once: the port stays open.
-                tracing::warn!(%error, "connection not accepted");
+                // Errors such as `EMFILE` or an aborted connection are transient, so keep listening.
+                tracing::warn!(%error, "failed to accept a connection");
                 sleep(REFUSED_PAUSE).await;
             }
         }
@@ -151,7 +151,7 @@ async fn serve(
     }
 }
 
-/// Connects to a target, in turn; waits for one within the bound.
+/// Connects to the targets in round-robin order, for up to [`TARGET_WAIT`].
 async fn reach(targets: &mut watch::Receiver<Targets>, turn: usize) -> Option<(Target, TcpStream)> {
     let until = Instant::now() + TARGET_WAIT;
     let mut attempt = turn;
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_switch_closes_old_connections_and_leads_new_ones_on() {
+    async fn a_switch_closes_old_connections_and_redirects_new_ones() {
         let (first, _keep) = backend("b0").await;
         let (second, _keep) = backend("b1").await;
         let address = free_address().await;
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_without_target_waits_for_one_and_not_for_ever() {
+    async fn a_connection_waits_for_a_target_for_a_limited_time() {
         let (target, _keep) = backend("b0").await;
         let address = free_address().await;
         let front = Front::listen(&address).await.unwrap();

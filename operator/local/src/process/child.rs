@@ -1,4 +1,4 @@
-//! One instance's process, started by this runtime or found running: its life, its end, its signals.
+//! Starts or adopts the process of one instance, tracks its state and sends it signals.
 //!
 //! ```text
 //! Absent ── start ──▶ Running ── ends ──▶ Exited ── start ──▶ Running ...
@@ -22,14 +22,14 @@ use tokio::sync::{Notify, oneshot};
 use super::table::{ProcessId, SESSION_VARIABLE};
 use crate::error::Error;
 
-/// An end sooner than this after the start counts as a quick one.
+/// An exit within this time after the start counts towards a crash loop.
 const QUICK_EXIT: Duration = Duration::from_secs(2);
 
 /// Bytes of output that are searched for the reason of an exit.
 const TAIL_BYTES: u64 = 4096;
 const WORDS_MAX: usize = 300;
 
-/// The running program, wherever its file is by now: see `proc_pid_exe(5)`.
+/// The running executable, even if its file was replaced: see `proc_pid_exe(5)`.
 const OWN_PROGRAM: &str = "/proc/self/exe";
 
 #[derive(Debug)]
@@ -63,7 +63,7 @@ enum Phase {
 }
 
 impl Child {
-    /// An instance that was never started. `changed` is woken by each change.
+    /// Creates an instance without a process. `changed` is notified of each state change.
     pub(crate) fn new(name: InstanceName, changed: Arc<Notify>) -> Self {
         let inner = Inner {
             phase: Phase::Absent,
@@ -83,7 +83,7 @@ impl Child {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the state of the process and the number of its run.
+    /// Returns the state of the process and its start id.
     pub(crate) fn process(&self) -> (Process, u64) {
         let inner = self.lock();
         let millis = |at: &Instant| at.elapsed().as_millis() as u64;
@@ -101,7 +101,7 @@ impl Child {
         (process, inner.life)
     }
 
-    /// The process that runs.
+    /// Returns the process if it is running.
     pub(crate) fn running(&self) -> Option<ProcessId> {
         match &self.lock().phase {
             Phase::Running { id, .. } => Some(*id),
@@ -118,8 +118,8 @@ impl Child {
         }
     }
 
-    /// Starts `tandem ARGUMENTS`, in a session of its own, its output appended to `log`. The directory `root`
-    /// names its deployment.
+    /// Starts `tandem ARGUMENTS` in a new session, and appends its output to `log`. The directory `root` is the name of
+    /// its deployment.
     pub(crate) fn start(
         self: &Arc<Self>,
         arguments: &[String],
@@ -140,7 +140,7 @@ impl Child {
             .map_err(failed)?;
         let errors = output.try_clone().map_err(failed)?;
         let program = std::env::current_exe().map_err(failed)?;
-        // A program whose file was replaced goes on with what it is, not with what lies there now.
+        // Use the running executable if its file was deleted or replaced.
         let file = if program.exists() {
             program.as_path()
         } else {
@@ -236,7 +236,7 @@ impl Child {
         self.changed.notify_one();
     }
 
-    /// Ends the process: asks, waits up to `timeout`, then kills. Its end is no exit but a stop.
+    /// Sends `SIGTERM`, and `SIGKILL` after `timeout`. The instance becomes absent rather than exited.
     pub(crate) async fn stop(&self, timeout: Duration) -> Result<(), Error> {
         let handle = {
             let mut inner = self.lock();
@@ -251,12 +251,12 @@ impl Child {
         };
         if !timeout.is_zero() {
             signal(&handle, Signal::TERM, "terminate")?;
-            // A stopped process hears nothing before it goes on.
+            // A stopped process handles `SIGTERM` only after it continues.
             signal(&handle, Signal::CONT, "continue")?;
             if self.wait_for_end(timeout).await {
                 return Ok(());
             }
-            tracing::warn!(instance = %self.name, "does not end when asked, is killed");
+            tracing::warn!(instance = %self.name, "the process ignores SIGTERM, killing it");
         }
         signal(&handle, Signal::KILL, "kill")?;
         self.wait_for_end(Duration::from_secs(10)).await;
@@ -295,8 +295,8 @@ fn open_handle(pid: u32) -> Result<OwnedFd, Error> {
     pidfd_open(number, PidfdFlags::empty()).map_err(|errno| failed(errno.into()))
 }
 
-/// Notifies when a process that is not our child ends: its handle becomes readable then, see `pidfd_open(2)`. A
-/// thread waits for that, since a handle that is only polled needs no reactor.
+/// Notifies when a process that is not a child exits, which makes its handle readable: see `pidfd_open(2)`. A thread
+/// polls the handle, so it need not be registered with the reactor.
 fn watch_end(handle: &OwnedFd, pid: u32) -> Result<oneshot::Receiver<()>, Error> {
     let failed = |source| Error::Signal {
         verb: "watch",
@@ -347,7 +347,7 @@ fn describe(status: ExitStatus, log: &Path) -> String {
     }
 }
 
-/// The error that a server ended with, by the last line of its output.
+/// Returns the error that a server printed in the last line of its output.
 fn last_words(log: &Path) -> Option<String> {
     let mut file = std::fs::File::open(log).ok()?;
     let length = file.metadata().ok()?.len();
@@ -361,7 +361,7 @@ fn last_words(log: &Path) -> Option<String> {
     Some(words.chars().take(WORDS_MAX).collect())
 }
 
-/// Ends a process that is not adopted: asks, waits, kills.
+/// Terminates a process that was not adopted, and kills it after `timeout`. Returns whether it has exited.
 pub(crate) async fn terminate(id: ProcessId, timeout: Duration) -> Result<bool, Error> {
     let Ok(handle) = open_handle(id.pid) else {
         return Ok(true);

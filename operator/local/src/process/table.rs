@@ -1,29 +1,29 @@
-//! The process table: who runs, since when, with which arguments. Linux' `/proc`.
+//! Reads start times and arguments of processes from `/proc`.
 
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-/// Set for a child that shall put itself into a session of its own, so that neither Ctrl-C nor the
-/// end of the terminal of `tandem local` reaches it.
+/// Tells a child to start a new session, so that neither Ctrl-C nor a hangup of the terminal of `tandem local` reaches
+/// it.
 pub const SESSION_VARIABLE: &str = "TANDEM_OWN_SESSION";
 
 /// Identifies a process. The start time guards against reuse of the pid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessId {
     pub pid: u32,
-    /// Its start, in clock ticks since boot.
+    /// Start time in clock ticks since boot.
     pub started_ticks: u64,
 }
 
 impl ProcessId {
-    /// The process that has this number now; `None` when there is none, or only its remains.
+    /// Returns the process with this pid, unless there is none or it is a zombie.
     pub fn of(pid: u32) -> Option<Self> {
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         parse_stat(&stat).map(|started_ticks| Self { pid, started_ticks })
     }
 
-    /// This process.
+    /// Returns the current process.
     pub fn own() -> Self {
         let pid = std::process::id();
         Self::of(pid).unwrap_or(Self {
@@ -38,8 +38,8 @@ impl ProcessId {
     }
 }
 
-/// Start time of a process that is not a zombie; proc(5), fields 3 and 22. The command, field 2, may
-/// hold anything, so fields are counted behind its closing parenthesis.
+/// Returns the start time of a process that is not a zombie: fields 3 and 22 in proc(5). The command in field 2 may
+/// contain any character, so fields are counted from its closing parenthesis.
 fn parse_stat(stat: &str) -> Option<u64> {
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_ascii_whitespace();
@@ -68,7 +68,7 @@ pub(crate) fn runs_this_program(pid: u32) -> bool {
     matches!((own, other), (Ok(own), Ok(other)) if own == other)
 }
 
-/// Processes that are servers on this data directory.
+/// Returns the server processes that use this data directory.
 pub(crate) fn servers_on(data: &Path) -> Vec<ProcessId> {
     let Ok(entries) = std::fs::read_dir("/proc") else {
         return Vec::new();
@@ -88,12 +88,12 @@ pub(crate) fn servers_on(data: &Path) -> Vec<ProcessId> {
         .collect()
 }
 
-/// Puts this process into a session of its own when its parent asked for it.
+/// Starts a new session if the parent has set [`SESSION_VARIABLE`].
 pub fn enter_own_session() {
     if std::env::var_os(SESSION_VARIABLE).is_some()
         && let Err(error) = rustix::process::setsid()
     {
-        tracing::warn!(%error, "no session of its own");
+        tracing::warn!(%error, "failed to start a new session");
     }
 }
 
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_is_alive_and_another_start_is_not_it() {
+    fn a_reused_pid_is_not_the_same_process() {
         let own = ProcessId::own();
         assert!(own.is_alive());
         assert!(

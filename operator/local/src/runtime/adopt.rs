@@ -13,7 +13,7 @@ use crate::files::state::PublishedStatus;
 use crate::process::child::terminate;
 use crate::process::table::{ProcessId, arguments, runs_this_program, servers_on};
 
-/// A hung one is not worth adopting: it is replaced.
+/// A process that does not answer in this time is replaced instead of adopted.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 const END_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -23,11 +23,11 @@ pub(crate) struct Expected<'a> {
     pub(crate) arguments: &'a [String],
     pub(crate) address: &'a Address,
     pub(crate) password: Option<&'a str>,
-    /// The process on record.
+    /// The process in `state.json`.
     pub(crate) recorded: Option<ProcessId>,
 }
 
-/// The process of an instance to take over. Every other one on its directory is ended first.
+/// Returns the process to adopt for an instance, and terminates all others that use its directory.
 pub(crate) async fn find(
     layout: &Layout,
     published: Option<&PublishedStatus>,
@@ -47,7 +47,7 @@ pub(crate) async fn find(
             kept = Some(id);
             continue;
         }
-        tracing::info!(instance = %expected.name, pid = id.pid, "old process is replaced");
+        tracing::info!(instance = %expected.name, pid = id.pid, "replacing a process from an earlier run");
         if !terminate(id, END_TIMEOUT).await? {
             let instance = expected.name.to_string();
             return Err(Error::WillNotEnd {

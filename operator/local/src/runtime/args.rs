@@ -1,4 +1,4 @@
-//! The command line of an instance, and the file for what must not stand on one.
+//! The command line of an instance, and the configuration file for its password.
 
 use tandem_plan::Address;
 use tandem_plan::fleet::{Fleet, HUB_KEY, Part, RW_PORT_KEY};
@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::files::layout::Layout;
 use crate::files::secret::write_private;
 
-/// Arguments of an instance. It boots without a role; the operator tells it one.
+/// Returns the arguments of an instance. It starts without a role, and the controller assigns one.
 pub(crate) fn arguments(
     valid: &Fleet,
     layout: &Layout,

@@ -1,4 +1,4 @@
-//! The runtime itself: opens a directory, takes over what runs there, and carries out what a plan says.
+//! Implements [`Runtime`] with child processes, claim files and proxies.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -56,7 +56,7 @@ pub struct Options {
     pub reset: bool,
 }
 
-/// Instances as processes of this host.
+/// Runs the instances of one resource as processes on this machine.
 #[derive(Debug)]
 pub struct ProcessRuntime {
     layout: Layout,
@@ -72,7 +72,7 @@ pub struct ProcessRuntime {
 }
 
 impl ProcessRuntime {
-    /// Opens a directory for a resource: locks it, reads what is there, takes over what runs, listens.
+    /// Locks the directory of a resource, reads its state, starts the proxies and adopts running servers.
     pub async fn open(
         root: &Path,
         valid: Fleet,
@@ -213,7 +213,7 @@ impl ProcessRuntime {
         self.inventory.read().ports.clone()
     }
 
-    /// Ends every process: asks all at once, and kills what does not end.
+    /// Stops all processes concurrently, and kills those that do not exit in time.
     pub async fn shut_down(&self) {
         let children: Vec<Arc<Child>> = {
             let mut inventory = self.inventory.write();
@@ -229,11 +229,11 @@ impl ProcessRuntime {
             .collect();
         for stop in stops {
             if let Ok(Err(error)) = stop.await {
-                tracing::error!(error = %chain(&error), "not stopped");
+                tracing::error!(error = %chain(&error), "failed to stop a server");
             }
         }
         if let Err(error) = self.record() {
-            tracing::warn!(error = %chain(&error), "state not written");
+            tracing::warn!(error = %chain(&error), "failed to write the state");
         }
     }
 
@@ -260,7 +260,7 @@ impl ProcessRuntime {
         self.record()
     }
 
-    /// Writes down which processes run.
+    /// Records the running processes in `state.json`.
     fn record(&self) -> Result<(), Error> {
         let inventory = self.inventory.read();
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
@@ -337,7 +337,7 @@ impl Runtime for ProcessRuntime {
                 Some(port) => Some(target(name, *port)),
                 None => front.target(name),
             });
-            // An instance that answers ends these connections itself, without losing a reply.
+            // A responsive instance closes these connections itself, without losing a reply.
             let kept = rw_ports.iter().filter(|(_, port)| port.is_some());
             let kept = kept.map(|(name, port)| target(name, *port));
             front.switch_keeping(targets.collect(), kept.collect());

@@ -1,4 +1,4 @@
-//! A runtime's directory as a whole: whose it is, who works in it, and how it is emptied.
+//! Checks, locks and resets the directory of a runtime.
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read as _, Seek as _, Write as _};
@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::files::layout::Layout;
 use crate::files::state::State;
 
-/// Refuses a directory in which lies what no runtime puts there.
+/// Rejects a directory with foreign files, unless it has a state file.
 pub(crate) fn check_ours(layout: &Layout) -> Result<(), Error> {
     let root = layout.root();
     let entries = std::fs::read_dir(root)
@@ -21,7 +21,7 @@ pub(crate) fn check_ours(layout: &Layout) -> Result<(), Error> {
     }
 }
 
-/// Takes the directory's lock, or says who has it.
+/// Locks the directory. The error names the process that holds the lock.
 pub(crate) fn lock(layout: &Layout) -> Result<File, Error> {
     let path = layout.lock();
     let mut file = OpenOptions::new()
@@ -56,7 +56,7 @@ pub(crate) fn lock(layout: &Layout) -> Result<File, Error> {
     Ok(file)
 }
 
-/// Ends every server that an earlier runtime left on the directory.
+/// Kills all servers that an earlier runtime has left running in the directory.
 pub(crate) async fn end_all(layout: &Layout, state: Option<&State>) -> Result<(), Error> {
     for name in state.iter().flat_map(|state| state.processes.keys()) {
         for id in crate::process::table::servers_on(&layout.data(name)) {
@@ -71,7 +71,7 @@ pub(crate) async fn end_all(layout: &Layout, state: Option<&State>) -> Result<()
     Ok(())
 }
 
-/// Removes everything in a directory of ours but the lock.
+/// Deletes everything in the directory except the lock.
 pub(crate) fn reset(layout: &Layout) -> Result<(), Error> {
     let root = layout.root();
     let entries: Vec<_> = std::fs::read_dir(root)

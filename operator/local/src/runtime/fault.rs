@@ -1,4 +1,4 @@
-//! Faults that the buttons of the live page cause. The controller is not told, and has to detect them.
+//! Injects the faults of the live page into local processes.
 
 use futures::future::BoxFuture;
 use rustix::process::Signal;
@@ -31,7 +31,7 @@ impl ProcessRuntime {
                 tokio::spawn(async move {
                     tokio::time::sleep(Fault::DURATION).await;
                     if let Err(error) = child.signal(Signal::CONT) {
-                        tracing::debug!(error = %chain(&error), "a frozen instance was not continued");
+                        tracing::debug!(error = %chain(&error), "failed to continue a frozen instance");
                     }
                 });
             }

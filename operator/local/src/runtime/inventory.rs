@@ -40,7 +40,7 @@ pub(crate) struct Inventory {
 }
 
 impl Inventory {
-    /// Fills the table of children: every instance that can exist, with its process when one runs.
+    /// Creates a child for every possible instance, and adopts its process if one is running.
     pub(crate) async fn adopt_running(
         &mut self,
         layout: &Layout,
@@ -74,8 +74,8 @@ impl Inventory {
         Ok(opened)
     }
 
-    /// Every instance that the specification wants, and every one that has a directory. It may be beyond the
-    /// wanted number, or of a group that was removed.
+    /// Returns the desired instances, and all others that have a directory, for example after a scale-down or the
+    /// removal of a group.
     fn possible_instances(&self, layout: &Layout) -> Vec<DesiredInstance> {
         let groups = self.valid.groups.iter();
         let wanted = groups.flat_map(|group| self.valid.instances(group, None));

@@ -1,4 +1,4 @@
-//! The API server, as a person sees it: the resource, its claims, its events, its failover report.
+//! The plugin's requests to the API server: resources, claims, events, failover reports and Secrets.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +26,7 @@ use super::connect;
 use crate::args::Target;
 use crate::error::Error;
 
-/// Most events that are asked for.
+/// Maximum number of events to list.
 const EVENTS_MAX: u32 = 500;
 /// The leading operator renews its Lease every two seconds.
 const LEASE_FRESH: Duration = Duration::from_secs(5);
@@ -59,14 +59,14 @@ pub(crate) struct Specification {
     pub(crate) members: Vec<Member>,
 }
 
-/// A connection and the namespace that is looked at.
+/// A client and the selected namespace.
 pub(crate) struct Cluster {
     pub(crate) client: Client,
     pub(crate) namespace: String,
 }
 
 impl Cluster {
-    /// Connects as the options say.
+    /// Connects with the options of the command line.
     pub(crate) async fn connect(target: &Target) -> Result<Self, Error> {
         let client = connect::client(target).await?;
         let namespace = target.namespace.clone();
@@ -74,7 +74,7 @@ impl Cluster {
         Ok(Self { client, namespace })
     }
 
-    /// Returns the objects of one kind in the namespace.
+    /// Returns the API of one kind in the namespace.
     pub(crate) fn api<K>(&self) -> Api<K>
     where
         K: kube::Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>,
@@ -88,7 +88,6 @@ impl Cluster {
         Ok(found.map_err(Error::api("list duplications"))?.items)
     }
 
-    /// Returns the pods.
     pub(crate) fn pods(&self) -> Api<Pod> {
         self.api()
     }
@@ -149,8 +148,8 @@ impl Cluster {
         Ok(claims)
     }
 
-    /// Since when no operator leads, by the Lease `namespace/name`; `None` when one does, or the Lease may
-    /// not be read. Compares no clocks: a Lease that looks old is looked at twice.
+    /// Returns the last renewal of the Lease `namespace/name` if it has no active leader; `None` if it has one or
+    /// cannot be read. A Lease that looks stale is read twice, so clock skew does not matter.
     pub(crate) async fn operator_away_since(&self, lease: &str) -> Option<Timestamp> {
         let (namespace, name) = lease.split_once('/')?;
         let leases: Api<Lease> = Api::namespaced(self.client.clone(), namespace);
@@ -196,7 +195,7 @@ impl Cluster {
         Ok((Api::namespaced(self.client.clone(), namespace), holder))
     }
 
-    /// A volume claim.
+    /// Returns a volume claim.
     pub(crate) async fn volume(&self, name: &str) -> Result<PersistentVolumeClaim, Error> {
         let found = self.volumes().get(name).await;
         found.map_err(Error::api(format!("get persistentvolumeclaims/{name}")))
@@ -239,7 +238,7 @@ impl Cluster {
         Ok(found)
     }
 
-    /// The whole report that a summary points at; `None` when it is gone.
+    /// Returns the report that a summary refers to, or `None` if it was deleted.
     pub(crate) async fn report(
         &self,
         summary: &FailoverSummary,
@@ -295,7 +294,7 @@ impl Cluster {
         Ok(secret.data.unwrap_or_default())
     }
 
-    /// Writes a request onto the resource.
+    /// Submits a request as an annotation of the resource.
     pub(crate) async fn annotate(
         &self,
         name: &str,
@@ -318,7 +317,7 @@ impl Cluster {
     }
 }
 
-/// `configmap/NAME/KEY`.
+/// Splits `configmap/NAME/KEY` into the name and the key.
 fn report_place(place: &str) -> Option<(&str, &str)> {
     place.strip_prefix("configmap/")?.split_once('/')
 }

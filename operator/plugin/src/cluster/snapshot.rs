@@ -1,4 +1,4 @@
-//! Everything that is known of a resource without asking its instances, as plain values.
+//! A snapshot of everything that the API server knows about a resource.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use tandem_plan::report::FailoverReport;
 use super::api::{Cluster, Resource, last_seen_ms};
 use crate::error::Error;
 
-/// A status is written once a minute, whatever it says; clocks may differ a little.
+/// Age at which a status is stale. The operator writes it at least once a minute, and clocks may differ.
 const STALE: Duration = Duration::from_mins(3);
 
-/// A claim as it stands on the API server.
+/// The claim of a slot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ClaimSeen {
@@ -25,7 +25,7 @@ pub(crate) struct ClaimSeen {
     pub(crate) epoch: u64,
 }
 
-/// An event as it stands on the API server.
+/// An event of the resource.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct EventSeen {
@@ -51,10 +51,10 @@ pub(crate) struct Picture {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) replicas_per_master: Option<u8>,
     pub(crate) status: FleetStatus,
-    /// Since when no operator leads, RFC 3339.
+    /// Time since which there is no leading operator, in RFC 3339.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) no_operator_since: Option<String>,
-    /// Whether the operator has written nothing for longer than it ever leaves a status alone.
+    /// Whether the status is older than [`STALE`].
     pub(crate) is_stale: bool,
     /// The claim of each slot.
     pub(crate) claims: Vec<ClaimSeen>,

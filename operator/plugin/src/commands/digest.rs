@@ -1,8 +1,8 @@
 //! `kubectl tandem digest`: whether all instances hold the same data.
 //!
-//! Each instance is asked for its version vector, a hash of its data, and the vector again: a hash counts
-//! when nothing was applied in between. Two that hold the same vector must have the same hash; those
-//! with different vectors are waited for.
+//! Each instance reports its version vector, a digest of its data, and the vector again. The digest counts only if the
+//! vector has not changed. Instances with equal vectors must have equal digests; otherwise the command waits until the
+//! vectors are equal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -19,12 +19,12 @@ use crate::cluster::snapshot::Picture;
 use crate::cluster::tunnel::Tunnel;
 use crate::error::Error;
 
-/// Distance between two rounds.
+/// Interval between two rounds.
 const PACE: Duration = Duration::from_millis(500);
-/// Rounds in which data have to differ: a key may end between two hashes.
+/// Consecutive rounds in which digests must differ, because a key may expire between two digests.
 const DIFFERENT_ROUNDS: u32 = 3;
 
-/// A hash and what it is of.
+/// The digest of a database, with the state that it covers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Sample {
     vector: Vec<VvRow>,
@@ -43,7 +43,7 @@ enum Verdict {
     Different,
 }
 
-/// Compares, and says so.
+/// Compares the instances and prints the result.
 pub(crate) async fn run(cluster: &Cluster, name: &str, timeout: Duration) -> Result<(), Error> {
     let resource = cluster.resource(name).await?;
     let access = cluster.access(&resource).await?;
@@ -111,7 +111,7 @@ pub(crate) async fn run(cluster: &Cluster, name: &str, timeout: Duration) -> Res
     }
 }
 
-/// Asks everyone once, all at the same time.
+/// Samples all databases, on all instances concurrently.
 async fn round(tunnels: &mut BTreeMap<String, Tunnel>) -> Result<Samples, Error> {
     let asked = tunnels.values_mut().map(Tunnel::status);
     let first = futures::future::try_join_all(asked).await?;
@@ -175,7 +175,7 @@ impl Sample {
     }
 }
 
-/// The worst of all databases.
+/// Returns the worst verdict of all databases.
 fn judge(samples: &Samples) -> Verdict {
     let mut verdict = Verdict::Equal;
     for of_database in samples.values() {
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_behind_is_waited_for_and_not_accused() {
+    fn a_lagging_instance_does_not_count_as_different() {
         assert_eq!(
             judge(&samples(&[sample(7, "x"), sample(6, "y")])),
             Verdict::Moving

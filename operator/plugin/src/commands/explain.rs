@@ -1,5 +1,5 @@
-//! `kubectl tandem explain`: why it did what it did, why it does not do more, and what would happen to
-//! each slot now. All of it is what the operator wrote down; nothing is decided here.
+//! `kubectl tandem explain`: shows the last failover, what the operator waits for, and what would happen if a primary
+//! failed now. It only renders what the operator has recorded.
 
 use std::fmt::Write as _;
 
@@ -12,7 +12,7 @@ use crate::cluster::api::Cluster;
 use crate::cluster::snapshot::Picture;
 use crate::error::Error;
 
-/// Events shown.
+/// Number of recent events to show.
 const EVENTS_SHOWN: usize = 15;
 
 pub(crate) async fn run(cluster: &Cluster, name: &str) -> Result<(), Error> {

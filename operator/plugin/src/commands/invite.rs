@@ -61,7 +61,7 @@ pub(crate) async fn run(cluster: &Cluster, options: &Invite) -> Result<(), Error
     Ok(())
 }
 
-/// Invites to the resource in a manifest of `tandem local`, and appends its half to that file.
+/// Invites to the resource in a manifest of `tandem local`, and appends the new objects to that file.
 pub(crate) fn run_local(path: &Path, options: &Invite) -> Result<(), Error> {
     let manifest = read_manifest(path)?;
     let (resource, declared): (Resource, _) = (manifest.fields()?, manifest.duplications()?);

@@ -1,4 +1,4 @@
-//! `kubectl tandem logs`: the lines of one instance, or of all with their names in front.
+//! `kubectl tandem logs`: prints the log of one instance, or of all with their names as prefixes.
 
 use futures::{AsyncBufReadExt as _, TryStreamExt as _};
 use k8s_openapi::api::core::v1::Pod;
@@ -14,7 +14,7 @@ use crate::cluster::api::Cluster;
 use crate::cluster::snapshot::Picture;
 use crate::error::Error;
 
-/// Lines on their way to the terminal.
+/// Capacity of the queue of lines for the terminal.
 const LINES_MAX: usize = 256;
 
 pub(crate) async fn run(cluster: &Cluster, wanted: &Logs) -> Result<(), Error> {

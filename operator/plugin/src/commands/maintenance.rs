@@ -72,7 +72,7 @@ pub(crate) async fn run(cluster: &Cluster, operation: Operation) -> Result<(), E
     Ok(())
 }
 
-/// Merges new amounts into the old ones. Refuses a request above its limit: no lost pod could be created again.
+/// Merges new amounts into the old ones. Rejects a request above its limit, with which no lost pod could be recreated.
 fn resized(
     old: &Resources,
     requests: &[(String, String)],
@@ -225,7 +225,7 @@ async fn edit(
     wait(resource, look).await
 }
 
-/// Polls until `look` names nothing that is missing, and prints each change.
+/// Polls until `look` reports that nothing is missing, and prints each new state.
 pub(crate) async fn wait(
     resource: &OfResource,
     look: impl AsyncFn() -> Result<Option<String>, Error>,
@@ -236,7 +236,7 @@ pub(crate) async fn wait(
         let state = match look().await {
             Ok(None) => return Ok(()),
             Ok(Some(state)) => state,
-            // The API server may be away for a moment.
+            // The API server may be briefly unavailable.
             Err(error @ Error::Api { .. }) => error.to_string(),
             Err(error) => return Err(error),
         };

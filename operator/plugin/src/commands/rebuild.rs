@@ -15,7 +15,7 @@ use crate::cluster::api::{Cluster, status_of};
 use crate::cluster::snapshot::Picture;
 use crate::error::Error;
 
-/// Lag up to which an instance has caught up. While clients write, some records are always on their way.
+/// Lag up to which an instance has caught up. Under write load, some records are always in flight.
 const LAG_RECORDS_MAX: u64 = 1000;
 
 pub(crate) async fn run(cluster: &Cluster, target: &OfInstance, force: bool) -> Result<(), Error> {

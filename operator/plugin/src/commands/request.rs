@@ -1,7 +1,7 @@
 //! Submits a request as an annotation and follows its progress.
 //!
 //! ```text
-//! asked ─▶ taken (the annotation is gone) ─▶ served (the slot has its new writer) ─▶ restored
+//! asked ─▶ taken (annotation removed) ─▶ served (the slot has a new primary) ─▶ restored
 //!    └───▶ refused (an event says why)
 //! ```
 
@@ -21,7 +21,7 @@ use crate::cluster::api::{Cluster, Resource, Specification, status_of};
 use crate::cluster::snapshot::Picture;
 use crate::error::Error;
 
-/// Distance between two looks.
+/// Interval between two polls.
 pub(crate) const PACE: Duration = Duration::from_millis(500);
 /// Time to wait for a refusal event after the annotation is removed.
 const REFUSAL_GRACE: Duration = Duration::from_secs(3);
@@ -29,11 +29,11 @@ const REFUSAL_GRACE: Duration = Duration::from_secs(3);
 /// A user request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Ask {
-    /// A slot gets another primary, without a lost write.
+    /// Moves the primary role of a slot without losing a write.
     Switchover(GroupName, Option<String>),
-    /// A slot gets another primary at once.
+    /// Promotes a replica without waiting for the old primary.
     Failover(GroupName, Option<String>),
-    /// An instance takes its source's whole state.
+    /// Starts a full resync of an instance.
     Resync(String),
 }
 
@@ -63,13 +63,13 @@ fn annotation(kind: RequestKind) -> String {
 /// Progress of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
-    /// The operator has not taken it up, or works on it.
+    /// The annotation is still on the resource.
     Asked,
-    /// The operator took it up, or refused it.
+    /// The operator has accepted or refused the request.
     Taken,
-    /// Clients of the slot are served by the new primary.
+    /// The new primary serves the clients of the slot.
     Served,
-    /// Everything is as it should be.
+    /// All instances replicate again.
     Restored,
 }
 
@@ -91,7 +91,7 @@ struct Before {
     full_resyncs: u64,
 }
 
-/// Asks, and follows until the end or the deadline.
+/// Submits the request, and follows it until it completes or times out.
 pub(crate) async fn run(
     cluster: &Cluster,
     name: &str,
@@ -124,10 +124,10 @@ pub(crate) async fn run(
         let look = look(cluster, name, ask).await;
         let (pending, picture, events) = match look {
             Ok(look) => look,
-            // The API server may be away for a moment: the deadline decides.
+            // The API server may be briefly unavailable, so retry until the timeout.
             Err(error) if is_late => return Err(error),
             Err(error) => {
-                tracing::debug!(error = %chain(&error), "no look at the resource");
+                tracing::debug!(error = %chain(&error), "failed to read the resource");
                 continue;
             }
         };
@@ -243,7 +243,7 @@ fn check(ask: &Ask, object: &Resource) -> Result<(), Error> {
     Ok(())
 }
 
-/// The instance exists, and in that slot.
+/// Checks that an instance exists, and belongs to `slot` if one is given.
 pub(crate) fn known(
     wanted: &str,
     slot: Option<&str>,

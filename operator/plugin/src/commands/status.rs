@@ -1,4 +1,4 @@
-//! `kubectl tandem status`: the table of `tandem status`, with who may write.
+//! `kubectl tandem status`: the table of `tandem status`, followed by the claims.
 
 use std::fmt::Write as _;
 
@@ -25,7 +25,7 @@ pub(crate) async fn run(cluster: &Cluster, name: &str, output: Output) -> Result
     Ok(())
 }
 
-/// The table, below a line on the whole and above one for each claim.
+/// Renders a headline, the table, and one line per claim.
 fn render(picture: &Picture) -> String {
     let mut text = picture.warning().unwrap_or_default();
     let _ = write!(
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn members_and_claims_stand_in_one_text() {
+    fn the_output_has_the_members_and_the_claims() {
         let text = render(&picture());
         let head = "demo in namespace prod, as of 2026-11-21T11:43:59.123Z\nMEMBER";
         assert!(text.starts_with(head), "{text}");
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn that_no_operator_runs_is_said_first() {
+    fn a_missing_operator_is_reported_first() {
         let mut picture = picture();
         picture.status.operator_lease = Some("tandem-system/tandem".into());
         picture.no_operator_since = Some("2026-11-21T11:44:01Z".into());
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_status_and_a_pause_are_said_first() {
+    fn a_stale_status_and_a_pause_are_in_the_headline() {
         let mut picture = picture();
         picture.generation = 5;
         picture.pause = true;

@@ -1,5 +1,5 @@
-//! `kubectl tandem delete-volume`: ends a volume that no instance uses any more. The operator itself has no
-//! right to delete volumes.
+//! `kubectl tandem delete-volume`: deletes a volume that no instance uses. The operator has no permission to delete
+//! volumes.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use tandem_operator_core::view;
@@ -7,7 +7,7 @@ use tandem_operator_core::view;
 use crate::cluster::api::{Cluster, Resource, status_of};
 use crate::error::Error;
 
-/// Deletes the claim of that name, once the operator says that it is unused.
+/// Deletes a volume claim if the status lists it as unused.
 pub(crate) async fn run(cluster: &Cluster, name: &str, volume: &str) -> Result<(), Error> {
     check(&cluster.resource(name).await?, volume)?;
     let claim = cluster.volume(volume).await?;
@@ -22,7 +22,7 @@ fn size(claim: &PersistentVolumeClaim) -> Option<&str> {
     Some(&capacity.get("storage")?.0)
 }
 
-/// Whether the operator counts the volume among the unused ones, by the present specification.
+/// Checks that the status for the current generation lists the volume as unused.
 fn check(object: &Resource, volume: &str) -> Result<(), Error> {
     let status = status_of(object)?;
     if Some(status.observed_generation) != object.metadata.generation {
@@ -54,7 +54,7 @@ mod tests {
     use tandem_operator_core::resource::kinds;
 
     #[test]
-    fn only_what_the_operator_calls_unused_now_is_deleted() {
+    fn only_a_volume_that_the_current_status_lists_as_unused_is_deleted() {
         let kind = kinds::resources().next().unwrap();
         let mut object = Resource::new("dm", &kind, Specification::default());
         assert!(matches!(

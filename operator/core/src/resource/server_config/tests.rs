@@ -1,4 +1,4 @@
-//! The lists of configuration keys that the definition of the resource is made from are the server's own.
+//! Checks the lists of keys in the resource definitions against the server's configuration.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use tandem_config::{Config, applies_live, is_key};
 use super::separate;
 use crate::error::chain;
 
-/// Keys of the server that the operator does not keep for itself, by whether they apply live.
+/// Returns the keys that users may set and that do, or do not, apply without a restart.
 fn keys_of_server(is_live: bool) -> BTreeSet<&'static str> {
     Config::default()
         .matching(b"*")
@@ -19,8 +19,8 @@ fn keys_of_server(is_live: bool) -> BTreeSet<&'static str> {
         .collect()
 }
 
-/// A new key of the server has to be given to one of the three lists: may users of the operator set it?
-/// Not when it names a file, a port or an address, or carries a secret.
+/// Every new key must be added to one of the three lists. It is reserved for the operator if it names a file, a port or
+/// an address, or holds a secret.
 #[test]
 fn the_operator_knows_every_key_of_the_server() {
     let live = LIVE_KEYS
@@ -30,13 +30,13 @@ fn the_operator_knows_every_key_of_the_server() {
         .collect();
     assert_eq!(keys_of_server(true), live);
     assert_eq!(keys_of_server(false), START_KEYS.into());
-    // `--config` names the file that the others stand in, and is no key itself.
+    // `--config` names the configuration file and is not a key.
     let mut own = OPERATOR_KEYS.into_iter().filter(|key| *key != "config");
     assert_eq!(own.find(|key| !is_key(key)), None);
 }
 
 #[test]
-fn a_key_that_is_taken_away_goes_back_to_the_servers_own_default() {
+fn a_removed_key_returns_to_the_default_of_the_server() {
     for key in LIVE_KEYS {
         let default = Config::default();
         let mut set = Config::default();
@@ -47,7 +47,7 @@ fn a_key_that_is_taken_away_goes_back_to_the_servers_own_default() {
 }
 
 #[test]
-fn what_a_server_would_not_start_with_is_named_with_the_remedy() {
+fn a_rejected_setting_is_reported_with_a_remedy() {
     let config = [
         ("databases", "4"),
         ("maxmemry", "1gb"),

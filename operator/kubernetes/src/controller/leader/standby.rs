@@ -1,6 +1,6 @@
-//! A standby's view of the leader: the last renewal of the Lease by the standby's clock, and whether its `/livez`
-//! answers. Failed probes reveal a lost node before the Lease expires, unless either operator was short of CPU
-//! lately: then a probe that times out proves nothing.
+//! A standby's view of the leader: the last renewal of the Lease on the standby's clock, and whether its `/livez`
+//! answers. Failed probes reveal a lost node before the Lease expires. If either operator was recently short of CPU, a
+//! probe that times out is ignored.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -36,13 +36,13 @@ enum Probe {
     TimedOut,
 }
 
-/// The leader as another operator sees it.
+/// The leader as a standby observes it.
 #[derive(Debug)]
 pub(super) struct Rival {
     holder: String,
-    /// The record that it wrote last.
+    /// Resource version of the Lease.
     version: String,
-    /// Since when that is known here.
+    /// Time at which `version` was first observed.
     since: Instant,
     probe_address: Option<SocketAddr>,
     /// Whether a probe has ever succeeded. Otherwise failures may only mean that the network blocks probes.
@@ -71,7 +71,7 @@ impl Rival {
         }
     }
 
-    /// Whether it is this one, in this life.
+    /// Whether the Lease still names the observed holder at the same address.
     pub(super) fn is(&self, holder: &str, probe_address: Option<SocketAddr>) -> bool {
         self.holder == holder && self.probe_address == probe_address
     }
@@ -84,7 +84,7 @@ impl Rival {
         }
     }
 
-    /// Whether it is to be replaced, when `version` is still its last record.
+    /// Whether the leader should be replaced, given that the Lease is at `version`.
     pub(super) fn is_silent(&self, version: &str, now: Instant) -> bool {
         let silent = now.saturating_duration_since(self.since);
         let is_unreachable = self.has_answered && self.misses >= MISSES_MIN;
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_is_silent_when_its_lease_has_run_out() {
+    fn a_leader_is_silent_when_its_lease_has_expired() {
         let begun = Instant::now();
         let mut rival = rival(begun);
         assert!(!rival.is_silent("1", begun + DURATION));
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_probes_make_a_late_renewal_count() {
+    fn failed_probes_shorten_the_wait_for_a_renewal() {
         let begun = Instant::now();
         let late = begun + LATE + Duration::from_millis(1);
         let mut rival = rival(begun);
@@ -173,11 +173,11 @@ mod tests {
         rival.note(Probe::Failed, Duration::ZERO, begun);
         assert!(
             !rival.is_silent("1", late),
-            "it was never reached from here"
+            "no probe has ever succeeded"
         );
         rival.note(Probe::Answered, Duration::ZERO, begun);
         rival.note(Probe::Failed, Duration::ZERO, begun);
-        assert!(!rival.is_silent("1", late), "one miss is none");
+        assert!(!rival.is_silent("1", late), "one miss is not enough");
         rival.note(Probe::Failed, Duration::ZERO, begun);
         assert!(!rival.is_silent("1", begun + LATE), "it may renew in time");
         assert!(rival.is_silent("1", late));
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_door_answers_or_is_unreachable() {
+    async fn a_probe_detects_a_hung_a_closed_and_a_serving_port() {
         let address = SocketAddr::from(([127, 0, 0, 1], 0));
         let listener = TcpListener::bind(address).await.unwrap();
         // The kernel accepts connections but no reply comes, as with a stopped process.

@@ -1,4 +1,4 @@
-//! Whatever is changed of an object shows as one repair that undoes exactly that.
+//! Each change to an object results in one repair that reverts exactly that change.
 
 use tandem_api::DoubleMaster;
 use tandem_plan::RequestKind;
@@ -40,7 +40,7 @@ fn group(primary: &str, released: &[&str]) -> GroupPlan {
     }
 }
 
-/// The two pods of slot a as they are made, of which the second one has the role.
+/// Builds the two pods of slot `a`, with the second one as the primary.
 fn made(wanted: &Wanted) -> BTreeMap<InstanceName, Arc<Pod>> {
     let pod = |instance: &str| {
         let instance = wanted.instance(&name(instance)).unwrap();
@@ -60,7 +60,7 @@ fn changes(repairs: Vec<Repair>) -> Vec<(String, Value)> {
 }
 
 #[test]
-fn pods_are_left_alone_when_they_are_as_the_plan_has_them() {
+fn pods_that_match_the_plan_need_no_repair() {
     let wanted = wanted(json!({"scheduling": {"podLabels": {"team": "x"}}}));
     let (pods, groups) = (made(&wanted), [group("dm-a-1", &[])]);
     let specification = Specification::of(wanted);
@@ -69,7 +69,7 @@ fn pods_are_left_alone_when_they_are_as_the_plan_has_them() {
 }
 
 #[test]
-fn whatever_label_of_a_pod_is_changed_comes_back() {
+fn every_changed_label_of_a_pod_is_restored() {
     let wanted = wanted(json!({"scheduling": {"podLabels": {"team": "x"}}}));
     let all = made(&wanted);
     let specification = Specification::of(wanted);
@@ -100,7 +100,7 @@ fn a_pod_of_another_revision_keeps_the_labels_it_was_made_with() {
 }
 
 #[test]
-fn roles_and_readers_follow_the_plan_and_a_released_primary_has_none_to_protect() {
+fn labels_follow_the_plan_and_a_released_primary_loses_its_protection() {
     let wanted = wanted(json!({}));
     let pods = made(&wanted);
     let specification = Specification::of(wanted);
@@ -117,7 +117,7 @@ fn roles_and_readers_follow_the_plan_and_a_released_primary_has_none_to_protect(
 }
 
 #[test]
-fn a_service_that_selects_anything_but_its_target_is_pointed_again() {
+fn a_wrong_selector_is_restored() {
     let wanted = wanted(json!({}));
     let service = |suffix: &str| wanted.valid.name.service(suffix);
     let targets: Services = [
@@ -152,7 +152,7 @@ fn a_service_that_selects_anything_but_its_target_is_pointed_again() {
     );
 }
 
-/// A volume as it is made, with another annotation or label.
+/// Returns the repairs for a new volume after `change` has edited its metadata.
 fn volume(wanted: &Wanted, change: impl FnOnce(&mut ObjectMeta)) -> Vec<(String, Value)> {
     let instance = wanted.instance(&name("dm-a-1")).unwrap();
     let mut volume = objects::volume(wanted, &instance, "10Gi".into());
@@ -164,7 +164,7 @@ fn volume(wanted: &Wanted, change: impl FnOnce(&mut ObjectMeta)) -> Vec<(String,
 }
 
 #[test]
-fn a_volume_says_whose_data_it_holds_and_those_of_another_group_are_not_taken_over() {
+fn a_volume_is_annotated_unless_it_holds_the_data_of_another_group() {
     let plain = wanted(json!({}));
     assert_eq!(volume(&plain, |_| {}), []);
     let unlabelled = volume(&plain, |meta| meta.labels = None);
@@ -184,7 +184,7 @@ fn a_volume_says_whose_data_it_holds_and_those_of_another_group_are_not_taken_ov
 }
 
 #[test]
-fn a_volume_is_freed_when_it_shall_outlive_the_resource() {
+fn the_owner_reference_of_a_volume_follows_the_reclaim_policy() {
     let deleted = wanted(json!({"reclaimPolicy": "Delete"}));
     let retained = wanted(json!({}));
     assert_eq!(volume(&deleted, |_| {}), []);
@@ -197,7 +197,7 @@ fn a_volume_is_freed_when_it_shall_outlive_the_resource() {
 }
 
 #[test]
-fn the_annotation_of_an_answered_request_is_taken_off() {
+fn the_annotation_of_an_answered_request_is_removed() {
     let wanted = wanted(json!({}));
     assert_eq!(super::answered(&wanted, &BTreeSet::new()), None);
     let request = Request {

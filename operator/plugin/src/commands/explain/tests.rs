@@ -108,7 +108,7 @@ fn report() -> FailoverReport {
 }
 
 #[test]
-fn a_slot_says_who_writes_and_who_would_follow() {
+fn a_slot_shows_its_primary_and_the_likely_successor() {
     let text = render(&picture());
     for wanted in [
         "SLOT a  master demo-a-1, epoch 3",

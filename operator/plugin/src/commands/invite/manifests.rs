@@ -12,7 +12,7 @@ use crate::args::Invite;
 use crate::cluster::api::Resource;
 use crate::error::Error;
 
-/// The half of the cluster that invites.
+/// The inviting side of a duplication.
 #[derive(Debug)]
 pub(super) struct Host<'a> {
     options: &'a Invite,

@@ -56,7 +56,7 @@ fn a_request_is_the_annotation_that_the_operator_reads() {
 }
 
 #[test]
-fn a_target_of_another_slot_is_refused_with_those_that_are() {
+fn a_target_in_another_slot_is_rejected_with_the_valid_ones() {
     assert_eq!(refusal(&switchover(Some("demo-a-1")), &object()), "taken");
     let text = refusal(&switchover(Some("demo-b-0")), &object());
     assert!(text.contains("no instance `demo-b-0` in slot a"), "{text}");
@@ -69,7 +69,7 @@ fn a_target_of_another_slot_is_refused_with_those_that_are() {
 }
 
 #[test]
-fn a_paused_or_busy_resource_is_not_asked() {
+fn a_request_to_a_paused_or_busy_resource_is_rejected() {
     let mut paused = object();
     paused.spec.pause = true;
     assert!(refusal(&switchover(None), &paused).contains("set spec.pause to false"));
