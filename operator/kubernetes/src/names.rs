@@ -86,6 +86,17 @@ pub fn backup(resource: &str) -> String {
     format!("{resource}-backup")
 }
 
+/// Returns the name of the network policy for the backup Jobs. Resource names have no dots, so it cannot collide
+/// with the policy of another resource.
+pub fn backup_policy(resource: &ResourceName) -> String {
+    format!("{resource}.backup")
+}
+
+/// Returns the name of the disruption budget for the pods with a role, or for all pods.
+pub fn budget(resource: &ResourceName, role: Option<&str>) -> String {
+    format!("{resource}-{}", role.unwrap_or("instances"))
+}
+
 /// Returns the labels of all objects of a resource.
 pub fn resource_labels(resource: &ResourceName) -> BTreeMap<String, String> {
     [

@@ -1,13 +1,15 @@
 //! Polls the `CronJob` of a resource, its Jobs, and the pods and events that explain a failure.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use k8s_openapi::api::batch::v1::{CronJob, Job};
-use k8s_openapi::api::core::v1::{Event, Pod};
-use kube::ResourceExt as _;
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::batch::v1::CronJob;
 use kube::api::ListParams;
+use kube::{Resource, ResourceExt as _};
+use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -55,43 +57,37 @@ pub(super) async fn poll(
 }
 
 async fn read(world: &World, key: &Key) -> Result<Box<Found>, Error> {
-    let (namespace, name) = (Some(key.namespace.as_str()), names::backup(&key.name));
+    let name = names::backup(&key.name);
     let mut found = Box::<Found>::default();
     // Read before the Jobs, so that their list includes the Job of the last schedule time.
-    found.schedule = world
-        .api::<CronJob>(namespace)
-        .get_opt(&name)
-        .await
-        .map_err(Error::api("get", &name))?;
-    let own = ListParams::default().labels(&format!("{BACKUP_OF}={}", key.name));
-    found.jobs = world
-        .api::<Job>(namespace)
-        .list(&own)
-        .await
-        .map_err(Error::api("list", "jobs"))?
-        .items;
+    let schedules = world.api::<CronJob>(Some(&key.namespace));
+    let schedule = schedules.get_opt(&name).await;
+    found.schedule = schedule.map_err(Error::api("get", &name))?;
+    let of_resource = ListParams::default().labels(&format!("{BACKUP_OF}={}", key.name));
+    found.jobs = list(world, key, &of_resource).await?;
     let mut creator = found.schedule.as_ref().and_then(CronJob::uid);
     if let Some(job) = newest_unsuccessful(&found.jobs) {
-        let own = ListParams::default().labels(&format!("{JOB_NAME}={}", job.name_any()));
+        let of_job = ListParams::default().labels(&format!("{JOB_NAME}={}", job.name_any()));
         if found.is_active() {
             creator = job.uid();
         }
-        found.pods = world
-            .api::<Pod>(namespace)
-            .list(&own)
-            .await
-            .map_err(Error::api("list", "pods"))?
-            .items;
+        found.pods = list(world, key, &of_job).await?;
     }
     if let Some(uid) = creator {
-        let refusals =
-            ListParams::default().fields(&format!("involvedObject.uid={uid},reason=FailedCreate"));
-        found.refusals = world
-            .api::<Event>(namespace)
-            .list(&refusals)
-            .await
-            .map_err(Error::api("list", "events"))?
-            .items;
+        let refusals = format!("involvedObject.uid={uid},reason=FailedCreate");
+        found.refusals = list(world, key, &ListParams::default().fields(&refusals)).await?;
     }
     Ok(found)
+}
+
+/// Lists objects in the namespace of a resource.
+async fn list<K>(world: &World, key: &Key, params: &ListParams) -> Result<Vec<K>, Error>
+where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+        + Clone
+        + DeserializeOwned
+        + Debug,
+{
+    let listed = world.api::<K>(Some(&key.namespace)).list(params).await;
+    Ok(listed.map_err(Error::api("list", &K::plural(&())))?.items)
 }

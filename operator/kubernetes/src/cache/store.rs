@@ -210,7 +210,10 @@ mod tests {
         assert!(cache.put(&key, pod("p", "u", 7)));
         assert!(!cache.put(&key, pod("p", "u", 6)));
         assert!(!cache.put(&key, pod("p", "u", 7)));
-        assert!(cache.put(&key, pod("p", "u", 10)), "versions compare as numbers");
+        assert!(
+            cache.put(&key, pod("p", "u", 10)),
+            "versions compare as numbers"
+        );
     }
 
     #[test]

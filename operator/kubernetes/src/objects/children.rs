@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::DynamicObject;
 use serde::Serialize;
 use serde_json::{Map, Value};
-use tandem_api::labels;
+use tandem_api::{ResourceName, labels};
 use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RW};
 
 use super::admission::{WRITTEN, is_as_written, only_adds, written};
@@ -157,6 +157,20 @@ pub fn for_remotes(wanted: &Wanted) -> Vec<Child> {
     service.into_iter().chain(policy).collect()
 }
 
+/// Returns the names of the objects that only some specifications have: network policies, budgets, the `CronJob`
+/// and the Service for other clusters.
+pub fn optional_names(resource: &ResourceName) -> [String; 7] {
+    [
+        resource.to_string(),
+        names::backup_policy(resource),
+        names::budget(resource, Some(ROLE_PRIMARY)),
+        names::budget(resource, Some(ROLE_REPLICA)),
+        names::budget(resource, None),
+        names::backup(resource.as_str()),
+        resource.service(SUFFIX_DUPLICATION).to_string(),
+    ]
+}
+
 fn account(wanted: &Wanted) -> ServiceAccount {
     ServiceAccount {
         metadata: meta(wanted, wanted.valid.name.as_str()),
@@ -230,9 +244,8 @@ fn budgets(wanted: &Wanted) -> Vec<PodDisruptionBudget> {
 fn budget(wanted: &Wanted, role: Option<&str>, min_available: i32) -> PodDisruptionBudget {
     let mut selected = selector(&wanted.valid.name);
     selected.extend(role.map(|role| (labels::ROLE.into(), role.into())));
-    let role = role.unwrap_or("instances");
     PodDisruptionBudget {
-        metadata: meta(wanted, &format!("{}-{role}", wanted.valid.name)),
+        metadata: meta(wanted, &names::budget(&wanted.valid.name, role)),
         spec: Some(PodDisruptionBudgetSpec {
             min_available: Some(IntOrString::Int(min_available)),
             selector: Some(LabelSelector {

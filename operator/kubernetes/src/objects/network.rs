@@ -11,7 +11,9 @@ use tandem_plan::suffix::SUFFIX_DUPLICATION;
 
 use super::meta::meta;
 use crate::desired::Wanted;
-use crate::names::{PORT_DUPLICATION, PORT_LINK, PORT_REDIS, PORT_RW, backup_selector, selector};
+use crate::names::{
+    PORT_DUPLICATION, PORT_LINK, PORT_REDIS, PORT_RW, backup_policy, backup_selector, selector,
+};
 
 /// Ports of DNS servers. Policies see the port of the pod, which is 5353 on `OpenShift`.
 const PORTS_DNS: [u16; 2] = [53, 5353];
@@ -79,8 +81,7 @@ pub(super) fn for_backups(wanted: &Wanted) -> Option<NetworkPolicy> {
         &[]
     };
     Some(NetworkPolicy {
-        // Resource names have no dots, so this name cannot collide with the policy of another resource.
-        metadata: meta(wanted, &format!("{}.backup", valid.name)),
+        metadata: meta(wanted, &backup_policy(&valid.name)),
         spec: Some(NetworkPolicySpec {
             pod_selector: Some(LabelSelector {
                 match_labels: Some(backup_selector(&valid.name)),

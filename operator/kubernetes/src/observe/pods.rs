@@ -158,7 +158,10 @@ impl Revision {
     }
 }
 
-#[expect(clippy::option_option, reason = "a node can be unknown, missing or present")]
+#[expect(
+    clippy::option_option,
+    reason = "a node can be unknown, missing or present"
+)]
 fn placement(
     pod: &Pod,
     node: Option<Option<NodeView>>,

@@ -48,7 +48,10 @@ impl Owned<'_> {
     }
 
     /// Returns the state of the node of a pod.
-    #[expect(clippy::option_option, reason = "a node can be unknown, missing or present")]
+    #[expect(
+        clippy::option_option,
+        reason = "a node can be unknown, missing or present"
+    )]
     pub(crate) fn node_of(self, pod: &Pod) -> Option<Option<NodeView>> {
         let name = pod.spec.as_ref()?.node_name.as_deref()?;
         self.world.node(name)

@@ -19,7 +19,7 @@ use super::arrange::Repair;
 use super::backend::KubernetesRuntime;
 use crate::desired::Wanted;
 use crate::error::Error;
-use crate::objects::children::{Child, KINDS, children, for_remotes};
+use crate::objects::children::{Child, KINDS, children, for_remotes, optional_names};
 use crate::ownership;
 use crate::write::failures::{Part, Target};
 
@@ -30,17 +30,6 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Delay of other Services after `-rw`. Nodes apply the first change of a Service immediately and later ones at most
 /// once a second, so the change that clients wait for must come first.
 const HEAD_START: Duration = Duration::from_millis(100);
-
-/// Name suffixes of the objects that only some specifications have.
-const OPTIONAL_SUFFIXES: [&str; 7] = [
-    "",
-    "-primary",
-    "-replica",
-    "-instances",
-    "-backup",
-    ".backup",
-    "-duplication",
-];
 
 /// The task that repairs the objects of one resource.
 #[derive(Debug)]
@@ -207,8 +196,7 @@ impl Keeper {
     fn is_deletable(&self, kind: &str, live: &ObjectMeta, wanted: &Wanted) -> bool {
         let name = live.name.as_deref().unwrap_or_default();
         let has_own_name = || {
-            let suffix = name.strip_prefix(wanted.key.name.as_str());
-            suffix.is_some_and(|suffix| OPTIONAL_SUFFIXES.contains(&suffix))
+            optional_names(&wanted.valid.name).iter().any(|known| known == name)
                 // The Service of a group has the name of its Lease, which outlives the group.
                 || self.runtime.world().leases.get(&wanted.key, name).is_some()
         };

@@ -11,6 +11,7 @@ use kube::api::DynamicObject;
 use serde::de::{self, DeserializeOwned, DeserializeSeed, IgnoredAny, MapAccess, SeqAccess};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value, json};
+use serde_path_to_error::Segment;
 
 /// Deepest nesting that is read. `serde_json` fails a whole list at 128 levels.
 const DEPTH_MAX: usize = 64;
@@ -81,43 +82,17 @@ fn describe(path: &[String], error: &serde_json::Error) -> String {
     format!("{field} cannot be read: {cause}")
 }
 
-/// Returns the path of the first value that `K` refuses. The parser reports only a line, so each value gets its own.
+/// Returns the path of the first value that `K` rejects.
 fn path_of_error<K: DeserializeOwned>(json: &Value) -> Vec<String> {
-    let Err(error) = serde_json::from_str::<K>(&format!("{json:#}")) else {
+    let Err(error) = serde_path_to_error::deserialize::<_, K>(json) else {
         return Vec::new();
     };
-    // Column 0 means that the parser has read the end of the line already.
-    let mut line = error
-        .line()
-        .saturating_sub(usize::from(error.column() == 0));
-    let (mut path, mut value) = (Vec::new(), json);
-    'deeper: loop {
-        line = line.saturating_sub(1);
-        for (key, child) in children(value) {
-            let count = line_count(child);
-            if (1..=count).contains(&line) {
-                path.push(key);
-                value = child;
-                continue 'deeper;
-            }
-            line = line.saturating_sub(count);
-        }
-        return path;
-    }
-}
-
-fn children(value: &Value) -> impl Iterator<Item = (String, &Value)> {
-    let fields = value.as_object().into_iter().flatten();
-    let items = value.as_array().into_iter().flatten().enumerate();
-    let fields = fields.map(|(key, child)| (key.clone(), child));
-    fields.chain(items.map(|(index, child)| (index.to_string(), child)))
-}
-
-fn line_count(value: &Value) -> usize {
-    match children(value).map(|(_, child)| line_count(child)).sum() {
-        0_usize => 1,
-        inner => inner + 2,
-    }
+    let name = |segment: &Segment| match segment {
+        Segment::Seq { index } => Some(index.to_string()),
+        Segment::Map { key } | Segment::Enum { variant: key } => Some(key.clone()),
+        Segment::Unknown => None,
+    };
+    error.path().iter().map_while(name).collect()
 }
 
 fn remove(value: &mut Value, path: &[String]) -> Option<Value> {

@@ -210,7 +210,9 @@ impl World {
             let value = serde_json::to_value(object).unwrap_or_default();
             match serde_json::from_value(value) {
                 Ok(object) => drop(cache.put(key, object)),
-                Err(error) => tracing::error!(%error, "failed to parse a response of the API server"),
+                Err(error) => {
+                    tracing::error!(%error, "failed to parse a response of the API server")
+                }
             }
         }
         match kind {

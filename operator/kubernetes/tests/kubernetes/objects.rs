@@ -1,6 +1,6 @@
 //! The builders of pods, volumes and the other objects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use expect_test::{expect, expect_file};
 use serde_json::{Value, json};
@@ -346,6 +346,27 @@ fn admitted_names() -> Vec<String> {
     };
     names.retain(|name| !is_service(name));
     names
+}
+
+/// An orphan is deleted only if it has one of these names.
+#[test]
+fn the_optional_names_are_those_of_the_objects_that_a_specification_can_drop() {
+    let objects = |spec: Value| -> BTreeSet<_> {
+        let all = children::children(&wanted(&spec)).into_iter();
+        all.map(|child| (child.kind, child.name().to_string()))
+            .collect()
+    };
+    let required = objects(json!({"pdb": {"enabled": false}, "networkPolicy": {"enabled": false}}));
+    let mut all = objects(json!({"pdb": {"allowConsolidation": true}}));
+    all.extend(objects(json!({"replicasPerMaster": 2, "backup": {"url": "s3://b"}, "networkPolicy": {"egress": {}}})));
+    let plain = wanted(&json!({}));
+    let for_remotes = children::for_remotes(&plain).into_iter();
+    all.extend(for_remotes.map(|child| (child.kind, child.name().to_string())));
+    let optional: BTreeSet<_> = all
+        .difference(&required)
+        .map(|(_, name)| name.clone())
+        .collect();
+    assert_eq!(optional, children::optional_names(&plain.valid.name).into());
 }
 
 #[test]

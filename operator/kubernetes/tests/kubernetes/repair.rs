@@ -162,7 +162,8 @@ async fn settled(server: &Server) -> Kept {
             role.is_some_and(|it| it["metadata"]["labels"]["tandem.dev/role"] == "primary");
         all && pointed("dm-rw") && pointed("dm-a") && has_role
     };
-    kept.wait(server, "all objects are up to date", is_pointed).await;
+    kept.wait(server, "all objects are up to date", is_pointed)
+        .await;
     kept
 }
 

@@ -128,7 +128,10 @@ impl Server {
                 let _ = tokio::time::timeout(Duration::from_millis(20), version.changed()).await;
             }
         });
-        assert!(waited.await.is_ok(), "timed out after {LIMIT:?} waiting until: {what}");
+        assert!(
+            waited.await.is_ok(),
+            "timed out after {LIMIT:?} waiting until: {what}"
+        );
     }
 
     fn store(&self, path: Path, object: Option<Value>) -> Value {

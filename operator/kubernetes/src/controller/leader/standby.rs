@@ -171,10 +171,7 @@ mod tests {
         let mut rival = rival(begun);
         rival.note(Probe::Failed, Duration::ZERO, begun);
         rival.note(Probe::Failed, Duration::ZERO, begun);
-        assert!(
-            !rival.is_silent("1", late),
-            "no probe has ever succeeded"
-        );
+        assert!(!rival.is_silent("1", late), "no probe has ever succeeded");
         rival.note(Probe::Answered, Duration::ZERO, begun);
         rival.note(Probe::Failed, Duration::ZERO, begun);
         assert!(!rival.is_silent("1", late), "one miss is not enough");
