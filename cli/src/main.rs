@@ -1,6 +1,9 @@
 //! The `tandem` program: parses the command line and starts the server, the hub, the operator or a tool.
 
-#![deny(clippy::print_stderr, reason = "`eprintln!` panics if stderr is closed")]
+#![deny(
+    clippy::print_stderr,
+    reason = "`eprintln!` panics if stderr is closed"
+)]
 
 mod allocator;
 mod backup;
@@ -126,7 +129,7 @@ fn main() -> ExitCode {
     enter_own_session();
     // Fails only if a provider is installed already.
     drop(rustls::crypto::ring::default_provider().install_default());
-    if tandem_plugin::is_named_so(std::env::args_os().next().as_deref()) {
+    if tandem_plugin::is_plugin_name(std::env::args_os().next().as_deref()) {
         return run_plugin(tandem_plugin::parse_arguments());
     }
     match run(Cli::parse().command) {

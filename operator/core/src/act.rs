@@ -109,7 +109,7 @@ impl<R: Runtime> Actor<R> {
             step: step.clone(),
             desired: instances
                 .iter()
-                .find(|wanted| wanted.name == *step.instance())
+                .find(|instance| instance.name == *step.instance())
                 .cloned(),
             collect_ms: self.collect_ms,
         };

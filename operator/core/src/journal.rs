@@ -30,7 +30,7 @@ pub trait ReportStore: std::fmt::Debug + Send + Sync + 'static {
     fn save(&self, name: &str, report: &FailoverReport);
 
     /// Describes the location of a report.
-    fn place(&self, name: &str) -> String;
+    fn location(&self, name: &str) -> String;
 }
 
 /// Reports of one resource.
@@ -39,18 +39,18 @@ pub struct Journal {
     resource: ResourceName,
     store: Box<dyn ReportStore>,
     announcer: Announcer,
-    inner: Mutex<Inner>,
+    inner: Mutex<Reports>,
 }
 
 #[derive(Debug, Default)]
-struct Inner {
+struct Reports {
     number: u32,
     open: Vec<Entry>,
     /// In the order of their last change.
     recent: Recent,
 }
 
-impl Inner {
+impl Reports {
     fn remember(&mut self, report: FailoverReport, name: String) {
         self.recent.retain(|(_, known)| *known != name);
         self.recent.push((report, name));
@@ -73,7 +73,7 @@ impl Journal {
         recent: Recent,
         announcer: Announcer,
     ) -> Arc<Self> {
-        let inner = Inner {
+        let inner = Reports {
             number: recent.last().map_or(0, |(_, name)| number_of(name)),
             open: Vec::new(),
             recent,
@@ -86,7 +86,7 @@ impl Journal {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, Reports> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -123,8 +123,8 @@ impl Journal {
     pub fn promoted(&self, instance: &InstanceName, promotion: &Promotion) {
         let now_ms = unix_ms();
         self.update(|report| {
-            let is_it = report.start.new == *instance && report.start.epoch == promotion.epoch;
-            if !is_it {
+            let is_match = report.start.new == *instance && report.start.epoch == promotion.epoch;
+            if !is_match {
                 return false;
             }
             report.collected_records = Some(promotion.collected_records);
@@ -144,7 +144,11 @@ impl Journal {
 
     /// Adds the latest report and the latest failure to a status.
     pub fn summarize(&self, status: &mut FleetStatus) {
-        summarize(&self.lock().recent, |name| self.store.place(name), status);
+        summarize(
+            &self.lock().recent,
+            |name| self.store.location(name),
+            status,
+        );
     }
 
     pub fn recent(&self) -> Recent {
@@ -191,8 +195,8 @@ pub fn number_of(name: &str) -> u32 {
 }
 
 /// Adds the latest report and the latest failure to a status. `location` describes where a report is stored.
-pub fn summarize(recent: &Recent, place: impl Fn(&str) -> String, status: &mut FleetStatus) {
-    let summary = |(report, name): &(FailoverReport, String)| report.summary(&place(name));
+pub fn summarize(recent: &Recent, location: impl Fn(&str) -> String, status: &mut FleetStatus) {
+    let summary = |(report, name): &(FailoverReport, String)| report.summary(&location(name));
     status.last_failover = recent.last().map(summary);
     let failure = recent.iter().rfind(|(report, _)| report.is_failure());
     status.last_failure = failure.map(summary);

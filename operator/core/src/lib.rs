@@ -12,7 +12,10 @@
     missing_docs,
     reason = "part of the `tandem` binary, not a library for others"
 )]
-#![deny(clippy::print_stderr, reason = "`eprintln!` panics if stderr is closed")]
+#![deny(
+    clippy::print_stderr,
+    reason = "`eprintln!` panics if stderr is closed"
+)]
 
 pub mod act;
 mod duplicate;

@@ -137,8 +137,7 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
     pub async fn reconcile(&mut self) -> Result<Plan<K::Status>, R::Error> {
         let valid = Arc::clone(&self.specification.borrow_and_update());
         let fleet = (*valid).as_ref();
-        self.prober
-            .cover(&self.runtime, &self.tracker, fleet.timing);
+        self.prober.sync(&self.runtime, &self.tracker, fleet.timing);
         self.tracker.set_timing(fleet.timing);
         let syncs = fleet
             .config
@@ -176,15 +175,15 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
             self.status(&plan, &observed);
         }
         self.tracker
-            .set_calm(acted.is_ok() && plan.waits_for.is_empty());
+            .set_stable(acted.is_ok() && plan.waits_for.is_empty());
         acted.map(|()| plan)
     }
 
     fn status(&mut self, plan: &Plan<K::Status>, observed: &Observed) {
         let mut status = plan.status.clone();
-        let told = status.as_mut();
-        self.journal.summarize(told);
-        self.conditions.clone_from(&told.conditions);
+        let fleet_status = status.as_mut();
+        self.journal.summarize(fleet_status);
+        self.conditions.clone_from(&fleet_status.conditions);
         self.publisher.publish(&mut status);
         self.panel.update(std::mem::take(status.as_mut()), observed);
     }

@@ -18,10 +18,10 @@ pub type RwPorts = BTreeMap<InstanceName, Option<u16>>;
 
 /// The runtime's view of an instance.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seen {
+pub struct InstanceView {
     pub process: Process,
     /// Identifies the current process of the instance. It changes with each start.
-    pub life: u64,
+    pub start_id: u64,
     /// Whether the process was already running when this runtime first observed it.
     pub ran_before: bool,
     /// Client address. The host is empty until one is assigned.
@@ -59,9 +59,9 @@ pub trait Runtime: Send + Sync + 'static {
     type Error: std::error::Error + Send + Sync + 'static;
 
     /// Returns the processes and addresses of all known instances.
-    fn instances(&self) -> BTreeMap<InstanceName, Seen>;
+    fn instances(&self) -> BTreeMap<InstanceName, InstanceView>;
 
-    fn instance(&self, name: &InstanceName) -> Option<Seen> {
+    fn instance(&self, name: &InstanceName) -> Option<InstanceView> {
         self.instances().remove(name)
     }
 

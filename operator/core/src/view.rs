@@ -69,12 +69,12 @@ impl Announcer {
     fn send(&self, reason: Option<Reason>, message: String) {
         let word = reason.map_or_else(String::new, |reason| reason.to_string());
         tracing::info!(reason = word, event = %message, "event");
-        let said = Announcement {
+        let announcement = Announcement {
             at_ms: unix_ms(),
             reason,
             message,
         };
-        if self.lines.try_send(said).is_err() {
+        if self.lines.try_send(announcement).is_err() {
             tracing::warn!("event dropped, the queue is full or closed");
         }
     }
@@ -91,7 +91,7 @@ pub async fn show(
     loop {
         tokio::select! {
             line = lines.recv() => match line {
-                Some(said) => screen.line(&said.to_string()),
+                Some(announcement) => screen.line(&announcement.to_string()),
                 None => return,
             },
             _ = ticks.tick(), if screen.is_terminal => {

@@ -16,34 +16,38 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::outcome::Outcomes;
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::watch::world::World;
 
 /// Result of the latest poll; `None` before the first.
-type Latest = Option<Result<Outcomes, String>>;
+type LatestPoll = Option<Result<Outcomes, String>>;
 
 /// The polling task of one resource. It runs while the resource has `spec.backup`.
 #[derive(Debug, Default)]
-pub(crate) struct Backups(Mutex<Option<(JoinSet<()>, watch::Receiver<Latest>)>>);
+pub(crate) struct Backups(Mutex<Option<(JoinSet<()>, watch::Receiver<LatestPoll>)>>);
 
 impl Backups {
     /// Adds the backups to `status`, without waiting. `previous` is the status that was published last.
     pub(crate) fn report(
         &self,
         world: &Arc<World>,
-        wanted: &Wanted,
+        desired: &Desired,
         previous: &FleetStatus,
         status: &mut FleetStatus,
     ) {
         let mut polling = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if wanted.valid.backup.is_none() {
+        if desired.valid.backup.is_none() {
             *polling = None;
             return;
         }
         let (_, latest) = polling.get_or_insert_with(|| {
             let (sender, latest) = watch::channel(None);
             let mut task = JoinSet::new();
-            task.spawn(reading::poll(Arc::clone(world), wanted.key.clone(), sender));
+            task.spawn(reading::poll(
+                Arc::clone(world),
+                desired.key.clone(),
+                sender,
+            ));
             (task, latest)
         });
         let latest = latest.borrow();

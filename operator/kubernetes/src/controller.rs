@@ -26,7 +26,7 @@ use kube::{Client, Config};
 use tandem_operator_core::error::chain;
 use tandem_operator_core::page::{self, Board};
 use tandem_operator_core::resource::kinds::{self, PerKind};
-use tandem_operator_core::system::signals::end_signal;
+use tandem_operator_core::system::signals::shutdown_signal;
 use tandem_plan::Kind;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -118,7 +118,7 @@ pub async fn run(mut options: Options, log_lines_dropped: &'static AtomicU64) ->
     }
     tokio::select! {
         () = world.settled() => {}
-        name = end_signal() => {
+        name = shutdown_signal() => {
             tracing::info!("{name} during startup");
             return Ok(());
         }
@@ -150,7 +150,7 @@ pub async fn run(mut options: Options, log_lines_dropped: &'static AtomicU64) ->
     let candidate = options.leader_elect.then_some(&candidate);
     tokio::select! {
         () = manage(candidate, &shared, &scope, &dispatchers) => {}
-        name = end_signal() => tracing::info!("{name}: the instances keep running"),
+        name = shutdown_signal() => tracing::info!("{name}: the instances keep running"),
     }
     if let Some(candidate) = candidate {
         candidate.release().await;
@@ -182,7 +182,7 @@ pub async fn manage(
             candidate.acquire().await;
             tokio::select! {
                 _ = lead() => None,
-                reason = candidate.keep() => Some(reason),
+                reason = candidate.renew_until_lost() => Some(reason),
             }
         };
         let ended = tokio::select! {

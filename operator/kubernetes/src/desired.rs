@@ -17,7 +17,7 @@ use crate::error::{Error, as_sentence};
 
 /// Desired state of one resource of any kind.
 #[derive(Debug, Clone)]
-pub struct Wanted {
+pub struct Desired {
     pub key: Key,
     pub kind: &'static str,
     pub valid: Fleet,
@@ -35,7 +35,7 @@ pub struct Wanted {
     pub requests: Vec<Request>,
 }
 
-impl Wanted {
+impl Desired {
     /// Validates a resource. `image` is the default image. Also returns the specification of the kind.
     pub fn read<K: Kind>(object: &K, image: &str) -> Result<(K::Valid, Self), Error> {
         let mut usable = object.clone();
@@ -54,7 +54,7 @@ impl Wanted {
         let (live, at_start) = split_config(&fleet);
         let namespace = object.meta().namespace.clone().unwrap_or_default();
         let owner = object.controller_owner_ref(&()).ok_or(Error::NotStored)?;
-        let wanted = Self {
+        let desired = Self {
             key: Key::new(namespace, fleet.name.to_string()),
             kind: K::KIND,
             owner,
@@ -65,7 +65,7 @@ impl Wanted {
             requests: requests(object.meta()),
             valid: fleet,
         };
-        Ok((valid, wanted))
+        Ok((valid, desired))
     }
 
     /// Returns the instance with this name, if its group is in the specification.
@@ -139,20 +139,20 @@ mod tests {
     #[test]
     fn settings_are_split_by_whether_they_need_a_restart() {
         let spec = serde_json::json!({"config": {"maxmemory": "1gb", "databases": "4"}, "sync": {"durableAcks": 1}});
-        let (_, wanted) = Wanted::read(&object(&spec), "tandem:1").unwrap();
-        let live: Vec<&str> = wanted.live.keys().map(String::as_str).collect();
+        let (_, desired) = Desired::read(&object(&spec), "tandem:1").unwrap();
+        let live: Vec<&str> = desired.live.keys().map(String::as_str).collect();
         assert_eq!(live, ["maxmemory", "min-replicas-to-write"]);
-        assert!(wanted.at_start.contains_key("databases"));
-        assert_eq!(wanted.image, "tandem:1");
+        assert!(desired.at_start.contains_key("databases"));
+        assert_eq!(desired.image, "tandem:1");
     }
 
     #[test]
     fn invalid_keys_are_reported_and_the_valid_ones_are_kept() {
         let spec =
             serde_json::json!({"config": {"maxmemry": "1gb", "port": "1", "databases": "4"}});
-        let (_, wanted) = Wanted::read(&object(&spec), "tandem:1").unwrap();
-        assert_eq!(wanted.at_start.len(), 1);
-        let text = wanted.refused_config.unwrap();
+        let (_, desired) = Desired::read(&object(&spec), "tandem:1").unwrap();
+        assert_eq!(desired.at_start.len(), 1);
+        let text = desired.refused_config.unwrap();
         assert!(text.contains("did you mean `maxmemory`? "), "{text}");
         assert!(
             text.contains("`port`, which is set by the operator"),
@@ -165,9 +165,9 @@ mod tests {
         let mut object = object(&serde_json::json!({}));
         let asked = ("tandem.dev/switchover".to_string(), "a=dm-a-1".to_string());
         object.metadata.annotations = Some([asked].into());
-        let (_, wanted) = Wanted::read(&object, "tandem:1").unwrap();
+        let (_, desired) = Desired::read(&object, "tandem:1").unwrap();
         assert_eq!(
-            wanted.requests,
+            desired.requests,
             [Request {
                 kind: RequestKind::Switchover,
                 text: "a=dm-a-1".into()

@@ -44,7 +44,7 @@ pub enum Error {
     },
     /// The name of an object is unavailable until its deletion completes.
     #[error("{kind} `{name}` is being deleted; another one is made when it is gone")]
-    Goes { kind: &'static str, name: String },
+    Terminating { kind: &'static str, name: String },
     /// An object of a deleted resource with the same name awaits garbage collection.
     #[error("{kind} `{name}` of the former resource of this name is being deleted")]
     FormerObject { kind: String, name: String },
@@ -52,12 +52,12 @@ pub enum Error {
     #[error(
         "{kind} `{name}` differs from what was written: an admission webhook or another program changes it"
     )]
-    ChangedBack { kind: &'static str, name: String },
+    Reverted { kind: &'static str, name: String },
     /// The operator has not created the object yet.
     #[error("{kind} `{name}` does not exist yet")]
-    NotYet { kind: &'static str, name: String },
+    NotCreated { kind: &'static str, name: String },
     #[error("the API server did not answer in time about {kind} `{name}`")]
-    NoAnswer { kind: &'static str, name: String },
+    Timeout { kind: &'static str, name: String },
     #[error("the resource has been deleted, so no objects are created for it")]
     ResourceGone,
     /// The configuration is invalid, and there is no earlier valid one.

@@ -11,7 +11,7 @@ use tandem_proto::status::duplication::DUPLICATION_PORT_OFFSET;
 pub const FIELD_OWNER: &str = "tandem-operator";
 
 /// Returns the parameters for creating an object with [`FIELD_OWNER`] as its field manager.
-pub fn created_by_us() -> PostParams {
+pub fn create_params() -> PostParams {
     PostParams {
         field_manager: Some(FIELD_OWNER.into()),
         ..PostParams::default()

@@ -6,7 +6,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use tandem_api::labels;
 
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::error::Error;
 
 /// Checks that the resource owns an object.
@@ -17,8 +17,8 @@ use crate::error::Error;
 /// # Errors
 /// [`Error::FormerObject`] if it belonged to a deleted resource of the same name and awaits garbage collection;
 /// [`Error::NameTaken`] if it has any other owner.
-pub fn check(kind: &str, meta: &ObjectMeta, wanted: &Wanted) -> Result<(), Error> {
-    check_for(kind, meta, &wanted.owner)
+pub fn check(kind: &str, meta: &ObjectMeta, desired: &Desired) -> Result<(), Error> {
+    check_for(kind, meta, &desired.owner)
 }
 
 /// Like [`check`], for the resource that `own` refers to.
@@ -55,8 +55,8 @@ fn controller(meta: &ObjectMeta) -> Option<&OwnerReference> {
 }
 
 /// Whether the resource controls an object by owner reference.
-pub(crate) fn is_controlled(meta: &ObjectMeta, wanted: &Wanted) -> bool {
-    controller(meta).is_some_and(|owner| owner.uid == wanted.owner.uid)
+pub(crate) fn is_controlled(meta: &ObjectMeta, desired: &Desired) -> bool {
+    controller(meta).is_some_and(|owner| owner.uid == desired.owner.uid)
 }
 
 /// Whether annotations and labels assign an object without a controller to the resource.
@@ -82,14 +82,15 @@ mod tests {
     use super::*;
 
     /// Checks this metadata for a resource `dm` with the uid `u`.
-    fn said(meta: Value) -> String {
+    fn verdict(meta: Value) -> String {
         let mut object = DoubleMaster::new("dm", serde_json::from_str("{}").unwrap());
         object.metadata.namespace = Some("ns".into());
         object.metadata.uid = Some("u".into());
-        let (_, wanted) = Wanted::read(&object, "image").unwrap();
+        let (_, desired) = Desired::read(&object, "image").unwrap();
         let mut meta: ObjectMeta = serde_json::from_value(meta).unwrap();
         meta.name = Some("dm-config".into());
-        check("ConfigMap", &meta, &wanted).map_or_else(|error| error.to_string(), |()| "own".into())
+        check("ConfigMap", &meta, &desired)
+            .map_or_else(|error| error.to_string(), |()| "own".into())
     }
 
     fn owner(kind: &str, name: &str, uid: &str, controller: bool) -> Value {
@@ -99,24 +100,24 @@ mod tests {
     #[test]
     fn an_object_that_the_resource_controls_is_owned() {
         let own = json!({"ownerReferences": owner("DoubleMaster", "dm", "u", true)});
-        assert_eq!(said(own), "own");
+        assert_eq!(verdict(own), "own");
         let marked = json!({"annotations": {"tandem.dev/owner": "u"}});
-        assert_eq!(said(marked), "own", "its owner references were removed");
+        assert_eq!(verdict(marked), "own", "its owner references were removed");
     }
 
     #[test]
     fn objects_with_another_or_no_controller_are_foreign() {
         let labels = json!({"tandem.dev/resource": "dm", "app.kubernetes.io/managed-by": "tandem"});
-        assert!(said(json!({})).contains("was not made by the operator"));
-        assert!(said(json!({"labels": labels})).contains("was not made"));
+        assert!(verdict(json!({})).contains("was not made by the operator"));
+        assert!(verdict(json!({"labels": labels})).contains("was not made"));
         let other = json!({"ownerReferences": owner("Deployment", "dm", "w", true),
             "annotations": {"tandem.dev/owner": "u"}});
-        assert!(said(other).contains("ConfigMap `dm-config` belongs to Deployment dm"));
+        assert!(verdict(other).contains("ConfigMap `dm-config` belongs to Deployment dm"));
         let neighbour = json!({"ownerReferences": owner("DoubleMaster", "dm-a", "w", true)});
-        assert!(said(neighbour).contains("belongs to DoubleMaster dm-a"));
+        assert!(verdict(neighbour).contains("belongs to DoubleMaster dm-a"));
         let second = json!({"ownerReferences": owner("DoubleMaster", "dm", "u", false)});
         assert!(
-            said(second).contains("was not made"),
+            verdict(second).contains("was not made"),
             "an owner, but no controller"
         );
     }
@@ -124,7 +125,7 @@ mod tests {
     #[test]
     fn an_object_of_a_deleted_namesake_awaits_deletion() {
         let former = json!({"ownerReferences": owner("DoubleMaster", "dm", "old", true)});
-        assert!(said(former).contains("is being deleted"));
+        assert!(verdict(former).contains("is being deleted"));
     }
 
     #[test]
@@ -137,7 +138,7 @@ mod tests {
             if let Some(kind) = kind {
                 meta["annotations"]["tandem.dev/kind"] = json!(kind);
             }
-            said(meta)
+            verdict(meta)
         };
         assert_eq!(orphan("dm", Some("DoubleMaster")), "own");
         assert_eq!(orphan("dm", None), "own", "made by a former release");
@@ -150,13 +151,13 @@ mod tests {
         let labels = json!({"tandem.dev/resource": "dm", "app.kubernetes.io/managed-by": "tandem"});
         let annotations = json!({"tandem.dev/server-id": "1"});
         let retained = json!({"labels": labels, "annotations": annotations});
-        assert_eq!(said(retained), "own");
+        assert_eq!(verdict(retained), "own");
         let of_hub = json!({"tandem.dev/server-id": "1", "tandem.dev/kind": "HubCluster"});
         let of_another_kind = json!({"labels": labels, "annotations": of_hub});
-        assert!(said(of_another_kind).contains("was not made"));
+        assert!(verdict(of_another_kind).contains("was not made"));
         let mut of_another = labels;
         of_another["tandem.dev/resource"] = json!("dm-a");
         let of_another = json!({"labels": of_another, "annotations": annotations});
-        assert!(said(of_another).contains("was not made"));
+        assert!(verdict(of_another).contains("was not made"));
     }
 }

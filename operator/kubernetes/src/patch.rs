@@ -53,15 +53,15 @@ pub(crate) fn missing(
     annotations: &Entries,
 ) -> Map<String, Value> {
     let mut change = Map::new();
-    for (field, wanted, have) in [
+    for (field, desired, have) in [
         ("labels", labels, &live.labels),
         ("annotations", annotations, &live.annotations),
     ] {
         let value = |key| have.as_ref().and_then(|have| have.get(key));
-        let missing: Map<String, Value> = wanted
+        let missing: Map<String, Value> = desired
             .iter()
-            .filter(|(key, wanted)| value(*key) != wanted.as_ref())
-            .map(|(key, wanted)| (key.clone(), json!(wanted)))
+            .filter(|(key, desired)| value(*key) != desired.as_ref())
+            .map(|(key, desired)| (key.clone(), json!(desired)))
             .collect();
         if !missing.is_empty() {
             change.insert(field.into(), missing.into());
@@ -81,12 +81,12 @@ pub(crate) fn entries(desired: &ObjectMeta, live: &ObjectMeta) -> (Entries, Entr
     let mut labels = present(desired.labels.clone().unwrap_or_default());
     let mut annotations = present(desired.annotations.clone().unwrap_or_default());
     annotations.entry(STATED.into()).or_default();
-    take_away_unstated(live, &mut labels, &mut annotations);
+    remove_unstated(live, &mut labels, &mut annotations);
     (labels, annotations)
 }
 
 /// Adds a removal for each label and annotation that the specification no longer has.
-fn take_away_unstated(live: &ObjectMeta, labels: &mut Entries, annotations: &mut Entries) {
+fn remove_unstated(live: &ObjectMeta, labels: &mut Entries, annotations: &mut Entries) {
     let stated = live.annotations.as_ref().and_then(|all| all.get(STATED));
     for word in stated.into_iter().flat_map(|text| text.split(' ')) {
         match word.split_once(':') {
@@ -110,9 +110,9 @@ pub(crate) fn stated<'a>(
 
 /// Returns the merge patch that makes `live` contain `desired`, or `None` if it does. With `is_exact`, the patch also
 /// removes all other fields.
-pub(crate) fn content(wanted: &Value, live: Option<&Value>, is_exact: bool) -> Option<Value> {
-    match (wanted, live) {
-        (_, None) => (!is_empty(wanted)).then(|| wanted.clone()),
+pub(crate) fn content(desired: &Value, live: Option<&Value>, is_exact: bool) -> Option<Value> {
+    match (desired, live) {
+        (_, None) => (!is_empty(desired)).then(|| desired.clone()),
         (Value::Object(fields), Some(Value::Object(live))) => {
             let mut change = Map::new();
             for (key, value) in fields {
@@ -136,9 +136,9 @@ pub(crate) fn content(wanted: &Value, live: Option<&Value>, is_exact: bool) -> O
                     .zip(live)
                     .all(|(item, live)| content(item, Some(live), true).is_none());
             // Lists are merged as a whole.
-            (!is_same).then(|| wanted.clone())
+            (!is_same).then(|| desired.clone())
         }
-        (_, Some(live)) => (wanted != live).then(|| wanted.clone()),
+        (_, Some(live)) => (desired != live).then(|| desired.clone()),
     }
 }
 
@@ -192,9 +192,9 @@ mod tests {
         let mut labels = entries(&[("role", "primary")]);
         labels.insert("reader".into(), None);
         let change = metadata(&live, &labels, Entries::new(), (&own, Tie::Owned));
-        let wanted =
+        let desired =
             json!({"labels": {"role": "primary"}, "ownerReferences": [owner("x", false), own]});
-        assert_eq!(Value::Object(change), wanted);
+        assert_eq!(Value::Object(change), desired);
         let free = metadata(&live, &Entries::new(), Entries::new(), (&own, Tie::Free));
         assert!(free.is_empty(), "{free:?}");
     }
@@ -224,21 +224,21 @@ mod tests {
             ..ObjectMeta::default()
         };
         let (mut labels, mut annotations) = (entries(&[("team", "x")]), Entries::new());
-        take_away_unstated(&live, &mut labels, &mut annotations);
+        remove_unstated(&live, &mut labels, &mut annotations);
         assert_eq!(labels, entries(&[("team", "x")]));
         assert_eq!(annotations, Entries::from([("a.b/c".to_string(), None)]));
     }
 
     #[test]
     fn defaults_of_the_api_server_are_not_a_difference() {
-        let wanted = json!({"spec": {"ports": [{"port": 6379, "protocol": "TCP"}], "selector": {"a": "b"},
+        let desired = json!({"spec": {"ports": [{"port": 6379, "protocol": "TCP"}], "selector": {"a": "b"},
             "data": {}, "is": false}});
         let mut live = json!({"spec": {"ports": [{"port": 6379, "protocol": "TCP", "nodePort": 30001}],
             "selector": {"a": "b"}, "clusterIP": "10.0.0.1"}, "status": {}});
-        assert_eq!(content(&wanted, Some(&live), false), None);
+        assert_eq!(content(&desired, Some(&live), false), None);
         live["spec"]["clusterIP"] = json!("10.0.0.2");
-        assert_eq!(content(&wanted, Some(&live), false), None);
-        let change = content(&wanted, Some(&live), true).unwrap();
+        assert_eq!(content(&desired, Some(&live), false), None);
+        let change = content(&desired, Some(&live), true).unwrap();
         assert_eq!(change, json!({"spec": {"clusterIP": null}}), "exact");
     }
 
@@ -256,16 +256,16 @@ mod tests {
 
     #[test]
     fn another_key_in_a_selector_or_another_item_in_a_list_is_a_difference() {
-        let wanted = json!({"spec": {"selector": {"a": "b"}, "ports": [{"port": 1}]}});
+        let desired = json!({"spec": {"selector": {"a": "b"}, "ports": [{"port": 1}]}});
         let selector = json!({"spec": {"selector": {"a": "b", "c": "d"}, "ports": [{"port": 1}]}});
-        let change = content(&wanted, Some(&selector), false);
+        let change = content(&desired, Some(&selector), false);
         assert_eq!(change, Some(json!({"spec": {"selector": {"c": null}}})));
         for ports in [
             json!([{"port": 1}, {"port": 2}]),
             json!([{"port": 1, "from": ["x"]}]),
         ] {
             let live = json!({"spec": {"selector": {"a": "b"}, "ports": ports}});
-            let change = content(&wanted, Some(&live), false);
+            let change = content(&desired, Some(&live), false);
             assert_eq!(change, Some(json!({"spec": {"ports": [{"port": 1}]}})));
         }
     }

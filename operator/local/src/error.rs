@@ -72,7 +72,8 @@ pub enum Error {
         expected: String,
     },
     #[error(
-        "`{}` has {count} documents with a resource to run; keep one, and give each of the others its own file and --dir",
+        "`{}` has {count} documents with a resource to run; keep one, and give each of the others \
+         its own file and --dir",
         path.display()
     )]
     SeveralDocuments { path: PathBuf, count: usize },
@@ -97,7 +98,7 @@ pub enum Error {
     },
     /// A directory holds another resource.
     #[error(
-        "`{}` holds the data of `{found}`, not of `{wanted}`; give another --dir, or --reset to \
+        "`{}` holds the data of `{found}`, not of `{desired}`; give another --dir, or --reset to \
          drop that data",
         path.display()
     )]
@@ -106,7 +107,7 @@ pub enum Error {
         /// Name of the stored resource.
         found: String,
         /// Name of the resource in the manifest.
-        wanted: String,
+        desired: String,
     },
     /// The built-in example would replace the specification of a resource of the same name.
     #[error(
@@ -119,7 +120,7 @@ pub enum Error {
         "`{}` is not empty and is not a directory of `tandem local`; it is not touched, give another --dir",
         path.display()
     )]
-    NotOurs { path: PathBuf },
+    ForeignFiles { path: PathBuf },
     #[error(
         "failed to listen on {address} for {what}; stop the program that uses it, or give another --base-port"
     )]
@@ -152,10 +153,10 @@ pub enum Error {
     },
     /// A process from an earlier run survives `SIGKILL`.
     #[error("process {pid} of {instance} from an earlier run does not end; kill it")]
-    WillNotEnd { instance: String, pid: u32 },
+    StillRunning { instance: String, pid: u32 },
     /// The directory of the runtime could not be determined.
     #[error("{0}")]
-    WhichDirectory(String),
+    FindDirectory(String),
     #[error("spec.backup needs Kubernetes; remove it, and run `tandem backup` instead")]
     BackupNeedsKubernetes,
     #[error("{0} is not running")]

@@ -16,7 +16,7 @@ use tandem_operator_core::resource::server_config;
 use tandem_operator_core::runtime::Runtime as _;
 use tandem_operator_core::system::clock::unix_ms;
 use tandem_operator_core::system::random::random_hex;
-use tandem_operator_core::system::signals::end_signal;
+use tandem_operator_core::system::signals::shutdown_signal;
 use tandem_operator_core::view::{self, Announcer};
 use tandem_plan::fleet::{ACKS_KEY, Fleet, GroupSpec};
 use tandem_plan::{Kind, Timing};
@@ -62,28 +62,18 @@ pub struct Local {
 /// Runs a resource until Ctrl-C or SIGTERM.
 pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error> {
     // From here on, a signal must not end this process before the servers.
-    let end = end_signal();
+    let end = shutdown_signal();
     let mut object: K = manifest.object()?;
-    let name = settle(&object, local.timeout_factor)?.as_ref().name.clone();
+    let name = validate(&object, local.timeout_factor)?
+        .as_ref()
+        .name
+        .clone();
     let root = local
         .directory
         .clone()
         .unwrap_or_else(|| Path::new(DIRECTORY).join(name.as_str()));
-    let previous = State::read(&Layout::new(&root))?.filter(|_| !local.reset);
-    let previous = previous.map(|state| state.manifest);
-    // A forgotten argument must not start existing data with other settings, for example without its password.
-    if local.file.is_none()
-        && previous
-            .as_ref()
-            .is_some_and(|stored| !has_spec_of(stored, &object))
-    {
-        return Err(Error::NotTheExample { path: root });
-    }
-    object.meta_mut().uid = Some(match previous.as_ref().and_then(uid_of) {
-        Some(uid) => uid,
-        None => random_hex(UID_BYTES).map_err(Error::Uid)?,
-    });
-    let specification = settle(&object, local.timeout_factor)?;
+    object.meta_mut().uid = Some(uid_in(&root, &local, &object)?);
+    let specification = validate(&object, local.timeout_factor)?;
     let valid = specification.as_ref().clone();
     let declared = manifest.duplications()?;
     let stored = to_json(&object)?;
@@ -102,7 +92,7 @@ pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error>
     if local.file.is_none() {
         announcer.say("no manifest file given: running the built-in example");
     }
-    greet(&announcer, &valid, &runtime, &opened.adopted);
+    announce_start(&announcer, &valid, &runtime, &opened.adopted);
     note_unused(&announcer, &manifest, &valid, runtime.layout());
 
     let reports = ReportFiles::new(runtime.layout().failovers())?;
@@ -122,7 +112,7 @@ pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error>
         runtime.layout().clone(),
     ));
     let board = Board::default();
-    let (wanted, specification) = watch::channel(Arc::new(specification));
+    let (desired, specification) = watch::channel(Arc::new(specification));
     let mut controller = Controller::<K, _, _>::new(Parts {
         specification,
         runtime: Arc::clone(&runtime),
@@ -136,7 +126,7 @@ pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error>
         biased;
         name = end => announcer.say(format!("{name}: stopping the instances")),
         () = controller.run() => {}
-        () = reload::<K>(local.file.as_deref(), manifest, &wanted, &runtime, &announcer) => {}
+        () = reload::<K>(local.file.as_deref(), manifest, &desired, &runtime, &announcer) => {}
         Err(error) = serve_page(board, &runtime, &announcer) => announcer.say(format!("no port for the live page: {error}")),
     }
     drop(controller);
@@ -154,10 +144,20 @@ pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error>
     Ok(())
 }
 
-/// Returns the uid of a stored resource. It must stay the same across runs, because server ids are derived from it.
-fn uid_of(stored: &Value) -> Option<String> {
-    let uid = stored.pointer("/metadata/uid")?;
-    uid.as_str().map(ToOwned::to_owned)
+/// Returns the uid of the resource in `root`, or a new one. It must stay the same across runs, because server ids
+/// are derived from it.
+fn uid_in<K: Kind>(root: &Path, local: &Local, object: &K) -> Result<String, Error> {
+    let previous = State::read(&Layout::new(root))?.filter(|_| !local.reset);
+    if let Some(State { manifest, .. }) = previous {
+        // A forgotten argument must not start existing data with other settings, for example without its password.
+        if local.file.is_none() && !has_spec_of(&manifest, object) {
+            return Err(Error::NotTheExample { path: root.into() });
+        }
+        if let Some(uid) = manifest.pointer("/metadata/uid").and_then(Value::as_str) {
+            return Ok(uid.to_owned());
+        }
+    }
+    random_hex(UID_BYTES).map_err(Error::Uid)
 }
 
 /// Whether a stored resource has the specification of `object`. It is decoded first, which adds the defaults of
@@ -197,11 +197,11 @@ fn to_json<K: Kind>(object: &K) -> Result<Value, Error> {
 /// Applies the parts of a manifest that need no restart.
 async fn apply<K: Kind>(
     manifest: &Manifest,
-    wanted: &watch::Sender<Arc<K::Valid>>,
+    desired: &watch::Sender<Arc<K::Valid>>,
     runtime: &ProcessRuntime,
     announcer: &Announcer,
 ) -> Result<(), Error> {
-    let mut next = K::Valid::clone(&wanted.borrow());
+    let mut next = K::Valid::clone(&desired.borrow());
     let fleet = next.as_mut();
     let mut object: K = manifest.object()?;
     object.meta_mut().uid = Some(fleet.uid.clone());
@@ -216,7 +216,7 @@ async fn apply<K: Kind>(
     for (name, address) in runtime.update(fleet, &to_json(&object)?).await? {
         announcer.say(format!("{name} on {address}"));
     }
-    wanted.send_replace(Arc::new(next));
+    desired.send_replace(Arc::new(next));
     runtime.declare(declared);
     Ok(())
 }
@@ -244,7 +244,7 @@ fn needs_restart(running: &Fleet, new: &Fleet) -> Option<String> {
 async fn reload<K: Kind>(
     path: Option<&Path>,
     mut applied: Manifest,
-    wanted: &watch::Sender<Arc<K::Valid>>,
+    desired: &watch::Sender<Arc<K::Valid>>,
     runtime: &ProcessRuntime,
     announcer: &Announcer,
 ) {
@@ -263,7 +263,7 @@ async fn reload<K: Kind>(
         let error = match read {
             Ok(manifest) if manifest == applied => None,
             Ok(manifest) => {
-                let outcome = apply::<K>(&manifest, wanted, runtime, announcer).await;
+                let outcome = apply::<K>(&manifest, desired, runtime, announcer).await;
                 if outcome.is_ok() {
                     announcer.say("the manifest has changed: members, replicas, fencing, hibernation, pause, Duplications and Secrets apply now, the rest at the next start");
                     applied = manifest;
@@ -281,7 +281,7 @@ async fn reload<K: Kind>(
 
 /// Validates the manifest. Failures are detected sooner on one machine than across a network, so a manifest
 /// with the default settings gets shorter timeouts.
-fn settle<K: Kind>(object: &K, timeout_factor: u64) -> Result<K::Valid, Error> {
+fn validate<K: Kind>(object: &K, timeout_factor: u64) -> Result<K::Valid, Error> {
     let mut valid = object.validate()?;
     let fleet = valid.as_mut();
     if fleet.backup.is_some() {
@@ -312,7 +312,7 @@ fn settle<K: Kind>(object: &K, timeout_factor: u64) -> Result<K::Valid, Error> {
     Ok(valid)
 }
 
-fn greet(
+fn announce_start(
     announcer: &Announcer,
     valid: &Fleet,
     runtime: &ProcessRuntime,

@@ -87,7 +87,7 @@ fn read_state(layout: &Layout) -> Result<State, Error> {
             "`{}` is not a directory of `tandem local`",
             layout.root().display()
         );
-        Error::WhichDirectory(text)
+        Error::FindDirectory(text)
     };
     State::read(layout)?.ok_or_else(missing)
 }
@@ -131,11 +131,11 @@ fn only_directory(parent: &Path) -> Result<PathBuf, Error> {
     let mut found = entries.unwrap_or_default();
     match found.len() {
         1 => Ok(found.swap_remove(0)),
-        0 => Err(Error::WhichDirectory(format!(
+        0 => Err(Error::FindDirectory(format!(
             "no runtime below `{}`; start one with `tandem local`, or use --dir",
             parent.display()
         ))),
-        count => Err(Error::WhichDirectory(format!(
+        count => Err(Error::FindDirectory(format!(
             "{count} runtimes below `{}`; choose one with --dir",
             parent.display()
         ))),
@@ -165,8 +165,8 @@ async fn gather<K: Kind>(root: &Path) -> Result<Report<K::Status>, Error> {
     let mut status = K::plan(&specification, &observed, previous, now_ms).status;
     restore(status.as_mut(), &published, is_running, is_paused);
     let mut recent = recent_reports(&layout.failovers())?;
-    let place = |name: &str| layout.failovers().join(name).display().to_string();
-    summarize(&recent, place, status.as_mut());
+    let location = |name: &str| layout.failovers().join(name).display().to_string();
+    summarize(&recent, location, status.as_mut());
     Ok(Report {
         name: state.resource,
         directory: layout.root().into(),
@@ -249,9 +249,9 @@ async fn observe(
     };
     let mut asked = JoinSet::new();
     let groups = valid.groups.iter();
-    let wanted = groups.flat_map(|group| valid.instances(group, claims.get(&group.name)));
+    let desired = groups.flat_map(|group| valid.instances(group, claims.get(&group.name)));
     // A running instance may belong to a removed group.
-    let names: BTreeSet<InstanceName> = wanted.chain(state.processes.keys().cloned()).collect();
+    let names: BTreeSet<InstanceName> = desired.chain(state.processes.keys().cloned()).collect();
     for name in names {
         let address = ports.instance(&name);
         let process = state.processes.get(&name).copied();

@@ -53,7 +53,7 @@ pub(crate) enum Error {
     NoOperator(String),
     /// The request is invalid.
     #[error("{problem}")]
-    Unaskable { problem: String, remedy: String },
+    InvalidRequest { problem: String, remedy: String },
     #[error("the operator refused: {0}")]
     Refused(String),
     /// The request timed out.
@@ -118,8 +118,8 @@ impl Error {
         move |source| Self::Write { path, source }
     }
 
-    pub(crate) fn unaskable(problem: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self::Unaskable {
+    pub(crate) fn invalid(problem: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self::InvalidRequest {
             problem: problem.into(),
             remedy: remedy.into(),
         }
@@ -161,7 +161,7 @@ impl Error {
             Self::NoStatus(_) => {
                 "check that the operator is running and watches this namespace, and read its log"
             }
-            Self::Unaskable { remedy, .. } => remedy,
+            Self::InvalidRequest { remedy, .. } => remedy,
             Self::Deadline { .. } => {
                 "the operator continues by itself; `kubectl tandem explain` shows what it is waiting for"
             }

@@ -15,7 +15,10 @@
 //!
 //! The operator decides whether to carry out a request, and answers through events and the status.
 
-#![deny(clippy::print_stderr, reason = "`eprintln!` panics if stderr is closed")]
+#![deny(
+    clippy::print_stderr,
+    reason = "`eprintln!` panics if stderr is closed"
+)]
 
 mod args;
 mod cluster;
@@ -31,7 +34,7 @@ use tandem_operator_core::view;
 
 use args::{Plugin, Verb};
 use cluster::api::Cluster;
-use commands::request::Ask;
+use commands::request::Action;
 use commands::{
     backup, compare, digest, dups, explain, invite, logs, maintenance, page, rebuild, report,
     request, status, volume,
@@ -41,7 +44,7 @@ use error::Error;
 pub use args::Arguments;
 
 /// Whether a program of this name is the plugin: kubectl looks for `kubectl-tandem` on the PATH.
-pub fn is_named_so(program: Option<&OsStr>) -> bool {
+pub fn is_plugin_name(program: Option<&OsStr>) -> bool {
     program
         .map(Path::new)
         .and_then(Path::file_stem)
@@ -83,18 +86,18 @@ async fn carry_out(arguments: Arguments) -> Result<(), Error> {
         Verb::Status { name, output } => status::run(&cluster, &name, output).await,
         Verb::Explain { name } => explain::run(&cluster, &name).await,
         Verb::Switchover(asked) => {
-            let ask = Ask::Switchover(asked.slot, asked.to);
-            request::run(&cluster, &asked.name, &ask, asked.timeout).await
+            let action = Action::Switchover(asked.slot, asked.to);
+            request::run(&cluster, &asked.name, &action, asked.timeout).await
         }
         Verb::Failover(asked) => {
-            let ask = Ask::Failover(asked.slot, asked.to);
-            request::run(&cluster, &asked.name, &ask, asked.timeout).await
+            let action = Action::Failover(asked.slot, asked.to);
+            request::run(&cluster, &asked.name, &action, asked.timeout).await
         }
         Verb::Resync {
             name,
             instance,
             timeout,
-        } => request::run(&cluster, &name, &Ask::Resync(instance), timeout).await,
+        } => request::run(&cluster, &name, &Action::Resync(instance), timeout).await,
         Verb::Maintenance(operation) => maintenance::run(&cluster, operation).await,
         Verb::Rebuild { target, force } => rebuild::run(&cluster, &target, force).await,
         Verb::Report { name, file } => report::run(&cluster, name.as_deref(), &file).await,
@@ -106,7 +109,7 @@ async fn carry_out(arguments: Arguments) -> Result<(), Error> {
         Verb::Restore(options) => backup::restore(&cluster, options).await,
         Verb::Compare(options) => compare::run(&cluster, &arguments.target, &options).await,
         Verb::Dups(options) => dups::run(&cluster, &options).await,
-        Verb::Logs(wanted) => logs::run(&cluster, &wanted).await,
+        Verb::Logs(options) => logs::run(&cluster, &options).await,
     }
 }
 
@@ -116,11 +119,11 @@ mod tests {
 
     #[test]
     fn the_plugin_is_detected_by_the_name_of_the_program() {
-        let named = |name: &str| is_named_so(Some(OsStr::new(name)));
+        let named = |name: &str| is_plugin_name(Some(OsStr::new(name)));
         assert!(named("kubectl-tandem"));
         assert!(named("/usr/local/bin/kubectl-tandem"));
         assert!(named("kubectl_tandem"));
         assert!(!named("/usr/local/bin/tandem"));
-        assert!(!is_named_so(None));
+        assert!(!is_plugin_name(None));
     }
 }

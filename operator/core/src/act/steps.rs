@@ -31,9 +31,7 @@ pub(super) enum StepError {
     Move(#[from] MoveError),
     /// The claim has changed since the step was planned.
     #[error("the claim has changed, epoch {epoch} is no longer current")]
-    ClaimMoved {
-        epoch: u64,
-    },
+    ClaimMoved { epoch: u64 },
     /// The runtime does not know an instance of the step, or its address.
     #[error("instance {0} is not known")]
     Unknown(InstanceName),

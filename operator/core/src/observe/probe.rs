@@ -20,10 +20,10 @@ use crate::instance_client::{Access, Error, Failure, InstanceClient};
 use crate::runtime::Runtime;
 
 /// Time after which a pending probe and its connection are abandoned.
-const GIVE_UP: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-type Asked = (Option<InstanceClient>, Result<InstanceStatus, Error>);
-type Pending = Pin<Box<dyn Future<Output = Asked> + Send>>;
+type ProbeResult = (Option<InstanceClient>, Result<InstanceStatus, Error>);
+type Pending = Pin<Box<dyn Future<Output = ProbeResult> + Send>>;
 
 /// The probe tasks of a resource. Dropping the value aborts them.
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ pub struct Prober {
 impl Prober {
     /// Starts and stops tasks so that exactly the instances of the runtime are probed. Call it whenever they may have
     /// changed.
-    pub fn cover<R: Runtime>(&mut self, runtime: &Arc<R>, tracker: &Arc<Tracker>, timing: Timing) {
+    pub fn sync<R: Runtime>(&mut self, runtime: &Arc<R>, tracker: &Arc<Tracker>, timing: Timing) {
         let known = runtime.instances();
         if self.timing.replace(timing) != Some(timing) {
             self.stop();
@@ -84,9 +84,9 @@ pub async fn ask_once(
         .await
 }
 
-struct Question {
+struct InFlight {
     asked: Instant,
-    life: u64,
+    start_id: u64,
     pending: Pending,
 }
 
@@ -100,38 +100,38 @@ async fn probe<R: Runtime>(
     let mut ticks = interval(Duration::from_millis(timing.probe_interval_ms));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut client: Option<InstanceClient> = None;
-    let mut question: Option<Question> = None;
+    let mut in_flight: Option<InFlight> = None;
     loop {
         let is_tick = tokio::select! {
             _ = ticks.tick() => true,
             () = probe_now.notified() => false,
-            (asked, life, (kept, answer)) = answer_to(&mut question) => {
-                question = None;
+            (asked, start_id, (kept, answer)) = answer_to(&mut in_flight) => {
+                in_flight = None;
                 client = kept;
-                note(&tracker, &name, life, asked, answer);
+                note(&tracker, &name, start_id, asked, answer);
                 continue;
             }
         };
         tracker.tick();
-        let Some((life, address)) = running(runtime.as_ref(), &name) else {
+        let Some((start_id, address)) = running(runtime.as_ref(), &name) else {
             tracker.refused(&name);
-            question = None;
+            in_flight = None;
             client = None;
             continue;
         };
-        let is_open = question
-            .as_ref()
-            .is_some_and(|question| question.life == life && question.asked.elapsed() < GIVE_UP);
+        let is_open = in_flight.as_ref().is_some_and(|in_flight| {
+            in_flight.start_id == start_id && in_flight.asked.elapsed() < PROBE_TIMEOUT
+        });
         if is_open {
             if is_tick {
-                tracker.missed(&name, life);
+                tracker.missed(&name, start_id);
             }
             continue;
         }
-        if let Some(old) = question.take() {
+        if let Some(old) = in_flight.take() {
             client = None;
-            if old.life == life {
-                tracker.missed(&name, life);
+            if old.start_id == start_id {
+                tracker.missed(&name, start_id);
             }
         }
         let pending = Box::pin(ask(
@@ -140,21 +140,21 @@ async fn probe<R: Runtime>(
             runtime.access(),
             timing.hang_ms,
         ));
-        question = Some(Question {
+        in_flight = Some(InFlight {
             asked: Instant::now(),
-            life,
+            start_id,
             pending,
         });
     }
 }
 
 /// Waits for the answer to the pending probe. Never completes if there is none.
-async fn answer_to(question: &mut Option<Question>) -> (Instant, u64, Asked) {
-    match question {
-        Some(question) => (
-            question.asked,
-            question.life,
-            question.pending.as_mut().await,
+async fn answer_to(in_flight: &mut Option<InFlight>) -> (Instant, u64, ProbeResult) {
+    match in_flight {
+        Some(in_flight) => (
+            in_flight.asked,
+            in_flight.start_id,
+            in_flight.pending.as_mut().await,
         ),
         None => std::future::pending().await,
     }
@@ -163,18 +163,18 @@ async fn answer_to(question: &mut Option<Question>) -> (Instant, u64, Asked) {
 fn note(
     tracker: &Tracker,
     name: &InstanceName,
-    life: u64,
+    start_id: u64,
     asked: Instant,
     answer: Result<InstanceStatus, Error>,
 ) {
     match answer {
-        Ok(status) => tracker.answered(name, life, asked, status),
+        Ok(status) => tracker.answered(name, start_id, asked, status),
         Err(error) => {
             tracing::debug!(instance = %name, error = %crate::error::chain(&error), "probe failed");
             if is_refusal(&error) {
                 tracker.refused(name);
             }
-            tracker.missed(name, life);
+            tracker.missed(name, start_id);
         }
     }
 }
@@ -191,7 +191,7 @@ fn running<R: Runtime>(runtime: &R, name: &InstanceName) -> Option<(u64, Address
         return None;
     }
     match seen.process {
-        Process::Running { .. } | Process::Unknown => Some((seen.life, seen.address)),
+        Process::Running { .. } | Process::Unknown => Some((seen.start_id, seen.address)),
         Process::Absent | Process::Exited { .. } => None,
     }
 }
@@ -201,10 +201,10 @@ async fn ask(
     address: Address,
     access: Access,
     hang_ms: u64,
-) -> Asked {
+) -> ProbeResult {
     let connected = match client {
         Some(client) => Ok(client),
-        None => InstanceClient::connect_with_any(&address, &access, GIVE_UP).await,
+        None => InstanceClient::connect_with_any(&address, &access, PROBE_TIMEOUT).await,
     };
     match connected {
         Err(error) => (None, Err(error)),

@@ -12,7 +12,7 @@ use tandem_plan::{Answer, Attempt, InstanceObservation, Step, StepKey, Timing};
 use tandem_proto::status::InstanceStatus;
 use tokio::sync::Notify;
 
-use crate::runtime::Seen;
+use crate::runtime::InstanceView;
 
 /// Time in which the effect of a finished step must show in a probe. Otherwise the step is planned again.
 const EFFECT_WAIT: Duration = Duration::from_secs(1);
@@ -23,28 +23,28 @@ const ATTEMPT_MEMORY: Duration = Duration::from_secs(10);
 /// The probe results and step attempts of one resource.
 #[derive(Debug)]
 pub struct Tracker {
-    inner: Mutex<Inner>,
+    inner: Mutex<TrackerState>,
     changed: Arc<Notify>,
     /// Whether the age of unsynced writes is meaningful. It is not with `appendfsync no`.
     syncs: AtomicBool,
     /// Whether the plan waits for nothing. If so, an unchanged answer does not trigger a reconcile.
-    is_calm: AtomicBool,
+    is_stable: AtomicBool,
 }
 
 #[derive(Debug)]
-struct Inner {
+struct TrackerState {
     /// Origin of the times in `stalls`.
     created: Instant,
     timing: Timing,
     stalls: Stalls,
     instances: BTreeMap<InstanceName, Box<Tracked>>,
-    attempts: BTreeMap<StepKey, Tried>,
+    attempts: BTreeMap<StepKey, AttemptSeries>,
 }
 
 #[derive(Debug)]
 struct Tracked {
-    life: u64,
-    life_since: Instant,
+    start_id: u64,
+    started_at: Instant,
     answer: Option<(InstanceStatus, Instant)>,
     missed: u32,
     busy: Option<Busy>,
@@ -59,7 +59,7 @@ struct Busy {
 }
 
 #[derive(Debug)]
-struct Tried {
+struct AttemptSeries {
     at: Instant,
     count: u32,
     error: String,
@@ -67,17 +67,17 @@ struct Tried {
     is_running: bool,
 }
 
-impl Tried {
+impl AttemptSeries {
     fn is_recent(&self, now: Instant) -> bool {
         self.is_running || now.duration_since(self.at) < ATTEMPT_MEMORY
     }
 }
 
 impl Tracked {
-    fn new(life: u64) -> Self {
+    fn new(start_id: u64) -> Self {
         Self {
-            life,
-            life_since: Instant::now(),
+            start_id,
+            started_at: Instant::now(),
             answer: None,
             missed: 0,
             busy: None,
@@ -86,10 +86,10 @@ impl Tracked {
         }
     }
 
-    fn enter_life(&mut self, life: u64) {
-        if self.life != life {
-            self.life = life;
-            self.life_since = Instant::now();
+    fn observe_start(&mut self, start_id: u64) {
+        if self.start_id != start_id {
+            self.start_id = start_id;
+            self.started_at = Instant::now();
             self.missed = 0;
             self.unsynced_since = None;
         }
@@ -100,7 +100,7 @@ impl Tracker {
     /// Creates a tracker that notifies `changed` of new observations.
     pub fn new(changed: Arc<Notify>) -> Self {
         Self {
-            inner: Mutex::new(Inner {
+            inner: Mutex::new(TrackerState {
                 created: Instant::now(),
                 timing: Timing::from(&Failover::default()),
                 stalls: Stalls::default(),
@@ -109,14 +109,14 @@ impl Tracker {
             }),
             changed,
             syncs: AtomicBool::new(true),
-            is_calm: AtomicBool::new(false),
+            is_stable: AtomicBool::new(false),
         }
     }
 
     /// Sets whether the last plan waited for nothing. If so, an answer that changes only positions and ages does not
     /// trigger a reconcile.
-    pub fn set_calm(&self, is_calm: bool) {
-        self.is_calm.store(is_calm, Ordering::Relaxed);
+    pub fn set_stable(&self, is_stable: bool) {
+        self.is_stable.store(is_stable, Ordering::Relaxed);
     }
 
     /// Sets whether the instances sync their logs.
@@ -152,7 +152,7 @@ impl Tracker {
         self.with_stalls(|stalls, now_ms, timing| stalls.is_catching_up(now_ms, timing))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, TrackerState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -170,21 +170,27 @@ impl Tracker {
         self.with(name, |tracked| Arc::clone(&tracked.probe_now))
     }
 
-    /// Records the answer of the process `start_number` to a probe that was sent at `asked`.
-    pub fn answered(&self, name: &InstanceName, life: u64, asked: Instant, status: InstanceStatus) {
-        self.with_stalls(|stalls, now_ms, timing| stalls.answered(name, life, now_ms, timing));
+    /// Records the answer of the process `start_id` to a probe that was sent at `asked`.
+    pub fn answered(
+        &self,
+        name: &InstanceName,
+        start_id: u64,
+        asked: Instant,
+        status: InstanceStatus,
+    ) {
+        self.with_stalls(|stalls, now_ms, timing| stalls.answered(name, start_id, now_ms, timing));
         let syncs = self.syncs.load(Ordering::Relaxed);
-        let is_calm = self.is_calm.load(Ordering::Relaxed);
-        let is_news = self.with(name, |tracked| {
-            let is_same = is_calm
-                && tracked.life == life
+        let is_stable = self.is_stable.load(Ordering::Relaxed);
+        let has_changed = self.with(name, |tracked| {
+            let is_same = is_stable
+                && tracked.start_id == start_id
                 && tracked.missed == 0
                 && tracked.busy.is_none()
                 && tracked
                     .answer
                     .as_ref()
                     .is_some_and(|(old, _)| without_positions(old) == without_positions(&status));
-            tracked.enter_life(life);
+            tracked.observe_start(start_id);
             tracked.missed = 0;
             if tracked
                 .busy
@@ -199,15 +205,15 @@ impl Tracker {
             tracked.answer = Some((status, Instant::now()));
             !is_same
         });
-        if is_news {
+        if has_changed {
             self.changed.notify_one();
         }
     }
 
     /// Records an unanswered probe.
-    pub fn missed(&self, name: &InstanceName, life: u64) {
+    pub fn missed(&self, name: &InstanceName, start_id: u64) {
         self.with(name, |tracked| {
-            tracked.enter_life(life);
+            tracked.observe_start(start_id);
             tracked.missed = tracked.missed.saturating_add(1);
         });
         self.changed.notify_one();
@@ -224,19 +230,19 @@ impl Tracker {
             });
         }
         let now = Instant::now();
-        inner.attempts.retain(|_, tried| tried.is_recent(now));
-        let tried = inner.attempts.entry(key).or_insert(Tried {
+        inner.attempts.retain(|_, series| series.is_recent(now));
+        let series = inner.attempts.entry(key).or_insert(AttemptSeries {
             at: now,
             count: 0,
             error: String::new(),
             is_running: true,
         });
-        tried.is_running = true;
-        tried.at = now;
-        tried.count += 1;
+        series.is_running = true;
+        series.at = now;
+        series.count += 1;
         // The status shows why an instance cannot be created, also during a retry.
         if !matches!(step, Step::Start { .. }) {
-            tried.error.clear();
+            series.error.clear();
         }
     }
 
@@ -253,25 +259,25 @@ impl Tracker {
             }
             tracked.probe_now.notify_one();
         }
-        if let Some(tried) = inner.attempts.get_mut(&key) {
-            tried.is_running = false;
+        if let Some(series) = inner.attempts.get_mut(&key) {
+            series.is_running = false;
             if error.is_some() {
-                tried.at = Instant::now();
+                series.at = Instant::now();
             }
-            tried.error = error.unwrap_or_default();
+            series.error = error.unwrap_or_default();
         }
         drop(inner);
         self.changed.notify_one();
     }
 
     /// Returns the observation of one instance.
-    pub fn observation(&self, name: &InstanceName, seen: &Seen) -> InstanceObservation {
+    pub fn observation(&self, name: &InstanceName, seen: &InstanceView) -> InstanceObservation {
         let now = Instant::now();
         let allowance =
             self.with_stalls(|stalls, now_ms, timing| stalls.allowance(name, now_ms, timing));
         let millis = |at: Instant| now.saturating_duration_since(at).as_millis() as u64;
         self.with(name, |tracked| {
-            tracked.enter_life(seen.life);
+            tracked.observe_start(seen.start_id);
             let is_over = |busy: &Busy| {
                 busy.done
                     .is_some_and(|at| now.duration_since(at) > EFFECT_WAIT)
@@ -280,7 +286,7 @@ impl Tracker {
                 tracked.busy = None;
             }
             let heard_at = tracked.answer.as_ref().map(|(_, at)| *at);
-            let since = heard_at.map_or(tracked.life_since, |at| at.max(tracked.life_since));
+            let since = heard_at.map_or(tracked.started_at, |at| at.max(tracked.started_at));
             InstanceObservation {
                 process: seen.process.clone(),
                 address: seen.address.clone(),
@@ -305,20 +311,20 @@ impl Tracker {
     pub fn attempts(&self) -> BTreeMap<StepKey, Attempt> {
         let now = Instant::now();
         let mut inner = self.lock();
-        inner.attempts.retain(|_, tried| tried.is_recent(now));
+        inner.attempts.retain(|_, series| series.is_recent(now));
         inner
             .attempts
             .iter()
-            .map(|(key, tried)| {
-                let age_ms = if tried.is_running {
+            .map(|(key, series)| {
+                let age_ms = if series.is_running {
                     0
                 } else {
-                    now.duration_since(tried.at).as_millis() as u64
+                    now.duration_since(series.at).as_millis() as u64
                 };
                 let attempt = Attempt {
                     age_ms,
-                    failures: tried.count,
-                    error: tried.error.clone(),
+                    failures: series.count,
+                    error: series.error.clone(),
                 };
                 (key.clone(), attempt)
             })
@@ -411,8 +417,11 @@ mod tests {
         let name = InstanceName::parse("dm-a-0").unwrap();
         let asked = Instant::now();
         tracker.answered(&name, 1, asked, status(1, 10, "streaming"));
-        assert!(changed.notified().now_or_never().is_some(), "the first answer");
-        tracker.set_calm(true);
+        assert!(
+            changed.notified().now_or_never().is_some(),
+            "the first answer"
+        );
+        tracker.set_stable(true);
         tracker.answered(&name, 1, asked, second);
         changed.notified().now_or_never().is_some()
     }

@@ -20,7 +20,7 @@ pub enum SettingError {
 pub fn separate(
     config: &BTreeMap<String, String>,
 ) -> (BTreeMap<String, String>, Vec<SettingError>) {
-    let mut taken: BTreeMap<String, String> = BTreeMap::new();
+    let mut accepted: BTreeMap<String, String> = BTreeMap::new();
     let mut words = Vec::new();
     let mut refused = Vec::new();
     for (key, value) in config {
@@ -34,28 +34,28 @@ pub fn separate(
         let differs = |(other, set): &(&String, &String)| {
             name.is_some() && primary_name(other) == name && *set != value
         };
-        if let Some((other, _)) = taken.iter().find(differs) {
-            let said =
+        if let Some((other, _)) = accepted.iter().find(differs) {
+            let message =
                 format!("`{key}` was set to another value as `{other}`; keep one of the two");
-            refused.push(SettingError::Rejected(said));
+            refused.push(SettingError::Rejected(message));
             continue;
         }
         let before = words.len();
         words.extend([format!("--{key}"), value.clone()]);
         match Config::parse(None, &words) {
-            Ok(_) => taken.extend(one),
+            Ok(_) => accepted.extend(one),
             Err(source) => {
                 words.truncate(before);
-                let said = source.to_string();
+                let message = source.to_string();
                 // Drop the prefix that names the command line, which the user never wrote.
-                let said = said
+                let message = message
                     .split_once(": ")
-                    .map_or(said.as_str(), |(_, said)| said);
-                refused.push(SettingError::Rejected(said.into()));
+                    .map_or(message.as_str(), |(_, message)| message);
+                refused.push(SettingError::Rejected(message.into()));
             }
         }
     }
-    (taken, refused)
+    (accepted, refused)
 }
 
 #[cfg(test)]

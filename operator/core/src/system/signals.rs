@@ -4,7 +4,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Returns a future that waits for a termination signal and yields its description. Signals are caught from this
 /// call on, even before the future is polled.
-pub fn end_signal() -> impl Future<Output = &'static str> {
+pub fn shutdown_signal() -> impl Future<Output = &'static str> {
     let [interrupt, terminate, hangup] = [
         SignalKind::interrupt(),
         SignalKind::terminate(),

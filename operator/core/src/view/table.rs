@@ -216,7 +216,7 @@ mod tests {
             waits_for: vec!["dm-b-0 (just started)".into()],
             ..FleetStatus::default()
         };
-        let wanted = "\
+        let expected = "\
 MEMBER   SLOT  ROLE           ID  EPOCH  ADDRESS         LAG  LINKS  REASON
 dm-a-0*  a     double_master  1   2      127.0.0.1:7011  0
 dm-a-1   a     replica        1   2      127.0.0.1:7011  0
@@ -226,7 +226,7 @@ dm-b                          -> none
 
 waits for dm-b-0 (just started)
 ";
-        assert_eq!(render(&status), wanted);
+        assert_eq!(render(&status), expected);
         status.members[0].pid = Some(4711);
         let local = "dm-a-0*  a     double_master  1   2      127.0.0.1:7011  4711  0";
         assert!(render(&status).contains(local), "{}", render(&status));

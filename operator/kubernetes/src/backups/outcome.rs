@@ -10,7 +10,7 @@ use crate::names::CONTAINER;
 use crate::observe::diagnosis::{condition, ended};
 
 /// Time that a pod may take to start, for example on a new node, or to end after its backup.
-const PATIENCE: SignedDuration = SignedDuration::from_mins(5);
+const STUCK_AFTER: SignedDuration = SignedDuration::from_mins(5);
 /// Characters that are kept of the cause of a failure.
 const CAUSE_MAX: usize = 800;
 
@@ -134,7 +134,8 @@ fn failed_pod(pod: &Pod, now: Timestamp) -> Option<(Timestamp, String)> {
     let mut containers = status.container_statuses.iter().flatten();
     let container = containers.find(|one| one.name == CONTAINER);
     let state = container.and_then(|one| one.state.as_ref());
-    let stuck_since = |since: Timestamp| since.checked_add(PATIENCE).ok().filter(|at| *at <= now);
+    let stuck_since =
+        |since: Timestamp| since.checked_add(STUCK_AFTER).ok().filter(|at| *at <= now);
     if let Some(exit) = state.and_then(|state| state.terminated.as_ref()) {
         let at = exit.finished_at.as_ref()?.0;
         if exit.exit_code == 0 {

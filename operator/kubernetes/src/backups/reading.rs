@@ -43,7 +43,7 @@ pub(super) async fn poll(
         let found = timeout(READ_TIMEOUT, Box::pin(read(&world, &key))).await;
         let found = found.unwrap_or_else(|_| {
             let (kind, name) = ("CronJob", name.clone());
-            Err(Error::NoAnswer { kind, name })
+            Err(Error::Timeout { kind, name })
         });
         let is_active = found.as_ref().is_ok_and(|found| found.is_active());
         let outcomes = found.map(|found| found.outcomes(Timestamp::now()));

@@ -43,29 +43,29 @@ impl Recorder {
 pub(super) async fn publish(
     recorder: Recorder,
     about: ObjectReference,
-    mut said: mpsc::Receiver<Announcement>,
+    mut announcements: mpsc::Receiver<Announcement>,
 ) {
     let (mut open, mut series) = (None, WARNING_SERIES);
     loop {
-        let said = match timeout(series, said.recv()).await {
-            Ok(Some(said)) => said,
+        let announcement = match timeout(series, announcements.recv()).await {
+            Ok(Some(announcement)) => announcement,
             Ok(None) => return,
             Err(_) => {
                 (open, series) = (None, WARNING_SERIES);
                 continue;
             }
         };
-        let Some(reason) = said.reason else {
+        let Some(reason) = announcement.reason else {
             continue;
         };
-        let note = cut(&said.message, NOTE_MAX_BYTES);
+        let note = cut(&announcement.message, NOTE_MAX_BYTES);
         let event = Event {
             type_: match reason.severity() {
                 Severity::Normal => EventType::Normal,
                 Severity::Warning => EventType::Warning,
             },
             // Events are aggregated by reason and action, so the action has to contain the message.
-            action: cut(&said.message, ACTION_MAX_BYTES),
+            action: cut(&announcement.message, ACTION_MAX_BYTES),
             reason: reason.to_string(),
             note: Some(note),
             secondary: None,

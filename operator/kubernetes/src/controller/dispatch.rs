@@ -24,12 +24,12 @@ use super::metrics::Metrics;
 use super::publish::{Publisher, patch, patch_all, refuse};
 use super::secured;
 use crate::cache::store::Key;
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::error::{Error, sentence};
 use crate::names;
 use crate::runtime::backend::KubernetesRuntime;
 use crate::runtime::password::Passwords;
-use crate::runtime::repair::Keeper;
+use crate::runtime::repair::Repairer;
 use crate::runtime::reports::ReportMap;
 use crate::watch::decoded::Decoded;
 use crate::watch::stream;
@@ -52,13 +52,13 @@ pub struct Shared {
     pub(super) metrics: Arc<Metrics>,
     lease: Option<String>,
     pub(super) recorder: Recorder,
-    beginning: Arc<Semaphore>,
+    start_permits: Arc<Semaphore>,
 }
 
 impl Shared {
     /// Waits until another controller may start. The semaphore is never closed.
     async fn start_permit(&self) -> Option<SemaphorePermit<'_>> {
-        self.beginning.acquire().await.ok()
+        self.start_permits.acquire().await.ok()
     }
 
     /// Creates the shared state. `lease` is the leader election Lease as `namespace/name`, if there is one.
@@ -81,7 +81,7 @@ impl Shared {
             recorder,
             is_duplication_enabled: true,
             board: Board::default(),
-            beginning: Arc::new(Semaphore::new(CONCURRENT_STARTS)),
+            start_permits: Arc::new(Semaphore::new(CONCURRENT_STARTS)),
         }
     }
 
@@ -100,14 +100,14 @@ impl Shared {
     }
 
     /// Validates a resource, with the settings of the operator applied.
-    fn read<K: Kind>(&self, object: &K) -> Result<(K::Valid, Wanted), Error> {
-        let (mut valid, mut wanted) = Wanted::read(object, &self.image)?;
+    fn read<K: Kind>(&self, object: &K) -> Result<(K::Valid, Desired), Error> {
+        let (mut valid, mut desired) = Desired::read(object, &self.image)?;
         if !self.is_duplication_enabled {
             let fleet: &mut Fleet = valid.as_mut();
             fleet.derived_config.insert(DUPLICATION_KEY, "no".into());
-            wanted.live.insert(DUPLICATION_KEY.into(), "no".into());
+            desired.live.insert(DUPLICATION_KEY.into(), "no".into());
         }
-        Ok((valid, wanted))
+        Ok((valid, desired))
     }
 }
 
@@ -224,23 +224,23 @@ impl<K: Kind> Dispatcher<K> {
             self.writing.entry(key).or_default().spawn(decision);
             return;
         }
-        let (valid, wanted) = match self.shared.read(object) {
+        let (valid, desired) = match self.shared.read(object) {
             Ok(read) => read,
             Err(error) => return self.refuse(decoded, sentence(&error)),
         };
-        let secrets = secrets_of(&wanted);
+        let secrets = secrets_of(&desired);
         if let Some(running) = self.running.get_mut(&key) {
-            let is_same = running.generation == wanted.valid.generation
-                && running.requests == wanted.requests;
+            let is_same = running.generation == desired.valid.generation
+                && running.requests == desired.requests;
             if is_same {
                 return;
             }
-            tracing::info!(resource = %key, generation = wanted.valid.generation, "specification changed");
-            running.generation = wanted.valid.generation;
-            running.requests.clone_from(&wanted.requests);
+            tracing::info!(resource = %key, generation = desired.valid.generation, "specification changed");
+            running.generation = desired.valid.generation;
+            running.requests.clone_from(&desired.requests);
             self.shared.world.name_secrets(&key, K::KIND, secrets);
             // Update the runtime first, so that no status of the new generation reports outdated pods as up to date.
-            running.runtime.want(wanted);
+            running.runtime.set_desired(desired);
             running.specification.send_replace(Arc::new(valid));
             self.shared.world.reconcile_now(&key);
             running.password.notify_one();
@@ -249,19 +249,19 @@ impl<K: Kind> Dispatcher<K> {
         tracing::info!(resource = %key, "managing resource");
         let listener = Listener {
             changed: Arc::default(),
-            kept: Arc::default(),
+            repair_due: Arc::default(),
             password: Arc::default(),
             secrets,
         };
         self.shared.world.listen(&key, K::KIND, listener.clone());
         let (specification, _) = watch::channel(Arc::new(valid));
-        let generation = wanted.valid.generation;
-        let requests = wanted.requests.clone();
+        let generation = desired.valid.generation;
+        let requests = desired.requests.clone();
         let runtime = Arc::new(KubernetesRuntime::new(
             Arc::clone(&self.shared.world),
-            wanted,
+            desired,
             Arc::clone(&listener.changed),
-            Arc::clone(&listener.kept),
+            Arc::clone(&listener.repair_due),
         ));
         let start = Start::<K> {
             key: key.clone(),
@@ -270,7 +270,7 @@ impl<K: Kind> Dispatcher<K> {
             runtime: Arc::clone(&runtime),
             specification: specification.subscribe(),
             password: Arc::clone(&listener.password),
-            kept: listener.kept,
+            repair_due: listener.repair_due,
             shared: self.shared.clone(),
         };
         let mut tasks = JoinSet::new();
@@ -295,10 +295,10 @@ impl<K: Kind> Dispatcher<K> {
             Err(rest) => serde_json::from_value(rest.data["status"].clone()).ok(),
         };
         let mut status: K::Status = status.unwrap_or_default();
-        let said = status.as_ref().condition("Ready").is_some_and(|condition| {
+        let is_reported = status.as_ref().condition("Ready").is_some_and(|condition| {
             condition.observed_generation == generation && condition.message == message
         });
-        if said {
+        if is_reported {
             return;
         }
         tracing::warn!(resource = %key, error = message, "invalid specification");
@@ -315,8 +315,8 @@ impl<K: Kind> Dispatcher<K> {
 }
 
 /// Returns the names of the Secrets whose changes concern a resource.
-fn secrets_of(wanted: &Wanted) -> Vec<String> {
-    let valid = &wanted.valid;
+fn secrets_of(desired: &Desired) -> Vec<String> {
+    let valid = &desired.valid;
     let tls = valid.tls.iter().map(|tls| &tls.secret_name);
     let used = valid
         .secret_name
@@ -339,7 +339,7 @@ struct Start<K: Kind> {
     status: K::Status,
     runtime: Arc<KubernetesRuntime>,
     specification: watch::Receiver<Arc<K::Valid>>,
-    kept: Arc<Notify>,
+    repair_due: Arc<Notify>,
     password: Arc<Notify>,
     shared: Shared,
 }
@@ -368,7 +368,7 @@ impl<K: Kind> Start<K> {
                     (reason, sentence(&error))
                 }
             };
-            let generation = self.runtime.wanted().valid.generation;
+            let generation = self.runtime.desired().valid.generation;
             status.send_modify(|status| {
                 let status = status.as_mut();
                 status.observed_generation = generation;
@@ -385,16 +385,16 @@ impl<K: Kind> Start<K> {
         // Objects that are not listed yet would be mistaken for missing.
         self.runtime.world().listed(&self.key.namespace).await;
         let mut tasks = JoinSet::new();
-        let (announcer, said) = Announcer::channel();
+        let (announcer, announcements) = Announcer::channel();
         tasks.spawn(announce::publish(
             self.shared.recorder.clone(),
             self.object.clone(),
-            said,
+            announcements,
         ));
         let (store, recent) = loop {
             let metrics = Arc::clone(&self.shared.metrics);
             let key = self.key.clone();
-            let told = move |report: &tandem_plan::report::FailoverReport, ended: bool| {
+            let on_report = move |report: &tandem_plan::report::FailoverReport, ended: bool| {
                 if ended {
                     metrics.failover_ended(report);
                 } else {
@@ -402,7 +402,7 @@ impl<K: Kind> Start<K> {
                 }
             };
             let turn = self.shared.start_permit().await;
-            let opening = ReportMap::open(Arc::clone(&self.runtime), Arc::new(told));
+            let opening = ReportMap::open(Arc::clone(&self.runtime), Arc::new(on_report));
             let opened = Box::pin(opening).await;
             drop(turn);
             match opened {
@@ -416,14 +416,14 @@ impl<K: Kind> Start<K> {
                 }
             }
         };
-        let name = self.runtime.wanted().valid.name.clone();
+        let name = self.runtime.desired().valid.name.clone();
         let journal = Journal::new(name, Box::new(store), recent, announcer.clone());
-        let keeper = Keeper::new(
+        let repairer = Repairer::new(
             Arc::clone(&self.runtime),
             announcer.clone(),
-            Arc::clone(&self.kept),
+            Arc::clone(&self.repair_due),
         );
-        tasks.spawn(keeper.run());
+        tasks.spawn(repairer.run());
         let (status, latest) = watch::channel(self.status.clone());
         let api: Api<Decoded<K>> = self.runtime.world().api(Some(&self.key.namespace));
         let conditions = self.status.as_ref().conditions.clone();

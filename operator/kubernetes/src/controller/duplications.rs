@@ -26,7 +26,7 @@ use super::metrics::Metrics;
 use super::publish::{patch, without_numbers};
 use crate::cache::store::Key;
 use crate::watch::decoded::Decoded;
-use crate::watch::duplications::Watched;
+use crate::watch::duplications::WatchedDuplication;
 use crate::watch::stream;
 use crate::watch::world::{Scope, World};
 
@@ -46,10 +46,10 @@ pub async fn watch_duplications(shared: Shared, scope: Scope) {
 async fn follow(shared: &Shared, only: Option<String>) {
     let (world, all) = (&shared.world, &shared.world.duplications);
     let mut events = stream::watch::<Duplication>(world.api(only.as_deref()), None);
-    let place =
+    let identity =
         |object: &Decoded<Duplication>| (object.namespace().unwrap_or_default(), object.name_any());
     let put = |decoded: Decoded<Duplication>| {
-        let namespace = place(&decoded).0;
+        let namespace = identity(&decoded).0;
         let mut object = decoded
             .object
             .unwrap_or_else(|rest| placeholder(rest.metadata));
@@ -63,7 +63,7 @@ async fn follow(shared: &Shared, only: Option<String>) {
         match event {
             Ok(Event::Init) => listed.clear(),
             Ok(Event::InitApply(object)) => {
-                listed.insert(place(&object));
+                listed.insert(identity(&object));
                 put(object);
             }
             Ok(Event::InitDone) => {
@@ -75,7 +75,7 @@ async fn follow(shared: &Shared, only: Option<String>) {
             }
             Ok(Event::Apply(object)) => put(object),
             Ok(Event::Delete(object)) => {
-                let gone = place(&object);
+                let gone = identity(&object);
                 all.retain(|namespace, name| namespace != gone.0 || name != gone.1);
             }
             Err(_) => {}
@@ -101,7 +101,7 @@ fn placeholder(metadata: ObjectMeta) -> Duplication {
     }
 }
 
-fn start(shared: &Shared, object: Duplication) -> Watched {
+fn start(shared: &Shared, object: Duplication) -> WatchedDuplication {
     let mut tasks = JoinSet::new();
     let (announcer, events) = Announcer::channel();
     tasks.spawn(announce::publish(
@@ -117,7 +117,7 @@ fn start(shared: &Shared, object: Duplication) -> Watched {
         reports,
         written,
     ));
-    Watched {
+    WatchedDuplication {
         latest,
         announcer,
         problem: None,

@@ -17,11 +17,11 @@ use tandem_operator_core::error::chain;
 use tandem_operator_core::system::random::random_password;
 use tokio::time::{sleep, timeout};
 
-use standby::Rival;
+use standby::ObservedLeader;
 use timing::{DURATION, RENEW};
 
 /// A leader that fails to renew for this long steps down, before its Lease expires.
-const GIVE_UP: Duration = Duration::from_secs(10);
+const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout of a renewal. It allows for an API server that is short of CPU.
 const RENEW_TIMEOUT: Duration = Duration::from_secs(4);
@@ -48,10 +48,10 @@ impl std::fmt::Debug for Candidate {
     }
 }
 
-enum Try {
+enum Attempt {
     Held,
     /// Another candidate updated the Lease concurrently.
-    Outrun,
+    Conflict,
     HeldBy {
         holder: String,
         version: String,
@@ -79,39 +79,44 @@ impl Candidate {
 
     /// Waits until this operator is the leader.
     pub(super) async fn acquire(&self) {
-        let mut rival: Option<Rival> = None;
+        let mut leader: Option<ObservedLeader> = None;
         loop {
-            match timeout(CALL_TIMEOUT, self.attempt(rival.as_ref())).await {
-                Ok(Ok(Try::Held)) => {
+            match timeout(CALL_TIMEOUT, self.attempt(leader.as_ref())).await {
+                Ok(Ok(Attempt::Held)) => {
                     tracing::info!(identity = self.identity, "elected as leader");
                     return;
                 }
-                Ok(Ok(Try::HeldBy {
+                Ok(Ok(Attempt::HeldBy {
                     holder,
                     version,
                     probe_address,
                 })) => {
                     // Expiry is measured on the local clock, from the first observation of this version.
-                    if let Some(known) = rival
+                    if let Some(known) = leader
                         .as_mut()
-                        .filter(|rival| rival.is(&holder, probe_address))
+                        .filter(|leader| leader.is(&holder, probe_address))
                     {
-                        known.holds(version, Instant::now());
+                        known.observe_version(version, Instant::now());
                     } else {
                         tracing::info!(leader = holder, "another operator is the leader");
-                        rival = Some(Rival::new(holder, version, probe_address, Instant::now()));
+                        leader = Some(ObservedLeader::new(
+                            holder,
+                            version,
+                            probe_address,
+                            Instant::now(),
+                        ));
                     }
                 }
                 // Another candidate was faster; the next attempt reads its name.
-                Ok(Ok(Try::Outrun)) => {}
+                Ok(Ok(Attempt::Conflict)) => {}
                 Ok(Err(error)) => {
                     tracing::warn!(error = %chain(&error), "failed to read the leader Lease, retrying");
                 }
                 Err(_) => tracing::warn!("timed out reading the leader Lease, retrying"),
             }
             let asking = async {
-                if let Some(rival) = &mut rival {
-                    rival.ask().await;
+                if let Some(leader) = &mut leader {
+                    leader.probe().await;
                 }
             };
             tokio::join!(sleep(RENEW / 2), asking);
@@ -119,21 +124,21 @@ impl Candidate {
     }
 
     /// Renews the Lease until leadership is lost, and returns the reason.
-    pub(super) async fn keep(&self) -> String {
+    pub(super) async fn renew_until_lost(&self) -> String {
         let mut renewed = Instant::now();
         loop {
             sleep(RENEW).await;
             match timeout(RENEW_TIMEOUT, self.attempt(None)).await {
-                Ok(Ok(Try::Held)) => renewed = Instant::now(),
-                Ok(Ok(Try::HeldBy { holder, .. })) => return format!("{holder} leads"),
-                Ok(Ok(Try::Outrun)) => {}
+                Ok(Ok(Attempt::Held)) => renewed = Instant::now(),
+                Ok(Ok(Attempt::HeldBy { holder, .. })) => return format!("{holder} leads"),
+                Ok(Ok(Attempt::Conflict)) => {}
                 Ok(Err(error)) => {
                     tracing::warn!(error = %chain(&error), "failed to renew the leader Lease");
                 }
                 Err(_) => tracing::warn!("timed out renewing the leader Lease"),
             }
-            if renewed.elapsed() > GIVE_UP {
-                return format!("it could not be renewed for {GIVE_UP:?}");
+            if renewed.elapsed() > RENEW_DEADLINE {
+                return format!("it could not be renewed for {RENEW_DEADLINE:?}");
             }
         }
     }
@@ -162,7 +167,7 @@ impl Candidate {
     }
 
     /// Acquires the Lease if it is free or its holder has timed out.
-    async fn attempt(&self, rival: Option<&Rival>) -> Result<Try, kube::Error> {
+    async fn attempt(&self, leader: Option<&ObservedLeader>) -> Result<Attempt, kube::Error> {
         let params = PostParams::default();
         // After a conflict or a cancelled request, the Lease has to be read again.
         let own = self.lock().take();
@@ -171,7 +176,7 @@ impl Candidate {
             match self.api.replace(&self.name, &params, &lease).await {
                 Ok(lease) => {
                     *self.lock() = Some(lease);
-                    return Ok(Try::Held);
+                    return Ok(Attempt::Held);
                 }
                 Err(kube::Error::Api(status)) if status.is_conflict() || status.is_not_found() => {}
                 Err(error) => return Err(error),
@@ -194,10 +199,10 @@ impl Candidate {
                 if let Some(holder) = holder(&lease).filter(|holder| *holder != self.identity) {
                     let version = lease.metadata.resource_version.clone().unwrap_or_default();
                     let is_silent =
-                        rival.is_some_and(|rival| rival.is_silent(&version, Instant::now()));
+                        leader.is_some_and(|leader| leader.is_silent(&version, Instant::now()));
                     if !is_silent {
                         let (holder, probe_address) = (holder.to_owned(), probe_address(&lease));
-                        return Ok(Try::HeldBy {
+                        return Ok(Attempt::HeldBy {
                             holder,
                             version,
                             probe_address,
@@ -215,10 +220,10 @@ impl Candidate {
         match written {
             Ok(lease) => {
                 *self.lock() = Some(lease);
-                Ok(Try::Held)
+                Ok(Attempt::Held)
             }
             Err(kube::Error::Api(status)) if status.is_conflict() || status.is_already_exists() => {
-                Ok(Try::Outrun)
+                Ok(Attempt::Conflict)
             }
             Err(error) => Err(error),
         }

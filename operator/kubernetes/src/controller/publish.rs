@@ -28,7 +28,7 @@ const HEARTBEAT: Duration = Duration::from_mins(1);
 /// Minimum interval between writes that update the lag.
 const LAG_PAUSE: Duration = Duration::from_secs(3);
 /// Under load, fewer records than this count as in flight rather than as lag.
-const ON_THEIR_WAY: u64 = 1000;
+const IN_FLIGHT_RECORDS_MAX: u64 = 1000;
 /// Minimum interval between any two writes.
 const PAUSE: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -45,22 +45,25 @@ pub(super) struct Publisher<S> {
 
 impl<S: Status> Publish<S> for Publisher<S> {
     fn publish(&self, status: &mut S) {
-        let told = status.as_mut();
-        for service in &mut told.services {
+        let fleet_status = status.as_mut();
+        for service in &mut fleet_status.services {
             if let Ok(name) = tandem_api::ServiceName::parse(&service.name) {
                 service.address = names::service_address(&name, &self.key.namespace);
             }
         }
-        let members = told.members.iter().map(|member| member.name.as_str());
-        told.unused_volumes = self.runtime.unused_volumes(members);
-        told.operator_lease.clone_from(&self.lease);
+        let members = fleet_status
+            .members
+            .iter()
+            .map(|member| member.name.as_str());
+        fleet_status.unused_volumes = self.runtime.unused_volumes(members);
+        fleet_status.operator_lease.clone_from(&self.lease);
         self.runtime
-            .report_backups(self.status.borrow().as_ref(), told);
+            .report_backups(self.status.borrow().as_ref(), fleet_status);
         // A resource that was stopped on purpose must not raise alerts.
-        if self.runtime.wanted().valid.maintenance.hibernate {
+        if self.runtime.desired().valid.maintenance.hibernate {
             self.metrics.forget(&self.key);
         } else {
-            self.metrics.status(&self.key, told);
+            self.metrics.status(&self.key, fleet_status);
         }
         self.status.send_if_modified(|current| {
             let is_new = current != status;
@@ -158,11 +161,11 @@ fn pause<S: Status>(published: &S, before: &S, status: &S) -> Duration {
         members.map(|member| member.position.clone()).collect()
     };
     let is_still = positions(before) == positions(status);
-    let told = |records: u64| match leading_digit(records) {
-        small if small < ON_THEIR_WAY && !is_still => 0,
+    let significant = |records: u64| match leading_digit(records) {
+        small if small < IN_FLIGHT_RECORDS_MAX && !is_still => 0,
         rounded => rounded,
     };
-    if told(status.as_ref().lag_records) == told(published.as_ref().lag_records) {
+    if significant(status.as_ref().lag_records) == significant(published.as_ref().lag_records) {
         HEARTBEAT
     } else {
         LAG_PAUSE
@@ -301,9 +304,9 @@ mod tests {
             ),
             ((21_000, "1"), "1", (31_000, "2"), LAG_PAUSE, "more"),
         ];
-        for ((lag, position), before, (now, place), wanted, why) in cases {
-            let paused = pause(&at(lag, position), &at(lag, before), &at(now, place));
-            assert_eq!(paused, wanted, "{why}");
+        for ((lag, position), before, (now, current), expected, why) in cases {
+            let paused = pause(&at(lag, position), &at(lag, before), &at(now, current));
+            assert_eq!(paused, expected, "{why}");
         }
     }
 }

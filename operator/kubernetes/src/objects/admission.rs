@@ -28,11 +28,11 @@ pub(super) fn is_as_written(spec: &Value, live: &ObjectMeta) -> bool {
     noted().unwrap_or(false)
 }
 
-/// Whether `live` differs from `wanted` only by additional fields and list items. An addition to a selector counts
+/// Whether `live` differs from `desired` only by additional fields and list items. An addition to a selector counts
 /// as a difference, because it selects fewer pods.
-pub(super) fn only_adds(wanted: &Value, live: Option<&Value>) -> bool {
-    match (wanted, live) {
-        (_, None) => is_empty(wanted),
+pub(super) fn only_adds(desired: &Value, live: Option<&Value>) -> bool {
+    match (desired, live) {
+        (_, None) => is_empty(desired),
         (Value::Object(fields), Some(live)) => fields.iter().all(|(key, value)| {
             if matches!(key.as_str(), "selector" | "podSelector") {
                 content(value, live.get(key), true).is_none()
@@ -43,6 +43,6 @@ pub(super) fn only_adds(wanted: &Value, live: Option<&Value>) -> bool {
         (Value::Array(items), Some(Value::Array(live))) => items
             .iter()
             .all(|item| live.iter().any(|live| only_adds(item, Some(live)))),
-        (_, Some(live)) => wanted == live,
+        (_, Some(live)) => desired == live,
     }
 }

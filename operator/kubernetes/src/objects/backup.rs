@@ -12,7 +12,7 @@ use tandem_plan::suffix::SUFFIX_RW;
 use super::meta::meta;
 use super::pod::{self, CERTIFICATE};
 use super::security::{container_security, pod_security};
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::names::{self, BACKUP_OF, CONTAINER, PORT_REDIS};
 
 /// Mount path of `spec.backup.claimName`.
@@ -27,8 +27,8 @@ const DEADLINE_SECONDS: u32 = 23 * 3600;
 const CPU_REQUEST_MILLIS: u64 = 100;
 const CPU_LIMIT_MILLIS: u64 = 500;
 
-pub(super) fn schedule(wanted: &Wanted) -> Option<CronJob> {
-    let (valid, backup) = (&wanted.valid, wanted.valid.backup.as_ref()?);
+pub(super) fn schedule(desired: &Desired) -> Option<CronJob> {
+    let (valid, backup) = (&desired.valid, desired.valid.backup.as_ref()?);
     let template = &valid
         .groups
         .iter()
@@ -44,7 +44,7 @@ pub(super) fn schedule(wanted: &Wanted) -> Option<CronJob> {
         of_pod.annotations.extend(scheduling.pod_annotations);
     }
     of_pod.labels.extend(names::backup_selector(&valid.name));
-    let pod = json!({"metadata": of_pod, "spec": pod_spec(wanted, backup, template)});
+    let pod = json!({"metadata": of_pod, "spec": pod_spec(desired, backup, template)});
     let job =
         json!({"backoffLimit": 3, "activeDeadlineSeconds": DEADLINE_SECONDS, "template": pod});
     let spec = json!({
@@ -55,14 +55,14 @@ pub(super) fn schedule(wanted: &Wanted) -> Option<CronJob> {
         "jobTemplate": {"metadata": of_job, "spec": job},
     });
     Some(CronJob {
-        metadata: meta(wanted, &names::backup(valid.name.as_str())),
+        metadata: meta(desired, &names::backup(valid.name.as_str())),
         spec: serde_json::from_value(spec).ok()?,
         status: None,
     })
 }
 
-fn pod_spec(wanted: &Wanted, backup: &Backup, template: &Template) -> Value {
-    let valid = &wanted.valid;
+fn pod_spec(desired: &Desired, backup: &Backup, template: &Template) -> Value {
+    let valid = &desired.valid;
     let (mut volumes, mut mounts) = (Vec::new(), Vec::new());
     let mut mount = |volume: Value, path: &str| {
         mounts.push(json!({"name": volume["name"], "mountPath": path}));
@@ -72,7 +72,7 @@ fn pod_spec(wanted: &Wanted, backup: &Backup, template: &Template) -> Value {
         json!({"name": "TANDEM_SERVER", "value": format!("{}:{PORT_REDIS}", valid.name.service(SUFFIX_RW))}),
         json!({"name": "TANDEM_STORE", "value": backup.url.as_deref().unwrap_or(VOLUME)}),
     ];
-    let secrets = pod::secrets(wanted).into_iter();
+    let secrets = pod::secrets(desired).into_iter();
     variables.extend(
         secrets
             .filter(|one| one.name == PASSWORD_VARIABLE)
@@ -101,7 +101,7 @@ fn pod_spec(wanted: &Wanted, backup: &Backup, template: &Template) -> Value {
     json!({
         "containers": [{
             "name": CONTAINER,
-            "image": template.image.as_ref().unwrap_or(&wanted.image),
+            "image": template.image.as_ref().unwrap_or(&desired.image),
             "imagePullPolicy": template.image_pull_policy.map_or("IfNotPresent", ImagePullPolicy::as_str),
             "args": ["backup", format!("--keep={}", backup.keep)],
             "env": variables,
@@ -127,7 +127,7 @@ fn pod_spec(wanted: &Wanted, backup: &Backup, template: &Template) -> Value {
         "automountServiceAccountToken": false,
         "enableServiceLinks": false,
         "restartPolicy": "Never",
-        "securityContext": pod_security(wanted),
+        "securityContext": pod_security(desired),
     })
 }
 

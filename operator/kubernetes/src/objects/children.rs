@@ -19,7 +19,7 @@ use super::admission::{WRITTEN, is_as_written, only_adds, written};
 use super::meta::meta;
 use super::{backup, network, service};
 use crate::cache::slim;
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::names::{self, POD, PORT_RW, ROLE_PRIMARY, ROLE_REPLICA, TARGET_PORT, selector};
 use crate::patch::{Tie, content, entries, metadata};
 
@@ -76,9 +76,9 @@ impl Child {
         let port = stored.and_then(|stored| stored.pointer(TARGET_PORT));
         if let Some(port) = port.filter(|port| **port == PORT_RW)
             && self.name().ends_with(&format!("-{SUFFIX_RW}"))
-            && let Some(wanted) = spec.pointer_mut(TARGET_PORT)
+            && let Some(target) = spec.pointer_mut(TARGET_PORT)
         {
-            wanted.clone_from(port);
+            target.clone_from(port);
         }
         // Policies for service meshes name the protocol of each port.
         let stored_ports = stored.and_then(|stored| stored["ports"].as_array());
@@ -118,42 +118,42 @@ pub const KINDS: [&str; 6] = [
 ];
 
 /// Returns all desired objects in the order of creation.
-pub fn children(wanted: &Wanted) -> Vec<Child> {
+pub fn children(desired: &Desired) -> Vec<Child> {
     let mut all = vec![
-        child(&account(wanted)),
-        child(&config(wanted)),
+        child(&account(desired)),
+        child(&config(desired)),
         // Each failover updates the contents.
         child(&ConfigMap {
-            metadata: meta(wanted, &names::failovers(&wanted.valid.name)),
+            metadata: meta(desired, &names::failovers(&desired.valid.name)),
             ..ConfigMap::default()
         }),
-        child(&service::headless(wanted)),
+        child(&service::headless(desired)),
     ];
-    for suffix in wanted.valid.service_suffixes() {
-        all.push(child(&service::pointed(wanted, suffix)));
+    for suffix in desired.valid.service_suffixes() {
+        all.push(child(&service::pointed(desired, suffix)));
     }
-    all.extend(backup::schedule(wanted).iter().map(child));
-    if wanted.valid.budgets.enabled {
-        all.extend(budgets(wanted).iter().map(child));
+    all.extend(backup::schedule(desired).iter().map(child));
+    if desired.valid.budgets.enabled {
+        all.extend(budgets(desired).iter().map(child));
     }
-    if wanted.valid.network_policy.enabled {
-        all.push(child(&network::policy(wanted)));
-        all.extend(network::for_backups(wanted).iter().map(child));
+    if desired.valid.network_policy.enabled {
+        all.push(child(&network::policy(desired)));
+        all.extend(network::for_backups(desired).iter().map(child));
     }
     all.into_iter().flatten().collect()
 }
 
 /// Returns the objects that a pod needs to start.
-pub fn needed_by_pods(wanted: &Wanted) -> Vec<Child> {
-    let all = [child(&account(wanted)), child(&config(wanted))];
+pub fn needed_by_pods(desired: &Desired) -> Vec<Child> {
+    let all = [child(&account(desired)), child(&config(desired))];
     all.into_iter().flatten().collect()
 }
 
 /// Returns the objects through which other clusters reach the gateway.
-pub fn for_remotes(wanted: &Wanted) -> Vec<Child> {
-    let service = child(&service::pointed(wanted, SUFFIX_DUPLICATION));
+pub fn for_remotes(desired: &Desired) -> Vec<Child> {
+    let service = child(&service::pointed(desired, SUFFIX_DUPLICATION));
     let policy =
-        child(&network::for_remotes(wanted)).filter(|_| wanted.valid.network_policy.enabled);
+        child(&network::for_remotes(desired)).filter(|_| desired.valid.network_policy.enabled);
     service.into_iter().chain(policy).collect()
 }
 
@@ -171,9 +171,9 @@ pub fn optional_names(resource: &ResourceName) -> [String; 7] {
     ]
 }
 
-fn account(wanted: &Wanted) -> ServiceAccount {
+fn account(desired: &Desired) -> ServiceAccount {
     ServiceAccount {
-        metadata: meta(wanted, wanted.valid.name.as_str()),
+        metadata: meta(desired, desired.valid.name.as_str()),
         automount_service_account_token: Some(false),
         ..ServiceAccount::default()
     }
@@ -200,15 +200,15 @@ where
 
 /// Builds the configuration file of the servers. Its settings can change at run time, so it is not part of the revision
 /// of a pod.
-fn config(wanted: &Wanted) -> ConfigMap {
+fn config(desired: &Desired) -> ConfigMap {
     let mut text =
         String::from("# Settings that take effect at once; the operator keeps this file.\n");
-    for (key, value) in &wanted.live {
+    for (key, value) in &desired.live {
         let value = value.replace('\\', "\\\\").replace('"', "\\\"");
         let _ = writeln!(text, "{key} \"{value}\"");
     }
     ConfigMap {
-        metadata: meta(wanted, &names::config(&wanted.valid.name)),
+        metadata: meta(desired, &names::config(&desired.valid.name)),
         data: Some([("server.conf".to_string(), text)].into()),
         ..ConfigMap::default()
     }
@@ -219,33 +219,33 @@ fn config(wanted: &Wanted) -> ConfigMap {
 ///
 /// As many replicas may be evicted as there are groups: two can share a node, and an evicted one may be unschedulable
 /// elsewhere.
-fn budgets(wanted: &Wanted) -> Vec<PodDisruptionBudget> {
-    let groups = &wanted.valid.groups;
-    if wanted.valid.budgets.allow_consolidation {
+fn budgets(desired: &Desired) -> Vec<PodDisruptionBudget> {
+    let groups = &desired.valid.groups;
+    if desired.valid.budgets.allow_consolidation {
         // Autoscalers skip a node with a pod whose budget allows no eviction, so they never taint that of a primary.
         let instances: i32 = groups
             .iter()
             .map(|group| i32::from(group.replicas) + 1)
             .sum();
-        return vec![budget(wanted, None, instances - 1)];
+        return vec![budget(desired, None, instances - 1)];
     }
-    let may_go = groups.iter().any(|group| group.replicas == 0);
-    let primaries = groups.len() as i32 - i32::from(may_go);
+    let has_no_replica = groups.iter().any(|group| group.replicas == 0);
+    let primaries = groups.len() as i32 - i32::from(has_no_replica);
     let replicas = groups.iter().map(|group| i32::from(group.replicas));
     let others: i32 = replicas.map(|count| (count - 1).max(0)).sum();
-    let mut budgets = vec![budget(wanted, Some(ROLE_PRIMARY), primaries)];
+    let mut budgets = vec![budget(desired, Some(ROLE_PRIMARY), primaries)];
     if others > 0 {
-        budgets.push(budget(wanted, Some(ROLE_REPLICA), others));
+        budgets.push(budget(desired, Some(ROLE_REPLICA), others));
     }
     budgets
 }
 
 /// Builds the budget of the pods with a role, or of all pods.
-fn budget(wanted: &Wanted, role: Option<&str>, min_available: i32) -> PodDisruptionBudget {
-    let mut selected = selector(&wanted.valid.name);
+fn budget(desired: &Desired, role: Option<&str>, min_available: i32) -> PodDisruptionBudget {
+    let mut selected = selector(&desired.valid.name);
     selected.extend(role.map(|role| (labels::ROLE.into(), role.into())));
     PodDisruptionBudget {
-        metadata: meta(wanted, &names::budget(&wanted.valid.name, role)),
+        metadata: meta(desired, &names::budget(&desired.valid.name, role)),
         spec: Some(PodDisruptionBudgetSpec {
             min_available: Some(IntOrString::Int(min_available)),
             selector: Some(LabelSelector {

@@ -7,17 +7,17 @@ use tandem_operator_core::instance_client::AUTHORITIES_KEY;
 use tandem_plan::suffix::SUFFIX_RW;
 
 use super::meta::meta;
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::names::{self, PORT_REDIS};
 
 /// Builds the Secret. `authorities` are the certificates that clients trust, if the resource uses TLS.
 pub(crate) fn connection(
-    wanted: &Wanted,
+    desired: &Desired,
     password: Option<&str>,
     authorities: Option<&ByteString>,
 ) -> Secret {
-    let name = &wanted.valid.name;
-    let host = format!("{}.{}.svc", name.service(SUFFIX_RW), wanted.key.namespace);
+    let name = &desired.valid.name;
+    let host = format!("{}.{}.svc", name.service(SUFFIX_RW), desired.key.namespace);
     let scheme = authorities.map_or("redis", |_| "rediss");
     let login = password.map(|password| {
         format!(
@@ -42,7 +42,7 @@ pub(crate) fn connection(
     let texts = texts.map(|(key, text)| (key.to_string(), ByteString(text.into_bytes())));
     let authorities = authorities.map(|bytes| (AUTHORITIES_KEY.to_string(), bytes.clone()));
     Secret {
-        metadata: meta(wanted, &names::connection(name)),
+        metadata: meta(desired, &names::connection(name)),
         data: Some(texts.into_iter().chain(authorities).collect()),
         ..Secret::default()
     }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use tandem_api::instances::{Metadata, ReclaimPolicy};
 use tandem_api::labels::{KIND, OWNER};
 
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::names::resource_labels;
 use crate::patch::{STATED, entries, missing, stated};
 
@@ -20,41 +20,41 @@ const NEVER_PRUNED: [(&str, &str); 2] = [
 ];
 
 /// Returns the name, labels, annotations and owner of an object of a resource.
-pub fn meta(wanted: &Wanted, name: &str) -> ObjectMeta {
-    meta_with(wanted, name, &Metadata::default())
+pub fn meta(desired: &Desired, name: &str) -> ObjectMeta {
+    meta_with(desired, name, &Metadata::default())
 }
 
 /// Like [`meta`], with entries for this object that take precedence over `spec.commonMetadata`.
-pub(super) fn meta_with(wanted: &Wanted, name: &str, own: &Metadata) -> ObjectMeta {
+pub(super) fn meta_with(desired: &Desired, name: &str, own: &Metadata) -> ObjectMeta {
     let Metadata {
         mut labels,
         mut annotations,
-    } = wanted.valid.common_metadata.clone();
+    } = desired.valid.common_metadata.clone();
     labels.extend(own.labels.clone());
     annotations.extend(own.annotations.clone());
     let stated = stated(labels.keys(), annotations.keys());
     annotations.extend(stated.map(|stated| (STATED.to_string(), stated)));
-    annotations.insert(KIND.into(), wanted.kind.into());
-    annotations.insert(OWNER.into(), wanted.owner.uid.clone());
-    labels.extend(resource_labels(&wanted.valid.name));
+    annotations.insert(KIND.into(), desired.kind.into());
+    annotations.insert(OWNER.into(), desired.owner.uid.clone());
+    labels.extend(resource_labels(&desired.valid.name));
     ObjectMeta {
         name: Some(name.into()),
-        namespace: Some(wanted.key.namespace.clone()),
+        namespace: Some(desired.key.namespace.clone()),
         labels: Some(labels),
         annotations: Some(annotations),
-        owner_references: Some(vec![wanted.owner.clone()]),
+        owner_references: Some(vec![desired.owner.clone()]),
         ..ObjectMeta::default()
     }
 }
 
 /// Returns the metadata of an object that outlives the resource, unless `spec.reclaimPolicy` is `Delete`.
-pub fn retained_meta(wanted: &Wanted, name: &str) -> ObjectMeta {
-    retained(wanted, meta(wanted, name))
+pub fn retained_meta(desired: &Desired, name: &str) -> ObjectMeta {
+    retained(desired, meta(desired, name))
 }
 
 /// Applies `spec.reclaimPolicy`, and protects the object from pruning.
-pub(super) fn retained(wanted: &Wanted, mut meta: ObjectMeta) -> ObjectMeta {
-    if wanted.valid.reclaim_policy == ReclaimPolicy::Retain {
+pub(super) fn retained(desired: &Desired, mut meta: ObjectMeta) -> ObjectMeta {
+    if desired.valid.reclaim_policy == ReclaimPolicy::Retain {
         meta.owner_references = None;
     }
     let annotations = meta.annotations.get_or_insert_default();

@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use tandem_plan::suffix::SUFFIX_DUPLICATION;
 
 use super::meta::meta;
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::names::{
     PORT_DUPLICATION, PORT_LINK, PORT_REDIS, PORT_RW, backup_policy, backup_selector, selector,
 };
@@ -38,22 +38,22 @@ fn numbered(port: u16) -> NetworkPolicyPort {
     }
 }
 
-fn instances(wanted: &Wanted) -> LabelSelector {
+fn instances(desired: &Desired) -> LabelSelector {
     LabelSelector {
-        match_labels: Some(selector(&wanted.valid.name)),
+        match_labels: Some(selector(&desired.valid.name)),
         ..LabelSelector::default()
     }
 }
 
 /// Returns rules that allow DNS, the `internal` ports of the instances, and the `external` ports of any address.
-fn egress(wanted: &Wanted, internal: &[u16], external: &[u16]) -> Vec<NetworkPolicyEgressRule> {
+fn egress(desired: &Desired, internal: &[u16], external: &[u16]) -> Vec<NetworkPolicyEgressRule> {
     let tcp = |ports: &[u16]| ports.iter().copied().map(numbered).collect::<Vec<_>>();
     let udp = PORTS_DNS.map(|port| NetworkPolicyPort {
         protocol: Some("UDP".into()),
         ..numbered(port)
     });
     let own = NetworkPolicyPeer {
-        pod_selector: Some(instances(wanted)),
+        pod_selector: Some(instances(desired)),
         ..NetworkPolicyPeer::default()
     };
     vec![
@@ -69,8 +69,8 @@ fn egress(wanted: &Wanted, internal: &[u16], external: &[u16]) -> Vec<NetworkPol
 }
 
 /// Returns the policy of the backup Jobs, if they need one.
-pub(super) fn for_backups(wanted: &Wanted) -> Option<NetworkPolicy> {
-    let valid = &wanted.valid;
+pub(super) fn for_backups(desired: &Desired) -> Option<NetworkPolicy> {
+    let valid = &desired.valid;
     let (backup, allowed) = (
         valid.backup.as_ref()?,
         valid.network_policy.egress.as_ref()?,
@@ -81,27 +81,27 @@ pub(super) fn for_backups(wanted: &Wanted) -> Option<NetworkPolicy> {
         &[]
     };
     Some(NetworkPolicy {
-        metadata: meta(wanted, &backup_policy(&valid.name)),
+        metadata: meta(desired, &backup_policy(&valid.name)),
         spec: Some(NetworkPolicySpec {
             pod_selector: Some(LabelSelector {
                 match_labels: Some(backup_selector(&valid.name)),
                 ..LabelSelector::default()
             }),
             policy_types: Some(vec!["Egress".into()]),
-            egress: Some(egress(wanted, &[PORT_REDIS, PORT_RW], store)),
+            egress: Some(egress(desired, &[PORT_REDIS, PORT_RW], store)),
             ingress: None,
         }),
     })
 }
 
 /// Returns the policy of the instances.
-pub(super) fn policy(wanted: &Wanted) -> NetworkPolicy {
-    let own = instances(wanted);
-    let allowed = wanted.valid.network_policy.egress.as_ref();
+pub(super) fn policy(desired: &Desired) -> NetworkPolicy {
+    let own = instances(desired);
+    let allowed = desired.valid.network_policy.egress.as_ref();
     let internal = [PORT_REDIS, PORT_RW, PORT_LINK];
     let mut types = vec!["Ingress".to_string()];
     types.extend(allowed.map(|_| "Egress".into()));
-    let sidecars = wanted.valid.extras.sidecars.iter();
+    let sidecars = desired.valid.extras.sidecars.iter();
     let declared = sidecars.flat_map(|sidecar| sidecar.ports.iter().flatten());
     let mut open = ports(&["redis", "metrics"]);
     open.push(numbered(PORT_RW));
@@ -111,7 +111,7 @@ pub(super) fn policy(wanted: &Wanted) -> NetworkPolicy {
         ..NetworkPolicyPort::default()
     }));
     NetworkPolicy {
-        metadata: meta(wanted, wanted.valid.name.as_str()),
+        metadata: meta(desired, desired.valid.name.as_str()),
         spec: Some(NetworkPolicySpec {
             pod_selector: Some(own.clone()),
             policy_types: Some(types),
@@ -128,25 +128,25 @@ pub(super) fn policy(wanted: &Wanted) -> NetworkPolicy {
                     }]),
                 },
             ]),
-            egress: allowed.map(|allowed| egress(wanted, &internal, &allowed.duplication_ports)),
+            egress: allowed.map(|allowed| egress(desired, &internal, &allowed.duplication_ports)),
         }),
     }
 }
 
 /// Returns the policy that opens the port for other clusters. Their addresses are not known; mutual
 /// TLS authenticates them.
-pub(super) fn for_remotes(wanted: &Wanted) -> NetworkPolicy {
+pub(super) fn for_remotes(desired: &Desired) -> NetworkPolicy {
     let rule = NetworkPolicyIngressRule {
         ports: Some(vec![numbered(PORT_DUPLICATION)]),
         from: None,
     };
     NetworkPolicy {
         metadata: meta(
-            wanted,
-            wanted.valid.name.service(SUFFIX_DUPLICATION).as_str(),
+            desired,
+            desired.valid.name.service(SUFFIX_DUPLICATION).as_str(),
         ),
         spec: Some(NetworkPolicySpec {
-            pod_selector: Some(instances(wanted)),
+            pod_selector: Some(instances(desired)),
             policy_types: Some(vec!["Ingress".into()]),
             ingress: Some(vec![rule]),
             egress: None,

@@ -27,7 +27,7 @@ use tandem_plan::outcome::DesiredInstance;
 use super::meta::meta_with;
 use super::resources::resources;
 use super::security::{container_security, pod_security};
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::names::{
     self, CONTAINER, POD, PORT_LINK, PORT_METRICS, PORT_REDIS, PORT_RW, REVISION, REVISION_PARTS,
     ROLE_REPLICA, selector, slot_labels,
@@ -51,7 +51,7 @@ const HEX_DIGITS: usize = 16;
 const LINK_TIMEOUTS: [(&str, &str); 2] =
     [("repl-timeout", "10"), ("repl-ping-replica-period", "3")];
 /// Seconds for which a deleted pod keeps serving, so that its role and its clients can move.
-const LEAVE_SECONDS: i64 = 2;
+const PRE_STOP_SECONDS: i64 = 2;
 /// Seconds that a new container has to answer `/livez`, at one probe per second.
 const STARTUP_FAILURES: i32 = 600;
 
@@ -64,26 +64,29 @@ pub const LINK_SECRET_KEY: &str = "link-secret";
 
 /// Returns the hash of each part of the pod specification. Unset parts are omitted, so that adding a field does not
 /// replace existing pods.
-pub fn revision_parts(wanted: &Wanted, template: &Template) -> BTreeMap<&'static str, String> {
-    let extras = &wanted.valid.extras;
+pub fn revision_parts(desired: &Desired, template: &Template) -> BTreeMap<&'static str, String> {
+    let extras = &desired.valid.extras;
     // In a list, because an empty context differs from none.
-    let security: Vec<_> = wanted.valid.security_context.iter().collect();
-    let key = Some(wanted.valid.auth.key()).filter(|key| *key != PASSWORD_KEY);
+    let security: Vec<_> = desired.valid.security_context.iter().collect();
+    let key = Some(desired.valid.auth.key()).filter(|key| *key != PASSWORD_KEY);
     let parts = [
         // The operator's default image is not hashed: new pods use it, and existing pods are kept.
         ("image", json!(template.image)),
         ("resources", value(&template.resources)),
-        ("config", value(&wanted.at_start)),
-        ("auth", value(&wanted.valid.secret_name)),
+        ("config", value(&desired.at_start)),
+        ("auth", value(&desired.valid.secret_name)),
         ("secretKey", value(&key)),
-        ("users", value(&wanted.valid.users_secret)),
-        ("tls", value(&wanted.valid.tls)),
+        ("users", value(&desired.valid.users_secret)),
+        ("tls", value(&desired.valid.tls)),
         ("scheduling", value(&template.scheduling)),
         ("securityContext", value(&security)),
         ("env", value(&extras.env)),
         ("sidecars", value(&extras.sidecars)),
         ("volumes", value(&extras.volumes)),
-        ("restartedAt", value(&wanted.valid.maintenance.restarted_at)),
+        (
+            "restartedAt",
+            value(&desired.valid.maintenance.restarted_at),
+        ),
     ];
     parts
         .into_iter()
@@ -93,8 +96,8 @@ pub fn revision_parts(wanted: &Wanted, template: &Template) -> BTreeMap<&'static
 }
 
 /// Returns the hash of all parts.
-pub fn revision(wanted: &Wanted, template: &Template) -> String {
-    hash(&value(&revision_parts(wanted, template)))
+pub fn revision(desired: &Desired, template: &Template) -> String {
+    hash(&value(&revision_parts(desired, template)))
 }
 
 fn value<T: Serialize>(from: &T) -> Value {
@@ -121,36 +124,36 @@ pub(super) fn hash(value: &Value) -> String {
 }
 
 /// Returns the metadata of a pod that changes without a replacement.
-pub fn live_meta(wanted: &Wanted, name: &InstanceName, group: &GroupName) -> ObjectMeta {
+pub fn live_meta(desired: &Desired, name: &InstanceName, group: &GroupName) -> ObjectMeta {
     let mut own = Metadata::default();
-    if wanted.valid.budgets.allow_consolidation {
+    if desired.valid.budgets.allow_consolidation {
         own.annotations.insert(SAFE_TO_EVICT.into(), "true".into());
     }
-    let mut meta = meta_with(wanted, name.as_str(), &own);
+    let mut meta = meta_with(desired, name.as_str(), &own);
     let labels = meta.labels.get_or_insert_default();
-    labels.extend(slot_labels(&wanted.valid.name, group));
+    labels.extend(slot_labels(&desired.valid.name, group));
     meta
 }
 
-pub fn pod(wanted: &Wanted, instance: &DesiredInstance) -> Pod {
-    let template = &*wanted.template(&instance.group);
+pub fn pod(desired: &Desired, instance: &DesiredInstance) -> Pod {
+    let template = &*desired.template(&instance.group);
     let scheduling = &template.scheduling;
     let affinity = scheduling.affinity.clone();
-    let mut metadata = live_meta(wanted, &instance.name, &instance.group);
+    let mut metadata = live_meta(desired, &instance.name, &instance.group);
     let entries = metadata.labels.get_or_insert_default();
     entries.extend(scheduling.pod_labels.clone());
-    entries.extend(slot_labels(&wanted.valid.name, &instance.group));
+    entries.extend(slot_labels(&desired.valid.name, &instance.group));
     entries.insert(labels::ROLE.into(), ROLE_REPLICA.into());
     entries.insert(POD.into(), instance.name.to_string());
-    let parts = value(&revision_parts(wanted, template)).to_string();
+    let parts = value(&revision_parts(desired, template)).to_string();
     let annotations = metadata.annotations.get_or_insert_default();
     annotations.extend(scheduling.pod_annotations.clone());
-    annotations.insert(REVISION.into(), revision(wanted, template));
+    annotations.insert(REVISION.into(), revision(desired, template));
     annotations.insert(REVISION_PARTS.into(), parts);
-    if wanted.valid.link_secret.is_some() {
+    if desired.valid.link_secret.is_some() {
         annotations.insert(labels::SECURED.into(), "true".into());
     }
-    let sidecars = wanted
+    let sidecars = desired
         .valid
         .extras
         .sidecars
@@ -162,12 +165,12 @@ pub fn pod(wanted: &Wanted, instance: &DesiredInstance) -> Pod {
     Pod {
         metadata,
         spec: Some(PodSpec {
-            containers: std::iter::once(container(wanted, template, instance))
+            containers: std::iter::once(container(desired, template, instance))
                 .chain(sidecars)
                 .collect(),
-            volumes: Some(volumes(wanted, instance)),
-            affinity: Some(affinity.unwrap_or_else(|| away(wanted, instance))),
-            topology_spread_constraints: Some(spread(wanted, scheduling)),
+            volumes: Some(volumes(desired, instance)),
+            affinity: Some(affinity.unwrap_or_else(|| anti_affinity(desired, instance))),
+            topology_spread_constraints: Some(spread(desired, scheduling)),
             tolerations: (!scheduling.tolerations.is_empty())
                 .then(|| scheduling.tolerations.clone()),
             node_selector: (!scheduling.node_selector.is_empty())
@@ -176,20 +179,20 @@ pub fn pod(wanted: &Wanted, instance: &DesiredInstance) -> Pod {
             image_pull_secrets: (!scheduling.image_pull_secrets.is_empty())
                 .then(|| scheduling.image_pull_secrets.clone()),
             hostname: Some(instance.name.to_string()),
-            subdomain: Some(wanted.valid.name.to_string()),
-            service_account_name: Some(wanted.valid.name.to_string()),
+            subdomain: Some(desired.valid.name.to_string()),
+            service_account_name: Some(desired.valid.name.to_string()),
             automount_service_account_token: Some(false),
             enable_service_links: Some(false),
             restart_policy: Some("Always".into()),
             termination_grace_period_seconds: Some(template.termination_grace_seconds.into()),
-            security_context: Some(pod_security(wanted)),
+            security_context: Some(pod_security(desired)),
             ..PodSpec::default()
         }),
         ..Pod::default()
     }
 }
 
-fn container(wanted: &Wanted, template: &Template, instance: &DesiredInstance) -> Container {
+fn container(desired: &Desired, template: &Template, instance: &DesiredInstance) -> Container {
     let mount = |name: &str, path: &str, read_only: bool| VolumeMount {
         name: name.into(),
         mount_path: path.into(),
@@ -202,28 +205,28 @@ fn container(wanted: &Wanted, template: &Template, instance: &DesiredInstance) -
         ..ContainerPort::default()
     };
     let mut mounts = vec![mount("data", DATA, false), mount("config", CONFIG, true)];
-    if wanted.valid.tls.is_some() {
+    if desired.valid.tls.is_some() {
         mounts.push(mount("tls", CERTIFICATE, true));
     }
-    if wanted.valid.users_secret.is_some() {
+    if desired.valid.users_secret.is_some() {
         mounts.push(mount("users", USERS, true));
     }
     let env = [
-        secrets(wanted),
-        settings(wanted),
-        wanted.valid.extras.env.clone(),
+        secrets(desired),
+        settings(desired),
+        desired.valid.extras.env.clone(),
     ]
     .concat();
     Container {
         name: CONTAINER.into(),
-        image: Some(template.image.as_ref().unwrap_or(&wanted.image).clone()),
+        image: Some(template.image.as_ref().unwrap_or(&desired.image).clone()),
         image_pull_policy: Some(
             template
                 .image_pull_policy
                 .map_or("IfNotPresent", ImagePullPolicy::as_str)
                 .into(),
         ),
-        args: Some(arguments(wanted, instance)),
+        args: Some(arguments(desired, instance)),
         env: Some(env),
         ports: Some(vec![
             port("redis", PORT_REDIS),
@@ -252,7 +255,7 @@ fn container(wanted: &Wanted, template: &Template, instance: &DesiredInstance) -
         lifecycle: Some(Lifecycle {
             pre_stop: Some(LifecycleHandler {
                 sleep: Some(SleepAction {
-                    seconds: LEAVE_SECONDS,
+                    seconds: PRE_STOP_SECONDS,
                 }),
                 ..LifecycleHandler::default()
             }),
@@ -276,7 +279,7 @@ fn probe(path: &str) -> Probe {
 }
 
 /// Returns the wildcard address of the cluster's IP family, which is that of the operator's pod.
-fn every_address(own_ip: Option<&str>) -> &'static str {
+fn wildcard_address(own_ip: Option<&str>) -> &'static str {
     if own_ip.is_some_and(|ip| ip.contains(':')) {
         "::"
     } else {
@@ -285,40 +288,41 @@ fn every_address(own_ip: Option<&str>) -> &'static str {
 }
 
 /// Returns the arguments of an instance. It resumes its stored role, and only the operator assigns a new one.
-fn arguments(wanted: &Wanted, instance: &DesiredInstance) -> Vec<String> {
+fn arguments(desired: &Desired, instance: &DesiredInstance) -> Vec<String> {
     let own_ip = std::env::var("POD_IP").ok();
     let mut arguments = vec![
         "server".to_string(),
         "--config".to_string(),
         format!("{CONFIG}/server.conf"),
     ];
-    let tls = wanted.valid.tls.as_ref().map(encryption);
+    let tls = desired.valid.tls.as_ref().map(encryption);
     let plain_port = if tls.is_some() { 0 } else { PORT_REDIS };
     let fixed = [
         ("port", plain_port.to_string()),
-        ("bind", every_address(own_ip.as_deref()).to_string()),
+        ("bind", wildcard_address(own_ip.as_deref()).to_string()),
         ("dir", DATA.to_string()),
         ("server-id", instance.server_id.to_string()),
         ("boot-role", "resume".to_string()),
         ("metrics-port", PORT_METRICS.to_string()),
     ];
     // Without a password the server would refuse all clients outside of its pod.
-    let open = wanted.valid.secret_name.is_none();
+    let open = desired.valid.secret_name.is_none();
     let open = open.then(|| ("protected-mode", "no".to_string()));
-    let group = wanted.valid.group_of(&instance.name);
+    let group = desired.valid.group_of(&instance.name);
     let is_hub = group.is_some_and(|group| group.part == Part::Hub);
     let hub = is_hub.then(|| (HUB_KEY, "yes".to_string()));
-    let at_start = wanted
+    let at_start = desired
         .at_start
         .iter()
         .map(|(key, value)| (key.as_str(), value.clone()));
-    let is_said = |key: &str| wanted.at_start.contains_key(key) || wanted.live.contains_key(key);
+    let is_configured =
+        |key: &str| desired.at_start.contains_key(key) || desired.live.contains_key(key);
     let silence = LINK_TIMEOUTS
         .into_iter()
-        .filter(|(key, _)| !is_said(key))
+        .filter(|(key, _)| !is_configured(key))
         .map(|(key, value)| (key, value.to_string()));
     let given = fixed.into_iter().chain(tls.into_iter().flatten());
-    let users = wanted.valid.users_secret.as_ref();
+    let users = desired.valid.users_secret.as_ref();
     let users = users.map(|_| ("aclfile", format!("{USERS}/{USERS_KEY}")));
     let given = given.chain(hub).chain(open).chain(users);
     let all = given.chain(silence).chain(at_start);
@@ -345,8 +349,8 @@ fn encryption(tls: &Tls) -> [(&'static str, String); 6] {
 }
 
 /// Settings that are variables, because servers of earlier releases would refuse them as arguments.
-fn settings(wanted: &Wanted) -> Vec<EnvVar> {
-    let name = format!("{}/{}", wanted.key.namespace, wanted.key.name);
+fn settings(desired: &Desired) -> Vec<EnvVar> {
+    let name = format!("{}/{}", desired.key.namespace, desired.key.name);
     let all = [
         (RW_PORT_VARIABLE, PORT_RW.to_string()),
         (deployment::VARIABLE, name),
@@ -360,10 +364,10 @@ fn settings(wanted: &Wanted) -> Vec<EnvVar> {
 }
 
 /// Returns the environment variables that refer to the Secrets of an instance.
-pub(super) fn secrets(wanted: &Wanted) -> Vec<EnvVar> {
-    let (password, link) = (&wanted.valid.secret_name, &wanted.valid.link_secret);
+pub(super) fn secrets(desired: &Desired) -> Vec<EnvVar> {
+    let (password, link) = (&desired.valid.secret_name, &desired.valid.link_secret);
     [
-        (PASSWORD_VARIABLE, password, wanted.valid.auth.key()),
+        (PASSWORD_VARIABLE, password, desired.valid.auth.key()),
         (LINK_SECRET_VARIABLE, link, LINK_SECRET_KEY),
     ]
     .into_iter()
@@ -397,8 +401,8 @@ pub(super) fn secret_volume(name: &str, secret: &str) -> Volume {
     }
 }
 
-fn volumes(wanted: &Wanted, instance: &DesiredInstance) -> Vec<Volume> {
-    let valid = &wanted.valid;
+fn volumes(desired: &Desired, instance: &DesiredInstance) -> Vec<Volume> {
+    let valid = &desired.valid;
     let tls = valid
         .tls
         .iter()
@@ -419,7 +423,7 @@ fn volumes(wanted: &Wanted, instance: &DesiredInstance) -> Vec<Volume> {
         Volume {
             name: "config".into(),
             config_map: Some(ConfigMapVolumeSource {
-                name: names::config(&wanted.valid.name),
+                name: names::config(&desired.valid.name),
                 ..ConfigMapVolumeSource::default()
             }),
             ..Volume::default()
@@ -435,11 +439,11 @@ fn volumes(wanted: &Wanted, instance: &DesiredInstance) -> Vec<Volume> {
 
 /// Returns an anti-affinity to the instances of the same group first, and to other groups second. It is only a
 /// preference, so that a small cluster can still schedule all pods.
-fn away(wanted: &Wanted, instance: &DesiredInstance) -> Affinity {
-    let all = selector(&wanted.valid.name);
+fn anti_affinity(desired: &Desired, instance: &DesiredInstance) -> Affinity {
+    let all = selector(&desired.valid.name);
     let mut slot = all.clone();
     slot.insert(labels::SLOT.into(), instance.group.to_string());
-    let away = |weight: i32, selected: &BTreeMap<String, String>, topology: &str| {
+    let avoid = |weight: i32, selected: &BTreeMap<String, String>, topology: &str| {
         WeightedPodAffinityTerm {
             weight,
             pod_affinity_term: PodAffinityTerm {
@@ -452,9 +456,9 @@ fn away(wanted: &Wanted, instance: &DesiredInstance) -> Affinity {
     Affinity {
         pod_anti_affinity: Some(PodAntiAffinity {
             preferred_during_scheduling_ignored_during_execution: Some(vec![
-                away(100, &slot, HOST),
-                away(50, &all, HOST),
-                away(20, &slot, ZONE),
+                avoid(100, &slot, HOST),
+                avoid(50, &all, HOST),
+                avoid(20, &slot, ZONE),
             ]),
             ..PodAntiAffinity::default()
         }),
@@ -469,9 +473,9 @@ fn matching(labels: &BTreeMap<String, String>) -> LabelSelector {
     }
 }
 
-fn spread(wanted: &Wanted, scheduling: &Scheduling) -> Vec<TopologySpreadConstraint> {
+fn spread(desired: &Desired, scheduling: &Scheduling) -> Vec<TopologySpreadConstraint> {
     let over = |topology: &str| TopologySpreadConstraint {
-        label_selector: Some(matching(&selector(&wanted.valid.name))),
+        label_selector: Some(matching(&selector(&desired.valid.name))),
         max_skew: 1,
         topology_key: topology.into(),
         when_unsatisfiable: "ScheduleAnyway".into(),
@@ -489,8 +493,8 @@ mod tests {
 
     #[test]
     fn instances_listen_in_the_family_of_the_cluster() {
-        assert_eq!(every_address(Some("10.88.1.7")), "0.0.0.0");
-        assert_eq!(every_address(Some("fd00:88::7")), "::");
-        assert_eq!(every_address(None), "0.0.0.0");
+        assert_eq!(wildcard_address(Some("10.88.1.7")), "0.0.0.0");
+        assert_eq!(wildcard_address(Some("fd00:88::7")), "::");
+        assert_eq!(wildcard_address(None), "0.0.0.0");
     }
 }

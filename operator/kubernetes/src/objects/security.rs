@@ -5,15 +5,15 @@ use k8s_openapi::api::core::v1::{
 };
 use tandem_api::instances::SecurityContext as Ids;
 
-use crate::desired::Wanted;
+use crate::desired::Desired;
 
 /// User and group of the image.
 const USER: i64 = 65532;
 /// Environment variable of the operator, which the chart sets to `true` on `OpenShift`.
 const ASSIGNS_IDS_VARIABLE: &str = "TANDEM_CLUSTER_ASSIGNS_IDS";
 
-pub(super) fn pod_security(wanted: &Wanted) -> PodSecurityContext {
-    let ids = wanted.valid.security_context.clone();
+pub(super) fn pod_security(desired: &Desired) -> PodSecurityContext {
+    let ids = desired.valid.security_context.clone();
     let ids = ids.unwrap_or_else(default_ids);
     PodSecurityContext {
         run_as_non_root: Some(true),

@@ -6,7 +6,7 @@ use tandem_api::instances::Metadata;
 use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RO};
 
 use super::meta::{meta, meta_with};
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::names::{
     PORT_DUPLICATION, PORT_LINK, PORT_METRICS, PORT_REDIS, READER, pod_selector, selector,
 };
@@ -23,21 +23,21 @@ fn port(name: &str, number: u16) -> ServicePort {
 
 /// Builds the Service with this suffix. `-ro` selects ready pods by a label that the operator sets. The others
 /// select one pod, initially none, and do not wait for its readiness probe.
-pub(super) fn pointed(wanted: &Wanted, suffix: &str) -> Service {
+pub(super) fn pointed(desired: &Desired, suffix: &str) -> Service {
     let selected = if suffix == SUFFIX_RO {
-        let mut selected = selector(&wanted.valid.name);
+        let mut selected = selector(&desired.valid.name);
         selected.insert(READER.into(), "true".into());
         selected
     } else {
-        pod_selector(&wanted.valid.name, None)
+        pod_selector(&desired.valid.name, None)
     };
-    let offered = wanted.valid.services.get(suffix);
+    let offered = desired.valid.services.get(suffix);
     let offered = offered.cloned().unwrap_or_default();
     let own = Metadata {
         labels: offered.labels,
         annotations: offered.annotations,
     };
-    let metadata = meta_with(wanted, wanted.valid.name.service(suffix).as_str(), &own);
+    let metadata = meta_with(desired, desired.valid.name.service(suffix).as_str(), &own);
     let port = match suffix {
         // Pods do not declare this port, so that a duplication does not replace them.
         SUFFIX_DUPLICATION => ServicePort {
@@ -63,12 +63,12 @@ pub(super) fn pointed(wanted: &Wanted, suffix: &str) -> Service {
 }
 
 /// Builds the headless Service, which gives each pod a DNS name.
-pub(super) fn headless(wanted: &Wanted) -> Service {
+pub(super) fn headless(desired: &Desired) -> Service {
     Service {
-        metadata: meta(wanted, wanted.valid.name.as_str()),
+        metadata: meta(desired, desired.valid.name.as_str()),
         spec: Some(ServiceSpec {
             cluster_ip: Some("None".into()),
-            selector: Some(selector(&wanted.valid.name)),
+            selector: Some(selector(&desired.valid.name)),
             ports: Some(vec![
                 port("redis", PORT_REDIS),
                 port("link", PORT_LINK),

@@ -11,21 +11,25 @@ use tandem_api::{GroupName, labels};
 use tandem_plan::outcome::DesiredInstance;
 
 use super::meta::{meta_with, retained};
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::names::{self, slot_labels};
 
 /// Returns the metadata of a claim that does not depend on its data.
-pub fn volume_meta(wanted: &Wanted, name: &str, group: &GroupName) -> ObjectMeta {
-    let mut meta = meta_with(wanted, name, &wanted.template(group).storage.metadata);
+pub fn volume_meta(desired: &Desired, name: &str, group: &GroupName) -> ObjectMeta {
+    let mut meta = meta_with(desired, name, &desired.template(group).storage.metadata);
     let labels = meta.labels.get_or_insert_default();
-    labels.extend(slot_labels(&wanted.valid.name, group));
-    retained(wanted, meta)
+    labels.extend(slot_labels(&desired.valid.name, group));
+    retained(desired, meta)
 }
 
 /// Builds the claim for a volume of this size.
-pub fn volume(wanted: &Wanted, instance: &DesiredInstance, size: String) -> PersistentVolumeClaim {
-    let class = &wanted.template(&instance.group).storage.class_name;
-    let mut metadata = volume_meta(wanted, &names::volume(&instance.name), &instance.group);
+pub fn volume(
+    desired: &Desired,
+    instance: &DesiredInstance,
+    size: String,
+) -> PersistentVolumeClaim {
+    let class = &desired.template(&instance.group).storage.class_name;
+    let mut metadata = volume_meta(desired, &names::volume(&instance.name), &instance.group);
     let annotations = metadata.annotations.get_or_insert_default();
     annotations.insert(labels::SERVER_ID.into(), instance.server_id.to_string());
     let request = BTreeMap::from([("storage".to_string(), Quantity(size))]);

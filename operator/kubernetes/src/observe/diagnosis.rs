@@ -44,7 +44,7 @@ pub(crate) fn condition(pod: &Pod, kind: &str) -> Option<(bool, String)> {
 }
 
 /// Returns the persistent problem that keeps a pod from running.
-pub(crate) fn trouble(
+pub(crate) fn diagnose(
     pod: &Pod,
     container: Option<&ContainerStatus>,
     volume: Option<&PersistentVolumeClaim>,
@@ -128,7 +128,7 @@ mod tests {
         let mut pod: Pod = serde_json::from_value(pod).unwrap();
         pod.slim();
         let containers = pod.status.clone().unwrap().container_statuses.unwrap();
-        let trouble = trouble(&pod, containers.first(), None);
+        let trouble = diagnose(&pod, containers.first(), None);
         trouble.map_or_else(String::new, |trouble| trouble.of(&["dm-a-0"]))
     }
 
@@ -138,7 +138,7 @@ mod tests {
         let oom = json!({"exitCode": 137, "reason": "OOMKilled"});
         let failed = json!({"exitCode": 1, "reason": "Error"});
         let denied = "failed to authorize: 401 Unauthorized";
-        for (waiting, last, wanted) in [
+        for (waiting, last, expected) in [
             (json!({"reason": "ContainerCreating"}), &failed, ""),
             (
                 json!({"reason": "ImagePullBackOff"}),
@@ -166,7 +166,7 @@ mod tests {
                 "dm-a-0 does not start: CreateContainerConfigError: secret \"x\" not found",
             ),
         ] {
-            assert_eq!(trouble_of(&waiting, last), wanted);
+            assert_eq!(trouble_of(&waiting, last), expected);
         }
     }
 
@@ -176,7 +176,7 @@ mod tests {
             let refusal = json!({"type": "PodScheduled", "status": "False", "message": message});
             let pod = json!({"status": {"conditions": [refusal]}});
             let pod = serde_json::from_value(pod).unwrap();
-            trouble(&pod, None, volume).unwrap().to_string()
+            diagnose(&pod, None, volume).unwrap().to_string()
         };
         let volume: PersistentVolumeClaim = serde_json::from_value(json!({"metadata": {
             "name": "data-dm-a-0", "annotations": {SELECTED_NODE: "node1"}}}))

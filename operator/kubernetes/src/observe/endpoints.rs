@@ -107,8 +107,8 @@ mod tests {
         let begun = Instant::now();
         let mut endpoints = Endpoints::default();
         let mut is_reported = |target, slices: &_, after: Duration| {
-            let told = endpoints.obstacle(&service, target, slices, begun + after);
-            told.is_some()
+            let reported = endpoints.obstacle(&service, target, slices, begun + after);
+            reported.is_some()
         };
         let stale = slices(&["dm-a-0"]);
         assert!(!is_reported(Some(&a), &stale, Duration::ZERO));

@@ -5,16 +5,16 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use tandem_api::InstanceName;
-use tandem_operator_core::runtime::Seen;
+use tandem_operator_core::runtime::InstanceView;
 use tandem_plan::Process;
 
-use super::pods::{RunState, SeenPod};
+use super::pods::{PodView, RunState};
 
 /// Current run of a container. Times are from the local clock, since the clocks of nodes differ.
 #[derive(Debug)]
-struct Life {
-    number: u64,
-    doing: RunState,
+struct ContainerRun {
+    start_id: u64,
+    run_state: RunState,
     since: Instant,
     /// Whether it was already running when the operator first saw it.
     ran_before: bool,
@@ -23,42 +23,42 @@ struct Life {
 
 /// Current run of the container of each instance.
 #[derive(Debug, Default)]
-pub(crate) struct Lives(Mutex<BTreeMap<InstanceName, Life>>);
+pub(crate) struct RunHistory(Mutex<BTreeMap<InstanceName, ContainerRun>>);
 
-impl Lives {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<InstanceName, Life>> {
+impl RunHistory {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<InstanceName, ContainerRun>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records the state of a pod and returns it with its age.
-    pub(crate) fn note(&self, name: &InstanceName, found: SeenPod) -> Seen {
-        let SeenPod {
-            doing,
-            life,
+    pub(crate) fn note(&self, name: &InstanceName, found: PodView) -> InstanceView {
+        let PodView {
+            run_state,
+            start_id,
             restarts,
             mut address,
             placement,
         } = found;
-        let mut lives = self.lock();
+        let mut runs = self.lock();
         let now = Instant::now();
-        let note = lives.entry(name.clone()).or_insert_with(|| Life {
-            number: life,
-            doing: doing.clone(),
+        let run = runs.entry(name.clone()).or_insert_with(|| ContainerRun {
+            start_id,
+            run_state: run_state.clone(),
             since: now,
-            ran_before: doing != RunState::Pending,
+            ran_before: run_state != RunState::Pending,
             settings: BTreeMap::new(),
         });
-        if note.number != life {
-            note.settings.clear();
-            note.ran_before = false;
+        if run.start_id != start_id {
+            run.settings.clear();
+            run.ran_before = false;
         }
-        if note.number != life || note.doing != doing {
-            note.number = life;
-            note.doing = doing.clone();
-            note.since = now;
+        if run.start_id != start_id || run.run_state != run_state {
+            run.start_id = start_id;
+            run.run_state = run_state.clone();
+            run.since = now;
         }
-        let age_ms = now.duration_since(note.since).as_millis() as u64;
-        let process = match doing {
+        let age_ms = now.duration_since(run.since).as_millis() as u64;
+        let process = match run_state {
             RunState::Running => Process::Running { age_ms },
             RunState::Pending => {
                 // The container does not listen yet.
@@ -72,22 +72,22 @@ impl Lives {
             },
             RunState::Unknown => Process::Unknown,
         };
-        Seen {
+        InstanceView {
             process,
-            life,
-            ran_before: note.ran_before,
+            start_id,
+            ran_before: run.ran_before,
             address,
             placement,
-            settings: Some(note.settings.clone()),
+            settings: Some(run.settings.clone()),
         }
     }
 
     /// Records settings that were applied to the running container of an instance.
     pub(crate) fn configured(&self, name: &InstanceName, settings: &BTreeMap<String, String>) {
-        if let Some(life) = self.lock().get_mut(name) {
+        if let Some(run) = self.lock().get_mut(name) {
             let settings = settings.iter();
             let settings = settings.map(|(key, value)| (key.clone(), value.clone()));
-            life.settings.extend(settings);
+            run.settings.extend(settings);
         }
     }
 }

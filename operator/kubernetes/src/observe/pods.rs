@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
 use tandem_api::instances::bytes;
 use tandem_plan::{Address, Placement};
 
-use super::diagnosis::{condition, ended, has_ended, memory_limit, trouble};
+use super::diagnosis::{condition, diagnose, ended, has_ended, memory_limit};
 use crate::cache::nodes::NodeView;
 use crate::names::{CONTAINER, PORT_REDIS, RESIZE_REFUSED, REVISION, REVISION_PARTS};
 
@@ -26,10 +26,10 @@ pub enum RunState {
 
 /// The observed state of a pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SeenPod {
-    pub doing: RunState,
+pub struct PodView {
+    pub run_state: RunState,
     /// Identifies the current run of the container.
-    pub life: u64,
+    pub start_id: u64,
     pub restarts: u32,
     /// Client address. The host is empty until one is assigned.
     pub address: Address,
@@ -38,24 +38,24 @@ pub struct SeenPod {
 
 /// Observes a pod. `node` is `None` if nodes cannot be listed or the pod is not scheduled, and `Some(None)` if its node
 /// does not exist. `volume` is the claim of its data.
-pub fn look(
+pub fn observe_pod(
     pod: &Pod,
     node: Option<Option<NodeView>>,
     volume: Option<&PersistentVolumeClaim>,
-    wanted: &Revision,
-) -> SeenPod {
+    desired: &Revision,
+) -> PodView {
     let status = pod.status.as_ref();
     let container = status
         .and_then(|status| status.container_statuses.as_ref())
         .and_then(|all| all.iter().find(|one| one.name == CONTAINER));
     let node_reports = node.is_none_or(|node| node.is_some_and(|node| node.reports));
-    let doing = if node_reports {
-        doing(pod, container)
+    let run_state = if node_reports {
+        run_state(pod, container)
     } else {
         RunState::Unknown
     };
-    SeenPod {
-        life: life(pod, container),
+    PodView {
+        start_id: start_id(pod, container),
         restarts: container.map_or(0, |container| container.restart_count as u32),
         address: Address {
             host: status
@@ -64,16 +64,16 @@ pub fn look(
             port: PORT_REDIS,
         },
         placement: Placement {
-            trouble: trouble(pod, container, volume),
+            trouble: diagnose(pod, container, volume),
             // The kubelet does not restart a pod in a terminal phase.
             restarts_itself: container.is_some() && !has_ended(pod),
-            ..placement(pod, node, volume, wanted)
+            ..placement(pod, node, volume, desired)
         },
-        doing,
+        run_state,
     }
 }
 
-fn doing(pod: &Pod, container: Option<&ContainerStatus>) -> RunState {
+fn run_state(pod: &Pod, container: Option<&ContainerStatus>) -> RunState {
     if has_ended(pod) {
         let reason = pod.status.as_ref().and_then(|status| status.reason.clone());
         let how = reason.unwrap_or_else(|| "the pod ended".into());
@@ -93,7 +93,7 @@ fn doing(pod: &Pod, container: Option<&ContainerStatus>) -> RunState {
     }
 }
 
-fn life(pod: &Pod, container: Option<&ContainerStatus>) -> u64 {
+fn start_id(pod: &Pod, container: Option<&ContainerStatus>) -> u64 {
     let mut hasher = DefaultHasher::new();
     pod.metadata.uid.hash(&mut hasher);
     if let Some(container) = container {
@@ -166,13 +166,13 @@ fn placement(
     pod: &Pod,
     node: Option<Option<NodeView>>,
     volume: Option<&PersistentVolumeClaim>,
-    wanted: &Revision,
+    desired: &Revision,
 ) -> Placement {
     let name = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
-    let node_word = name.as_deref().unwrap_or("its node");
+    let node_name = name.as_deref().unwrap_or("its node");
     let leaving = match node.flatten() {
-        Some(node) if node.out_of_service => Some(format!("node {node_word} is out of service")),
-        Some(node) if node.cordoned => Some(format!("node {node_word} is cordoned")),
+        Some(node) if node.out_of_service => Some(format!("node {node_name} is out of service")),
+        Some(node) if node.cordoned => Some(format!("node {node_name} is cordoned")),
         _ => disruption(pod),
     };
     let volume_deleted = volume.is_some_and(|claim| claim.metadata.deletion_timestamp.is_some());
@@ -180,13 +180,13 @@ fn placement(
     let lacks_volume = volume.is_none() && name.is_none();
     let outdated = (volume_deleted || lacks_volume)
         .then(|| "volume".into())
-        .or_else(|| wanted.differs(pod));
+        .or_else(|| desired.differs(pod));
     let pending = condition(pod, "PodResizePending").filter(|(is_true, _)| *is_true);
     Placement {
         leaving,
         volume_deleted,
         terminating: pod.metadata.deletion_timestamp.is_some(),
-        resizable: outdated.as_deref() == Some("resources") && wanted.may_resize(pod),
+        resizable: outdated.as_deref() == Some("resources") && desired.may_resize(pod),
         outdated: outdated.or(pending.map(|_| "resources, for which its node has no room".into())),
         ready: condition(pod, "Ready").map(|(is_true, _)| is_true),
         node: name,
@@ -224,7 +224,7 @@ mod tests {
                 "containerID": "c1", "state": {"running": {}}}]}}))
     }
 
-    const WELL: NodeView = NodeView {
+    const HEALTHY: NodeView = NodeView {
         reports: true,
         cordoned: false,
         out_of_service: false,
@@ -232,8 +232,8 @@ mod tests {
 
     #[test]
     fn a_restart_of_the_container_changes_the_start_id() {
-        let before = look(&running(), Some(Some(WELL)), None, &Revision::default());
-        assert_eq!(before.doing, RunState::Running);
+        let before = observe_pod(&running(), Some(Some(HEALTHY)), None, &Revision::default());
+        assert_eq!(before.run_state, RunState::Running);
         assert_eq!(before.address.to_string(), "10.0.0.1:6379");
         let mut after = running();
         let status = after
@@ -246,8 +246,8 @@ mod tests {
         status[0].container_id = Some("c2".into());
         status[0].restart_count = 1;
         assert_ne!(
-            look(&after, Some(Some(WELL)), None, &Revision::default()).life,
-            before.life
+            observe_pod(&after, Some(Some(HEALTHY)), None, &Revision::default()).start_id,
+            before.start_id
         );
     }
 
@@ -264,9 +264,9 @@ mod tests {
         status[0].state =
             serde_json::from_value(json!({"terminated": {"exitCode": 137, "reason": "OOMKilled"}}))
                 .unwrap();
-        let seen = look(&ended, Some(Some(WELL)), None, &Revision::default());
+        let seen = observe_pod(&ended, Some(Some(HEALTHY)), None, &Revision::default());
         assert_eq!(
-            seen.doing,
+            seen.run_state,
             RunState::Ended {
                 how: "killed at its memory limit, signal 9".into()
             }
@@ -277,19 +277,19 @@ mod tests {
     fn the_state_of_a_pod_on_an_unreachable_node_is_unknown() {
         let lost = NodeView {
             reports: false,
-            ..WELL
+            ..HEALTHY
         };
         let pod = running();
         assert_eq!(
-            look(&pod, Some(Some(lost)), None, &Revision::default()).doing,
+            observe_pod(&pod, Some(Some(lost)), None, &Revision::default()).run_state,
             RunState::Unknown
         );
         assert_eq!(
-            look(&pod, Some(None), None, &Revision::default()).doing,
+            observe_pod(&pod, Some(None), None, &Revision::default()).run_state,
             RunState::Unknown
         );
         assert_eq!(
-            look(&pod, None, None, &Revision::default()).doing,
+            observe_pod(&pod, None, None, &Revision::default()).run_state,
             RunState::Running,
             "nodes cannot be listed"
         );
@@ -299,10 +299,10 @@ mod tests {
     fn a_cordon_is_not_a_deletion() {
         let cordoned = NodeView {
             cordoned: true,
-            ..WELL
+            ..HEALTHY
         };
         let placement =
-            look(&running(), Some(Some(cordoned)), None, &Revision::default()).placement;
+            observe_pod(&running(), Some(Some(cordoned)), None, &Revision::default()).placement;
         assert_eq!(placement.leaving.as_deref(), Some("node n1 is cordoned"));
         assert!(!placement.terminating);
     }
@@ -321,17 +321,20 @@ mod tests {
             .into(),
         );
         let parts = json!({"image": "1", "config": "3"});
-        let wanted = Revision {
+        let desired = Revision {
             memory_limit: None,
             whole: "new".into(),
             parts: parts.as_object().unwrap().clone(),
         };
-        let placement = look(&pod, None, None, &wanted).placement;
+        let placement = observe_pod(&pod, None, None, &desired).placement;
         assert_eq!(placement.outdated.as_deref(), Some("config"));
         let same = Revision {
             whole: "old".into(),
             ..Revision::default()
         };
-        assert_eq!(look(&pod, None, None, &same).placement.outdated, None);
+        assert_eq!(
+            observe_pod(&pod, None, None, &same).placement.outdated,
+            None
+        );
     }
 }

@@ -11,11 +11,11 @@ use tandem_plan::{Obstacle, ObstacleKind};
 pub(crate) fn change(volume: &PersistentVolumeClaim, storage: &Storage) -> Option<String> {
     let (asked, capacity) = sizes(volume)?;
     let size = &storage.size;
-    let wanted_bytes = bytes(size)?;
-    let grows = storage.expand && wanted_bytes > bytes(asked)?;
+    let desired_bytes = bytes(size)?;
+    let grows = storage.expand && desired_bytes > bytes(asked)?;
     // The requested expansion has not happened.
-    let is_taken_back = wanted_bytes < bytes(asked)? && wanted_bytes > bytes(capacity?)?;
-    (grows || is_taken_back).then(|| size.clone())
+    let is_withdrawn = desired_bytes < bytes(asked)? && desired_bytes > bytes(capacity?)?;
+    (grows || is_withdrawn).then(|| size.clone())
 }
 
 /// Returns the size of a new volume: at least that of the smallest volume with the same settings, because all instances
@@ -127,16 +127,16 @@ mod tests {
     fn a_new_volume_is_as_large_as_the_existing_ones() {
         let of_new = |size: &str, others: &[PersistentVolumeClaim]| {
             let storage = storage(size);
-            let told = obstacle(others.iter(), &storage).map(|told| told.message);
-            (super::of_new(others.iter(), &storage), told)
+            let reported = obstacle(others.iter(), &storage).map(|reported| reported.message);
+            (super::of_new(others.iter(), &storage), reported)
         };
         assert_eq!(of_new("1Gi", &[]), ("1Gi".into(), None));
         let others = [volume("10Gi", "10Gi"), volume("20Gi", "20Gi")];
         assert_eq!(of_new("10Gi", &others), ("10Gi".into(), None));
         assert_eq!(of_new("15Gi", &others), ("15Gi".into(), None));
-        let (size, told) = of_new("5Gi", &others);
+        let (size, reported) = of_new("5Gi", &others);
         assert_eq!(size, "10Gi");
-        assert!(told.unwrap().ends_with("Set it to at least 10Gi."));
+        assert!(reported.unwrap().ends_with("Set it to at least 10Gi."));
         let refused = [volume("1Gi", "1Gi"), volume("2Gi", "1Gi")];
         assert_eq!(of_new("1Gi", &refused), ("1Gi".into(), None));
         let rounded = [volume("10G", "10Gi")];

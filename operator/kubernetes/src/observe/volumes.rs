@@ -10,7 +10,7 @@ use tandem_plan::Obstacle;
 use tandem_plan::observed::Retained;
 
 use super::sizes;
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::names;
 
 /// Volume claims by name.
@@ -39,40 +39,42 @@ pub(crate) fn retained(volumes: &Volumes) -> BTreeMap<InstanceName, Retained> {
 }
 
 /// Returns the size of a new volume for this group.
-pub(crate) fn size_of_new(volumes: &Volumes, wanted: &Wanted, group: &GroupName) -> String {
-    let storage = &wanted.template(group).storage;
-    sizes::of_new(alike(volumes, wanted, storage), storage)
+pub(crate) fn size_of_new(volumes: &Volumes, desired: &Desired, group: &GroupName) -> String {
+    let storage = &desired.template(group).storage;
+    sizes::of_new(alike(volumes, desired, storage), storage)
 }
 
 /// Whether all volumes have the requested size.
-pub(crate) fn are_resized(volumes: &Volumes, wanted: &Wanted) -> bool {
+pub(crate) fn are_resized(volumes: &Volumes, desired: &Desired) -> bool {
     let due = |(name, volume): (&String, &Arc<PersistentVolumeClaim>)| {
-        sizes::change(volume, storage_of(name, wanted)?)
+        sizes::change(volume, storage_of(name, desired)?)
     };
     volumes.iter().find_map(due).is_none()
 }
 
 /// Reports requested sizes that are smaller than the existing volumes.
-pub(crate) fn obstacles(volumes: &Volumes, wanted: &Wanted) -> Vec<Obstacle> {
-    let storages = wanted.valid.storages().into_iter();
+pub(crate) fn obstacles(volumes: &Volumes, desired: &Desired) -> Vec<Obstacle> {
+    let storages = desired.valid.storages().into_iter();
     storages
-        .filter_map(|storage| sizes::obstacle(alike(volumes, wanted, storage), storage))
+        .filter_map(|storage| sizes::obstacle(alike(volumes, desired, storage), storage))
         .collect()
 }
 
 /// Returns the volumes of the groups with these volume settings.
 fn alike<'a>(
     volumes: &'a Volumes,
-    wanted: &'a Wanted,
+    desired: &'a Desired,
     storage: &'a Storage,
 ) -> impl Iterator<Item = &'a PersistentVolumeClaim> {
     volumes
         .iter()
-        .filter(move |(name, _)| storage_of(name, wanted) == Some(storage))
+        .filter(move |(name, _)| storage_of(name, desired) == Some(storage))
         .map(|(_, volume)| volume.as_ref())
 }
 
-fn storage_of<'a>(volume: &str, wanted: &'a Wanted) -> Option<&'a Storage> {
-    let group = wanted.valid.group_of(&names::instance_of_volume(volume)?)?;
+fn storage_of<'a>(volume: &str, desired: &'a Desired) -> Option<&'a Storage> {
+    let group = desired
+        .valid
+        .group_of(&names::instance_of_volume(volume)?)?;
     Some(&group.template.storage)
 }

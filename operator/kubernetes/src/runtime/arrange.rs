@@ -17,7 +17,7 @@ use tandem_plan::suffix::{SUFFIX_RO, SUFFIX_RW};
 
 use super::specification::Specification;
 use crate::cache::slim;
-use crate::desired::{Wanted, request_annotation};
+use crate::desired::{Desired, request_annotation};
 use crate::names::{
     self, POD, READER, REVISION, ROLE_PRIMARY, ROLE_REPLICA, TARGET_PORT, instance_of_volume,
     pod_selector, slot_labels,
@@ -71,7 +71,7 @@ impl Repair {
 /// Returns patches for Services with a wrong selector. `-ro` is skipped, because it selects by a label. The port of
 /// `-rw` changes in the same patch, because a pod of an earlier release has only the ordinary one.
 pub(crate) fn services(
-    wanted: &Wanted,
+    desired: &Desired,
     targets: &Services,
     rw_ports: &RwPorts,
     live: impl Fn(&str) -> Option<Arc<DynamicObject>>,
@@ -79,7 +79,7 @@ pub(crate) fn services(
     let repair = |(service, targets): (&ServiceName, &Vec<InstanceName>)| {
         let live = live(service.as_str())?;
         let spec = slim::field(&live, "spec");
-        let mut selected = json!({"selector": pod_selector(&wanted.valid.name, targets.first())});
+        let mut selected = json!({"selector": pod_selector(&desired.valid.name, targets.first())});
         if service.suffix() == SUFFIX_RW
             && let Some(port) = targets.first().and_then(|target| rw_ports.get(target))
             && let Some(ports) = spec.as_ref().and_then(|spec| spec.get("ports"))
@@ -111,15 +111,15 @@ pub(crate) fn pods(
     readers: &[InstanceName],
     groups: &[GroupPlan],
 ) -> Vec<Repair> {
-    let wanted = &specification.wanted;
+    let desired = &specification.desired;
     let repair = |(name, pod): (&InstanceName, &Arc<Pod>)| {
-        let group = wanted.instance(name)?.group;
+        let group = desired.instance(name)?.group;
         let live = &pod.metadata;
-        let (mut entries, mut annotations) = entries(&live_meta(wanted, name, &group), live);
+        let (mut entries, mut annotations) = entries(&live_meta(desired, name, &group), live);
         let made_as = live.annotations.as_ref().and_then(|all| all.get(REVISION));
         let revision = specification.revision(name);
         if made_as.is_some_and(|made_as| revision.is_some_and(|is| is.whole == *made_as)) {
-            let scheduling = &wanted.template(&group).scheduling;
+            let scheduling = &desired.template(&group).scheduling;
             entries.extend(present(scheduling.pod_labels.clone()));
             annotations.extend(present(scheduling.pod_annotations.clone()));
         }
@@ -128,7 +128,7 @@ pub(crate) fn pods(
         if let Some(role) = role(name, groups.iter().find(|plan| plan.group == group)) {
             entries.insert(labels::ROLE.into(), Some(role.into()));
         }
-        let owner = (&wanted.owner, Tie::Owned);
+        let owner = (&desired.owner, Tie::Owned);
         Repair::of_metadata("Pod", live, &metadata(live, &entries, annotations, owner))
     };
     pods.iter().filter_map(repair).collect()
@@ -147,23 +147,24 @@ fn role(name: &InstanceName, group: Option<&GroupPlan>) -> Option<&'static str> 
 
 /// Returns patches for volumes: their server id and epoch, the owner reference for the reclaim policy, and the size.
 pub(crate) fn volumes(
-    wanted: &Wanted,
+    desired: &Desired,
     volumes: &BTreeMap<String, Arc<PersistentVolumeClaim>>,
     groups: &[GroupPlan],
 ) -> Vec<Repair> {
     let repairs = |(name, volume): (&String, &Arc<PersistentVolumeClaim>)| {
         let (instance, live) = (instance_of_volume(name)?, &volume.metadata);
         let kind = "PersistentVolumeClaim";
-        let Some(instance) = wanted.instance(&instance) else {
+        let Some(instance) = desired.instance(&instance) else {
             // The volume of a removed member needs protection from pruning, too.
             let group = GroupName::parse(instance.group()).ok()?;
-            let change = missing_meta(&volume_meta(wanted, name, &group), live)?;
+            let change = missing_meta(&volume_meta(desired, name, &group), live)?;
             return Some(vec![Repair::new(kind, Part::Metadata, live, change)]);
         };
         let group = groups.iter().find(|plan| plan.group == instance.group);
         let found = live.annotations.as_ref();
         let found = found.and_then(|all| all.get(labels::SERVER_ID));
-        let (entries, mut annotations) = entries(&volume_meta(wanted, name, &instance.group), live);
+        let (entries, mut annotations) =
+            entries(&volume_meta(desired, name, &instance.group), live);
         // A patch would conflict with the scheduler while that binds the claim.
         let phase = volume.status.as_ref().and_then(|it| it.phase.as_deref());
         if let Some(group) =
@@ -177,12 +178,12 @@ pub(crate) fn volumes(
                 annotations.extend(epoch.map(|epoch| (labels::EPOCH.into(), Some(epoch))));
             }
         }
-        let tie = match wanted.valid.reclaim_policy {
+        let tie = match desired.valid.reclaim_policy {
             ReclaimPolicy::Delete => Tie::Owned,
             ReclaimPolicy::Retain => Tie::Free,
         };
-        let change = metadata(live, &entries, annotations, (&wanted.owner, tie));
-        let storage = &wanted.template(&instance.group).storage;
+        let change = metadata(live, &entries, annotations, (&desired.owner, tie));
+        let storage = &desired.template(&instance.group).storage;
         let resize = sizes::change(volume, storage).map(|size| {
             let change = json!({"spec": {"resources": {"requests": {"storage": size}}}});
             Repair::new(kind, Part::Size, live, change)
@@ -198,34 +199,34 @@ pub(crate) fn volumes(
 }
 
 /// Returns patches for claims with wrong labels or owners.
-pub(crate) fn leases(wanted: &Wanted, leases: &BTreeMap<String, Arc<Lease>>) -> Vec<Repair> {
+pub(crate) fn leases(desired: &Desired, leases: &BTreeMap<String, Arc<Lease>>) -> Vec<Repair> {
     let repair = |lease: &Arc<Lease>| {
         let name = lease.metadata.name.as_deref()?;
-        let mut groups = wanted.valid.groups.iter();
-        let group = groups.find(|group| names::claim(&wanted.valid.name, &group.name) == name)?;
+        let mut groups = desired.valid.groups.iter();
+        let group = groups.find(|group| names::claim(&desired.valid.name, &group.name) == name)?;
         let live = &lease.metadata;
-        let (mut entries, annotations) = entries(&meta(wanted, name), live);
-        entries.extend(present(slot_labels(&wanted.valid.name, &group.name)));
-        let change = metadata(live, &entries, annotations, (&wanted.owner, Tie::Owned));
+        let (mut entries, annotations) = entries(&meta(desired, name), live);
+        entries.extend(present(slot_labels(&desired.valid.name, &group.name)));
+        let change = metadata(live, &entries, annotations, (&desired.owner, Tie::Owned));
         Repair::of_metadata("Lease", live, &change)
     };
     leases.values().filter_map(repair).collect()
 }
 
 /// Returns the patch that removes the annotations of answered requests from the resource.
-pub(crate) fn answered(wanted: &Wanted, answered: &BTreeSet<Request>) -> Option<Repair> {
-    let requests = wanted.requests.iter();
+pub(crate) fn answered(desired: &Desired, answered: &BTreeSet<Request>) -> Option<Repair> {
+    let requests = desired.requests.iter();
     let answered = requests.filter(|request| answered.contains(request));
     let annotations: Map<String, Value> = answered
         .map(|request| (request_annotation(request.kind), Value::Null))
         .collect();
     let live = ObjectMeta {
-        name: Some(wanted.key.name.clone()),
-        uid: Some(wanted.owner.uid.clone()),
+        name: Some(desired.key.name.clone()),
+        uid: Some(desired.owner.uid.clone()),
         ..ObjectMeta::default()
     };
     let change = json!({"metadata": {"annotations": annotations}});
-    (!annotations.is_empty()).then(|| Repair::new(wanted.kind, Part::Metadata, &live, change))
+    (!annotations.is_empty()).then(|| Repair::new(desired.kind, Part::Metadata, &live, change))
 }
 
 #[cfg(test)]

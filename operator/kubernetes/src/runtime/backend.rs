@@ -8,7 +8,7 @@ use std::time::Instant;
 use k8s_openapi::api::core::v1::Pod;
 use tandem_api::{FleetStatus, GroupName, InstanceName};
 use tandem_operator_core::instance_client::{Access, Identity};
-use tandem_operator_core::runtime::{Arrangement, Claimed, Runtime, RwPorts, Seen};
+use tandem_operator_core::runtime::{Arrangement, Claimed, InstanceView, Runtime, RwPorts};
 use tandem_operator_core::view::Announcer;
 use tandem_plan::duplication::{Declared, Ingress, Report};
 use tandem_plan::observed::Retained;
@@ -25,12 +25,12 @@ use super::owned::Owned;
 use super::pod_actions::PodActions;
 use super::specification::Specification;
 use crate::backups::Backups;
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::error::Error;
 use crate::names;
 use crate::observe::endpoints::Endpoints;
-use crate::observe::history::Lives;
-use crate::observe::pods::{Revision, look};
+use crate::observe::history::RunHistory;
+use crate::observe::pods::{Revision, observe_pod};
 use crate::observe::routes::Routes;
 use crate::observe::volumes;
 use crate::watch::world::World;
@@ -46,7 +46,7 @@ pub struct KubernetesRuntime {
     access: RwLock<Access>,
     /// Problems with the Secrets that pods need.
     secret_problems: Mutex<Vec<String>>,
-    lives: Lives,
+    runs: RunHistory,
     answered: Answered,
     /// Service targets of the latest plan.
     targets: Mutex<Option<Services>>,
@@ -59,19 +59,24 @@ pub struct KubernetesRuntime {
     due: Mutex<Vec<Repair>>,
     changed: Arc<Notify>,
     /// Wakes the task that writes the pending patches.
-    kept: Arc<Notify>,
+    repair_due: Arc<Notify>,
 }
 
 impl KubernetesRuntime {
     /// Creates the runtime. It notifies `changed` to request a reconcile, and `repair_due` when writes are pending.
-    pub fn new(world: Arc<World>, wanted: Wanted, changed: Arc<Notify>, kept: Arc<Notify>) -> Self {
+    pub fn new(
+        world: Arc<World>,
+        desired: Desired,
+        changed: Arc<Notify>,
+        repair_due: Arc<Notify>,
+    ) -> Self {
         Self {
             writes: Writes::new(Arc::clone(&world)),
             world,
-            specification: RwLock::new(Specification::of(wanted)),
+            specification: RwLock::new(Specification::of(desired)),
             access: RwLock::default(),
             secret_problems: Mutex::default(),
-            lives: Lives::default(),
+            runs: RunHistory::default(),
             answered: Answered::default(),
             targets: Mutex::default(),
             routes: Routes::default(),
@@ -81,21 +86,21 @@ impl KubernetesRuntime {
             endpoints: Mutex::default(),
             due: Mutex::default(),
             changed,
-            kept,
+            repair_due,
         }
     }
 
     /// Replaces the desired state.
-    pub fn want(&self, wanted: Wanted) {
-        self.answered.keep(&wanted.requests);
+    pub fn set_desired(&self, desired: Desired) {
+        self.answered.keep(&desired.requests);
         let mut specification = self
             .specification
             .write()
             .unwrap_or_else(PoisonError::into_inner);
-        *specification = Specification::of(wanted);
+        *specification = Specification::of(desired);
         drop(specification);
         self.changed.notify_one();
-        self.kept.notify_one();
+        self.repair_due.notify_one();
     }
 
     fn specification(&self) -> Specification {
@@ -106,8 +111,8 @@ impl KubernetesRuntime {
     }
 
     /// Returns the desired state.
-    pub fn wanted(&self) -> Arc<Wanted> {
-        self.specification().wanted
+    pub fn desired(&self) -> Arc<Desired> {
+        self.specification().desired
     }
 
     pub fn world(&self) -> &Arc<World> {
@@ -120,7 +125,7 @@ impl KubernetesRuntime {
     }
 
     /// Sets the current password, followed by those that an instance may still have.
-    pub fn take_passwords(&self, passwords: Vec<String>) {
+    pub fn set_passwords(&self, passwords: Vec<String>) {
         let mut access = self.access.write().unwrap_or_else(PoisonError::into_inner);
         access.passwords = passwords;
     }
@@ -131,43 +136,43 @@ impl KubernetesRuntime {
     }
 
     /// Sets the certificate for new connections.
-    pub(crate) fn take_identity(&self, identity: Identity) {
+    pub(crate) fn set_identity(&self, identity: Identity) {
         let mut access = self.access.write().unwrap_or_else(PoisonError::into_inner);
         access.identity = Some(identity);
     }
 
-    pub(crate) fn own<'a>(&'a self, wanted: &'a Wanted) -> Owned<'a> {
+    pub(crate) fn own<'a>(&'a self, desired: &'a Desired) -> Owned<'a> {
         let world = &self.world;
-        Owned { world, wanted }
+        Owned { world, desired }
     }
 
-    fn pod_actions<'a>(&'a self, wanted: &'a Wanted) -> PodActions<'a> {
+    fn pod_actions<'a>(&'a self, desired: &'a Desired) -> PodActions<'a> {
         PodActions {
-            own: self.own(wanted),
+            own: self.own(desired),
             writes: &self.writes,
         }
     }
 
     /// Returns the volume claims that belong to none of `members`.
     pub fn unused_volumes<'a>(&self, members: impl Iterator<Item = &'a str>) -> Vec<String> {
-        volumes::unused(self.own(&self.wanted()).volumes(), members)
+        volumes::unused(self.own(&self.desired()).volumes(), members)
     }
 
     /// Adds the outcome of the latest backups to `status`. `previous` is the status that was published last.
     pub fn report_backups(&self, previous: &FleetStatus, status: &mut FleetStatus) {
         self.backups
-            .report(&self.world, &self.wanted(), previous, status);
+            .report(&self.world, &self.desired(), previous, status);
     }
 
-    fn seen(&self, name: &InstanceName, pod: &Pod, specification: &Specification) -> Seen {
-        let wanted = &specification.wanted;
-        let volume = self.world.volumes.get(&wanted.key, &names::volume(name));
+    fn view(&self, name: &InstanceName, pod: &Pod, specification: &Specification) -> InstanceView {
+        let desired = &specification.desired;
+        let volume = self.world.volumes.get(&desired.key, &names::volume(name));
         let none = Revision::default();
         let revision = specification.revision(name).unwrap_or(&none);
-        let node = self.own(wanted).node_of(pod);
-        let found = look(pod, node, volume.as_deref(), revision);
-        let mut seen = self.lives.note(name, found);
-        if wanted.refused_config.is_some() {
+        let node = self.own(desired).node_of(pod);
+        let found = observe_pod(pod, node, volume.as_deref(), revision);
+        let mut seen = self.runs.note(name, found);
+        if desired.refused_config.is_some() {
             // An invalid configuration is not applied.
             seen.settings = None;
         }
@@ -185,13 +190,16 @@ impl KubernetesRuntime {
     }
 
     /// Returns the change that points the Service for other clusters at the gateway, if it is due.
-    pub(crate) fn route_to_gateway(&self, wanted: &Wanted) -> Option<Repair> {
+    pub(crate) fn route_to_gateway(&self, desired: &Desired) -> Option<Repair> {
         let Ingress::Open(Some(gateway)) = self.ingress() else {
             return None;
         };
-        let targets = [(wanted.valid.name.service(SUFFIX_DUPLICATION), vec![gateway])];
-        arrange::services(wanted, &targets.into(), &RwPorts::new(), |name| {
-            self.own(wanted).service(name)
+        let targets = [(
+            desired.valid.name.service(SUFFIX_DUPLICATION),
+            vec![gateway],
+        )];
+        arrange::services(desired, &targets.into(), &RwPorts::new(), |name| {
+            self.own(desired).service(name)
         })
         .pop()
     }
@@ -200,19 +208,19 @@ impl KubernetesRuntime {
         let is_anything_due = !repairs.is_empty();
         *lock(&self.due) = repairs;
         if is_anything_due {
-            self.kept.notify_one();
+            self.repair_due.notify_one();
         }
     }
 
     /// Records that the annotations of the answered requests have been removed.
-    pub(crate) fn note_taken_off(&self) {
+    pub(crate) fn forget_answered(&self) {
         let mut specification = self
             .specification
             .write()
             .unwrap_or_else(PoisonError::into_inner);
-        let mut wanted = (*specification.wanted).clone();
-        wanted.requests = self.answered.open(&wanted.requests);
-        specification.wanted = Arc::new(wanted);
+        let mut desired = (*specification.desired).clone();
+        desired.requests = self.answered.open(&desired.requests);
+        specification.desired = Arc::new(desired);
     }
 }
 
@@ -223,41 +231,41 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Runtime for KubernetesRuntime {
     type Error = Error;
 
-    fn instances(&self) -> BTreeMap<InstanceName, Seen> {
+    fn instances(&self) -> BTreeMap<InstanceName, InstanceView> {
         let specification = self.specification();
-        let pods = self.own(&specification.wanted).pods().into_iter();
+        let pods = self.own(&specification.desired).pods().into_iter();
         pods.map(|(name, pod)| {
-            let seen = self.seen(&name, &pod, &specification);
+            let seen = self.view(&name, &pod, &specification);
             (name, seen)
         })
         .collect()
     }
 
-    fn instance(&self, name: &InstanceName) -> Option<Seen> {
+    fn instance(&self, name: &InstanceName) -> Option<InstanceView> {
         let specification = self.specification();
-        let pod = self.own(&specification.wanted).pod(name)?;
-        Some(self.seen(name, &pod, &specification))
+        let pod = self.own(&specification.desired).pod(name)?;
+        Some(self.view(name, &pod, &specification))
     }
 
     async fn claims(&self) -> Result<BTreeMap<GroupName, Claim>, Error> {
-        let (world, wanted) = (&self.world, &*self.wanted());
-        Ok(Claims { world, wanted }.seen())
+        let (world, desired) = (&self.world, &*self.desired());
+        Ok(Claims { world, desired }.cached())
     }
 
     async fn claims_uncached(&self) -> Result<BTreeMap<GroupName, Claim>, Error> {
-        let (world, wanted) = (&self.world, &*self.wanted());
-        Claims { world, wanted }.fresh().await
+        let (world, desired) = (&self.world, &*self.desired());
+        Claims { world, desired }.uncached().await
     }
 
     async fn claim(&self, step: &ClaimStep) -> Result<Claimed, Error> {
-        let (world, wanted) = (&self.world, &*self.wanted());
+        let (world, desired) = (&self.world, &*self.desired());
         let target = Target {
             kind: "Lease",
-            name: names::claim(&wanted.valid.name, &step.group),
+            name: names::claim(&desired.valid.name, &step.group),
             part: Part::Whole,
         };
-        let outcome = Claims { world, wanted }.compare_and_swap(step).await;
-        self.writes.noted(&target, outcome)
+        let outcome = Claims { world, desired }.compare_and_swap(step).await;
+        self.writes.record(&target, outcome)
     }
 
     fn services(&self) -> Services {
@@ -266,25 +274,25 @@ impl Runtime for KubernetesRuntime {
     }
 
     fn services_in_force(&self) -> Services {
-        self.own(&self.wanted()).services()
+        self.own(&self.desired()).services()
     }
 
     async fn switch(&self, services: &Services, rw_ports: &RwPorts) -> Result<(), Error> {
-        let wanted = self.wanted();
-        if wanted.valid.pause {
+        let desired = self.desired();
+        if desired.valid.pause {
             return Ok(());
         }
         *lock(&self.targets) = Some(services.clone());
-        let own = self.own(&wanted);
-        self.set_due(arrange::services(&wanted, services, rw_ports, |name| {
+        let own = self.own(&desired);
+        self.set_due(arrange::services(&desired, services, rw_ports, |name| {
             own.service(name)
         }));
         Ok(())
     }
 
     fn sent_to(&self) -> BTreeMap<InstanceName, u64> {
-        let wanted = self.wanted();
-        let (own, valid) = (self.own(&wanted), &wanted.valid);
+        let desired = self.desired();
+        let (own, valid) = (self.own(&desired), &desired.valid);
         let pointed = valid.service_suffixes();
         let targets = pointed
             .filter(|suffix| *suffix != SUFFIX_RO)
@@ -295,29 +303,29 @@ impl Runtime for KubernetesRuntime {
     async fn start(&self, instance: &DesiredInstance) -> Result<(), Error> {
         let _permit = self.world.pod_starts.acquire().await.ok();
         // Boxed, because the future holds a whole pod and would enlarge the task of every step.
-        Box::pin(self.pod_actions(&self.wanted()).start(instance)).await
+        Box::pin(self.pod_actions(&self.desired()).start(instance)).await
     }
 
     async fn restart(&self, instance: &DesiredInstance) -> Result<(), Error> {
-        Box::pin(self.pod_actions(&self.wanted()).restart(instance)).await
+        Box::pin(self.pod_actions(&self.desired()).restart(instance)).await
     }
 
     async fn replace(&self, instance: &DesiredInstance) -> Result<(), Error> {
-        Box::pin(self.pod_actions(&self.wanted()).replace(instance)).await
+        Box::pin(self.pod_actions(&self.desired()).replace(instance)).await
     }
 
     async fn resize(&self, instance: &DesiredInstance) -> Result<(), Error> {
         let specification = self.specification();
-        let pod = self.own(&specification.wanted).pod(&instance.name);
+        let pod = self.own(&specification.desired).pod(&instance.name);
         // The specification may have changed since the plan.
         match pod.filter(|pod| {
-            self.seen(&instance.name, pod, &specification)
+            self.view(&instance.name, pod, &specification)
                 .placement
                 .resizable
         }) {
             Some(pod) => {
                 Box::pin(
-                    self.pod_actions(&specification.wanted)
+                    self.pod_actions(&specification.desired)
                         .resize(instance, &pod),
                 )
                 .await
@@ -327,7 +335,7 @@ impl Runtime for KubernetesRuntime {
     }
 
     async fn stop(&self, instance: &InstanceName) -> Result<(), Error> {
-        self.pod_actions(&self.wanted()).stop(instance).await
+        self.pod_actions(&self.desired()).stop(instance).await
     }
 
     fn access(&self) -> Access {
@@ -336,14 +344,14 @@ impl Runtime for KubernetesRuntime {
     }
 
     fn duplications(&self) -> Declared {
-        let wanted = self.wanted();
-        let declared = self.world.duplications.of(&wanted.key, wanted.kind);
+        let desired = self.desired();
+        let declared = self.world.duplications.of(&desired.key, desired.kind);
         let specs = declared.objects.iter().map(|object| &object.spec);
-        let specs = specs.chain(&wanted.valid.external);
+        let specs = specs.chain(&desired.valid.external);
         let names: Vec<&String> = specs.map(|spec| &spec.remote.secret_name).collect();
         let invitations =
             self.invitations
-                .get(&self.world, &wanted.key.namespace, &names, &self.changed);
+                .get(&self.world, &desired.key.namespace, &names, &self.changed);
         let is_read = invitations.values().all(Option::is_some);
         let pending = || Err("it is being read".to_string());
         let invitations = invitations.into_iter();
@@ -365,35 +373,35 @@ impl Runtime for KubernetesRuntime {
         for report in reports {
             self.world
                 .duplications
-                .report(&self.wanted().key.namespace, report);
+                .report(&self.desired().key.namespace, report);
         }
         Ok(())
     }
 
     async fn expose(&self, ingress: Ingress) -> Result<(), Error> {
         if std::mem::replace(&mut *lock(&self.ingress), ingress.clone()) != ingress {
-            self.kept.notify_one();
+            self.repair_due.notify_one();
         }
         Ok(())
     }
 
     fn requests(&self) -> Vec<Request> {
-        self.answered.open(&self.wanted().requests)
+        self.answered.open(&self.desired().requests)
     }
 
     fn retained(&self) -> BTreeMap<InstanceName, Retained> {
-        volumes::retained(&self.own(&self.wanted()).volumes())
+        volumes::retained(&self.own(&self.desired()).volumes())
     }
 
     fn configured(&self, instance: &InstanceName, settings: &BTreeMap<String, String>) {
-        self.lives.configured(instance, settings);
+        self.runs.configured(instance, settings);
     }
 
     fn obstacles(&self) -> Vec<Obstacle> {
-        let wanted = self.wanted();
-        let own = self.own(&wanted);
+        let desired = self.desired();
+        let own = self.own(&desired);
         let mut obstacles = self.writes.obstacles();
-        obstacles.extend(wanted.refused_config.as_ref().map(|refused| Obstacle {
+        obstacles.extend(desired.refused_config.as_ref().map(|refused| Obstacle {
             kind: ObstacleKind::ConfigRefused,
             message: format!("{refused} Until then instances keep the configuration they have."),
             cuts_off: false,
@@ -405,12 +413,12 @@ impl Runtime for KubernetesRuntime {
         }));
         let volumes = own.volumes();
         // A size that was set back is no longer refused.
-        if volumes::are_resized(&volumes, &wanted) {
+        if volumes::are_resized(&volumes, &desired) {
             obstacles.retain(|one| one.kind != ObstacleKind::VolumeNotResized);
         }
-        obstacles.extend(volumes::obstacles(&volumes, &wanted));
-        let rw = wanted.valid.name.service(SUFFIX_RW);
-        let slices = self.world.slices.of(&wanted.key);
+        obstacles.extend(volumes::obstacles(&volumes, &desired));
+        let rw = desired.valid.name.service(SUFFIX_RW);
+        let slices = self.world.slices.of(&desired.key);
         let target = own.selected(&rw);
         let mut endpoints = lock(&self.endpoints);
         obstacles.extend(endpoints.obstacle(&rw, target.as_ref(), &slices, Instant::now()));
@@ -419,8 +427,8 @@ impl Runtime for KubernetesRuntime {
 
     async fn arrange(&self, arrangement: Arrangement<'_>) -> Result<(), Error> {
         let specification = self.specification();
-        let wanted = &specification.wanted;
-        if wanted.valid.pause {
+        let desired = &specification.desired;
+        if desired.valid.pause {
             return Ok(());
         }
         let Arrangement {
@@ -431,14 +439,17 @@ impl Runtime for KubernetesRuntime {
         } = arrangement;
         let answered = replies.iter().map(|reply| reply.request.clone());
         self.answered.note(answered);
-        let readers = services.get(&wanted.valid.name.service(SUFFIX_RO));
+        let readers = services.get(&desired.valid.name.service(SUFFIX_RO));
         let readers = readers.map(Vec::as_slice).unwrap_or_default();
-        let own = self.own(wanted);
-        let mut due = arrange::services(wanted, services, rw_ports, |name| own.service(name));
+        let own = self.own(desired);
+        let mut due = arrange::services(desired, services, rw_ports, |name| own.service(name));
         due.extend(arrange::pods(&specification, &own.pods(), readers, groups));
-        due.extend(arrange::volumes(wanted, &own.volumes(), groups));
-        due.extend(arrange::leases(wanted, &self.world.leases.of(&wanted.key)));
-        due.extend(arrange::answered(wanted, &self.answered.all()));
+        due.extend(arrange::volumes(desired, &own.volumes(), groups));
+        due.extend(arrange::leases(
+            desired,
+            &self.world.leases.of(&desired.key),
+        ));
+        due.extend(arrange::answered(desired, &self.answered.all()));
         self.set_due(due);
         Ok(())
     }

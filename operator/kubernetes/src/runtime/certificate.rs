@@ -20,11 +20,11 @@ pub(crate) struct Certificate {
 impl Certificate {
     /// Reads the Secret if it has changed. A renewed certificate is used for new connections.
     pub(crate) async fn keep(&mut self, runtime: &KubernetesRuntime) -> Result<(), Error> {
-        let wanted = runtime.wanted();
-        let Some(tls) = &wanted.valid.tls else {
+        let desired = runtime.desired();
+        let Some(tls) = &desired.valid.tls else {
             return Ok(());
         };
-        let (name, namespace) = (&tls.secret_name, &wanted.key.namespace);
+        let (name, namespace) = (&tls.secret_name, &desired.key.namespace);
         let key = Key::new(namespace.clone(), name.clone());
         let version = runtime.world().secret_version(&key);
         if version.is_some() && version == self.version {
@@ -42,7 +42,7 @@ impl Certificate {
             secret: name.clone(),
             source,
         })?;
-        runtime.take_identity(identity);
+        runtime.set_identity(identity);
         self.authorities = files.remove(AUTHORITIES_KEY);
         self.version = secret.metadata.resource_version;
         Ok(())

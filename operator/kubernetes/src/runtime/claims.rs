@@ -17,7 +17,7 @@ use tandem_operator_core::runtime::Claimed;
 use tandem_plan::Claim;
 use tandem_plan::outcome::ClaimStep;
 
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::error::Error;
 use crate::names::{
     self, BY_SILENCE, CLAIMED_AT, CLAIMED_FROM, FIELD_OWNER, PASSED_OVER, slot_labels,
@@ -49,21 +49,21 @@ pub fn read(lease: &Lease) -> Option<Claim> {
 }
 
 /// Stores a claim in `lease`, and keeps its other fields.
-fn write(wanted: &Wanted, mut lease: Lease, step: &ClaimStep) -> Lease {
+fn write(desired: &Desired, mut lease: Lease, step: &ClaimStep) -> Lease {
     let claim = &step.claim;
-    let name = names::claim(&wanted.valid.name, &step.group);
+    let name = names::claim(&desired.valid.name, &step.group);
     if lease.metadata.resource_version.is_none() {
         // Only a new Lease gets the user's metadata here, so that a failover does not depend on it.
-        lease.metadata = crate::objects::meta(wanted, &name);
+        lease.metadata = crate::objects::meta(desired, &name);
     }
     lease.metadata.name = Some(name);
-    lease.metadata.namespace = Some(wanted.key.namespace.clone());
+    lease.metadata.namespace = Some(desired.key.namespace.clone());
     lease.metadata.managed_fields = None;
-    lease.metadata.owner_references = Some(vec![wanted.owner.clone()]);
+    lease.metadata.owner_references = Some(vec![desired.owner.clone()]);
     let all_labels = lease.metadata.labels.get_or_insert_default();
-    all_labels.extend(slot_labels(&wanted.valid.name, &step.group));
+    all_labels.extend(slot_labels(&desired.valid.name, &step.group));
     let annotations = lease.metadata.annotations.get_or_insert_default();
-    annotations.insert(labels::OWNER.into(), wanted.owner.uid.clone());
+    annotations.insert(labels::OWNER.into(), desired.owner.uid.clone());
     annotations.insert(labels::EPOCH.into(), claim.epoch.to_string());
     annotations.insert(CLAIMED_AT.into(), claim.at_ms.to_string());
     annotations.insert(BY_SILENCE.into(), claim.by_silence.to_string());
@@ -90,32 +90,32 @@ fn write(wanted: &Wanted, mut lease: Lease, step: &ClaimStep) -> Lease {
 #[derive(Debug)]
 pub struct Claims<'a> {
     pub world: &'a World,
-    pub wanted: &'a Wanted,
+    pub desired: &'a Desired,
 }
 
 impl Claims<'_> {
     fn api(&self) -> Api<Lease> {
-        self.world.api(Some(&self.wanted.key.namespace))
+        self.world.api(Some(&self.desired.key.namespace))
     }
 
     /// Groups that have a claim or should have one. A group that was removed keeps its claim.
     fn groups(&self) -> BTreeSet<GroupName> {
-        let wanted = self.wanted.valid.groups.iter();
-        let wanted = wanted.map(|group| group.name.clone());
-        let prefix = names::claim_prefix(&self.wanted.valid.name);
-        let leases = self.world.leases.of(&self.wanted.key).into_iter();
+        let desired = self.desired.valid.groups.iter();
+        let desired = desired.map(|group| group.name.clone());
+        let prefix = names::claim_prefix(&self.desired.valid.name);
+        let leases = self.world.leases.of(&self.desired.key).into_iter();
         let own = leases
-            .filter(|(_, lease)| ownership::check("Lease", &lease.metadata, self.wanted).is_ok());
+            .filter(|(_, lease)| ownership::check("Lease", &lease.metadata, self.desired).is_ok());
         let own = own.filter_map(|(name, _)| GroupName::parse(name.strip_prefix(&prefix)?).ok());
-        wanted.chain(own).collect()
+        desired.chain(own).collect()
     }
 
     /// Returns the claims in the cache.
-    pub fn seen(&self) -> BTreeMap<GroupName, Claim> {
+    pub fn cached(&self) -> BTreeMap<GroupName, Claim> {
         let claim = |group: &GroupName| {
-            let name = names::claim(&self.wanted.valid.name, group);
-            let lease = self.world.leases.get(&self.wanted.key, &name)?;
-            ownership::check("Lease", &lease.metadata, self.wanted).ok()?;
+            let name = names::claim(&self.desired.valid.name, group);
+            let lease = self.world.leases.get(&self.desired.key, &name)?;
+            ownership::check("Lease", &lease.metadata, self.desired).ok()?;
             read(&lease)
         };
         self.groups()
@@ -129,17 +129,17 @@ impl Claims<'_> {
 
     /// Reads the Lease of a group. Fails if it has another owner.
     async fn lease(&self, group: &GroupName) -> Result<Option<Lease>, Error> {
-        let name = names::claim(&self.wanted.valid.name, group);
+        let name = names::claim(&self.desired.valid.name, group);
         let found = self.api().get_opt(&name).await;
         let found = found.map_err(Error::api("get", &name))?;
         if let Some(lease) = &found {
-            ownership::check("Lease", &lease.metadata, self.wanted)?;
+            ownership::check("Lease", &lease.metadata, self.desired)?;
         }
         Ok(found)
     }
 
     /// Reads the claims from the API server.
-    pub async fn fresh(&self) -> Result<BTreeMap<GroupName, Claim>, Error> {
+    pub async fn uncached(&self) -> Result<BTreeMap<GroupName, Claim>, Error> {
         let mut claims = BTreeMap::new();
         for group in self.groups() {
             let lease = self.lease(&group).await?;
@@ -152,7 +152,7 @@ impl Claims<'_> {
 
     /// Replaces a claim if the stored one equals `step.expected`.
     pub async fn compare_and_swap(&self, step: &ClaimStep) -> Result<Claimed, Error> {
-        let name = names::claim(&self.wanted.valid.name, &step.group);
+        let name = names::claim(&self.desired.valid.name, &step.group);
         let params = PostParams {
             field_manager: Some(FIELD_OWNER.into()),
             ..PostParams::default()
@@ -163,12 +163,12 @@ impl Claims<'_> {
                 if read(&lease) != step.expected {
                     return Ok(Claimed::Conflict);
                 }
-                let lease = write(self.wanted, lease, step);
+                let lease = write(self.desired, lease, step);
                 self.api().replace(&name, &params, &lease).await
             }
             None if step.expected.is_some() => return Ok(Claimed::Conflict),
             None => {
-                let lease = write(self.wanted, Lease::default(), step);
+                let lease = write(self.desired, Lease::default(), step);
                 self.api().create(&params, &lease).await
             }
         };
@@ -185,7 +185,7 @@ impl Claims<'_> {
     }
 
     fn keep(&self, lease: &Lease) {
-        self.world.leases.put(&self.wanted.key, lease.clone());
+        self.world.leases.put(&self.desired.key, lease.clone());
     }
 }
 
@@ -201,7 +201,7 @@ mod tests {
         let mut object = DoubleMaster::new("dm", serde_json::from_str("{}").unwrap());
         object.metadata.namespace = Some("ns".into());
         object.metadata.uid = Some("u".into());
-        let (_, wanted) = Wanted::read(&object, "image").unwrap();
+        let (_, desired) = Desired::read(&object, "image").unwrap();
         let claim = Claim {
             epoch: 1 << 40,
             instance: InstanceName::parse("dm-a-1").unwrap(),
@@ -220,7 +220,7 @@ mod tests {
             expected: None,
             claim: claim.clone(),
         };
-        let lease = write(&wanted, Lease::default(), &step);
+        let lease = write(&desired, Lease::default(), &step);
         assert_eq!(read(&lease), Some(claim.clone()));
         assert_eq!(lease.metadata.name.as_deref(), Some("dm-a"));
         let plain = Claim {
@@ -232,7 +232,7 @@ mod tests {
             claim: plain.clone(),
             ..step
         };
-        assert_eq!(read(&write(&wanted, lease, &step)), Some(plain));
+        assert_eq!(read(&write(&desired, lease, &step)), Some(plain));
     }
 
     #[test]

@@ -22,7 +22,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 type Contents = Result<Invitation, String>;
 
 #[derive(Debug, Default)]
-struct Cached {
+struct CachedInvitation {
     version: String,
     /// `None` until the first answer.
     contents: watch::Sender<Option<Contents>>,
@@ -30,7 +30,7 @@ struct Cached {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Invitations(Mutex<BTreeMap<String, Cached>>);
+pub(crate) struct Invitations(Mutex<BTreeMap<String, CachedInvitation>>);
 
 impl Invitations {
     /// Returns the latest contents of those Secrets that exist, `None` for one that is being read

@@ -11,7 +11,7 @@ use tandem_plan::suffix::SUFFIX_RO;
 use super::arrange::Services;
 use crate::cache::nodes::NodeView;
 use crate::cache::slim;
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::names::{self, READER};
 use crate::observe::volumes::Volumes;
 use crate::ownership;
@@ -21,30 +21,30 @@ use crate::watch::world::World;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Owned<'a> {
     pub(crate) world: &'a World,
-    pub(crate) wanted: &'a Wanted,
+    pub(crate) desired: &'a Desired,
 }
 
 impl Owned<'_> {
     pub(crate) fn pods(self) -> BTreeMap<InstanceName, Arc<Pod>> {
-        let pods = self.world.pods.of(&self.wanted.key).into_iter();
+        let pods = self.world.pods.of(&self.desired.key).into_iter();
         pods.filter(|(_, pod)| self.is_instance(pod))
             .filter_map(|(name, pod)| Some((InstanceName::parse(&name).ok()?, pod)))
             .collect()
     }
 
     pub(crate) fn pod(self, name: &InstanceName) -> Option<Arc<Pod>> {
-        let pod = self.world.pods.get(&self.wanted.key, name.as_str())?;
+        let pod = self.world.pods.get(&self.desired.key, name.as_str())?;
         self.is_instance(&pod).then_some(pod)
     }
 
     /// Returns the pod of an instance if it was restored from another namespace, and has to be replaced.
     pub(crate) fn misplaced_pod(self, name: &InstanceName) -> Option<Arc<Pod>> {
-        let pod = self.world.pods.get(&self.wanted.key, name.as_str());
+        let pod = self.world.pods.get(&self.desired.key, name.as_str());
         pod.filter(|pod| slim::is_misplaced(pod))
     }
 
     fn is_instance(self, pod: &Pod) -> bool {
-        ownership::check("Pod", &pod.metadata, self.wanted).is_ok() && !slim::is_misplaced(pod)
+        ownership::check("Pod", &pod.metadata, self.desired).is_ok() && !slim::is_misplaced(pod)
     }
 
     /// Returns the state of the node of a pod.
@@ -58,15 +58,15 @@ impl Owned<'_> {
     }
 
     pub(crate) fn volumes(self) -> Volumes {
-        let mut volumes = self.world.volumes.of(&self.wanted.key);
+        let mut volumes = self.world.volumes.of(&self.desired.key);
         let kind = "PersistentVolumeClaim";
-        volumes.retain(|_, volume| ownership::check(kind, &volume.metadata, self.wanted).is_ok());
+        volumes.retain(|_, volume| ownership::check(kind, &volume.metadata, self.desired).is_ok());
         volumes
     }
 
     pub(crate) fn service(self, name: &str) -> Option<Arc<DynamicObject>> {
         let services = self.world.children.get("Service")?;
-        services.get(&self.wanted.key, name)
+        services.get(&self.desired.key, name)
     }
 
     /// Returns the instance that a Service selects.
@@ -90,9 +90,9 @@ impl Owned<'_> {
             let readers = self.pods().into_iter().filter(|(_, pod)| reads(pod));
             readers.map(|(name, _)| name).collect()
         };
-        let suffixes = self.wanted.valid.service_suffixes();
+        let suffixes = self.desired.valid.service_suffixes();
         suffixes
-            .map(|suffix| self.wanted.valid.name.service(suffix))
+            .map(|suffix| self.desired.valid.name.service(suffix))
             .map(|name| (name.clone(), targets(&name)))
             .collect()
     }

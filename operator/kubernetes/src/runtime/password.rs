@@ -26,7 +26,7 @@ use super::backend::KubernetesRuntime;
 use super::certificate::Certificate;
 use super::secret::{self, Replacement, SecretValue};
 use crate::cache::store::Key;
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::error::Error;
 use crate::objects::{self, LINK_SECRET_KEY};
 use crate::patch::is_merged;
@@ -36,7 +36,7 @@ use crate::{names, ownership};
 const UNDISTRIBUTED: &str = "tandem.dev/undistributed";
 
 /// Interval between checks without a notification.
-const IDLE: Duration = Duration::from_mins(5);
+const RECHECK_INTERVAL: Duration = Duration::from_mins(5);
 /// Delay after a failure, or while an instance still has an old password.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
@@ -44,7 +44,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
 const KEPT_MAX: usize = 3;
 
 /// Time for which the old password stays valid after all instances have the new one.
-const BOTH: Duration = Duration::from_mins(1);
+const OVERLAP: Duration = Duration::from_mins(1);
 
 /// Progress of a password rotation.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -69,7 +69,7 @@ pub struct Passwords {
     change: Change,
     /// Whether all instances authenticate their links with the current password. Those that started without a password
     /// do not, and the first replaced instance would refuse them.
-    is_given: bool,
+    is_used_on_links: bool,
     /// Whether the link secret has changed, and some instances may still have the old one.
     is_link_changed: bool,
     /// Version and desired contents of the connection Secret when it was last found correct.
@@ -90,10 +90,10 @@ impl Passwords {
                 self.publish(&runtime).await.map(|()| is_settled)
             };
             let pause = match Box::pin(round).await {
-                Ok(true) => IDLE,
+                Ok(true) => RECHECK_INTERVAL,
                 Ok(false) => RETRY_DELAY,
                 Err(error) => {
-                    let resource = &runtime.wanted().key;
+                    let resource = &runtime.desired().key;
                     tracing::warn!(%resource, error = %chain(&error), "failed to update the secrets, retrying");
                     RETRY_DELAY
                 }
@@ -112,25 +112,25 @@ impl Passwords {
     ) -> Result<bool, Error> {
         // The certificate comes first, because a password cannot be set on a TLS instance without it.
         self.certificate.keep(runtime).await?;
-        let wanted = &*runtime.wanted();
+        let desired = &*runtime.desired();
         // A paused resource gets no new Secrets and no new password.
-        if wanted.valid.pause && !self.known.is_empty() {
+        if desired.valid.pause && !self.known.is_empty() {
             return Ok(true);
         }
-        let link = self.read_link(runtime, wanted).await;
-        self.read_password(runtime, wanted, announcer).await?;
+        let link = self.read_link(runtime, desired).await;
+        self.read_password(runtime, desired, announcer).await?;
         let problems = [&self.password.problem, &self.link.problem];
         let problems: Vec<String> = problems.into_iter().flatten().cloned().collect();
         let is_complete = problems.is_empty();
         runtime.report_secrets(problems);
-        if wanted.valid.pause {
+        if desired.valid.pause {
             return Ok(true);
         }
         self.advance(runtime, announcer).await;
         link?;
-        let is_linked = self.distribute_link(runtime, wanted).await?;
-        let is_given = self.is_given || self.known.is_empty();
-        Ok(is_complete && is_linked && is_given && self.change == Change::None)
+        let is_linked = self.distribute_link(runtime, desired).await?;
+        let is_used_on_links = self.is_used_on_links || self.known.is_empty();
+        Ok(is_complete && is_linked && is_used_on_links && self.change == Change::None)
     }
 
     /// Returns why there is no password yet, if the instances need one.
@@ -142,22 +142,22 @@ impl Passwords {
     async fn read_password(
         &mut self,
         runtime: &KubernetesRuntime,
-        wanted: &Wanted,
+        desired: &Desired,
         announcer: &Announcer,
     ) -> Result<(), Error> {
-        let Some(name) = &wanted.valid.secret_name else {
+        let Some(name) = &desired.valid.secret_name else {
             self.password.problem = None;
             return Ok(());
         };
         // The Secret may have been deleted or changed while no operator was running.
         if self.known.is_empty()
-            && let Some(password) = published_password(runtime, wanted).await?
+            && let Some(password) = published_password(runtime, desired).await?
         {
             self.take(password);
         }
-        let auth = &wanted.valid.auth;
-        let is_users = auth.secret_name.is_some() || self.password.is_foreign(name, wanted);
-        let replacement = if is_users || wanted.valid.pause {
+        let auth = &desired.valid.auth;
+        let is_users = auth.secret_name.is_some() || self.password.is_foreign(name, desired);
+        let replacement = if is_users || desired.valid.pause {
             None
         } else {
             Some(Replacement {
@@ -167,7 +167,7 @@ impl Passwords {
         };
         self.password
             .refresh(
-                runtime.own(wanted),
+                runtime.own(desired),
                 runtime.writes(),
                 (name, auth.key()),
                 replacement,
@@ -187,7 +187,7 @@ impl Passwords {
         }
         // Servers of earlier releases treat a trailing newline as part of the password.
         let verbatim = value.filter(|value| !self.known.contains(value));
-        runtime.take_passwords(self.known.iter().cloned().chain(verbatim).collect());
+        runtime.set_passwords(self.known.iter().cloned().chain(verbatim).collect());
         Ok(())
     }
 
@@ -208,13 +208,13 @@ impl Passwords {
     async fn read_link(
         &mut self,
         runtime: &KubernetesRuntime,
-        wanted: &Wanted,
+        desired: &Desired,
     ) -> Result<(), Error> {
-        let Some(name) = wanted
+        let Some(name) = desired
             .valid
             .link_secret
             .as_ref()
-            .filter(|_| !wanted.valid.pause)
+            .filter(|_| !desired.valid.pause)
         else {
             return Ok(());
         };
@@ -228,7 +228,7 @@ impl Passwords {
         };
         self.link
             .refresh(
-                runtime.own(wanted),
+                runtime.own(desired),
                 runtime.writes(),
                 (name, LINK_SECRET_KEY),
                 Some(replacement),
@@ -244,7 +244,7 @@ impl Passwords {
     async fn distribute_link(
         &mut self,
         runtime: &KubernetesRuntime,
-        wanted: &Wanted,
+        desired: &Desired,
     ) -> Result<bool, Error> {
         let Some(value) = self.link.value.clone().filter(|_| self.is_link_changed) else {
             return Ok(true);
@@ -252,17 +252,17 @@ impl Passwords {
         if !configure_all(runtime, &[("link-secret".into(), value)]).await {
             return Ok(false);
         }
-        tracing::info!(resource = %wanted.key, "all instances use the new link secret");
+        tracing::info!(resource = %desired.key, "all instances use the new link secret");
         let meta = &mut self.link.meta;
         let annotations = meta.annotations.get_or_insert_default();
         if annotations.remove(UNDISTRIBUTED).is_some() {
             let target = secret::target(meta.name.as_deref().unwrap_or_default());
             let change = json!({"metadata": {"annotations": {UNDISTRIBUTED: null}}});
-            // Without a version, the next round reads the Secret again, and repeats a write that has failed.
+            // Without a version, the next check reads the Secret again, and repeats a write that has failed.
             meta.resource_version = None;
             runtime
                 .writes()
-                .merge(wanted, &target, meta, change)
+                .merge(desired, &target, meta, change)
                 .await?;
         }
         self.is_link_changed = false;
@@ -271,28 +271,29 @@ impl Passwords {
 
     /// Creates or corrects the connection Secret.
     async fn publish(&mut self, runtime: &KubernetesRuntime) -> Result<(), Error> {
-        let (wanted, writes) = (&*runtime.wanted(), runtime.writes());
+        let (desired, writes) = (&*runtime.desired(), runtime.writes());
         let password = self.known.first().map(String::as_str);
-        let desired = objects::connection(wanted, password, self.certificate.authorities.as_ref());
-        let (name, object) = (names::connection(&wanted.valid.name), json!(desired));
+        let expected =
+            objects::connection(desired, password, self.certificate.authorities.as_ref());
+        let (name, object) = (names::connection(&desired.valid.name), json!(expected));
         let version = runtime
             .world()
-            .secret_version(&Key::new(wanted.key.namespace.clone(), name.clone()));
+            .secret_version(&Key::new(desired.key.namespace.clone(), name.clone()));
         let current = version.map(|version| (version, object.to_string()));
-        if wanted.valid.pause || (current.is_some() && current == self.published) {
+        if desired.valid.pause || (current.is_some() && current == self.published) {
             return Ok(());
         }
-        let _permit = runtime.world().quiet_writes.acquire().await.ok();
+        let _permit = runtime.world().background_writes.acquire().await.ok();
         let target = secret::target(&name);
-        let Some(live) = writes.noted(&target, writes.read(wanted, &target).await)? else {
-            return writes.create(wanted, &target, object).await;
+        let Some(live) = writes.record(&target, writes.read(desired, &target).await)? else {
+            return writes.create(desired, &target, object).await;
         };
-        let mut change = secret::metadata_change(wanted, &desired.metadata, &live.metadata);
+        let mut change = secret::metadata_change(desired, &expected.metadata, &live.metadata);
         if !is_merged(&object["data"], live.data.get("data")) {
             change["data"] = object["data"].clone();
         }
         if !change.is_null() {
-            return writes.merge(wanted, &target, &live.metadata, change).await;
+            return writes.merge(desired, &target, &live.metadata, change).await;
         }
         let version = live.metadata.resource_version;
         self.published = version.map(|version| (version, object.to_string()));
@@ -304,9 +305,9 @@ impl Passwords {
             return;
         };
         let setting = |key: &str, value: &str| (key.to_string(), value.to_string());
-        if !self.is_given && self.change != Change::Distributing {
+        if !self.is_used_on_links && self.change != Change::Distributing {
             let give = [setting("masterauth", present)];
-            self.is_given = configure_all(runtime, &give).await;
+            self.is_used_on_links = configure_all(runtime, &give).await;
         }
         match self.change {
             Change::Distributing => {
@@ -324,7 +325,7 @@ impl Passwords {
                     };
                 }
             }
-            Change::Both { since } if since.elapsed() >= BOTH => {
+            Change::Both { since } if since.elapsed() >= OVERLAP => {
                 let forget = [setting("requirepass-previous", "")];
                 if configure_all(runtime, &forget).await {
                     self.change = Change::None;
@@ -342,13 +343,13 @@ fn random() -> Result<String, Error> {
 /// Returns the password in the connection Secret, which the instances had when an operator last wrote it.
 async fn published_password(
     runtime: &KubernetesRuntime,
-    wanted: &Wanted,
+    desired: &Desired,
 ) -> Result<Option<String>, Error> {
-    let name = names::connection(&wanted.valid.name);
-    let api = runtime.world().api::<Secret>(Some(&wanted.key.namespace));
+    let name = names::connection(&desired.valid.name);
+    let api = runtime.world().api::<Secret>(Some(&desired.key.namespace));
     let found = api.get_opt(&name).await;
     let found = found.map_err(Error::api("get secret", &name))?;
-    let own = found.filter(|found| ownership::check("Secret", &found.metadata, wanted).is_ok());
+    let own = found.filter(|found| ownership::check("Secret", &found.metadata, desired).is_ok());
     Ok(own.and_then(|own| secret::text(&own, "password")))
 }
 

@@ -38,7 +38,7 @@ impl PodActions<'_> {
             if pod.metadata.deletion_timestamp.is_some() {
                 if !self.is_node_gone(&pod) {
                     let (kind, name) = ("Pod", instance.name.to_string());
-                    return Err(Error::Goes { kind, name });
+                    return Err(Error::Terminating { kind, name });
                 }
                 tracing::warn!(instance = %instance.name, "the node is gone, force-deleting the old pod");
                 self.delete(&pod, Some(0)).await?;
@@ -52,9 +52,9 @@ impl PodActions<'_> {
                 return Ok(());
             }
         }
-        self.ensure_surroundings().await?;
+        self.ensure_prerequisites().await?;
         self.ensure_volume(instance).await?;
-        let pod = objects::pod(self.own.wanted, instance);
+        let pod = objects::pod(self.own.desired, instance);
         self.create("Pod", instance.name.to_string(), &pod).await
     }
 
@@ -85,21 +85,21 @@ impl PodActions<'_> {
 
     /// Validates the next pod of an instance with a dry run, so that a mistake does not cost the running pod.
     async fn check_successor(self, instance: &DesiredInstance) -> Result<(), Error> {
-        let Owned { world, wanted } = self.own;
-        if let Some(name) = &wanted.valid.secret_name {
-            let secrets: Api<Secret> = world.api(Some(&wanted.key.namespace));
+        let Owned { world, desired } = self.own;
+        if let Some(name) = &desired.valid.secret_name {
+            let secrets: Api<Secret> = world.api(Some(&desired.key.namespace));
             let found = secrets.get_opt(name).await;
             let found = found.map_err(Error::api("get secret", name))?;
-            let key = wanted.valid.auth.key();
+            let key = desired.valid.auth.key();
             if found.is_none_or(|found| secret::text(&found, key).is_none()) {
                 let (secret, key) = (name.clone(), key.into());
                 return Err(Error::NoPassword { key, secret });
             }
         }
-        let pods: Api<Pod> = world.api(Some(&wanted.key.namespace));
-        let mut params = names::created_by_us();
+        let pods: Api<Pod> = world.api(Some(&desired.key.namespace));
+        let mut params = names::create_params();
         params.dry_run = true;
-        match pods.create(&params, &objects::pod(wanted, instance)).await {
+        match pods.create(&params, &objects::pod(desired, instance)).await {
             // The running pod still takes up the quota and the name. Both are checked after the policies.
             Err(kube::Error::Api(status))
                 if status.code == 409 || status.message.contains("exceeded quota") =>
@@ -114,22 +114,22 @@ impl PodActions<'_> {
 
     /// Resizes a pod in place. A refusal is recorded on the pod, and the next plan replaces it.
     pub(crate) async fn resize(self, instance: &DesiredInstance, pod: &Pod) -> Result<(), Error> {
-        let Owned { world, wanted } = self.own;
-        let (template, name) = (wanted.template(&instance.group), instance.name.to_string());
+        let Owned { world, desired } = self.own;
+        let (template, name) = (desired.template(&instance.group), instance.name.to_string());
         let mut resources = json!(objects::resources(&template));
         resources["$patch"] = json!("replace");
         let change = Patch::Strategic(json!({
             "metadata": {"uid": pod.metadata.uid},
             "spec": {"containers": [{"name": CONTAINER, "resources": resources}]},
         }));
-        let pods: Api<Pod> = world.api(Some(&wanted.key.namespace));
-        let revision = objects::revision(wanted, &template);
+        let pods: Api<Pod> = world.api(Some(&desired.key.namespace));
+        let revision = objects::revision(desired, &template);
         let annotations = match pods
             .patch_subresource("resize", &name, &PatchParams::default(), &change)
             .await
         {
             Ok(_) => {
-                let parts = json!(objects::revision_parts(wanted, &template)).to_string();
+                let parts = json!(objects::revision_parts(desired, &template)).to_string();
                 json!({REVISION: revision, REVISION_PARTS: parts})
             }
             // Forbidden, not offered by this cluster, or not possible for this change.
@@ -150,7 +150,7 @@ impl PodActions<'_> {
         };
         let change = json!({"metadata": {"annotations": annotations}});
         self.writes
-            .merge(wanted, &target, &pod.metadata, change)
+            .merge(desired, &target, &pod.metadata, change)
             .await
     }
 
@@ -164,41 +164,41 @@ impl PodActions<'_> {
 
     /// Creates the volume of an instance. Volumes outlive the resource, so the resource must still exist.
     async fn ensure_volume(self, instance: &DesiredInstance) -> Result<(), Error> {
-        let Owned { world, wanted } = self.own;
+        let Owned { world, desired } = self.own;
         let kind = "PersistentVolumeClaim";
         let name = names::volume(&instance.name);
         let volumes = self.own.volumes();
         if let Some(found) = volumes.get(&name) {
             return if found.metadata.deletion_timestamp.is_some() {
-                Err(Error::Goes { kind, name })
+                Err(Error::Terminating { kind, name })
             } else {
                 Ok(())
             };
         }
-        let resources = World::resource(wanted.kind);
-        let resources = world.api_of(&resources, Some(&wanted.key.namespace));
-        let resource = resources.get_metadata_opt(&wanted.key.name).await;
-        let resource = resource.map_err(Error::api("get resource", &wanted.key.name))?;
+        let resources = World::resource(desired.kind);
+        let resources = world.api_of(&resources, Some(&desired.key.namespace));
+        let resource = resources.get_metadata_opt(&desired.key.name).await;
+        let resource = resource.map_err(Error::api("get resource", &desired.key.name))?;
         let uid = resource.and_then(|resource| resource.metadata.uid);
-        if uid.as_ref() != Some(&wanted.owner.uid) {
+        if uid.as_ref() != Some(&desired.owner.uid) {
             return Err(Error::ResourceGone);
         }
-        let size = size_of_new(&volumes, wanted, &instance.group);
-        let volume = objects::volume(wanted, instance, size);
+        let size = size_of_new(&volumes, desired, &instance.group);
+        let volume = objects::volume(desired, instance, size);
         self.create(kind, name, &volume).await
     }
 
     /// Creates the objects that a pod needs to start.
-    async fn ensure_surroundings(self) -> Result<(), Error> {
-        let Owned { world, wanted } = self.own;
-        for child in children::needed_by_pods(wanted) {
+    async fn ensure_prerequisites(self) -> Result<(), Error> {
+        let Owned { world, desired } = self.own;
+        for child in children::needed_by_pods(desired) {
             let (kind, name) = (child.kind, child.name().to_string());
             let live = world.children.get(kind);
-            let live = live.and_then(|cache| cache.get(&wanted.key, &name));
-            if live.is_some_and(|live| ownership::check(kind, &live.metadata, wanted).is_ok()) {
+            let live = live.and_then(|cache| cache.get(&desired.key, &name));
+            if live.is_some_and(|live| ownership::check(kind, &live.metadata, desired).is_ok()) {
                 continue;
             }
-            if kind == "ConfigMap" && wanted.refused_config.is_some() {
+            if kind == "ConfigMap" && desired.refused_config.is_some() {
                 return Err(Error::NoConfig);
             }
             match self.create(kind, name, &child.value).await {
@@ -220,7 +220,7 @@ impl PodActions<'_> {
         let object =
             serde_json::to_value(object).map_err(|source| Error::Encode { what: kind, source })?;
         let target = Target { kind, name, part };
-        self.writes.create(self.own.wanted, &target, object).await
+        self.writes.create(self.own.desired, &target, object).await
     }
 
     async fn delete(self, pod: &Pod, grace_seconds: Option<u32>) -> Result<(), Error> {
@@ -231,7 +231,7 @@ impl PodActions<'_> {
         };
         let deleted = self
             .writes
-            .delete(self.own.wanted, &target, &pod.metadata, grace_seconds);
+            .delete(self.own.desired, &target, &pod.metadata, grace_seconds);
         deleted.await
     }
 

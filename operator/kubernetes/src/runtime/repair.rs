@@ -17,14 +17,14 @@ use tokio::time::{sleep_until, timeout};
 
 use super::arrange::Repair;
 use super::backend::KubernetesRuntime;
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::error::Error;
 use crate::objects::children::{Child, KINDS, children, for_remotes, optional_names};
 use crate::ownership;
 use crate::write::failures::{Part, Target};
 
 /// Interval between checks without a notification.
-const IDLE: Duration = Duration::from_mins(5);
+const RECHECK_INTERVAL: Duration = Duration::from_mins(5);
 /// Timeout of a write, after which it is retried.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Delay of other Services after `-rw`. Nodes apply the first change of a Service immediately and later ones at most
@@ -33,7 +33,7 @@ const HEAD_START: Duration = Duration::from_millis(100);
 
 /// The task that repairs the objects of one resource.
 #[derive(Debug)]
-pub struct Keeper {
+pub struct Repairer {
     runtime: Arc<KubernetesRuntime>,
     announcer: Announcer,
     changed: Arc<Notify>,
@@ -49,7 +49,7 @@ enum Write {
     Delete(Arc<DynamicObject>),
 }
 
-impl Keeper {
+impl Repairer {
     /// Creates a task that `changed` wakes.
     pub fn new(
         runtime: Arc<KubernetesRuntime>,
@@ -86,28 +86,28 @@ impl Keeper {
 
     /// Starts all pending writes that are not in backoff. Returns the time of the next check.
     fn begin_due(&mut self) -> Instant {
-        let mut next = Instant::now() + IDLE;
-        let wanted = self.runtime.wanted();
-        if wanted.valid.pause {
+        let mut next = Instant::now() + RECHECK_INTERVAL;
+        let desired = self.runtime.desired();
+        if desired.valid.pause {
             return next;
         }
         // Start the writes of the latest plan first, because clients wait for them.
         let planned = self.runtime.take_due().into_iter();
-        for repair in planned.chain(self.runtime.route_to_gateway(&wanted)) {
+        for repair in planned.chain(self.runtime.route_to_gateway(&desired)) {
             self.begin(
-                &wanted,
+                &desired,
                 repair.target.clone(),
                 Write::Merge(Box::new(repair)),
                 &mut next,
             );
         }
-        for (target, write) in self.differences(&wanted) {
-            self.begin(&wanted, target, write, &mut next);
+        for (target, write) in self.differences(&desired) {
+            self.begin(&desired, target, write, &mut next);
         }
         next
     }
 
-    fn begin(&mut self, wanted: &Arc<Wanted>, target: Target, write: Write, next: &mut Instant) {
+    fn begin(&mut self, desired: &Arc<Desired>, target: Target, write: Write, next: &mut Instant) {
         if self.running.values().any(|running| *running == target) {
             return;
         }
@@ -115,7 +115,7 @@ impl Keeper {
             *next = until.min(*next);
             return;
         }
-        let rw = wanted.valid.name.service(SUFFIX_RW);
+        let rw = desired.valid.name.service(SUFFIX_RW);
         let is_behind_rw = target.part == Part::Selector
             && self
                 .running
@@ -124,7 +124,7 @@ impl Keeper {
         let task = Task {
             runtime: Arc::clone(&self.runtime),
             announcer: self.announcer.clone(),
-            wanted: Arc::clone(wanted),
+            desired: Arc::clone(desired),
             target: target.clone(),
             delay: if is_behind_rw {
                 HEAD_START
@@ -137,13 +137,13 @@ impl Keeper {
     }
 
     /// Returns the writes that objects other than pods, volumes and claims need.
-    fn differences(&self, wanted: &Wanted) -> Vec<(Target, Write)> {
+    fn differences(&self, desired: &Desired) -> Vec<(Target, Write)> {
         let world = self.runtime.world();
-        let mut all = children(wanted);
+        let mut all = children(desired);
         let mut undecided = None;
         match self.runtime.ingress() {
-            Ingress::Open(_) => all.extend(for_remotes(wanted)),
-            Ingress::Unknown => undecided = Some(wanted.valid.name.service(SUFFIX_DUPLICATION)),
+            Ingress::Open(_) => all.extend(for_remotes(desired)),
+            Ingress::Unknown => undecided = Some(desired.valid.name.service(SUFFIX_DUPLICATION)),
             Ingress::Closed => {}
         }
         let part = Part::Whole;
@@ -151,16 +151,16 @@ impl Keeper {
         for child in &all {
             let (kind, name) = (child.kind, child.name().to_string());
             let live = world.children.get(kind);
-            let live = live.and_then(|cache| cache.get(&wanted.key, &name));
-            let is_config = name == crate::names::config(&wanted.valid.name);
-            if is_config && wanted.refused_config.is_some() {
+            let live = live.and_then(|cache| cache.get(&desired.key, &name));
+            let is_config = name == crate::names::config(&desired.valid.name);
+            if is_config && desired.refused_config.is_some() {
                 continue;
             }
             let target = Target { kind, name, part };
             match live {
                 None => found.push((target, Write::Create)),
                 Some(live) => {
-                    if let Some(change) = child.difference(&live, &wanted.owner) {
+                    if let Some(change) = child.difference(&live, &desired.owner) {
                         let live = live.metadata.clone();
                         let repair = Repair {
                             target: target.clone(),
@@ -176,11 +176,11 @@ impl Keeper {
             let Some(cache) = world.children.get(kind) else {
                 continue;
             };
-            let unwanted = cache.of(&wanted.key).into_iter().filter(|(name, live)| {
+            let unwanted = cache.of(&desired.key).into_iter().filter(|(name, live)| {
                 !all.iter()
                     .any(|child| child.kind == kind && child.name() == name)
                     && undecided.as_ref().is_none_or(|kept| kept.as_str() != name)
-                    && self.is_deletable(kind, &live.metadata, wanted)
+                    && self.is_deletable(kind, &live.metadata, desired)
                     && live.metadata.deletion_timestamp.is_none()
             });
             found.extend(unwanted.map(|(name, live)| {
@@ -193,15 +193,15 @@ impl Keeper {
 
     /// Whether an object that is not desired may be deleted. Without an owner reference it could be a user's copy of a
     /// managed object, so its name must also be one that the operator uses.
-    fn is_deletable(&self, kind: &str, live: &ObjectMeta, wanted: &Wanted) -> bool {
+    fn is_deletable(&self, kind: &str, live: &ObjectMeta, desired: &Desired) -> bool {
         let name = live.name.as_deref().unwrap_or_default();
         let has_own_name = || {
-            optional_names(&wanted.valid.name).iter().any(|known| known == name)
+            optional_names(&desired.valid.name).iter().any(|known| known == name)
                 // The Service of a group has the name of its Lease, which outlives the group.
-                || self.runtime.world().leases.get(&wanted.key, name).is_some()
+                || self.runtime.world().leases.get(&desired.key, name).is_some()
         };
-        ownership::is_controlled(live, wanted)
-            || (ownership::check(kind, live, wanted).is_ok() && has_own_name())
+        ownership::is_controlled(live, desired)
+            || (ownership::check(kind, live, desired).is_ok() && has_own_name())
     }
 }
 
@@ -209,7 +209,7 @@ impl Keeper {
 struct Task {
     runtime: Arc<KubernetesRuntime>,
     announcer: Announcer,
-    wanted: Arc<Wanted>,
+    desired: Arc<Desired>,
     target: Target,
     delay: Duration,
 }
@@ -222,17 +222,17 @@ impl Task {
         let _permit = if is_awaited {
             None
         } else {
-            world.quiet_writes.acquire().await.ok()
+            world.background_writes.acquire().await.ok()
         };
         let writes = self.runtime.writes();
         let written = timeout(WRITE_TIMEOUT, Box::pin(self.write(write))).await;
         let Err(error) = written.unwrap_or_else(|_| {
             let (kind, name) = (self.target.kind, self.target.name.clone());
-            writes.noted(&self.target, Err(Error::NoAnswer { kind, name }))
+            writes.record(&self.target, Err(Error::Timeout { kind, name }))
         }) else {
             return;
         };
-        let resource = &self.wanted.key;
+        let resource = &self.desired.key;
         tracing::warn!(%resource, target = %self.target, error = %chain(&error), "failed to write the object, retrying");
         if self.target.part == Part::Size {
             let event = Event::new(Reason::VolumeNotExpanded, chain(&error));
@@ -241,34 +241,34 @@ impl Task {
     }
 
     async fn write(&self, write: Write) -> Result<(), Error> {
-        let (wanted, target) = (&self.wanted, &self.target);
+        let (desired, target) = (&self.desired, &self.target);
         let writes = self.runtime.writes();
-        let resource = &wanted.key;
+        let resource = &desired.key;
         match write {
             Write::Create => {
                 let is_target =
                     |child: &Child| child.kind == target.kind && child.name() == target.name;
-                let Some(child) = children(wanted)
+                let Some(child) = children(desired)
                     .into_iter()
-                    .chain(for_remotes(wanted))
+                    .chain(for_remotes(desired))
                     .find(is_target)
                 else {
                     return Ok(());
                 };
-                writes.create(wanted, target, child.value).await?;
+                writes.create(desired, target, child.value).await?;
                 tracing::info!(%resource, %target, "object created");
             }
             Write::Merge(repair) => {
                 writes
-                    .merge(wanted, target, &repair.live, repair.change)
+                    .merge(desired, target, &repair.live, repair.change)
                     .await?;
-                if target.kind == wanted.kind {
-                    self.runtime.note_taken_off();
+                if target.kind == desired.kind {
+                    self.runtime.forget_answered();
                 }
                 tracing::info!(%resource, %target, part = ?target.part, "object updated");
             }
             Write::Delete(live) => {
-                writes.delete(wanted, target, &live.metadata, None).await?;
+                writes.delete(desired, target, &live.metadata, None).await?;
                 tracing::info!(%resource, %target, "object deleted");
             }
         }

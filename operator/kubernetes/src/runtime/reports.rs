@@ -30,7 +30,7 @@ pub type OnReport = Arc<dyn Fn(&FailoverReport, bool) + Send + Sync>;
 /// Stores reports in a `ConfigMap`, from a background task.
 pub struct ReportMap {
     name: String,
-    told: OnReport,
+    on_report: OnReport,
     open: Mutex<BTreeSet<String>>,
     pending: Pending,
     filled: Arc<Notify>,
@@ -48,15 +48,15 @@ impl ReportMap {
     /// Reads the stored reports. Returns the store, the latest reports, and the task that writes new ones.
     pub async fn open(
         runtime: Arc<KubernetesRuntime>,
-        told: OnReport,
+        on_report: OnReport,
     ) -> Result<(Self, Recent, impl Future<Output = ()> + Send + 'static), Error> {
-        let name = names::failovers(&runtime.wanted().valid.name);
+        let name = names::failovers(&runtime.desired().valid.name);
         let target = Target {
             kind: "ConfigMap",
             name: name.clone(),
             part: Part::Reports,
         };
-        let data = match runtime.writes().read(&runtime.wanted(), &target).await {
+        let data = match runtime.writes().read(&runtime.desired(), &target).await {
             Ok(found) => found.map(|map| data(&map)).unwrap_or_default(),
             // The status reports the conflict, and reports are queued until the name is free.
             Err(Error::NameTaken { .. } | Error::FormerObject { .. }) => BTreeMap::new(),
@@ -67,7 +67,7 @@ impl ReportMap {
         });
         let store = Self {
             name,
-            told,
+            on_report,
             open: Mutex::default(),
             pending: Pending::default(),
             filled: Arc::new(Notify::new()),
@@ -88,10 +88,10 @@ impl ReportStore for ReportMap {
     fn save(&self, name: &str, report: &FailoverReport) {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         if open.insert(name.into()) {
-            (self.told)(report, false);
+            (self.on_report)(report, false);
         }
         if report.closed {
-            (self.told)(report, true);
+            (self.on_report)(report, true);
         }
         drop(open);
         let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
@@ -99,7 +99,7 @@ impl ReportStore for ReportMap {
         self.filled.notify_one();
     }
 
-    fn place(&self, name: &str) -> String {
+    fn location(&self, name: &str) -> String {
         format!("configmap/{}/{name}", self.name)
     }
 }
@@ -177,15 +177,15 @@ impl Writer {
             data.insert(name, text.into());
         }
         data.extend(dropped.iter().map(|name| (name.as_str(), Value::Null)));
-        let (writes, wanted) = (self.runtime.writes(), self.runtime.wanted());
-        let found = writes.read(&wanted, &self.target).await;
-        let map = writes.noted(&self.target, found)?.ok_or_else(|| {
+        let (writes, desired) = (self.runtime.writes(), self.runtime.desired());
+        let found = writes.read(&desired, &self.target).await;
+        let map = writes.record(&self.target, found)?.ok_or_else(|| {
             let (kind, name) = (self.target.kind, self.target.name.clone());
-            Error::NotYet { kind, name }
+            Error::NotCreated { kind, name }
         })?;
         let change = json!({ "data": data });
         writes
-            .merge(&wanted, &self.target, &map.metadata, change)
+            .merge(&desired, &self.target, &map.metadata, change)
             .await?;
         self.kept = names;
         Ok(())

@@ -11,9 +11,9 @@ use tandem_operator_core::error::chain;
 
 use super::owned::Owned;
 use crate::cache::store::Key;
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::error::Error;
-use crate::names::created_by_us;
+use crate::names::create_params;
 use crate::patch::{Tie, entries, metadata};
 use crate::write::failures::{Part, Target};
 use crate::write::writer::Writes;
@@ -41,44 +41,44 @@ pub(crate) struct SecretValue {
 
 impl SecretValue {
     /// Whether this Secret has been seen, and was not made by the operator.
-    pub(crate) fn is_foreign(&self, name: &str, wanted: &Wanted) -> bool {
-        let check = ownership::check("Secret", &self.meta, wanted);
+    pub(crate) fn is_foreign(&self, name: &str, desired: &Desired) -> bool {
+        let check = ownership::check("Secret", &self.meta, desired);
         self.meta.name.as_deref() == Some(name) && matches!(check, Err(Error::NameTaken { .. }))
     }
 
     /// Reads the Secret if it has changed. Without a `replacement`, nothing is written.
     pub(crate) async fn refresh(
         &mut self,
-        Owned { world, wanted }: Owned<'_>,
+        Owned { world, desired }: Owned<'_>,
         writes: &Writes,
         (name, key): (&str, &str),
         replacement: Option<Replacement>,
     ) -> Result<(), Error> {
-        let version = world.secret_version(&Key::new(wanted.key.namespace.clone(), name));
-        let read_for = Some((key.to_string(), wanted.valid.generation));
+        let version = world.secret_version(&Key::new(desired.key.namespace.clone(), name));
+        let read_for = Some((key.to_string(), desired.valid.generation));
         if version.is_some() && version == self.meta.resource_version && read_for == self.read_for {
             return Ok(());
         }
         self.read_for = None;
-        let api: Api<Secret> = world.api(Some(&wanted.key.namespace));
+        let api: Api<Secret> = world.api(Some(&desired.key.namespace));
         let found = api.get_opt(name).await;
         let found = found.map_err(Error::api("get secret", name))?;
         let secret = match (found, replacement) {
             (Some(secret), None) => secret,
             (Some(secret), Some(replacement)) => {
-                repair(wanted, writes, secret, key, replacement).await?
+                repair(desired, writes, secret, key, replacement).await?
             }
             (None, Some(Replacement { value, annotations })) => {
                 let mut secret = Secret {
-                    metadata: objects::retained_meta(wanted, name),
+                    metadata: objects::retained_meta(desired, name),
                     data: Some([(key.to_string(), ByteString(value.into_bytes()))].into()),
                     ..Secret::default()
                 };
                 let all = secret.metadata.annotations.get_or_insert_default();
                 all.extend(annotations);
-                let created = api.create(&created_by_us(), &secret).await;
+                let created = api.create(&create_params(), &secret).await;
                 let created = created.map_err(Error::api("create secret", name))?;
-                tracing::info!(resource = %wanted.key, secret = name, "secret created");
+                tracing::info!(resource = %desired.key, secret = name, "secret created");
                 created
             }
             (None, None) => {
@@ -107,15 +107,19 @@ pub(crate) fn text(secret: &Secret, key: &str) -> Option<String> {
     (!text.trim().is_empty() && !text.contains('\0')).then_some(text)
 }
 
-/// Returns the patch that gives a Secret the labels, annotations and owner of `desired`. It is `null` if there is
+/// Returns the patch that gives a Secret the labels, annotations and owner of `expected`. It is `null` if there is
 /// nothing to change.
-pub(crate) fn metadata_change(wanted: &Wanted, desired: &ObjectMeta, live: &ObjectMeta) -> Value {
-    let tie = match desired.owner_references {
+pub(crate) fn metadata_change(
+    desired: &Desired,
+    expected: &ObjectMeta,
+    live: &ObjectMeta,
+) -> Value {
+    let tie = match expected.owner_references {
         Some(_) => Tie::Owned,
         None => Tie::Free,
     };
-    let (labels, annotations) = entries(desired, live);
-    let change = metadata(live, &labels, annotations, (&wanted.owner, tie));
+    let (labels, annotations) = entries(expected, live);
+    let change = metadata(live, &labels, annotations, (&desired.owner, tie));
     if change.is_empty() {
         return Value::Null;
     }
@@ -133,13 +137,13 @@ pub(crate) fn target(name: &str) -> Target {
 
 /// Restores the value and the metadata of a Secret that the resource owns.
 async fn repair(
-    wanted: &Wanted,
+    desired: &Desired,
     writes: &Writes,
     mut secret: Secret,
     key: &str,
     replacement: Replacement,
 ) -> Result<Secret, Error> {
-    if ownership::check("Secret", &secret.metadata, wanted).is_err() {
+    if ownership::check("Secret", &secret.metadata, desired).is_err() {
         return Ok(secret);
     }
     let name = secret.metadata.name.clone().unwrap_or_default();
@@ -149,23 +153,23 @@ async fn repair(
         let value = ByteString(value.into_bytes());
         let change = json!({"metadata": {"annotations": annotations}, "data": {key: value}});
         writes
-            .merge(wanted, &target, &secret.metadata, change)
+            .merge(desired, &target, &secret.metadata, change)
             .await?;
         let data = secret.data.get_or_insert_default();
         data.insert(key.into(), value);
         let all = secret.metadata.annotations.get_or_insert_default();
         all.extend(annotations);
     }
-    let desired = objects::retained_meta(wanted, &name);
-    let change = metadata_change(wanted, &desired, &secret.metadata);
+    let expected = objects::retained_meta(desired, &name);
+    let change = metadata_change(desired, &expected, &secret.metadata);
     // The value is usable in any case. The status reports a write that keeps failing.
     if !change.is_null()
         && let Err(error) = writes
-            .merge(wanted, &target, &secret.metadata, change)
+            .merge(desired, &target, &secret.metadata, change)
             .await
     {
         tracing::warn!(secret = name, error = %chain(&error), "failed to update the metadata, retrying");
-        // Without a version, the next round reads the Secret again.
+        // Without a version, the next check reads the Secret again.
         secret.metadata.resource_version = None;
     }
     Ok(secret)

@@ -5,28 +5,28 @@ use std::sync::Arc;
 
 use tandem_api::{GroupName, InstanceName};
 
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::objects;
 use crate::observe::pods::Revision;
 
 /// A specification with the precomputed revisions of its pods.
 #[derive(Debug, Clone)]
 pub(crate) struct Specification {
-    pub(crate) wanted: Arc<Wanted>,
+    pub(crate) desired: Arc<Desired>,
     /// Revision of the pods of each group.
     revisions: Arc<BTreeMap<GroupName, Revision>>,
 }
 
 impl Specification {
-    pub(crate) fn of(wanted: Wanted) -> Self {
+    pub(crate) fn of(desired: Desired) -> Self {
         // An invalid configuration does not make pods outdated.
-        let is_usable = wanted.refused_config.is_none();
-        let revisions = wanted.valid.groups.iter().map(|group| {
-            let parts = objects::revision_parts(&wanted, &group.template);
+        let is_usable = desired.refused_config.is_none();
+        let revisions = desired.valid.groups.iter().map(|group| {
+            let parts = objects::revision_parts(&desired, &group.template);
             let parts = serde_json::to_value(parts).unwrap_or_default();
             let revision = Revision {
                 whole: if is_usable {
-                    objects::revision(&wanted, &group.template)
+                    objects::revision(&desired, &group.template)
                 } else {
                     String::new()
                 },
@@ -41,13 +41,13 @@ impl Specification {
         });
         Self {
             revisions: Arc::new(revisions.collect()),
-            wanted: Arc::new(wanted),
+            desired: Arc::new(desired),
         }
     }
 
     /// Returns the current revision of the pod of an instance.
     pub(crate) fn revision(&self, name: &InstanceName) -> Option<&Revision> {
-        let group = self.wanted.valid.group_of(name)?;
+        let group = self.desired.valid.group_of(name)?;
         self.revisions.get(&group.name)
     }
 }

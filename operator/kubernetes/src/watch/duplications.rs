@@ -15,7 +15,7 @@ use crate::cache::store::Key;
 
 /// One object and the tasks that publish its status and events. Dropping the value aborts them.
 #[derive(Debug)]
-pub struct Watched {
+pub struct WatchedDuplication {
     /// The object with the status of the latest plan, which the API server may not have yet. Only
     /// a plan notifies the receivers.
     pub latest: watch::Sender<Duplication>,
@@ -26,7 +26,7 @@ pub struct Watched {
     pub tasks: JoinSet<()>,
 }
 
-impl Watched {
+impl WatchedDuplication {
     /// Publishes the reason why the object cannot be decoded, if there is one.
     fn report_problem(&self) {
         if let Some(problem) = &self.problem {
@@ -54,7 +54,7 @@ pub struct Duplications(Mutex<Inner>);
 #[derive(Debug, Default)]
 struct Inner {
     /// By namespace and name.
-    objects: BTreeMap<String, BTreeMap<String, Watched>>,
+    objects: BTreeMap<String, BTreeMap<String, WatchedDuplication>>,
     /// Namespaces that have been listed; `None` stands for all.
     listed: Vec<Option<String>>,
 }
@@ -69,7 +69,7 @@ impl Duplications {
         &self,
         object: Duplication,
         problem: Option<String>,
-        start: impl FnOnce(Duplication) -> Watched,
+        start: impl FnOnce(Duplication) -> WatchedDuplication,
     ) {
         let mut inner = self.lock();
         let all = inner

@@ -25,7 +25,8 @@ const BACKOFF_MIN: Duration = Duration::from_millis(250);
 const BACKOFF_MAX: Duration = Duration::from_secs(8);
 /// Errors that are closer together than this form a series.
 const SERIES: Duration = Duration::from_secs(40);
-/// From this error of a series on, the watch starts over with a list. Unlike a resumed watch, a list shows that it works.
+/// Number of errors in a series after which the watch restarts with a list. Unlike a resumed watch, a list proves
+/// that it works.
 const RELIST_AFTER: u32 = 3;
 
 type Item<K> = Result<Event<Decoded<K>>, watcher::Error>;

@@ -127,7 +127,7 @@ fn usable<K: Resource>(client: &Client, kind: &str, event: Event<Decoded<K>>) ->
 type CacheOf<K> = for<'a> fn(&'a World, &'static str) -> Option<&'a Cache<K>>;
 
 /// The watch of one kind, in one namespace or in all.
-struct Watched<K> {
+struct KindWatch<K> {
     world: Arc<World>,
     namespace: Option<String>,
     api: fn(&World, Option<&str>, &'static str) -> Api<Decoded<K>>,
@@ -150,7 +150,7 @@ impl World {
             watching.spawn(self, namespace, Wakes::Plan, |world, _| Some(&world.leases));
             watching.spawn(self, namespace, Wakes::Plan, |world, _| Some(&world.slices));
             for kind in KINDS {
-                let watched = Watched {
+                let watched = KindWatch {
                     world: Arc::clone(self),
                     namespace: namespace.map(str::to_string),
                     api: |world, namespace, kind| dynamic(world, &World::resource(kind), namespace),
@@ -159,7 +159,7 @@ impl World {
                     wakes: if kind == "Service" {
                         Wakes::Both
                     } else {
-                        Wakes::Keeper
+                        Wakes::Repairer
                     },
                     kind,
                     listing: self.listings.add(namespace),
@@ -201,7 +201,7 @@ impl Watching {
             + Sync
             + 'static,
     {
-        let watched = Watched {
+        let watched = KindWatch {
             world: Arc::clone(world),
             namespace: namespace.map(str::to_string),
             api: |world, namespace, _| world.api(namespace),
@@ -214,7 +214,7 @@ impl Watching {
     }
 }
 
-impl<K> Watched<K>
+impl<K> KindWatch<K>
 where
     K: Resource + Cached + Clone + DeserializeOwned + Debug + Send + Sync + 'static,
 {

@@ -52,7 +52,7 @@ pub struct Listener {
     /// Notified of changes to the inputs of a plan: pods, volumes, claims and nodes.
     pub changed: Arc<Notify>,
     /// Notified of changes to objects that may need a repair.
-    pub kept: Arc<Notify>,
+    pub repair_due: Arc<Notify>,
     /// Notified of changes to `secrets`.
     pub password: Arc<Notify>,
     /// Names of the Secrets with the passwords and the certificate.
@@ -64,11 +64,11 @@ pub struct Listener {
 pub(crate) enum Wakes {
     Plan,
     Both,
-    Keeper,
+    Repairer,
 }
 
 /// Limit of concurrent background writes over all resources, so that they do not delay a failover.
-const QUIET_WRITES: usize = 8;
+const BACKGROUND_WRITES: usize = 8;
 /// Limit of pods that are created concurrently. The others wait before they build their manifests.
 const POD_STARTS: usize = 16;
 
@@ -89,7 +89,7 @@ pub struct World {
     /// Progress of the initial lists.
     pub(crate) listings: Listings,
     /// Permits for background writes.
-    pub(crate) quiet_writes: Semaphore,
+    pub(crate) background_writes: Semaphore,
     pub(crate) pod_starts: Semaphore,
     /// Unset until nodes have been listed, which needs a permission that is optional.
     nodes: OnceLock<Store<Node>>,
@@ -118,7 +118,7 @@ impl World {
             duplications: Duplications::default(),
             health: Arc::default(),
             listings: Listings::default(),
-            quiet_writes: Semaphore::new(QUIET_WRITES),
+            background_writes: Semaphore::new(BACKGROUND_WRITES),
             pod_starts: Semaphore::new(POD_STARTS),
             nodes: OnceLock::new(),
             secrets: RwLock::default(),
@@ -180,11 +180,11 @@ impl World {
             .read()
             .unwrap_or_else(PoisonError::into_inner);
         for listener in listeners.get(key).into_iter().flat_map(BTreeMap::values) {
-            if wakes != Wakes::Keeper {
+            if wakes != Wakes::Repairer {
                 listener.changed.notify_one();
             }
             if wakes != Wakes::Plan {
-                listener.kept.notify_one();
+                listener.repair_due.notify_one();
             }
         }
     }
@@ -202,7 +202,7 @@ impl World {
     }
 
     /// Caches the response to a write, to avoid planning from stale data.
-    pub(crate) fn learn(&self, key: &Key, kind: &str, object: DynamicObject) {
+    pub(crate) fn cache_response(&self, key: &Key, kind: &str, object: DynamicObject) {
         fn put<K>(cache: &Cache<K>, key: &Key, object: DynamicObject)
         where
             K: Resource + Cached + DeserializeOwned,
@@ -211,7 +211,7 @@ impl World {
             match serde_json::from_value(value) {
                 Ok(object) => drop(cache.put(key, object)),
                 Err(error) => {
-                    tracing::error!(%error, "failed to parse a response of the API server")
+                    tracing::error!(%error, "failed to parse a response of the API server");
                 }
             }
         }
@@ -228,7 +228,7 @@ impl World {
     }
 
     /// Removes a deleted object from its cache.
-    pub(crate) fn unlearn(&self, key: &Key, kind: &str, meta: &ObjectMeta) {
+    pub(crate) fn evict(&self, key: &Key, kind: &str, meta: &ObjectMeta) {
         match kind {
             "Pod" => self.pods.remove(key, meta),
             "PersistentVolumeClaim" => self.volumes.remove(key, meta),

@@ -59,11 +59,11 @@ const REPORT_AFTER: u32 = 6;
 /// The latest writes of one resource.
 #[derive(Debug, Default)]
 pub struct Failures {
-    latest: BTreeMap<Target, Latest>,
+    latest: BTreeMap<Target, WriteHistory>,
 }
 
 #[derive(Debug)]
-struct Latest {
+struct WriteHistory {
     at: Instant,
     /// Consecutive writes.
     count: u32,
@@ -77,7 +77,7 @@ impl Failures {
     pub fn note(&mut self, target: Target, outcome: Result<(), &Error>, now: Instant) {
         self.latest.retain(|_, latest| now - latest.at < MEMORY);
         let error = outcome.err().map(|error| obstacle(&target, error));
-        let latest = self.latest.entry(target).or_insert(Latest {
+        let latest = self.latest.entry(target).or_insert(WriteHistory {
             at: now,
             count: 0,
             failures: 0,
@@ -104,7 +104,7 @@ impl Failures {
 
     /// Returns the persistent failures.
     pub fn obstacles(&self, now: Instant) -> Vec<Obstacle> {
-        let lasts = |latest: &&Latest| {
+        let lasts = |latest: &&WriteHistory| {
             let kind = latest.error.as_ref().map(|error| error.kind);
             now - latest.at < MEMORY
                 && (latest.failures >= REPORT_AFTER || kind != Some(ObstacleKind::WriteFailed))
@@ -248,9 +248,9 @@ mod tests {
         );
         let budget = target("PodDisruptionBudget", "dm-primary", Part::Whole);
         failures.note(budget.clone(), Err(&Error::NotStored), now);
-        let told = failures.obstacles(now);
-        let [one] = told.as_slice() else {
-            panic!("{told:?}");
+        let reported = failures.obstacles(now);
+        let [one] = reported.as_slice() else {
+            panic!("{reported:?}");
         };
         assert_eq!((one.kind, one.cuts_off), (ObstacleKind::NameTaken, false));
         assert!(

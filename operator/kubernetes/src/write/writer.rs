@@ -12,9 +12,9 @@ use tandem_plan::Obstacle;
 
 use super::failures::{Failures, Part, Target};
 use crate::cache::store::Key;
-use crate::desired::Wanted;
+use crate::desired::Desired;
 use crate::error::Error;
-use crate::names::{FIELD_OWNER, created_by_us};
+use crate::names::{FIELD_OWNER, create_params};
 use crate::ownership;
 use crate::patch::is_merged;
 use crate::watch::world::World;
@@ -49,15 +49,15 @@ impl Writes {
     }
 
     /// Records an outcome and returns it.
-    pub fn noted<T>(&self, target: &Target, outcome: Result<T, Error>) -> Result<T, Error> {
-        let told = outcome.as_ref().map(drop);
-        self.failures().note(target.clone(), told, Instant::now());
+    pub fn record<T>(&self, target: &Target, outcome: Result<T, Error>) -> Result<T, Error> {
+        let result = outcome.as_ref().map(drop);
+        self.failures().note(target.clone(), result, Instant::now());
         outcome
     }
 
-    fn api(&self, wanted: &Wanted, target: &Target) -> Api<DynamicObject> {
+    fn api(&self, desired: &Desired, target: &Target) -> Api<DynamicObject> {
         let kind = World::resource(target.kind);
-        self.world.api_of(&kind, Some(&wanted.key.namespace))
+        self.world.api_of(&kind, Some(&desired.key.namespace))
     }
 
     /// Reads an object from the API server. Returns `None` if it does not exist.
@@ -66,17 +66,18 @@ impl Writes {
     /// Fails if the request fails or the object has another owner.
     pub async fn read(
         &self,
-        wanted: &Wanted,
+        desired: &Desired,
         target: &Target,
     ) -> Result<Option<DynamicObject>, Error> {
         let found = self
-            .api(wanted, target)
+            .api(desired, target)
             .get_opt(&target.name)
             .await
             .map_err(Error::api("get", &target.name))?;
         if let Some(object) = &found {
-            ownership::check(target.kind, &object.metadata, wanted)?;
-            self.world.learn(&wanted.key, target.kind, object.clone());
+            ownership::check(target.kind, &object.metadata, desired)?;
+            self.world
+                .cache_response(&desired.key, target.kind, object.clone());
         }
         Ok(found)
     }
@@ -84,17 +85,17 @@ impl Writes {
     /// Creates an object, unless the resource already owns one of that name.
     pub async fn create(
         &self,
-        wanted: &Wanted,
+        desired: &Desired,
         target: &Target,
         object: Value,
     ) -> Result<(), Error> {
-        let outcome = self.try_create(wanted, target, object).await;
-        self.noted(target, outcome)
+        let outcome = self.try_create(desired, target, object).await;
+        self.record(target, outcome)
     }
 
     async fn try_create(
         &self,
-        wanted: &Wanted,
+        desired: &Desired,
         target: &Target,
         object: Value,
     ) -> Result<(), Error> {
@@ -103,14 +104,14 @@ impl Writes {
                 what: target.kind,
                 source,
             })?;
-        let api = self.api(wanted, target);
-        match api.create(&created_by_us(), &object).await {
+        let api = self.api(desired, target);
+        match api.create(&create_params(), &object).await {
             Ok(object) => {
-                self.world.learn(&wanted.key, target.kind, object);
+                self.world.cache_response(&desired.key, target.kind, object);
                 Ok(())
             }
             Err(kube::Error::Api(status)) if status.is_already_exists() => {
-                self.read(wanted, target).await.map(drop)
+                self.read(desired, target).await.map(drop)
             }
             Err(error) => Err(Error::api("create", &target.name)(error)),
         }
@@ -119,49 +120,49 @@ impl Writes {
     /// Applies a merge patch to the object `live`, but never to a successor with the same name.
     pub async fn merge(
         &self,
-        wanted: &Wanted,
+        desired: &Desired,
         target: &Target,
         live: &ObjectMeta,
         change: Value,
     ) -> Result<(), Error> {
-        let outcome = self.try_merge(wanted, target, live, change).await;
-        self.noted(target, outcome)
+        let outcome = self.try_merge(desired, target, live, change).await;
+        self.record(target, outcome)
     }
 
     async fn try_merge(
         &self,
-        wanted: &Wanted,
+        desired: &Desired,
         target: &Target,
         live: &ObjectMeta,
         mut change: Value,
     ) -> Result<(), Error> {
-        ownership::check(target.kind, live, wanted)?;
+        ownership::check(target.kind, live, desired)?;
         let owners = change["metadata"]["ownerReferences"].as_array();
-        if owners.is_some_and(|all| all.iter().any(|one| one["uid"] == *wanted.owner.uid)) {
-            self.check_resource(wanted).await?;
+        if owners.is_some_and(|all| all.iter().any(|one| one["uid"] == *desired.owner.uid)) {
+            self.check_resource(desired).await?;
         }
         change["metadata"]["uid"] = json!(live.uid);
         let parameters = PatchParams {
             field_manager: Some(FIELD_OWNER.into()),
             ..PatchParams::default()
         };
-        let api = self.api(wanted, target);
+        let api = self.api(desired, target);
         match api
             .patch(&target.name, &parameters, &Patch::Merge(&change))
             .await
         {
             Ok(object) => {
                 let stored = serde_json::to_value(&object).unwrap_or_default();
-                self.world.learn(&wanted.key, target.kind, object);
+                self.world.cache_response(&desired.key, target.kind, object);
                 // The API server normalises quantities, so sizes cannot be compared as text.
                 if target.part != Part::Size && !is_merged(&change, Some(&stored)) {
                     let (kind, name) = (target.kind, target.name.clone());
-                    return Err(Error::ChangedBack { kind, name });
+                    return Err(Error::Reverted { kind, name });
                 }
                 Ok(())
             }
             Err(kube::Error::Api(status)) if status.is_not_found() => {
-                self.world.unlearn(&wanted.key, target.kind, live);
+                self.world.evict(&desired.key, target.kind, live);
                 Ok(())
             }
             Err(error) => Err(Error::api("patch", &target.name)(error)),
@@ -170,14 +171,14 @@ impl Writes {
 
     /// Checks with the API server that the resource exists and is not being deleted. The cache can be behind, and
     /// an object that is adopted during an orphaning delete would be garbage collected.
-    async fn check_resource(&self, wanted: &Wanted) -> Result<(), Error> {
-        let Key { namespace, name } = &wanted.key;
-        let kind = World::resource(wanted.kind);
+    async fn check_resource(&self, desired: &Desired) -> Result<(), Error> {
+        let Key { namespace, name } = &desired.key;
+        let kind = World::resource(desired.kind);
         let api = self.world.api_of(&kind, Some(namespace));
         let found = api.get_metadata_opt(name).await;
         let found = found.map_err(Error::api("get resource", name))?;
         let is_there = found.is_some_and(|found| {
-            found.metadata.uid.as_ref() == Some(&wanted.owner.uid)
+            found.metadata.uid.as_ref() == Some(&desired.owner.uid)
                 && found.metadata.deletion_timestamp.is_none()
         });
         is_there.then_some(()).ok_or(Error::ResourceGone)
@@ -187,23 +188,23 @@ impl Writes {
     /// grace period of a pod.
     pub async fn delete(
         &self,
-        wanted: &Wanted,
+        desired: &Desired,
         target: &Target,
         live: &ObjectMeta,
         grace_seconds: Option<u32>,
     ) -> Result<(), Error> {
-        let outcome = self.try_delete(wanted, target, live, grace_seconds).await;
-        self.noted(target, outcome)
+        let outcome = self.try_delete(desired, target, live, grace_seconds).await;
+        self.record(target, outcome)
     }
 
     async fn try_delete(
         &self,
-        wanted: &Wanted,
+        desired: &Desired,
         target: &Target,
         live: &ObjectMeta,
         grace_seconds: Option<u32>,
     ) -> Result<(), Error> {
-        ownership::check(target.kind, live, wanted)?;
+        ownership::check(target.kind, live, desired)?;
         let parameters = DeleteParams {
             grace_period_seconds: grace_seconds,
             preconditions: Some(Preconditions {
@@ -212,15 +213,15 @@ impl Writes {
             }),
             ..DeleteParams::default()
         };
-        let api = self.api(wanted, target);
+        let api = self.api(desired, target);
         match api.delete(&target.name, &parameters).await {
             Ok(answer) => {
                 match answer.left() {
                     Some(left) if left.metadata.deletion_timestamp.is_some() => {
-                        self.world.learn(&wanted.key, target.kind, left);
+                        self.world.cache_response(&desired.key, target.kind, left);
                     }
                     _ if grace_seconds == Some(0) => {
-                        self.world.unlearn(&wanted.key, target.kind, live);
+                        self.world.evict(&desired.key, target.kind, live);
                     }
                     _ => {}
                 }

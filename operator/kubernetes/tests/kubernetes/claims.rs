@@ -10,8 +10,8 @@ use tandem_operator_core::runtime::Claimed;
 use tandem_plan::Claim;
 use tandem_plan::outcome::ClaimStep;
 
+use super::desired;
 use super::server::Server;
-use super::wanted;
 
 fn claim(epoch: u64, instance: &str) -> Claim {
     Claim {
@@ -34,10 +34,10 @@ async fn try_swap(
     claim: Claim,
 ) -> Result<Claimed, Error> {
     let world = World::new(server.client());
-    let wanted = wanted(&json!({}));
+    let desired = desired(&json!({}));
     let claims = Claims {
         world: &world,
-        wanted: &wanted,
+        desired: &desired,
     };
     let group = GroupName::a();
     let step = ClaimStep {

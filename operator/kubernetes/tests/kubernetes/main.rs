@@ -23,7 +23,7 @@ mod watches;
 
 use tandem_api::DoubleMaster;
 use tandem_api::double_master::ServerIds;
-use tandem_kubernetes::desired::Wanted;
+use tandem_kubernetes::desired::Desired;
 
 /// A resource `dm` in namespace `ns` with this specification.
 fn object(spec: &serde_json::Value) -> DoubleMaster {
@@ -38,6 +38,6 @@ fn object(spec: &serde_json::Value) -> DoubleMaster {
 }
 
 /// Returns the desired state for a specification.
-fn wanted(spec: &serde_json::Value) -> Wanted {
-    Wanted::read(&object(spec), "tandem:operator").unwrap().1
+fn desired(spec: &serde_json::Value) -> Desired {
+    Desired::read(&object(spec), "tandem:operator").unwrap().1
 }

@@ -6,22 +6,22 @@ use expect_test::{expect, expect_file};
 use serde_json::{Value, json};
 use tandem_api::names::SERVICE_SUFFIXES;
 use tandem_api::{DoubleMaster, InstanceName, labels};
-use tandem_kubernetes::desired::Wanted;
+use tandem_kubernetes::desired::Desired;
 use tandem_kubernetes::names;
 use tandem_kubernetes::objects::{self, children, pod, volume};
 use tandem_operator_core::resource::yaml;
 use tandem_plan::outcome::DesiredInstance;
 
-use super::wanted;
+use super::desired;
 
-fn instance(wanted: &Wanted, name: &str) -> DesiredInstance {
-    wanted
+fn instance(desired: &Desired, name: &str) -> DesiredInstance {
+    desired
         .instance(&InstanceName::parse(name).unwrap())
         .unwrap()
 }
 
-fn revision(wanted: &Wanted) -> String {
-    objects::revision(wanted, &wanted.valid.groups[0].template)
+fn revision(desired: &Desired) -> String {
+    objects::revision(desired, &desired.valid.groups[0].template)
 }
 
 fn yaml(value: &impl serde::Serialize) -> String {
@@ -30,14 +30,14 @@ fn yaml(value: &impl serde::Serialize) -> String {
 
 #[test]
 fn the_pod_of_an_empty_specification_is_restricted_and_spread() {
-    let wanted = wanted(&json!({}));
-    let pod = pod(&wanted, &instance(&wanted, "dm-a-0"));
+    let desired = desired(&json!({}));
+    let pod = pod(&desired, &instance(&desired, "dm-a-0"));
     expect_file!["snapshots/pod.yaml"].assert_eq(&yaml(&pod));
 }
 
 #[test]
 fn pod_settings_of_the_specification_reach_the_pod() {
-    let wanted = wanted(&json!({
+    let desired = desired(&json!({
         "image": "tandem:7", "imagePullPolicy": "Never",
         "resources": {"limits": {"memory": "1Gi"}},
         "config": {"maxmemory": "512mb", "databases": "4"},
@@ -47,7 +47,7 @@ fn pod_settings_of_the_specification_reach_the_pod() {
             "podLabels": {"team": "x"}, "nodeSelector": {"disk": "fast"}, "topologySpread": [],
             "tolerations": [{"key": "k", "operator": "Exists"}], "priorityClassName": "high"},
     }));
-    let pod = serde_json::to_value(pod(&wanted, &instance(&wanted, "dm-b-1"))).unwrap();
+    let pod = serde_json::to_value(pod(&desired, &instance(&desired, "dm-b-1"))).unwrap();
     let spec = &pod["spec"];
     let container = &spec["containers"][0];
     assert_eq!(container["image"], "tandem:7");
@@ -87,8 +87,8 @@ fn a_new_resource_has_a_password_and_a_link_secret() {
         let mut object = super::object(&spec);
         let annotation = (labels::SECURED.to_string(), is_secured.to_string());
         object.metadata.annotations = Some([annotation].into());
-        let (_, wanted) = Wanted::read(&object, "tandem:operator").unwrap();
-        let pod = serde_json::to_value(pod(&wanted, &instance(&wanted, "dm-a-0"))).unwrap();
+        let (_, desired) = Desired::read(&object, "tandem:operator").unwrap();
+        let pod = serde_json::to_value(pod(&desired, &instance(&desired, "dm-a-0"))).unwrap();
         let container = &pod["spec"]["containers"][0];
         let from = |variable: &Value| {
             let reference = &variable["valueFrom"]["secretKeyRef"];
@@ -115,8 +115,8 @@ fn a_new_resource_has_a_password_and_a_link_secret() {
 #[test]
 fn default_requests_apply_without_a_request_or_a_limit() {
     let resources = |spec: Value| {
-        let wanted = wanted(&spec);
-        let pod = json!(pod(&wanted, &instance(&wanted, "dm-a-0")));
+        let desired = desired(&spec);
+        let pod = json!(pod(&desired, &instance(&desired, "dm-a-0")));
         pod["spec"]["containers"][0]["resources"].clone()
     };
     assert_eq!(
@@ -134,8 +134,8 @@ fn default_requests_apply_without_a_request_or_a_limit() {
 #[test]
 fn with_tls_a_pod_has_no_port_that_is_not_encrypted() {
     let tls = json!({"secretName": "words", "clientCertificates": "Optional"});
-    let wanted = wanted(&json!({ "tls": tls }));
-    let pod = serde_json::to_value(pod(&wanted, &instance(&wanted, "dm-a-0"))).unwrap();
+    let desired = desired(&json!({ "tls": tls }));
+    let pod = serde_json::to_value(pod(&desired, &instance(&desired, "dm-a-0"))).unwrap();
     let spec = &pod["spec"];
     let arguments = spec["containers"][0]["args"].to_string();
     for setting in [
@@ -155,8 +155,8 @@ fn with_tls_a_pod_has_no_port_that_is_not_encrypted() {
 #[test]
 fn the_secret_with_users_is_the_acl_file_of_new_pods() {
     let pod_with = |auth| {
-        let wanted = wanted(&json!({ "auth": auth }));
-        serde_json::to_value(pod(&wanted, &instance(&wanted, "dm-a-0"))).unwrap()
+        let desired = desired(&json!({ "auth": auth }));
+        serde_json::to_value(pod(&desired, &instance(&desired, "dm-a-0"))).unwrap()
     };
     let (before, pod) = (
         pod_with(json!({})),
@@ -204,7 +204,7 @@ fn an_upgrade_of_the_operator_restarts_nothing() {
     ];
     let mut lines = String::new();
     for (what, spec) in cases {
-        lines += &revision(&wanted(&spec));
+        lines += &revision(&desired(&spec));
         lines += " ";
         lines += what;
         lines += "\n";
@@ -214,7 +214,7 @@ fn an_upgrade_of_the_operator_restarts_nothing() {
 
 #[test]
 fn the_revision_changes_only_with_settings_that_need_a_new_pod() {
-    let plain = revision(&wanted(&json!({})));
+    let plain = revision(&desired(&json!({})));
     for same in [
         json!({"replicasPerMaster": 3}),
         json!({"config": {"maxmemory": "1gb"}}),
@@ -224,7 +224,7 @@ fn the_revision_changes_only_with_settings_that_need_a_new_pod() {
         json!({"services": {"rw": {"type": "LoadBalancer"}}}),
         json!({"imagePullPolicy": "Always"}),
     ] {
-        assert_eq!(revision(&wanted(&same)), plain, "{same}");
+        assert_eq!(revision(&desired(&same)), plain, "{same}");
     }
     for other in [
         json!({"image": "tandem:2"}),
@@ -233,15 +233,15 @@ fn the_revision_changes_only_with_settings_that_need_a_new_pod() {
         json!({"scheduling": {"podLabels": {"a": "b"}}}),
         json!({"tls": {"secretName": "words"}}),
     ] {
-        assert_ne!(revision(&wanted(&other)), plain, "{other}");
+        assert_ne!(revision(&desired(&other)), plain, "{other}");
     }
 }
 
 #[test]
 fn the_other_objects_match_their_snapshot() {
-    let wanted = wanted(&json!({"config": {"maxmemory": "1gb"},
+    let desired = desired(&json!({"config": {"maxmemory": "1gb"},
         "services": {"rw": {"type": "LoadBalancer", "annotations": {"lb": "x"}}}}));
-    let all: Vec<Value> = children::children(&wanted)
+    let all: Vec<Value> = children::children(&desired)
         .into_iter()
         .map(|child| child.value)
         .collect();
@@ -251,7 +251,7 @@ fn the_other_objects_match_their_snapshot() {
 #[test]
 fn without_replicas_one_of_two_primaries_may_be_evicted() {
     let budgets = |replicas: u8| -> Vec<(String, Value)> {
-        children::children(&wanted(&json!({"replicasPerMaster": replicas})))
+        children::children(&desired(&json!({"replicasPerMaster": replicas})))
             .into_iter()
             .filter(|child| child.kind == "PodDisruptionBudget")
             .map(|child| {
@@ -272,7 +272,7 @@ fn without_replicas_one_of_two_primaries_may_be_evicted() {
 
 #[test]
 fn a_volume_identifies_its_data_and_is_retained_by_default() {
-    let retained = wanted(&json!({"storage": {"size": "3Gi", "className": "fast"}}));
+    let retained = desired(&json!({"storage": {"size": "3Gi", "className": "fast"}}));
     let claim = volume(&retained, &instance(&retained, "dm-b-0"), "3Gi".into());
     expect![[r#"
         metadata:
@@ -299,7 +299,7 @@ fn a_volume_identifies_its_data_and_is_retained_by_default() {
           storageClassName: fast
     "#]]
     .assert_eq(&yaml_without_kind(&claim));
-    let deleted = wanted(&json!({"reclaimPolicy": "Delete"}));
+    let deleted = desired(&json!({"reclaimPolicy": "Delete"}));
     let claim = volume(&deleted, &instance(&deleted, "dm-b-0"), "3Gi".into());
     assert_eq!(claim.metadata.owner_references.unwrap().len(), 1);
 }
@@ -352,14 +352,14 @@ fn admitted_names() -> Vec<String> {
 #[test]
 fn the_optional_names_are_those_of_the_objects_that_a_specification_can_drop() {
     let objects = |spec: Value| -> BTreeSet<_> {
-        let all = children::children(&wanted(&spec)).into_iter();
+        let all = children::children(&desired(&spec)).into_iter();
         all.map(|child| (child.kind, child.name().to_string()))
             .collect()
     };
     let required = objects(json!({"pdb": {"enabled": false}, "networkPolicy": {"enabled": false}}));
     let mut all = objects(json!({"pdb": {"allowConsolidation": true}}));
     all.extend(objects(json!({"replicasPerMaster": 2, "backup": {"url": "s3://b"}, "networkPolicy": {"egress": {}}})));
-    let plain = wanted(&json!({}));
+    let plain = desired(&json!({}));
     let for_remotes = children::for_remotes(&plain).into_iter();
     all.extend(for_remotes.map(|child| (child.kind, child.name().to_string())));
     let optional: BTreeSet<_> = all
@@ -378,15 +378,15 @@ fn object_names_of_different_resources_never_collide() {
         let spec = serde_json::from_value(json!({"replicasPerMaster": 2, "auth": {}})).unwrap();
         let mut object = DoubleMaster::new(&resource, spec);
         object.metadata.uid = Some(resource.clone());
-        let (_, wanted) = Wanted::read(&object, "tandem:operator").unwrap();
-        let children = children::children(&wanted).into_iter();
+        let (_, desired) = Desired::read(&object, "tandem:operator").unwrap();
+        let children = children::children(&desired).into_iter();
         let mut names: Vec<_> = children
             .map(|child| (child.kind, child.name().to_string()))
             .collect();
-        names.push(("Secret", wanted.valid.secret_name.clone().unwrap()));
-        for group in &wanted.valid.groups {
-            names.push(("Lease", names::claim(&wanted.valid.name, &group.name)));
-            for instance in wanted.valid.instances(group, None) {
+        names.push(("Secret", desired.valid.secret_name.clone().unwrap()));
+        for group in &desired.valid.groups {
+            names.push(("Lease", names::claim(&desired.valid.name, &group.name)));
+            for instance in desired.valid.instances(group, None) {
                 names.push(("PersistentVolumeClaim", names::volume(&instance)));
                 names.push(("Pod", instance.to_string()));
             }

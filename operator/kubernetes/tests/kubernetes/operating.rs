@@ -7,7 +7,7 @@ use tandem_api::{DoubleMaster, InstanceName, labels};
 use tandem_kubernetes::controller::{
     Candidate, Dispatch, Metrics, Shared, dispatch, manage, watch_duplications,
 };
-use tandem_kubernetes::desired::Wanted;
+use tandem_kubernetes::desired::Desired;
 use tandem_kubernetes::objects::pod;
 use tandem_kubernetes::watch::world::{Scope, World};
 use tandem_operator_core::resource::kinds;
@@ -62,9 +62,9 @@ pub(crate) fn readiness(server: &Server, plural: &str, name: &str) -> String {
 fn pod_of(is_secured: bool) -> Value {
     let mut resource = object(&json!({}));
     resource.metadata.annotations = Some([(labels::SECURED.into(), is_secured.to_string())].into());
-    let (_, wanted) = Wanted::read(&resource, "image").unwrap();
-    let instance = wanted.instance(&InstanceName::parse("dm-a-0").unwrap());
-    json!(pod(&wanted, &instance.unwrap()))
+    let (_, desired) = Desired::read(&resource, "image").unwrap();
+    let instance = desired.instance(&InstanceName::parse("dm-a-0").unwrap());
+    json!(pod(&desired, &instance.unwrap()))
 }
 
 /// Returns the value of the `secured` annotation that the operator gives a resource whose only object is `left`.

@@ -3,39 +3,39 @@
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
 use tandem_api::InstanceName;
-use tandem_kubernetes::desired::Wanted;
+use tandem_kubernetes::desired::Desired;
 use tandem_kubernetes::objects;
 use tandem_kubernetes::objects::children::{Child, children};
 
-use super::wanted;
+use super::desired;
 
-fn pod_and_volume(wanted: &Wanted) -> [Value; 2] {
+fn pod_and_volume(desired: &Desired) -> [Value; 2] {
     let name = InstanceName::parse("dm-a-0").unwrap();
-    let instance = wanted.instance(&name).unwrap();
-    let volume = objects::volume(wanted, &instance, "1Gi".into());
-    [json!(objects::pod(wanted, &instance)), json!(volume)]
+    let instance = desired.instance(&name).unwrap();
+    let volume = objects::volume(desired, &instance, "1Gi".into());
+    [json!(objects::pod(desired, &instance)), json!(volume)]
 }
 
-fn child(wanted: &Wanted, kind: &str, name: &str) -> Child {
-    let mut all = children(wanted).into_iter();
+fn child(desired: &Desired, kind: &str, name: &str) -> Child {
+    let mut all = children(desired).into_iter();
     all.find(|one| (one.kind, one.name()) == (kind, name))
         .unwrap()
 }
 
-fn backup_pod(wanted: &Wanted) -> Value {
-    child(wanted, "CronJob", "dm-backup").value["spec"]["jobTemplate"]["spec"]["template"].clone()
+fn backup_pod(desired: &Desired) -> Value {
+    child(desired, "CronJob", "dm-backup").value["spec"]["jobTemplate"]["spec"]["template"].clone()
 }
 
 fn revision(spec: &Value) -> String {
-    let wanted = wanted(spec);
-    objects::revision(&wanted, &wanted.valid.groups[0].template)
+    let desired = desired(spec);
+    objects::revision(&desired, &desired.valid.groups[0].template)
 }
 
 /// Returns the patch for an object that is stored with this generation.
-fn difference(wanted: &Wanted, child: &Child, stored: &Value, generation: i64) -> Option<Value> {
+fn difference(desired: &Desired, child: &Child, stored: &Value, generation: i64) -> Option<Value> {
     let mut live: DynamicObject = serde_json::from_value(stored.clone()).unwrap();
     live.metadata.generation = Some(generation);
-    child.difference(&live, &wanted.owner)
+    child.difference(&live, &desired.owner)
 }
 
 #[test]
@@ -46,13 +46,16 @@ fn every_object_has_the_common_metadata_and_no_pod_is_replaced_for_it() {
         "backup": {"claimName": "backups"},
         "networkPolicy": {"egress": {}},
     });
-    let wanted = wanted(&spec);
-    let mut all: Vec<Value> = children(&wanted).into_iter().map(|one| one.value).collect();
-    let [pod, volume] = pod_and_volume(&wanted);
+    let desired = desired(&spec);
+    let mut all: Vec<Value> = children(&desired)
+        .into_iter()
+        .map(|one| one.value)
+        .collect();
+    let [pod, volume] = pod_and_volume(&desired);
     assert_eq!(volume["metadata"]["labels"]["snapshots"], "daily");
-    let job = child(&wanted, "CronJob", "dm-backup").value["spec"]["jobTemplate"].clone();
-    let secret = json!({"metadata": objects::retained_meta(&wanted, "dm-auth")});
-    all.extend([pod, volume, job, backup_pod(&wanted), secret]);
+    let job = child(&desired, "CronJob", "dm-backup").value["spec"]["jobTemplate"].clone();
+    let secret = json!({"metadata": objects::retained_meta(&desired, "dm-auth")});
+    all.extend([pod, volume, job, backup_pod(&desired), secret]);
     for meta in all.iter().map(|object| &object["metadata"]) {
         assert_eq!(meta["labels"]["team"], "shop", "{meta}");
         assert_eq!(meta["annotations"]["owner"], "ann", "{meta}");
@@ -62,11 +65,11 @@ fn every_object_has_the_common_metadata_and_no_pod_is_replaced_for_it() {
 
 #[test]
 fn a_label_that_leaves_the_specification_leaves_the_objects() {
-    let before = wanted(&json!({"commonMetadata": {"labels": {"team": "shop"}}}));
+    let before = desired(&json!({"commonMetadata": {"labels": {"team": "shop"}}}));
     let mut live = objects::meta(&before, "dm");
     let labels = live.labels.as_mut().unwrap();
     labels.insert("added-by-admission".into(), "yes".into());
-    let change = objects::missing_meta(&objects::meta(&wanted(&json!({})), "dm"), &live);
+    let change = objects::missing_meta(&objects::meta(&desired(&json!({})), "dm"), &live);
     let removal = json!({"labels": {"team": null}, "annotations": {"tandem.dev/stated": null}});
     assert_eq!(change, Some(json!({"metadata": removal})));
 }
@@ -75,7 +78,7 @@ fn a_label_that_leaves_the_specification_leaves_the_objects() {
 fn volumes_are_never_pruned_whatever_other_options_they_have() {
     let options = "argocd.argoproj.io/sync-options";
     let spec = json!({"commonMetadata": {"annotations": {options: "Validate=false"}}});
-    let [_, volume] = pod_and_volume(&wanted(&spec));
+    let [_, volume] = pod_and_volume(&desired(&spec));
     assert_eq!(
         volume["metadata"]["annotations"][options],
         "Prune=false,Delete=false,Validate=false"
@@ -86,9 +89,9 @@ fn volumes_are_never_pruned_whatever_other_options_they_have() {
 fn the_ids_of_all_pods_can_be_chosen_or_left_to_the_cluster() {
     for ids in [json!({}), json!({"runAsUser": 1000, "fsGroup": 2000})] {
         let spec = json!({"securityContext": ids, "backup": {"claimName": "backups"}});
-        let wanted = wanted(&spec);
-        let [server, _] = pod_and_volume(&wanted);
-        for pod in [server, backup_pod(&wanted)] {
+        let desired = desired(&spec);
+        let [server, _] = pod_and_volume(&desired);
+        for pod in [server, backup_pod(&desired)] {
             let context = &pod["spec"]["securityContext"];
             assert_eq!(context["runAsNonRoot"], true);
             for id in ["runAsUser", "runAsGroup", "fsGroup"] {
@@ -102,7 +105,7 @@ fn the_ids_of_all_pods_can_be_chosen_or_left_to_the_cluster() {
 #[test]
 fn backup_pods_have_their_own_settings() {
     let resources = json!({"limits": {"cpu": "2", "memory": "1Gi"}});
-    let pod = backup_pod(&wanted(&json!({
+    let pod = backup_pod(&desired(&json!({
         "scheduling": {"imagePullSecrets": [{"name": "registry"}], "nodeSelector": {"pool": "data"}},
         "backup": {
             "url": "s3://b", "resources": resources, "serviceAccountName": "uploader",
@@ -125,7 +128,7 @@ fn backups_have_a_cpu_limit_if_the_servers_have_one() {
         ("50m", "50m", "50m"),
     ] {
         let spec = json!({"resources": {"limits": {"cpu": servers}}, "backup": {"url": "s3://b"}});
-        let pod = backup_pod(&wanted(&spec));
+        let pod = backup_pod(&desired(&spec));
         let resources = &pod["spec"]["containers"][0]["resources"];
         assert_eq!(resources["requests"]["cpu"], request);
         assert_eq!(resources["limits"]["cpu"], limit);
@@ -134,43 +137,49 @@ fn backups_have_a_cpu_limit_if_the_servers_have_one() {
 
 #[test]
 fn admission_may_rewrite_the_cron_job_but_a_later_edit_is_reverted() {
-    let wanted = wanted(&json!({"backup": {"url": "s3://b"}}));
-    let schedule = child(&wanted, "CronJob", "dm-backup");
+    let desired = desired(&json!({"backup": {"url": "s3://b"}}));
+    let schedule = child(&desired, "CronJob", "dm-backup");
     let mut stored = schedule.value.clone();
     let pod = &mut stored["spec"]["jobTemplate"]["spec"]["template"]["spec"];
     pod["containers"][0]["image"] = json!("mirror.example/tandem:operator");
     pod["tolerations"] = json!([{"key": "added"}]);
-    assert_eq!(difference(&wanted, &schedule, &stored, 1), None);
+    assert_eq!(difference(&desired, &schedule, &stored, 1), None);
 
-    let revert = difference(&wanted, &schedule, &stored, 2).unwrap();
+    let revert = difference(&desired, &schedule, &stored, 2).unwrap();
     assert!(revert["spec"]["jobTemplate"].is_object(), "{revert}");
     // Admission undoes the whole patch, so the generation stays.
     let written = "/metadata/annotations/tandem.dev~1written";
     *stored.pointer_mut(written).unwrap() = revert.pointer(written).unwrap().clone();
-    let correction = difference(&wanted, &schedule, &stored, 2).unwrap();
+    let correction = difference(&desired, &schedule, &stored, 2).unwrap();
     assert!(correction["spec"].is_null(), "{correction}");
     *stored.pointer_mut(written).unwrap() = correction.pointer(written).unwrap().clone();
-    assert_eq!(difference(&wanted, &schedule, &stored, 2), None);
+    assert_eq!(difference(&desired, &schedule, &stored, 2), None);
 }
 
 #[test]
 fn a_setting_that_leaves_the_specification_leaves_the_cron_job() {
     let backup = json!({"url": "s3://b", "scheduling": {"nodeSelector": {"pool": "batch"}}});
-    let stored = child(&wanted(&json!({"backup": backup})), "CronJob", "dm-backup").value;
-    let wanted = wanted(&json!({"backup": {"url": "s3://b"}}));
-    let change = difference(&wanted, &child(&wanted, "CronJob", "dm-backup"), &stored, 1).unwrap();
+    let stored = child(&desired(&json!({"backup": backup})), "CronJob", "dm-backup").value;
+    let desired = desired(&json!({"backup": {"url": "s3://b"}}));
+    let change = difference(
+        &desired,
+        &child(&desired, "CronJob", "dm-backup"),
+        &stored,
+        1,
+    )
+    .unwrap();
     let pod = &change["spec"]["jobTemplate"]["spec"]["template"]["spec"];
     assert_eq!(pod, &json!({"nodeSelector": {"pool": null}}));
 }
 
 #[test]
 fn admission_may_add_to_policies_and_services_but_not_weaken_a_budget() {
-    let wanted = wanted(&json!({}));
+    let desired = desired(&json!({}));
     let is_kept = |kind: &str, name: &str, admit: fn(&mut Value)| {
-        let child = child(&wanted, kind, name);
+        let child = child(&desired, kind, name);
         let mut stored = child.value.clone();
         admit(&mut stored["spec"]);
-        difference(&wanted, &child, &stored, 1).is_none()
+        difference(&desired, &child, &stored, 1).is_none()
     };
     assert!(is_kept("NetworkPolicy", "dm", |spec| {
         let rules = spec["ingress"].as_array_mut().unwrap();
@@ -191,9 +200,9 @@ fn admission_may_add_to_policies_and_services_but_not_weaken_a_budget() {
 fn egress_rules_cover_replication_dns_other_clusters_and_the_store() {
     let spec =
         json!({"networkPolicy": {"egress": {"backupPorts": [9000]}}, "backup": {"url": "s3://b"}});
-    let wanted = wanted(&spec);
+    let desired = desired(&spec);
     let ports = |name: &str, rule: usize| {
-        let policy = child(&wanted, "NetworkPolicy", name).value;
+        let policy = child(&desired, "NetworkPolicy", name).value;
         let ports = policy["spec"]["egress"][rule]["ports"].as_array().unwrap();
         ports
             .iter()
@@ -204,20 +213,20 @@ fn egress_rules_cover_replication_dns_other_clusters_and_the_store() {
     assert_eq!(ports("dm", 1), [53, 5353, 53, 5353, 9379]);
     assert_eq!(ports("dm.backup", 0), [6379, 5379]);
     assert_eq!(ports("dm.backup", 1), [53, 5353, 53, 5353, 9000]);
-    let policy = child(&wanted, "NetworkPolicy", "dm.backup").value;
+    let policy = child(&desired, "NetworkPolicy", "dm.backup").value;
     let selected = &policy["spec"]["podSelector"]["matchLabels"];
-    assert_eq!(selected, &backup_pod(&wanted)["metadata"]["labels"]);
+    assert_eq!(selected, &backup_pod(&desired)["metadata"]["labels"]);
 }
 
 #[test]
 fn with_consolidation_any_one_pod_can_be_evicted() {
     let spec = json!({"replicasPerMaster": 2, "pdb": {"allowConsolidation": true}});
-    let wanted = wanted(&spec);
-    let mut budgets = children(&wanted);
+    let desired = desired(&spec);
+    let mut budgets = children(&desired);
     budgets.retain(|one| one.kind == "PodDisruptionBudget");
     assert_eq!(budgets.len(), 1);
     assert_eq!(budgets[0].value["spec"]["minAvailable"], 5);
-    let [pod, _] = pod_and_volume(&wanted);
+    let [pod, _] = pod_and_volume(&desired);
     let annotations = &pod["metadata"]["annotations"];
     assert_eq!(
         annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"],

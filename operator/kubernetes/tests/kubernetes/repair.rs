@@ -7,9 +7,9 @@ use futures::FutureExt as _;
 use serde_json::{Value, json};
 use tandem_api::{GroupName, InstanceName, ServiceName};
 use tandem_kubernetes::cache::store::Key;
-use tandem_kubernetes::desired::Wanted;
+use tandem_kubernetes::desired::Desired;
 use tandem_kubernetes::runtime::backend::KubernetesRuntime;
-use tandem_kubernetes::runtime::repair::Keeper;
+use tandem_kubernetes::runtime::repair::Repairer;
 use tandem_kubernetes::watch::tasks::Watching;
 use tandem_kubernetes::watch::world::{Listener, Scope, World};
 use tandem_operator_core::runtime::{Arrangement, Runtime as _, RwPorts};
@@ -19,28 +19,28 @@ use tandem_plan::outcome::GroupPlan;
 use tandem_plan::state::State;
 use tokio::task::JoinHandle;
 
+use super::desired;
 use super::server::Server;
-use super::wanted;
 
 /// The runtime and the repair task of one resource, connected to an in-memory API server.
-struct Kept {
+struct Fixture {
     runtime: Arc<KubernetesRuntime>,
-    keeper: JoinHandle<()>,
+    repairer: JoinHandle<()>,
     _watching: Watching,
 }
 
-impl Drop for Kept {
+impl Drop for Fixture {
     fn drop(&mut self) {
-        self.keeper.abort();
+        self.repairer.abort();
     }
 }
 
-impl Kept {
-    async fn on(server: &Server, wanted: Wanted) -> Self {
+impl Fixture {
+    async fn on(server: &Server, desired: Desired) -> Self {
         server.put(
             "doublemasters",
             "dm",
-            json!({"metadata": {"uid": wanted.owner.uid}}),
+            json!({"metadata": {"uid": desired.owner.uid}}),
         );
         let world = World::new(server.client());
         let namespaces = vec!["ns".into()];
@@ -48,18 +48,18 @@ impl Kept {
         world.listed("ns").await;
         let listener = Listener {
             changed: Arc::default(),
-            kept: Arc::default(),
+            repair_due: Arc::default(),
             password: Arc::default(),
             secrets: Vec::new(),
         };
         world.listen(&Key::new("ns", "dm"), "DoubleMaster", listener.clone());
-        let (changed, kept) = (listener.changed, listener.kept);
-        let runtime = KubernetesRuntime::new(world, wanted, changed, Arc::clone(&kept));
+        let (changed, repair_due) = (listener.changed, listener.repair_due);
+        let runtime = KubernetesRuntime::new(world, desired, changed, Arc::clone(&repair_due));
         let runtime = Arc::new(runtime);
         let (announcer, _) = Announcer::channel();
-        let keeper = Keeper::new(Arc::clone(&runtime), announcer, kept);
+        let repairer = Repairer::new(Arc::clone(&runtime), announcer, repair_due);
         Self {
-            keeper: tokio::spawn(keeper.run()),
+            repairer: tokio::spawn(repairer.run()),
             runtime,
             _watching: watching,
         }
@@ -72,11 +72,11 @@ impl Kept {
             let service = ServiceName::parse(&format!("dm-{suffix}")).unwrap();
             (service, vec![primary.clone()])
         });
-        let nobody = (ServiceName::parse("dm-b").unwrap(), Vec::new());
-        let services = services.into_iter().chain([nobody]).collect();
+        let no_target = (ServiceName::parse("dm-b").unwrap(), Vec::new());
+        let services = services.into_iter().chain([no_target]).collect();
         let group = GroupPlan {
             group: GroupName::a(),
-            server_id: self.runtime.wanted().valid.groups[0].server_id,
+            server_id: self.runtime.desired().valid.groups[0].server_id,
             state: State::Serving { primary, epoch: 1 },
             claim: None,
             failover: None,
@@ -110,12 +110,12 @@ impl Kept {
     }
 
     async fn start(&self, instance: &str) -> Result<(), String> {
-        let instance = self.runtime.wanted().instance(&name(instance)).unwrap();
+        let instance = self.runtime.desired().instance(&name(instance)).unwrap();
         let started = self.runtime.start(&instance).await;
         started.map_err(|error| error.to_string())
     }
 
-    fn told(&self, kind: ObstacleKind) -> Vec<String> {
+    fn problems(&self, kind: ObstacleKind) -> Vec<String> {
         let obstacles = self.runtime.obstacles().into_iter();
         let of_kind = obstacles.filter(|obstacle| obstacle.kind == kind);
         of_kind.map(|obstacle| obstacle.message).collect()
@@ -141,14 +141,14 @@ const CHILDREN: [(&str, &str); 11] = [
 ];
 
 /// Returns a resource with one pod and all its objects.
-async fn settled(server: &Server) -> Kept {
-    let kept = Kept::on(
+async fn settled(server: &Server) -> Fixture {
+    let fixture = Fixture::on(
         server,
-        wanted(&json!({"services": {"rw": {"annotations": {"lb": "x"}}}})),
+        desired(&json!({"services": {"rw": {"annotations": {"lb": "x"}}}})),
     )
     .await;
-    kept.start("dm-a-0").await.unwrap();
-    kept.round().await;
+    fixture.start("dm-a-0").await.unwrap();
+    fixture.round().await;
     let is_pointed = |server: &Server| {
         let all = CHILDREN
             .iter()
@@ -162,9 +162,10 @@ async fn settled(server: &Server) -> Kept {
             role.is_some_and(|it| it["metadata"]["labels"]["tandem.dev/role"] == "primary");
         all && pointed("dm-rw") && pointed("dm-a") && has_role
     };
-    kept.wait(server, "all objects are up to date", is_pointed)
+    fixture
+        .wait(server, "all objects are up to date", is_pointed)
         .await;
-    kept
+    fixture
 }
 
 /// Returns a patch for each way to remove or replace one field of an object.
@@ -201,7 +202,7 @@ fn disturbances(object: &Value) -> Vec<Value> {
 #[tokio::test]
 async fn every_change_to_an_owned_object_is_reverted() {
     let server = Server::new();
-    let kept = settled(&server).await;
+    let fixture = settled(&server).await;
     for (plural, name) in CHILDREN {
         let before = server.get(plural, name).unwrap();
         let mut changes = disturbances(&before);
@@ -216,7 +217,7 @@ async fn every_change_to_an_owned_object_is_reverted() {
             server.change(plural, name, &change);
             let what = format!("{plural}/{name} after {change}");
             let is_back = |server: &Server| server.get(plural, name).as_ref() == Some(&before);
-            kept.wait(&server, &what, is_back).await;
+            fixture.wait(&server, &what, is_back).await;
         }
     }
 }
@@ -224,7 +225,7 @@ async fn every_change_to_an_owned_object_is_reverted() {
 #[tokio::test]
 async fn a_deleted_object_is_recreated() {
     let server = Server::new();
-    let kept = settled(&server).await;
+    let fixture = settled(&server).await;
     for (plural, name) in CHILDREN.into_iter().filter(|(plural, _)| *plural != "pods") {
         server.delete(plural, name);
         let is_back = |server: &Server| {
@@ -233,13 +234,14 @@ async fn a_deleted_object_is_recreated() {
                 name != "dm-rw" || back["spec"]["selector"]["tandem.dev/pod"] == "dm-a-0"
             })
         };
-        kept.wait(&server, &format!("{plural}/{name} is back"), is_back)
+        fixture
+            .wait(&server, &format!("{plural}/{name} is back"), is_back)
             .await;
     }
 }
 
 /// Returns objects of an unrelated application that is also called `dm`.
-fn strangers() -> Vec<(&'static str, &'static str, Value)> {
+fn foreign_objects() -> Vec<(&'static str, &'static str, Value)> {
     let owner = json!([{"apiVersion": "apps/v1", "kind": "Deployment", "name": "dm", "uid": "w",
         "controller": true}]);
     vec![
@@ -276,46 +278,47 @@ fn strangers() -> Vec<(&'static str, &'static str, Value)> {
 #[tokio::test]
 async fn foreign_objects_are_reported_and_never_touched() {
     let server = Server::new();
-    for (plural, name, object) in strangers() {
+    for (plural, name, object) in foreign_objects() {
         server.put(plural, name, object);
     }
-    let stand = |server: &Server| -> Vec<Option<Value>> {
-        let all = strangers().into_iter();
+    let current = |server: &Server| -> Vec<Option<Value>> {
+        let all = foreign_objects().into_iter();
         all.map(|(plural, name, _)| server.get(plural, name))
             .collect()
     };
-    let before = stand(&server);
-    let kept = Kept::on(&server, wanted(&json!({}))).await;
+    let before = current(&server);
+    let fixture = Fixture::on(&server, desired(&json!({}))).await;
     // Everything else works: the pod is created, and `-rw` selects it.
-    kept.start("dm-a-0").await.unwrap();
+    fixture.start("dm-a-0").await.unwrap();
     let leads = |server: &Server| {
         let rw = server.get("services", "dm-rw");
         rw.is_some_and(|rw| rw["spec"]["selector"]["tandem.dev/pod"] == "dm-a-0")
-            && kept.told(ObstacleKind::NameTaken).len() >= 5
+            && fixture.problems(ObstacleKind::NameTaken).len() >= 5
     };
-    kept.wait(&server, "-rw selects the pod", leads).await;
-    let told = kept.told(ObstacleKind::NameTaken).join("\n");
-    for wanted in [
+    fixture.wait(&server, "-rw selects the pod", leads).await;
+    let reported = fixture.problems(ObstacleKind::NameTaken).join("\n");
+    for desired in [
         "Service `dm` was not made by the operator, and is left alone. Delete or rename it",
         "Service `dm-a` belongs to Deployment dm",
         "ServiceAccount `dm` was",
         "PodDisruptionBudget `dm-primary` was",
         "NetworkPolicy `dm` was",
     ] {
-        assert!(told.contains(wanted), "no {wanted} in {told}");
+        assert!(reported.contains(desired), "no {desired} in {reported}");
     }
-    assert_eq!(stand(&server), before);
+    assert_eq!(current(&server), before);
 
     server.delete("services", "dm-a");
     let is_ours = |server: &Server| {
         let service = server.get("services", "dm-a");
         service.is_some_and(|it| it["spec"]["selector"]["tandem.dev/pod"] == "dm-a-0")
     };
-    kept.wait(&server, "the operator uses the freed name", is_ours)
+    fixture
+        .wait(&server, "the operator uses the freed name", is_ours)
         .await;
     assert!(
-        !kept
-            .told(ObstacleKind::NameTaken)
+        !fixture
+            .problems(ObstacleKind::NameTaken)
             .join(" ")
             .contains("`dm-a`")
     );
@@ -335,19 +338,19 @@ async fn a_pod_is_not_created_with_foreign_objects() {
             json!({"metadata": {}, "data": {"theirs": "1"}}),
         );
         let before = server.get(plural, name);
-        let kept = Kept::on(&server, wanted(&json!({}))).await;
-        let refused = kept.start("dm-a-0").await.unwrap_err();
+        let fixture = Fixture::on(&server, desired(&json!({}))).await;
+        let refused = fixture.start("dm-a-0").await.unwrap_err();
         assert!(
             refused.contains("was not made by the operator"),
             "{refused}"
         );
-        assert_eq!(kept.told(ObstacleKind::NameTaken).len(), 1);
+        assert_eq!(fixture.problems(ObstacleKind::NameTaken).len(), 1);
         assert_eq!(server.get(plural, name), before);
         let pods = server.names("pods");
         assert!(plural == "pods" || pods.is_empty(), "{plural}: {pods:?}");
         server.delete(plural, name);
-        kept.start("dm-a-0").await.unwrap();
-        assert!(kept.told(ObstacleKind::NameTaken).is_empty());
+        fixture.start("dm-a-0").await.unwrap();
+        assert!(fixture.problems(ObstacleKind::NameTaken).is_empty());
         assert_eq!(server.names("pods"), ["dm-a-0"]);
     }
 }
@@ -355,20 +358,20 @@ async fn a_pod_is_not_created_with_foreign_objects() {
 #[tokio::test]
 async fn a_pod_without_its_labels_does_not_count_as_deleted() {
     let server = Server::new();
-    let kept = settled(&server).await;
+    let fixture = settled(&server).await;
     let before = server.get("pods", "dm-a-0").unwrap();
     server.change("pods", "dm-a-0", &json!({"metadata": {"labels": null}}));
     let is_back = |server: &Server| {
-        assert!(kept.runtime.instance(&name("dm-a-0")).is_some());
+        assert!(fixture.runtime.instance(&name("dm-a-0")).is_some());
         server.get("pods", "dm-a-0").as_ref() == Some(&before)
     };
-    kept.wait(&server, "its labels are back", is_back).await;
+    fixture.wait(&server, "its labels are back", is_back).await;
 }
 
 #[tokio::test]
 async fn a_service_that_cannot_be_written_is_reported_and_blocks_no_other() {
     let server = Server::new();
-    let kept = settled(&server).await;
+    let fixture = settled(&server).await;
     server.refuse(|call| (call.verb == "PATCH" && call.name == "dm-rw").then_some(500));
     server.change(
         "services",
@@ -382,29 +385,31 @@ async fn a_service_that_cannot_be_written_is_reported_and_blocks_no_other() {
     );
     let is_reported = |server: &Server| {
         let other = server.get("services", "dm-a").unwrap();
-        other["spec"]["selector"]["mine"].is_null() && !kept.runtime.obstacles().is_empty()
+        other["spec"]["selector"]["mine"].is_null() && !fixture.runtime.obstacles().is_empty()
     };
-    kept.wait(&server, "the other service is repaired", is_reported)
+    fixture
+        .wait(&server, "the other service is repaired", is_reported)
         .await;
-    let [told] = &kept.runtime.obstacles()[..] else {
-        panic!("{:?}", kept.runtime.obstacles());
+    let [reported] = &fixture.runtime.obstacles()[..] else {
+        panic!("{:?}", fixture.runtime.obstacles());
     };
     assert_eq!(
-        (told.kind, told.cuts_off),
+        (reported.kind, reported.cuts_off),
         (ObstacleKind::WriteFailed, true)
     );
     assert!(
-        told.message
+        reported
+            .message
             .starts_with("Service dm-rw could not be updated"),
         "{}",
-        told.message
+        reported.message
     );
     server.refuse(|_| None);
-    let is_mended = |server: &Server| {
+    let is_repaired = |server: &Server| {
         let service = server.get("services", "dm-rw").unwrap();
-        service["spec"]["selector"]["mine"].is_null() && kept.runtime.obstacles().is_empty()
+        service["spec"]["selector"]["mine"].is_null() && fixture.runtime.obstacles().is_empty()
     };
-    kept.wait(&server, "-rw is repaired", is_mended).await;
+    fixture.wait(&server, "-rw is repaired", is_repaired).await;
 }
 
 #[tokio::test]
@@ -426,43 +431,44 @@ async fn a_forbidden_namespace_does_not_block_the_others() {
 #[tokio::test]
 async fn an_invalid_configuration_creates_no_pods_and_keeps_the_running_ones() {
     let server = Server::new();
-    let kept = Kept::on(&server, wanted(&json!({"config": {"maxmemry": "1gb"}}))).await;
-    let refused = kept.start("dm-a-0").await.unwrap_err();
+    let fixture = Fixture::on(&server, desired(&json!({"config": {"maxmemry": "1gb"}}))).await;
+    let refused = fixture.start("dm-a-0").await.unwrap_err();
     assert!(refused.contains("spec.config"), "{refused}");
-    let told = kept.told(ObstacleKind::ConfigRefused).join(" ");
-    assert!(told.contains("did you mean `maxmemory`?"), "{told}");
+    let reported = fixture.problems(ObstacleKind::ConfigRefused).join(" ");
+    assert!(reported.contains("did you mean `maxmemory`?"), "{reported}");
 
     let server = Server::new();
-    let kept = settled(&server).await;
+    let fixture = settled(&server).await;
     let config = server.get("configmaps", "dm-config");
-    kept.runtime.want(wanted(
+    fixture.runtime.set_desired(desired(
         &json!({"config": {"maxmemry": "1gb", "databases": "4"}}),
     ));
-    kept.round().await;
-    let seen = kept.runtime.instance(&name("dm-a-0")).unwrap();
+    fixture.round().await;
+    let seen = fixture.runtime.instance(&name("dm-a-0")).unwrap();
     assert_eq!((seen.placement.outdated, seen.settings), (None, None));
     server.delete("pods", "dm-a-0");
-    let is_gone = |_: &Server| kept.runtime.instance(&name("dm-a-0")).is_none();
-    kept.wait(&server, "the pod is gone", is_gone).await;
-    kept.start("dm-a-0").await.unwrap();
+    let is_gone = |_: &Server| fixture.runtime.instance(&name("dm-a-0")).is_none();
+    fixture.wait(&server, "the pod is gone", is_gone).await;
+    fixture.start("dm-a-0").await.unwrap();
     assert_eq!(server.get("configmaps", "dm-config"), config);
 }
 
 #[tokio::test]
 async fn a_typo_in_a_sidecar_is_reported_and_the_resource_stays_managed() {
     let server = Server::new();
-    let kept = settled(&server).await;
-    kept.runtime.want(wanted(
+    let fixture = settled(&server).await;
+    fixture.runtime.set_desired(desired(
         &json!({"extras": {"sidecars": [{"name": "agent", "imag": "x"}]}}),
     ));
-    kept.round().await;
-    let told = kept.told(ObstacleKind::ConfigRefused).join(" ");
+    fixture.round().await;
+    let reported = fixture.problems(ObstacleKind::ConfigRefused).join(" ");
     assert!(
-        told.contains("spec.extras.sidecars[agent]: unknown field `imag`"),
-        "{told}"
+        reported.contains("spec.extras.sidecars[agent]: unknown field `imag`"),
+        "{reported}"
     );
     assert_eq!(
-        kept.runtime
+        fixture
+            .runtime
             .instance(&name("dm-a-0"))
             .unwrap()
             .placement
@@ -474,13 +480,13 @@ async fn a_typo_in_a_sidecar_is_reported_and_the_resource_stays_managed() {
 #[tokio::test]
 async fn nothing_is_adopted_for_a_resource_that_is_being_deleted() {
     let server = Server::new();
-    let kept = settled(&server).await;
+    let fixture = settled(&server).await;
     let deleted = json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}});
     server.change("doublemasters", "dm", &deleted);
     let orphaned = json!({"metadata": {"ownerReferences": null}});
     server.change("services", "dm-ro", &orphaned);
-    let has_tried = |_: &Server| !kept.told(ObstacleKind::WriteFailed).is_empty();
-    kept.wait(&server, "it has tried", has_tried).await;
+    let has_tried = |_: &Server| !fixture.problems(ObstacleKind::WriteFailed).is_empty();
+    fixture.wait(&server, "it has tried", has_tried).await;
     let service = server.get("services", "dm-ro").unwrap();
     assert_eq!(service["metadata"]["ownerReferences"], Value::Null);
 }
@@ -488,11 +494,12 @@ async fn nothing_is_adopted_for_a_resource_that_is_being_deleted() {
 #[tokio::test]
 async fn a_pod_is_not_replaced_if_the_new_secret_is_missing() {
     let server = Server::new();
-    let kept = settled(&server).await;
-    kept.runtime
-        .want(wanted(&json!({"auth": {"secretName": "late"}})));
-    let instance = kept.runtime.wanted().instance(&name("dm-a-0")).unwrap();
-    let refused = kept.runtime.replace(&instance).await.unwrap_err();
+    let fixture = settled(&server).await;
+    fixture
+        .runtime
+        .set_desired(desired(&json!({"auth": {"secretName": "late"}})));
+    let instance = fixture.runtime.desired().instance(&name("dm-a-0")).unwrap();
+    let refused = fixture.runtime.replace(&instance).await.unwrap_err();
     assert!(refused.to_string().contains("`late`"), "{refused}");
     assert!(server.get("pods", "dm-a-0").is_some());
 }
@@ -500,13 +507,13 @@ async fn a_pod_is_not_replaced_if_the_new_secret_is_missing() {
 #[tokio::test]
 async fn a_pod_is_not_replaced_if_the_dry_run_fails() {
     let server = Server::new();
-    let kept = settled(&server).await;
-    let instance = kept.runtime.wanted().instance(&name("dm-a-0")).unwrap();
+    let fixture = settled(&server).await;
+    let instance = fixture.runtime.desired().instance(&name("dm-a-0")).unwrap();
     server.refuse(|call| (call.verb == "POST" && call.plural == "pods").then_some(422));
-    kept.runtime.replace(&instance).await.unwrap_err();
+    fixture.runtime.replace(&instance).await.unwrap_err();
     assert!(server.get("pods", "dm-a-0").is_some());
 
     server.refuse(|_| None);
-    kept.runtime.replace(&instance).await.unwrap();
+    fixture.runtime.replace(&instance).await.unwrap();
     assert!(server.get("pods", "dm-a-0").is_none());
 }

@@ -11,14 +11,14 @@ use tandem_operator_core::journal::{Journal, Services};
 use tandem_operator_core::view::Announcer;
 use tandem_plan::failover_start::FailoverStart;
 
+use super::desired;
 use super::server::Server;
-use super::wanted;
 
 /// Opens the journal, as an operator does when it begins to manage the resource.
 async fn journal(server: &Server) -> Arc<Journal> {
-    let (world, wanted) = (World::new(server.client()), wanted(&json!({})));
-    let name = wanted.valid.name.clone();
-    let runtime = KubernetesRuntime::new(world, wanted, Arc::default(), Arc::default());
+    let (world, desired) = (World::new(server.client()), desired(&json!({})));
+    let name = desired.valid.name.clone();
+    let runtime = KubernetesRuntime::new(world, desired, Arc::default(), Arc::default());
     let opened = ReportMap::open(Arc::new(runtime), Arc::new(|_, _| ())).await;
     let (store, recent, writing) = opened.unwrap();
     tokio::spawn(writing);
@@ -44,7 +44,7 @@ fn epochs(journal: &Journal) -> [Option<u64>; 2] {
 #[tokio::test]
 async fn no_number_of_switchovers_hides_the_last_failure() {
     let server = Server::new();
-    let owner = json!({labels::OWNER: wanted(&json!({})).owner.uid});
+    let owner = json!({labels::OWNER: desired(&json!({})).owner.uid});
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"annotations": owner}});
     server.put("configmaps", "dm-failovers", map);
     let first = journal(&server).await;

@@ -321,9 +321,9 @@ fn failure(code: u16, reason: &str) -> Value {
 fn is_selected(call: &Call<'_>, selector: &str, path: &Path, object: &Value) -> bool {
     let is_there = (call.namespace.is_empty() || call.namespace == path.0) && call.plural == path.1;
     let labels = &object["metadata"]["labels"];
-    let mut wanted = selector.split(',').filter(|one| !one.is_empty());
+    let mut desired = selector.split(',').filter(|one| !one.is_empty());
     is_there
-        && wanted.all(|one| match one.split_once('=') {
+        && desired.all(|one| match one.split_once('=') {
             Some((key, value)) => labels[key] == value,
             None => !labels[one].is_null(),
         })

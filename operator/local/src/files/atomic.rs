@@ -9,8 +9,8 @@ use crate::error::Error;
 /// Replaces the contents of `path`. A reader sees either the old or the new contents. With [`Durable::Yes`], the new
 /// contents survive a power loss once this returns.
 pub fn write_atomically(path: &Path, bytes: &[u8], durable: Durable) -> Result<(), Error> {
-    let beside = path.with_extension(format!("tmp{}", std::process::id()));
-    let written = File::create(&beside).and_then(|mut file| {
+    let temporary = path.with_extension(format!("tmp{}", std::process::id()));
+    let written = File::create(&temporary).and_then(|mut file| {
         file.write_all(bytes)?;
         if durable == Durable::Yes {
             file.sync_all()
@@ -18,8 +18,8 @@ pub fn write_atomically(path: &Path, bytes: &[u8], durable: Durable) -> Result<(
             Ok(())
         }
     });
-    written.map_err(Error::write(&beside))?;
-    fs::rename(&beside, path).map_err(Error::write(path))?;
+    written.map_err(Error::write(&temporary))?;
+    fs::rename(&temporary, path).map_err(Error::write(path))?;
     if durable == Durable::Yes
         && let Some(directory) = path.parent()
     {

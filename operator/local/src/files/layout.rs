@@ -32,7 +32,7 @@ impl Layout {
     }
 
     /// Whether `path` is an entry that a runtime creates directly in the root.
-    pub fn is_ours(&self, path: &Path) -> bool {
+    pub fn is_runtime_entry(&self, path: &Path) -> bool {
         let own = [
             self.lock(),
             self.state(),

@@ -37,7 +37,7 @@ impl ReportStore for ReportFiles {
         }
     }
 
-    fn place(&self, name: &str) -> String {
+    fn location(&self, name: &str) -> String {
         self.directory.join(name).display().to_string()
     }
 }

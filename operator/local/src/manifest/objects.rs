@@ -17,8 +17,8 @@ pub(super) fn parse(path: &Path, bytes: &[u8]) -> Result<Vec<Value>, Error> {
         .into_iter()
         .collect();
     let documents = json.or_else(|_| yaml::documents(&text)).map_err(|source| {
-        let place = source.location().filter(|_| !text.contains("Secret"));
-        let line = place.and_then(|at| text.lines().nth((at.line() as usize).checked_sub(1)?));
+        let location = source.location().filter(|_| !text.contains("Secret"));
+        let line = location.and_then(|at| text.lines().nth((at.line() as usize).checked_sub(1)?));
         Error::ParseManifest {
             excerpt: line
                 .map(|line| format!(" at `{}`", line.trim()))

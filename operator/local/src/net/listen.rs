@@ -7,7 +7,7 @@ use tandem_config::LINK_PORT_OFFSET;
 use tandem_plan::Address;
 use tokio::net::TcpListener;
 
-use super::proxy::Front;
+use super::proxy::Proxy;
 use crate::error::Error;
 
 /// Checks that the ports of an instance are free, so that a conflict is reported instead of causing a crash loop.
@@ -27,17 +27,17 @@ pub(crate) async fn check_ports(name: &InstanceName, address: &Address) -> Resul
 /// Starts a proxy for each service.
 pub(crate) async fn listen(
     services: BTreeMap<ServiceName, Address>,
-) -> Result<BTreeMap<ServiceName, Front>, Error> {
-    let mut fronts = BTreeMap::new();
+) -> Result<BTreeMap<ServiceName, Proxy>, Error> {
+    let mut proxies = BTreeMap::new();
     for (name, address) in services {
-        let front = Front::listen(&address)
+        let proxy = Proxy::listen(&address)
             .await
             .map_err(|source| Error::Listen {
                 address: address.to_string(),
                 what: name.to_string(),
                 source,
             })?;
-        fronts.insert(name, front);
+        proxies.insert(name, proxy);
     }
-    Ok(fronts)
+    Ok(proxies)
 }

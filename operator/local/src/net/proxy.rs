@@ -41,12 +41,12 @@ struct Targets {
 
 /// A listening proxy. Dropping it closes the port and every connection.
 #[derive(Debug)]
-pub(crate) struct Front {
+pub(crate) struct Proxy {
     targets: watch::Sender<Targets>,
     accepting: JoinHandle<()>,
 }
 
-impl Front {
+impl Proxy {
     /// Starts listening, without a target.
     pub(crate) async fn listen(address: &Address) -> std::io::Result<Self> {
         let listener = TcpListener::bind((address.host.as_str(), address.port)).await?;
@@ -87,7 +87,7 @@ impl Front {
     }
 }
 
-impl Drop for Front {
+impl Drop for Proxy {
     fn drop(&mut self) {
         self.accepting.abort();
         self.targets.send_replace(Targets::default());
@@ -241,11 +241,11 @@ mod tests {
         let (first, _keep) = backend("b0").await;
         let (second, _keep) = backend("b1").await;
         let address = free_address().await;
-        let front = Front::listen(&address).await.unwrap();
-        front.switch(vec![first]);
+        let proxy = Proxy::listen(&address).await.unwrap();
+        proxy.switch(vec![first]);
         let mut old = connect(&address).await;
         assert_eq!(greeting(&mut old).await, "b0");
-        front.switch(vec![second]);
+        proxy.switch(vec![second]);
         assert_eq!(greeting(&mut old).await, "closed");
         assert_eq!(greeting(&mut connect(&address).await).await, "b1");
     }
@@ -254,11 +254,11 @@ mod tests {
     async fn a_connection_waits_for_a_target_for_a_limited_time() {
         let (target, _keep) = backend("b0").await;
         let address = free_address().await;
-        let front = Front::listen(&address).await.unwrap();
+        let proxy = Proxy::listen(&address).await.unwrap();
         let mut early = connect(&address).await;
-        front.switch(vec![target]);
+        proxy.switch(vec![target]);
         assert_eq!(greeting(&mut early).await, "b0");
-        front.switch(Vec::new());
+        proxy.switch(Vec::new());
         let began = Instant::now();
         assert_eq!(greeting(&mut connect(&address).await).await, "closed");
         assert!(began.elapsed() >= TARGET_WAIT, "{:?}", began.elapsed());
@@ -269,8 +269,8 @@ mod tests {
         let (first, _keep) = backend("b0").await;
         let (second, _keep) = backend("b1").await;
         let address = free_address().await;
-        let front = Front::listen(&address).await.unwrap();
-        front.switch(vec![first, second]);
+        let proxy = Proxy::listen(&address).await.unwrap();
+        proxy.switch(vec![first, second]);
         let mut seen = Vec::new();
         for _ in 0..4 {
             seen.push(greeting(&mut connect(&address).await).await);

@@ -43,7 +43,7 @@ pub(crate) struct Child {
 #[derive(Debug)]
 struct Inner {
     phase: Phase,
-    life: u64,
+    start_id: u64,
     quick_exits: u32,
     stops: bool,
 }
@@ -67,7 +67,7 @@ impl Child {
     pub(crate) fn new(name: InstanceName, changed: Arc<Notify>) -> Self {
         let inner = Inner {
             phase: Phase::Absent,
-            life: 0,
+            start_id: 0,
             quick_exits: 0,
             stops: false,
         };
@@ -98,7 +98,7 @@ impl Child {
                 how: how.clone(),
             },
         };
-        (process, inner.life)
+        (process, inner.start_id)
     }
 
     /// Returns the process if it is running.
@@ -164,7 +164,7 @@ impl Child {
             pid,
             started_ticks: 0,
         });
-        let life = self.begin(id, handle);
+        let start_id = self.begin(id, handle);
         let this = Arc::clone(self);
         let log = log.to_owned();
         tokio::spawn(async move {
@@ -172,7 +172,7 @@ impl Child {
                 Ok(status) => describe(status, &log),
                 Err(error) => format!("cannot be waited for: {error}"),
             };
-            this.end(life, how);
+            this.end(start_id, how);
         });
         Ok(())
     }
@@ -184,36 +184,36 @@ impl Child {
             return Ok(());
         }
         let ended = watch_end(&handle, id.pid)?;
-        let life = self.begin(id, handle);
+        let start_id = self.begin(id, handle);
         let this = Arc::clone(self);
         tokio::spawn(async move {
             let how = match ended.await {
                 Ok(()) => "ended".to_string(),
                 Err(_) => "cannot be watched any more".to_string(),
             };
-            this.end(life, how);
+            this.end(start_id, how);
         });
         Ok(())
     }
 
     fn begin(&self, id: ProcessId, handle: OwnedFd) -> u64 {
         let mut inner = self.lock();
-        inner.life += 1;
+        inner.start_id += 1;
         inner.stops = false;
         inner.phase = Phase::Running {
             id,
             since: Instant::now(),
             handle: Arc::new(handle),
         };
-        let life = inner.life;
+        let start_id = inner.start_id;
         drop(inner);
         self.changed.notify_one();
-        life
+        start_id
     }
 
-    fn end(&self, life: u64, how: String) {
+    fn end(&self, start_id: u64, how: String) {
         let mut inner = self.lock();
-        if inner.life != life {
+        if inner.start_id != start_id {
             return;
         }
         if let Phase::Running { since, .. } = &inner.phase {
@@ -304,13 +304,13 @@ fn watch_end(handle: &OwnedFd, pid: u32) -> Result<oneshot::Receiver<()>, Error>
         source,
     };
     let watched = handle.try_clone().map_err(failed)?;
-    let (tell, ended) = oneshot::channel();
+    let (sender, ended) = oneshot::channel();
     std::thread::Builder::new()
         .name(format!("watch-{pid}"))
         .spawn(move || {
             let mut polled = [PollFd::new(&watched, PollFlags::IN)];
             while matches!(poll(&mut polled, None), Err(rustix::io::Errno::INTR)) {}
-            if tell.send(()).is_err() {
+            if sender.send(()).is_err() {
                 tracing::trace!(pid, "exit not awaited");
             }
         })
@@ -337,7 +337,7 @@ fn describe(status: ExitStatus, log: &Path) -> String {
     use std::os::unix::process::ExitStatusExt as _;
     match (status.code(), status.signal()) {
         (Some(0), _) => "exit status 0".into(),
-        (Some(code), _) => match last_words(log) {
+        (Some(code), _) => match last_error(log) {
             Some(words) => format!("exit status {code}, {words}"),
             None => format!("exit status {code}"),
         },
@@ -348,7 +348,7 @@ fn describe(status: ExitStatus, log: &Path) -> String {
 }
 
 /// Returns the error that a server printed in the last line of its output.
-fn last_words(log: &Path) -> Option<String> {
+fn last_error(log: &Path) -> Option<String> {
     let mut file = std::fs::File::open(log).ok()?;
     let length = file.metadata().ok()?.len();
     file.seek(SeekFrom::Start(length.saturating_sub(TAIL_BYTES)))

@@ -50,7 +50,7 @@ pub(crate) async fn find(
         tracing::info!(instance = %expected.name, pid = id.pid, "replacing a process from an earlier run");
         if !terminate(id, END_TIMEOUT).await? {
             let instance = expected.name.to_string();
-            return Err(Error::WillNotEnd {
+            return Err(Error::StillRunning {
                 instance,
                 pid: id.pid,
             });

@@ -10,7 +10,7 @@ use parking_lot::RwLock;
 use tandem_api::{GroupName, InstanceName, ServiceName};
 use tandem_operator_core::error::chain;
 use tandem_operator_core::instance_client::Access;
-use tandem_operator_core::runtime::{Claimed, Runtime, RwPorts, Seen};
+use tandem_operator_core::runtime::{Claimed, InstanceView, Runtime, RwPorts};
 use tandem_operator_core::view::Announcer;
 use tandem_plan::duplication::{Declared, Ingress, Report};
 use tandem_plan::fleet::Fleet;
@@ -21,7 +21,7 @@ use tandem_plan::{Address, Claim, Placement};
 use tokio::sync::Notify;
 
 use super::args::{arguments, write_config};
-use super::directory::{check_ours, end_all, lock, reset};
+use super::directory::{check_contents, end_all, lock, reset};
 use super::duplications::Remotes;
 use super::inventory::{Inventory, Opened};
 use crate::error::Error;
@@ -84,7 +84,7 @@ impl ProcessRuntime {
             source,
         })?;
         let layout = Layout::new(root);
-        check_ours(&layout)?;
+        check_contents(&layout)?;
         let root = root.canonicalize().map_err(Error::read(root))?;
         let layout = Layout::new(if layout.root() == root {
             layout.root()
@@ -104,7 +104,7 @@ impl ProcessRuntime {
             return Err(Error::ForeignDirectory {
                 path: layout.root().into(),
                 found: state.resource.clone(),
-                wanted: valid.name.to_string(),
+                desired: valid.name.to_string(),
             });
         }
         let base = options
@@ -118,14 +118,14 @@ impl ProcessRuntime {
             Some(name) => Some(secret::read_or_create(&layout, name)?),
             None => None,
         };
-        let fronts = listen(ports.services()).await?;
+        let proxies = listen(ports.services()).await?;
         let retained = retained(&layout, &valid.name);
         let state = State::new(valid.name.as_str(), &ports, ProcessId::own(), manifest);
         let mut inventory = Inventory {
             valid: valid.in_force(&retained).into_owned(),
             ports,
             children: BTreeMap::new(),
-            fronts,
+            proxies,
             retained,
             is_closed: false,
         };
@@ -159,17 +159,17 @@ impl ProcessRuntime {
     ) -> Result<BTreeMap<ServiceName, Address>, Error> {
         let before = self.ports();
         let ports = Ports::new(before.base(), valid, before.groups())?;
-        let wanted = valid
+        let desired = valid
             .groups
             .iter()
             .flat_map(|group| valid.instances(group, None));
-        let new: Vec<InstanceName> = wanted.filter(|name| self.child(name).is_err()).collect();
+        let new: Vec<InstanceName> = desired.filter(|name| self.child(name).is_err()).collect();
         for name in &new {
             check_ports(name, &ports.instance(name)).await?;
         }
         let (services, mut added) = (ports.services(), ports.services());
         added.retain(|name, _| !before.services().contains_key(name));
-        let fronts = listen(added.clone()).await?;
+        let proxies = listen(added.clone()).await?;
         let retained = retained(&self.layout, &valid.name);
 
         let mut inventory = self.inventory.write();
@@ -190,9 +190,9 @@ impl ProcessRuntime {
             inventory.children.insert(name, Arc::new(child));
         }
         inventory
-            .fronts
+            .proxies
             .retain(|name, _| services.contains_key(name));
-        inventory.fronts.extend(fronts);
+        inventory.proxies.extend(proxies);
         inventory.valid = valid.in_force(&retained).into_owned();
         (inventory.ports, inventory.retained) = (ports, retained);
         Ok(added)
@@ -218,8 +218,8 @@ impl ProcessRuntime {
         let children: Vec<Arc<Child>> = {
             let mut inventory = self.inventory.write();
             inventory.is_closed = true;
-            for front in inventory.fronts.values() {
-                front.switch(Vec::new());
+            for proxy in inventory.proxies.values() {
+                proxy.switch(Vec::new());
             }
             inventory.children.values().cloned().collect()
         };
@@ -276,19 +276,19 @@ impl ProcessRuntime {
 impl Runtime for ProcessRuntime {
     type Error = Error;
 
-    fn instances(&self) -> BTreeMap<InstanceName, Seen> {
+    fn instances(&self) -> BTreeMap<InstanceName, InstanceView> {
         let inventory = self.inventory.read();
         inventory
             .children
             .iter()
             .map(|(name, child)| {
-                let (process, life) = child.process();
+                let (process, start_id) = child.process();
                 (
                     name.clone(),
-                    Seen {
+                    InstanceView {
                         ran_before: false,
                         process,
-                        life,
+                        start_id,
                         address: inventory.ports.instance(name),
                         placement: Placement::default(),
                         settings: None,
@@ -309,9 +309,9 @@ impl Runtime for ProcessRuntime {
     fn services(&self) -> BTreeMap<ServiceName, Vec<InstanceName>> {
         self.inventory
             .read()
-            .fronts
+            .proxies
             .iter()
-            .map(|(name, front)| (name.clone(), front.targets()))
+            .map(|(name, proxy)| (name.clone(), proxy.targets()))
             .collect()
     }
 
@@ -327,20 +327,20 @@ impl Runtime for ProcessRuntime {
             let instance = instance.clone();
             Target { instance, address }
         };
-        for (name, front) in &inventory.fronts {
+        for (name, proxy) in &inventory.proxies {
             let instances = services.get(name).into_iter().flatten();
             if name.suffix() != SUFFIX_RW {
-                front.switch(instances.map(|name| target(name, None)).collect());
+                proxy.switch(instances.map(|name| target(name, None)).collect());
                 continue;
             }
             let targets = instances.filter_map(|name| match rw_ports.get(name) {
                 Some(port) => Some(target(name, *port)),
-                None => front.target(name),
+                None => proxy.target(name),
             });
             // A responsive instance closes these connections itself, without losing a reply.
             let kept = rw_ports.iter().filter(|(_, port)| port.is_some());
             let kept = kept.map(|(name, port)| target(name, *port));
-            front.switch_keeping(targets.collect(), kept.collect());
+            proxy.switch_keeping(targets.collect(), kept.collect());
         }
         Ok(())
     }

@@ -9,15 +9,19 @@ use crate::files::layout::Layout;
 use crate::files::state::State;
 
 /// Rejects a directory with foreign files, unless it has a state file.
-pub(crate) fn check_ours(layout: &Layout) -> Result<(), Error> {
+pub(crate) fn check_contents(layout: &Layout) -> Result<(), Error> {
     let root = layout.root();
     let entries = std::fs::read_dir(root)
         .and_then(Iterator::collect::<std::io::Result<Vec<_>>>)
         .map_err(Error::read(root))?;
-    if layout.state().exists() || entries.iter().all(|entry| layout.is_ours(&entry.path())) {
+    if layout.state().exists()
+        || entries
+            .iter()
+            .all(|entry| layout.is_runtime_entry(&entry.path()))
+    {
         Ok(())
     } else {
-        Err(Error::NotOurs { path: root.into() })
+        Err(Error::ForeignFiles { path: root.into() })
     }
 }
 
@@ -61,7 +65,7 @@ pub(crate) async fn end_all(layout: &Layout, state: Option<&State>) -> Result<()
     for name in state.iter().flat_map(|state| state.processes.keys()) {
         for id in crate::process::table::servers_on(&layout.data(name)) {
             if !crate::process::child::terminate(id, Duration::ZERO).await? {
-                return Err(Error::WillNotEnd {
+                return Err(Error::StillRunning {
                     instance: name.to_string(),
                     pid: id.pid,
                 });

@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::files::layout::Layout;
 use crate::files::state::{read_json, write_json};
 use crate::net::ports::Ports;
-use crate::net::proxy::{Front, Target};
+use crate::net::proxy::{Proxy, Target};
 
 /// Status of each `Duplication`, by name.
 pub type DuplicationStatuses = BTreeMap<String, DuplicationStatus>;
@@ -31,7 +31,7 @@ pub fn read_duplications(layout: &Layout) -> DuplicationStatuses {
 pub(crate) struct Remotes {
     declared: Mutex<Declared>,
     statuses: Mutex<DuplicationStatuses>,
-    front: tokio::sync::Mutex<Option<Front>>,
+    proxy: tokio::sync::Mutex<Option<Proxy>>,
 }
 
 impl Remotes {
@@ -39,7 +39,7 @@ impl Remotes {
         Self {
             declared: Mutex::default(),
             statuses: Mutex::new(read_duplications(layout)),
-            front: tokio::sync::Mutex::default(),
+            proxy: tokio::sync::Mutex::default(),
         }
     }
 
@@ -69,9 +69,9 @@ impl Remotes {
     }
 
     pub(crate) async fn expose(&self, ports: &Ports, ingress: Ingress) -> Result<(), Error> {
-        let mut front = self.front.lock().await;
+        let mut proxy = self.proxy.lock().await;
         if ingress == Ingress::Closed {
-            *front = None;
+            *proxy = None;
         }
         let Ingress::Open(Some(instance)) = ingress else {
             return Ok(());
@@ -81,15 +81,15 @@ impl Remotes {
             host: host.clone(),
             port: port.saturating_add(DUPLICATION_PORT_OFFSET),
         });
-        let open = match front.take() {
+        let open = match proxy.take() {
             Some(open) => open,
-            None => Front::listen(&own).await.map_err(|source| Error::Listen {
+            None => Proxy::listen(&own).await.map_err(|source| Error::Listen {
                 address: own.to_string(),
                 what: "other clusters".into(),
                 source,
             })?,
         };
-        front
+        proxy
             .insert(open)
             .switch(vec![Target { instance, address }]);
         Ok(())

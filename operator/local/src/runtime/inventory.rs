@@ -16,7 +16,7 @@ use crate::files::layout::Layout;
 use crate::files::state::{PublishedStatus, State, with_directory};
 use crate::net::listen::check_ports;
 use crate::net::ports::Ports;
-use crate::net::proxy::Front;
+use crate::net::proxy::Proxy;
 use crate::process::child::Child;
 
 /// The state found when opening a runtime.
@@ -32,7 +32,7 @@ pub(crate) struct Inventory {
     pub(crate) valid: Fleet,
     pub(crate) ports: Ports,
     pub(crate) children: BTreeMap<InstanceName, Arc<Child>>,
-    pub(crate) fronts: BTreeMap<ServiceName, Front>,
+    pub(crate) proxies: BTreeMap<ServiceName, Proxy>,
     /// Identities of the data that existed at startup, or at the last change of the groups.
     pub(crate) retained: BTreeMap<InstanceName, Retained>,
     /// Whether the runtime is shutting down. Steps that are still under way must not start a process then.
@@ -66,7 +66,7 @@ impl Inventory {
             if let Some(id) = adopt::find(layout, published.as_ref(), &expected).await? {
                 child.adopt(id)?;
                 opened.adopted.push(instance.name.clone());
-            } else if self.is_wanted(&instance.name) {
+            } else if self.is_desired(&instance.name) {
                 check_ports(&instance.name, &address).await?;
             }
             self.children.insert(instance.name, child);
@@ -78,9 +78,9 @@ impl Inventory {
     /// removal of a group.
     fn possible_instances(&self, layout: &Layout) -> Vec<DesiredInstance> {
         let groups = self.valid.groups.iter();
-        let wanted = groups.flat_map(|group| self.valid.instances(group, None));
+        let desired = groups.flat_map(|group| self.valid.instances(group, None));
         let found = with_directory(layout, &self.valid.name);
-        let names: BTreeSet<InstanceName> = wanted.chain(found).collect();
+        let names: BTreeSet<InstanceName> = desired.chain(found).collect();
         let possible = names.into_iter().filter_map(|name| {
             let server_id = match self.valid.group_of(&name) {
                 Some(group) => group.server_id,
@@ -96,7 +96,7 @@ impl Inventory {
         possible.collect()
     }
 
-    fn is_wanted(&self, name: &InstanceName) -> bool {
+    fn is_desired(&self, name: &InstanceName) -> bool {
         let group = self.valid.group_of(name);
         group.is_some_and(|group| name.ordinal() <= group.replicas)
     }

@@ -150,7 +150,7 @@ impl Cluster {
 
     /// Returns the last renewal of the Lease `namespace/name` if it has no active leader; `None` if it has one or
     /// cannot be read. A Lease that looks stale is read twice, so clock skew does not matter.
-    pub(crate) async fn operator_away_since(&self, lease: &str) -> Option<Timestamp> {
+    pub(crate) async fn leaderless_since(&self, lease: &str) -> Option<Timestamp> {
         let (namespace, name) = lease.split_once('/')?;
         let leases: Api<Lease> = Api::namespaced(self.client.clone(), namespace);
         let renewed = |lease: Lease| {
@@ -174,7 +174,7 @@ impl Cluster {
     /// Returns the pods in the namespace of the operator, and the name of the one that leads.
     pub(crate) async fn leader(&self, status: &FleetStatus) -> Result<(Api<Pod>, String), Error> {
         let unknown = || {
-            Error::unaskable(
+            Error::invalid(
                 "no operator holds the leader election Lease",
                 "check that the operator is running",
             )
@@ -225,9 +225,9 @@ impl Cluster {
     pub(crate) async fn events(&self, name: &str) -> Result<Vec<Event>, Error> {
         let events: Api<Event> = self.api();
         let selector = format!("involvedObject.name={name}");
-        let wanted = ListParams::default().fields(&selector).limit(EVENTS_MAX);
+        let params = ListParams::default().fields(&selector).limit(EVENTS_MAX);
         let mut found = events
-            .list(&wanted)
+            .list(&params)
             .await
             .map_err(Error::api("list events"))?
             .items;
@@ -243,7 +243,7 @@ impl Cluster {
         &self,
         summary: &FailoverSummary,
     ) -> Result<Option<FailoverReport>, Error> {
-        let Some((name, key)) = report_place(&summary.report) else {
+        let Some((name, key)) = report_location(&summary.report) else {
             return Ok(None);
         };
         let maps: Api<ConfigMap> = self.api();
@@ -318,8 +318,8 @@ impl Cluster {
 }
 
 /// Splits `configmap/NAME/KEY` into the name and the key.
-fn report_place(place: &str) -> Option<(&str, &str)> {
-    place.strip_prefix("configmap/")?.split_once('/')
+fn report_location(location: &str) -> Option<(&str, &str)> {
+    location.strip_prefix("configmap/")?.split_once('/')
 }
 
 /// Returns the time of the last occurrence in Unix milliseconds, or 0 if unknown.
@@ -349,10 +349,10 @@ mod tests {
     #[test]
     fn a_report_is_a_key_of_a_config_map() {
         assert_eq!(
-            report_place("configmap/demo-failovers/0003-a"),
+            report_location("configmap/demo-failovers/0003-a"),
             Some(("demo-failovers", "0003-a"))
         );
-        assert_eq!(report_place(".tandem/demo/failovers/1.json"), None);
-        assert_eq!(report_place(""), None);
+        assert_eq!(report_location(".tandem/demo/failovers/1.json"), None);
+        assert_eq!(report_location(""), None);
     }
 }

@@ -36,7 +36,7 @@ pub(crate) async fn client(target: &Target) -> Result<Client, Error> {
         |proxy: &Intercept| !matches!(proxy.uri().scheme_str(), Some("socks4" | "socks4a"));
     // The URL can contain a password, so the error does not quote it.
     let proxy = proxy.filter(is_supported).ok_or_else(|| {
-        Error::unaskable(
+        Error::invalid(
             "the proxy is not an http, https or socks5 URL",
             "correct `proxy-url` in the kubeconfig, or HTTPS_PROXY",
         )

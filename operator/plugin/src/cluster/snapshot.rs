@@ -18,7 +18,7 @@ const STALE: Duration = Duration::from_mins(3);
 /// The claim of a slot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct ClaimSeen {
+pub(crate) struct ClaimSnapshot {
     pub(crate) slot: String,
     /// The holder of the claim.
     pub(crate) instance: String,
@@ -28,7 +28,7 @@ pub(crate) struct ClaimSeen {
 /// An event of the resource.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct EventSeen {
+pub(crate) struct EventSnapshot {
     /// Time of the last occurrence, in RFC 3339.
     pub(crate) at: String,
     /// `Normal` or `Warning`.
@@ -39,7 +39,7 @@ pub(crate) struct EventSeen {
 
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Picture {
+pub(crate) struct Snapshot {
     /// Name of the resource.
     pub(crate) name: String,
     pub(crate) namespace: String,
@@ -57,7 +57,7 @@ pub(crate) struct Picture {
     /// Whether the status is older than [`STALE`].
     pub(crate) is_stale: bool,
     /// The claim of each slot.
-    pub(crate) claims: Vec<ClaimSeen>,
+    pub(crate) claims: Vec<ClaimSnapshot>,
     /// The whole report of the latest failover.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) last_failover_report: Option<FailoverReport>,
@@ -66,16 +66,16 @@ pub(crate) struct Picture {
     pub(crate) earlier_failure_report: Option<FailoverReport>,
     /// Events, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) events: Vec<EventSeen>,
+    pub(crate) events: Vec<EventSnapshot>,
 }
 
-impl Picture {
+impl Snapshot {
     /// Reads everything but the events.
     pub(crate) async fn take(cluster: &Cluster, name: &str) -> Result<Self, Error> {
         let object = cluster.resource(name).await?;
-        let mut picture = Self::of(object, &cluster.namespace)?;
-        let claims = cluster.claims(name, &picture.status.group_names()).await?;
-        picture.claims = claims
+        let mut snapshot = Self::of(object, &cluster.namespace)?;
+        let claims = cluster.claims(name, &snapshot.status.group_names()).await?;
+        snapshot.claims = claims
             .into_iter()
             .filter_map(|(slot, lease)| {
                 let spec = lease.spec?;
@@ -84,35 +84,35 @@ impl Picture {
                     .get(labels::EPOCH)
                     .and_then(|text| text.parse().ok());
                 let transitions = spec.lease_transitions.unwrap_or_default();
-                Some(ClaimSeen {
+                Some(ClaimSnapshot {
                     slot,
                     instance: spec.holder_identity?,
                     epoch: noted.unwrap_or(u64::from(transitions.unsigned_abs())),
                 })
             })
             .collect();
-        if let Some(summary) = &picture.status.last_failover {
-            picture.last_failover_report = cluster.report(summary).await?;
+        if let Some(summary) = &snapshot.status.last_failover {
+            snapshot.last_failover_report = cluster.report(summary).await?;
         }
-        if let Some(summary) = &picture.status.last_failure
-            && picture.status.last_failure != picture.status.last_failover
+        if let Some(summary) = &snapshot.status.last_failure
+            && snapshot.status.last_failure != snapshot.status.last_failover
         {
-            picture.earlier_failure_report = cluster.report(summary).await?;
+            snapshot.earlier_failure_report = cluster.report(summary).await?;
         }
-        Ok(picture)
+        Ok(snapshot)
     }
 
     /// Reads everything but the events, and whether an operator leads.
     pub(crate) async fn take_with_operator(cluster: &Cluster, name: &str) -> Result<Self, Error> {
-        let mut picture = Self::take(cluster, name).await?;
-        if let Some(lease) = &picture.status.operator_lease {
-            let since = cluster.operator_away_since(lease).await;
-            picture.no_operator_since = since.map(|at| format!("{at:.0}"));
+        let mut snapshot = Self::take(cluster, name).await?;
+        if let Some(lease) = &snapshot.status.operator_lease {
+            let since = cluster.leaderless_since(lease).await;
+            snapshot.no_operator_since = since.map(|at| format!("{at:.0}"));
         }
-        let seen: Option<Timestamp> = picture.status.observed_at.parse().ok();
-        picture.is_stale =
+        let seen: Option<Timestamp> = snapshot.status.observed_at.parse().ok();
+        snapshot.is_stale =
             seen.is_some_and(|at| Timestamp::now().duration_since(at).unsigned_abs() > STALE);
-        Ok(picture)
+        Ok(snapshot)
     }
 
     /// Returns a warning if no operator manages the resource.
@@ -134,19 +134,19 @@ impl Picture {
 
     /// Reads everything.
     pub(crate) async fn take_with_events(cluster: &Cluster, name: &str) -> Result<Self, Error> {
-        let mut picture = Self::take_with_operator(cluster, name).await?;
-        picture.events = cluster
+        let mut snapshot = Self::take_with_operator(cluster, name).await?;
+        snapshot.events = cluster
             .events(name)
             .await?
             .iter()
-            .map(|event| EventSeen {
+            .map(|event| EventSnapshot {
                 at: rfc3339(last_seen_ms(event).unsigned_abs()),
                 severity: event.type_.clone().unwrap_or_default(),
                 reason: event.reason.clone().unwrap_or_default(),
                 message: event.message.clone().unwrap_or_default(),
             })
             .collect();
-        Ok(picture)
+        Ok(snapshot)
     }
 
     /// Extracts the information in the resource itself.

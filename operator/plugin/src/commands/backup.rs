@@ -107,7 +107,7 @@ async fn create(
             .any(|owner| Some(&owner.uid) == uid.as_ref())
     };
     let schedule = found.filter(is_own).ok_or_else(|| {
-        Error::unaskable(
+        Error::invalid(
             format!("`{resource}` has no store for backups"),
             "set spec.backup; docs/backup.md has examples",
         )

@@ -36,7 +36,7 @@ pub(crate) async fn run(
         .duplications;
     shared.retain(|one| one.terms.remote == remote);
     if shared.is_empty() {
-        return Err(Error::unaskable(
+        return Err(Error::invalid(
             "the two resources share no database",
             "name the other side with --remote-context, --remote-namespace or --remote-resource",
         ));

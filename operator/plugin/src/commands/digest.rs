@@ -15,12 +15,12 @@ use tandem_proto::status::{InstanceStatus, VvRow};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::cluster::api::Cluster;
-use crate::cluster::snapshot::Picture;
+use crate::cluster::snapshot::Snapshot;
 use crate::cluster::tunnel::Tunnel;
 use crate::error::Error;
 
 /// Interval between two rounds.
-const PACE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Consecutive rounds in which digests must differ, because a key may expire between two digests.
 const DIFFERENT_ROUNDS: u32 = 3;
 
@@ -47,11 +47,11 @@ enum Verdict {
 pub(crate) async fn run(cluster: &Cluster, name: &str, timeout: Duration) -> Result<(), Error> {
     let resource = cluster.resource(name).await?;
     let access = cluster.access(&resource).await?;
-    let picture = Picture::take(cluster, name).await?;
+    let snapshot = Snapshot::take(cluster, name).await?;
     let pods = cluster.pods();
     let mut tunnels = BTreeMap::new();
     let mut silent = Vec::new();
-    for member in &picture.status.members {
+    for member in &snapshot.status.members {
         // Port forwarding succeeds even if the pod is not running, so send a first command.
         let opened = match Tunnel::open(&pods, &member.name, &access).await {
             Ok(mut tunnel) => tunnel.status().await.map(|_| tunnel),
@@ -71,7 +71,7 @@ pub(crate) async fn run(cluster: &Cluster, name: &str, timeout: Duration) -> Res
     }
     let started = Instant::now();
     let mut different = 0;
-    let mut ticks = interval(PACE);
+    let mut ticks = interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (samples, verdict) = loop {
         ticks.tick().await;

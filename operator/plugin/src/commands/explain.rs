@@ -9,32 +9,35 @@ use tandem_operator_core::view;
 use tandem_plan::report::FailoverReport;
 
 use crate::cluster::api::Cluster;
-use crate::cluster::snapshot::Picture;
+use crate::cluster::snapshot::Snapshot;
 use crate::error::Error;
 
 /// Number of recent events to show.
 const EVENTS_SHOWN: usize = 15;
 
 pub(crate) async fn run(cluster: &Cluster, name: &str) -> Result<(), Error> {
-    let picture = Picture::take_with_events(cluster, name).await?;
-    view::put(&render(&picture));
+    let snapshot = Snapshot::take_with_events(cluster, name).await?;
+    view::put(&render(&snapshot));
     Ok(())
 }
 
-pub(crate) fn render(picture: &Picture) -> String {
-    let mut text = picture.warning().unwrap_or_default();
+pub(crate) fn render(snapshot: &Snapshot) -> String {
+    let mut text = snapshot.warning().unwrap_or_default();
     let _ = writeln!(
         text,
         "{} in namespace {}, as of {}",
-        picture.name, picture.namespace, picture.status.observed_at
+        snapshot.name, snapshot.namespace, snapshot.status.observed_at
     );
-    conditions(&mut text, picture);
-    waiting(&mut text, picture);
-    for slot in picture.status.group_names() {
-        outlook(&mut text, picture, slot);
+    conditions(&mut text, snapshot);
+    waiting(&mut text, snapshot);
+    for slot in snapshot.status.group_names() {
+        outlook(&mut text, snapshot, slot);
     }
-    match (&picture.last_failover_report, &picture.status.last_failover) {
-        (Some(report), _) => past(&mut text, "LAST FAILOVER", report),
+    match (
+        &snapshot.last_failover_report,
+        &snapshot.status.last_failover,
+    ) {
+        (Some(report), _) => failover(&mut text, "LAST FAILOVER", report),
         (None, Some(summary)) => {
             let _ = writeln!(
                 text,
@@ -49,16 +52,16 @@ pub(crate) fn render(picture: &Picture) -> String {
         }
         (None, None) => text.push_str("\nLAST FAILOVER  none\n"),
     }
-    if let Some(report) = &picture.earlier_failure_report {
-        past(&mut text, "LAST FAILURE", report);
+    if let Some(report) = &snapshot.earlier_failure_report {
+        failover(&mut text, "LAST FAILURE", report);
     }
-    events(&mut text, picture);
+    events(&mut text, snapshot);
     text
 }
 
-fn conditions(text: &mut String, picture: &Picture) {
+fn conditions(text: &mut String, snapshot: &Snapshot) {
     text.push_str("\nCONDITIONS\n");
-    for condition in &picture.status.conditions {
+    for condition in &snapshot.status.conditions {
         let _ = write!(
             text,
             "  {:<16} {:<8} {:<20} since {}",
@@ -74,22 +77,22 @@ fn conditions(text: &mut String, picture: &Picture) {
     }
 }
 
-fn waiting(text: &mut String, picture: &Picture) {
+fn waiting(text: &mut String, snapshot: &Snapshot) {
     text.push_str("\nWAITS FOR\n");
-    if picture.no_operator_since.is_some() {
+    if snapshot.no_operator_since.is_some() {
         text.push_str("  an operator: none is running\n");
     }
-    if picture.pause {
+    if snapshot.pause {
         text.push_str("  spec.pause to be removed: the operator only observes until then\n");
     }
-    if picture.status.observed_generation < picture.generation {
+    if snapshot.status.observed_generation < snapshot.generation {
         let _ = writeln!(
             text,
             "  the operator: it has seen generation {} of {}",
-            picture.status.observed_generation, picture.generation
+            snapshot.status.observed_generation, snapshot.generation
         );
     }
-    for waiting in &picture.status.waits_for {
+    for waiting in &snapshot.status.waits_for {
         let _ = writeln!(text, "  {waiting}");
     }
     if text.ends_with("FOR\n") {
@@ -98,14 +101,14 @@ fn waiting(text: &mut String, picture: &Picture) {
 }
 
 /// Describes the primary of a slot and its possible successors.
-fn outlook(text: &mut String, picture: &Picture, slot: &str) {
-    let members: Vec<&MemberStatus> = picture
+fn outlook(text: &mut String, snapshot: &Snapshot, slot: &str) {
+    let members: Vec<&MemberStatus> = snapshot
         .status
         .members
         .iter()
         .filter(|member| member.slot == slot)
         .collect();
-    let claim = picture.claims.iter().find(|claim| claim.slot == slot);
+    let claim = snapshot.claims.iter().find(|claim| claim.slot == slot);
     let owner = claim.map(|claim| claim.instance.as_str());
     let _ = write!(text, "\nSLOT {slot}  ");
     match claim {
@@ -114,12 +117,12 @@ fn outlook(text: &mut String, picture: &Picture, slot: &str) {
         }
         None => text.push_str("no master yet\n"),
     }
-    if let Some(line) = in_terms_of_pika(picture, slot) {
+    if let Some(line) = in_terms_of_pika(snapshot, slot) {
         let _ = writeln!(text, "  {line}");
     }
     for member in &members {
         let _ = write!(text, "  {:<20} {:<14}", member.name, member.role);
-        text.push_str(&standing(member, owner));
+        text.push_str(&describe_member(member, owner));
         for link in &member.links {
             let _ = write!(
                 text,
@@ -136,9 +139,9 @@ fn outlook(text: &mut String, picture: &Picture, slot: &str) {
         .iter()
         .filter(|member| owner != Some(member.name.as_str()) && member.eligible)
         .min_by_key(|member| member.lag_records);
-    let blocked = picture.status.condition("FailoverBlocked");
+    let blocked = snapshot.status.condition("FailoverBlocked");
     match could {
-        _ if picture.pause || blocked.is_some_and(|it| it.reason == "FailoverPaused") => {
+        _ if snapshot.pause || blocked.is_some_and(|it| it.reason == "FailoverPaused") => {
             text.push_str("  if the master failed now: no replica would be promoted, because failover is paused\n");
         }
         Some(member) => {
@@ -156,11 +159,11 @@ fn outlook(text: &mut String, picture: &Picture, slot: &str) {
 }
 
 /// Names the command of Pika or `pika_hub` whose work the operator is doing for a slot, or did last.
-fn in_terms_of_pika(picture: &Picture, slot: &str) -> Option<&'static str> {
-    let groups = &picture.status.groups;
+fn in_terms_of_pika(snapshot: &Snapshot, slot: &str) -> Option<&'static str> {
+    let groups = &snapshot.status.groups;
     let group = groups.iter().find(|group| group.name == slot)?;
     let is_member = slot != HUB && groups.iter().any(|group| group.name == HUB);
-    let last = picture.status.last_failover.as_ref();
+    let last = snapshot.status.last_failover.as_ref();
     let was_replaced =
         last.is_some_and(|last| last.slot == slot && !last.from.is_empty() && last.from != last.to);
     match group.state.as_str() {
@@ -174,7 +177,7 @@ fn in_terms_of_pika(picture: &Picture, slot: &str) -> Option<&'static str> {
     }
 }
 
-fn standing(member: &MemberStatus, owner: Option<&str>) -> String {
+fn describe_member(member: &MemberStatus, owner: Option<&str>) -> String {
     let is_owner = owner == Some(member.name.as_str());
     let word = match (is_owner, member.writable, member.eligible) {
         (true, true, _) => "writes".to_string(),
@@ -190,7 +193,7 @@ fn standing(member: &MemberStatus, owner: Option<&str>) -> String {
     }
 }
 
-fn past(text: &mut String, title: &str, report: &FailoverReport) {
+fn failover(text: &mut String, title: &str, report: &FailoverReport) {
     let start = &report.start;
     let _ = writeln!(
         text,
@@ -236,17 +239,17 @@ fn past(text: &mut String, title: &str, report: &FailoverReport) {
     }
 }
 
-fn events(text: &mut String, picture: &Picture) {
+fn events(text: &mut String, snapshot: &Snapshot) {
     text.push_str("\nEVENTS\n");
-    let skipped = picture.events.len().saturating_sub(EVENTS_SHOWN);
-    for event in picture.events.iter().skip(skipped) {
+    let skipped = snapshot.events.len().saturating_sub(EVENTS_SHOWN);
+    for event in snapshot.events.iter().skip(skipped) {
         let _ = writeln!(
             text,
             "  {} {:<7} {:<18} {}",
             event.at, event.severity, event.reason, event.message
         );
     }
-    if picture.events.is_empty() {
+    if snapshot.events.is_empty() {
         text.push_str("  none are kept\n");
     }
 }

@@ -68,7 +68,7 @@ pub(crate) fn run_local(path: &Path, options: &Invite) -> Result<(), Error> {
     let host = Host::new(options, &resource, &declared.objects)?;
     if host.spec.source.name != options.name {
         let problem = format!("`{}` describes {}", path.display(), host.spec.source.name);
-        return Err(Error::unaskable(problem, "use that name"));
+        return Err(Error::invalid(problem, "use that name"));
     }
     let name = &host.spec.remote.secret_name;
     let known = usable(name, declared.invitations.get(name).cloned())?;
@@ -97,7 +97,7 @@ fn usable(
     found: Option<Result<Invitation, String>>,
 ) -> Result<Option<Invitation>, Error> {
     found.transpose().map_err(|why| {
-        Error::unaskable(
+        Error::invalid(
             format!("Secret `{name}`: {why}"),
             "correct or delete the Secret",
         )
@@ -114,7 +114,7 @@ async fn addresses(cluster: &Cluster, options: &Invite) -> Result<Vec<(String, u
     let waiting = await_condition(cluster.api::<Service>(), &name, is_ready);
     let no_address = |why: String| {
         let problem = format!("failed to find the address of Service `{name}`: {why}");
-        Error::unaskable(problem, "run the command again, or use --address")
+        Error::invalid(problem, "run the command again, or use --address")
     };
     let service = tokio::time::timeout(options.timeout, waiting).await;
     let service = service.map_err(|error| no_address(error.to_string()))?;

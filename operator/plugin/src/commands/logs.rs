@@ -11,25 +11,25 @@ use tokio::task::JoinSet;
 
 use crate::args::Logs;
 use crate::cluster::api::Cluster;
-use crate::cluster::snapshot::Picture;
+use crate::cluster::snapshot::Snapshot;
 use crate::error::Error;
 
 /// Capacity of the queue of lines for the terminal.
 const LINES_MAX: usize = 256;
 
-pub(crate) async fn run(cluster: &Cluster, wanted: &Logs) -> Result<(), Error> {
-    let picture = Picture::take(cluster, &wanted.name).await?;
-    let members: Vec<String> = picture
+pub(crate) async fn run(cluster: &Cluster, options: &Logs) -> Result<(), Error> {
+    let snapshot = Snapshot::take(cluster, &options.name).await?;
+    let members: Vec<String> = snapshot
         .status
         .members
         .iter()
         .map(|member| member.name.clone())
         .collect();
-    let chosen = match &wanted.instance {
+    let chosen = match &options.instance {
         None => members,
         Some(instance) if members.contains(instance) => vec![instance.clone()],
         Some(instance) => {
-            return Err(Error::unaskable(
+            return Err(Error::invalid(
                 format!("there is no instance `{instance}`"),
                 format!("there are {}", members.join(", ")),
             ));
@@ -41,9 +41,9 @@ pub(crate) async fn run(cluster: &Cluster, wanted: &Logs) -> Result<(), Error> {
     for instance in chosen {
         let parameters = LogParams {
             container: Some(CONTAINER.into()),
-            follow: wanted.follow,
-            tail_lines: wanted.tail,
-            previous: wanted.previous,
+            follow: options.follow,
+            tail_lines: options.tail,
+            previous: options.previous,
             ..LogParams::default()
         };
         let prefix = if has_prefix {

@@ -9,7 +9,7 @@ use tandem_operator_core::system::clock::unix_ms;
 use tandem_operator_core::view;
 use tokio::time::{Instant, sleep};
 
-use super::request::{PACE, known};
+use super::request::{POLL_INTERVAL, known};
 use crate::args::{OfInstance, OfResource, Operation};
 use crate::cluster::api::{Cluster, Resource, status_of};
 use crate::error::Error;
@@ -90,7 +90,7 @@ fn resized(
         if let Some(Quantity(limit)) = new.limits.get(name)
             && amount(limit).is_some_and(|limit| amount(request) > Some(limit))
         {
-            return Err(Error::unaskable(
+            return Err(Error::invalid(
                 format!("the request of {name}, {request}, would be above its limit of {limit}"),
                 "give `--requests` and `--limits` together",
             ));
@@ -163,7 +163,7 @@ fn only_if(
 
 fn unpaused(object: &Resource) -> Result<(), Error> {
     if object.spec.pause {
-        return Err(Error::unaskable(
+        return Err(Error::invalid(
             "the resource is paused",
             "run `kubectl tandem unpause` first",
         ));
@@ -173,7 +173,7 @@ fn unpaused(object: &Resource) -> Result<(), Error> {
 
 pub(crate) fn running(object: &Resource) -> Result<(), Error> {
     if object.spec.maintenance.hibernate {
-        return Err(Error::unaskable(
+        return Err(Error::invalid(
             "the resource is hibernating",
             "run `kubectl tandem resume` first",
         ));
@@ -230,9 +230,9 @@ pub(crate) async fn wait(
     resource: &OfResource,
     look: impl AsyncFn() -> Result<Option<String>, Error>,
 ) -> Result<(), Error> {
-    let (begun, mut told) = (Instant::now(), String::new());
+    let (begun, mut printed) = (Instant::now(), String::new());
     while begun.elapsed() < resource.timeout {
-        sleep(PACE).await;
+        sleep(POLL_INTERVAL).await;
         let state = match look().await {
             Ok(None) => return Ok(()),
             Ok(Some(state)) => state,
@@ -240,17 +240,17 @@ pub(crate) async fn wait(
             Err(error @ Error::Api { .. }) => error.to_string(),
             Err(error) => return Err(error),
         };
-        if state != told {
+        if state != printed {
             view::put(&format!(
                 "{:>7.1} s  {state}\n",
                 begun.elapsed().as_secs_f64()
             ));
-            told = state;
+            printed = state;
         }
     }
     Err(Error::Deadline {
         waited: resource.timeout,
-        state: told,
+        state: printed,
     })
 }
 

@@ -12,7 +12,7 @@ use super::maintenance::{fence, is_in_service, running, unfence, wait};
 use super::request::known;
 use crate::args::OfInstance;
 use crate::cluster::api::{Cluster, status_of};
-use crate::cluster::snapshot::Picture;
+use crate::cluster::snapshot::Snapshot;
 use crate::error::Error;
 
 /// Lag up to which an instance has caught up. Under write load, some records are always in flight.
@@ -32,12 +32,12 @@ pub(crate) async fn run(cluster: &Cluster, target: &OfInstance, force: bool) -> 
     let deleting = async {
         fence(cluster, target).await?;
         // Anything can have failed in the meantime.
-        let picture = Picture::take_with_operator(cluster, name).await?;
-        if let Some(since) = picture.no_operator_since {
+        let snapshot = Snapshot::take_with_operator(cluster, name).await?;
+        if let Some(since) = snapshot.no_operator_since {
             return Err(Error::NoOperator(since));
         }
-        check_copy(&picture.status, instance, force)?;
-        if !force && !has_handed_over(before, &picture, instance) {
+        check_copy(&snapshot.status, instance, force)?;
+        if !force && !has_handed_over(before, &snapshot, instance) {
             return Err(may_lose(
                 instance,
                 "the new master was not seen to merge its last writes",
@@ -80,7 +80,7 @@ fn check_not_awaited(status: &FleetStatus, instance: &InstanceName) -> Result<()
             && has_caught_up(status, one)
     };
     if status.is_master(instance.as_str()) && !status.members.iter().any(is_copy) {
-        return Err(Error::unaskable(
+        return Err(Error::invalid(
             format!("no other instance has caught up with {instance}"),
             "wait until one has; `kubectl tandem status` shows the links",
         ));
@@ -98,7 +98,7 @@ fn check_copy(status: &FleetStatus, instance: &InstanceName, force: bool) -> Res
         .filter(|one| is_in_service(status, &one.name))
         .collect();
     if copies.is_empty() {
-        return Err(Error::unaskable(
+        return Err(Error::invalid(
             "no other instance has the data",
             "repair another instance first",
         ));
@@ -113,7 +113,7 @@ fn check_copy(status: &FleetStatus, instance: &InstanceName, force: bool) -> Res
 }
 
 /// Whether the group has kept its master, or has a new one that merged the writes of this instance.
-fn has_handed_over(before: &FleetStatus, now: &Picture, instance: &InstanceName) -> bool {
+fn has_handed_over(before: &FleetStatus, now: &Snapshot, instance: &InstanceName) -> bool {
     let epoch = |status: &FleetStatus| {
         let mut groups = status.groups.iter();
         groups
@@ -128,7 +128,7 @@ fn has_handed_over(before: &FleetStatus, now: &Picture, instance: &InstanceName)
 }
 
 fn may_lose(instance: &InstanceName, why: &str) -> Error {
-    Error::unaskable(
+    Error::invalid(
         format!("the volume of {instance} may hold writes that no other instance has: {why}"),
         "add --force to give them up; `kubectl tandem explain` shows what the last failover left behind",
     )

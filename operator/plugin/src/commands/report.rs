@@ -22,7 +22,7 @@ use tandem_operator_core::view;
 
 use super::explain;
 use crate::cluster::api::Cluster;
-use crate::cluster::snapshot::Picture;
+use crate::cluster::snapshot::Snapshot;
 use crate::cluster::tunnel::Tunnel;
 use crate::error::Error;
 
@@ -131,10 +131,10 @@ impl Report<'_> {
 
     async fn add_resource(&mut self, name: &str) -> Result<(), Error> {
         let cluster = self.cluster;
-        let picture = Picture::take_with_events(cluster, name).await?;
-        view::put(&picture.warning().unwrap_or_default());
+        let snapshot = Snapshot::take_with_events(cluster, name).await?;
+        view::put(&snapshot.warning().unwrap_or_default());
         self.add(&format!("{name}: explanation"), async {
-            Ok(explain::render(&picture))
+            Ok(explain::render(&snapshot))
         })
         .await;
         let access = cluster.access(&cluster.resource(name).await?).await;
@@ -145,13 +145,16 @@ impl Report<'_> {
             Access::default()
         });
         self.passwords.extend(access.passwords.clone());
-        let members = picture.status.members.iter();
+        let members = snapshot.status.members.iter();
         for instance in members.filter_map(|member| InstanceName::parse(&member.name).ok()) {
             self.add_instance(&instance, &access).await;
         }
-        if self.operators.insert(picture.status.operator_lease.clone()) {
+        if self
+            .operators
+            .insert(snapshot.status.operator_lease.clone())
+        {
             let of_leader = async {
-                let (pods, leader) = cluster.leader(&picture.status).await?;
+                let (pods, leader) = cluster.leader(&snapshot.status).await?;
                 log(&pods, &leader, "operator", false).await
             };
             self.add("operator: log", of_leader).await;

@@ -18,17 +18,17 @@ use tandem_plan::request::{Request, RequestKind};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::cluster::api::{Cluster, Resource, Specification, status_of};
-use crate::cluster::snapshot::Picture;
+use crate::cluster::snapshot::Snapshot;
 use crate::error::Error;
 
 /// Interval between two polls.
-pub(crate) const PACE: Duration = Duration::from_millis(500);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time to wait for a refusal event after the annotation is removed.
 const REFUSAL_GRACE: Duration = Duration::from_secs(3);
 
 /// A user request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Ask {
+pub(crate) enum Action {
     /// Moves the primary role of a slot without losing a write.
     Switchover(GroupName, Option<String>),
     /// Promotes a replica without waiting for the old primary.
@@ -37,7 +37,7 @@ pub(crate) enum Ask {
     Resync(String),
 }
 
-impl Ask {
+impl Action {
     fn request(&self) -> Request {
         let of_slot = |slot: &GroupName, to: &Option<String>| match to {
             Some(to) => format!("{slot}={to}"),
@@ -95,34 +95,34 @@ struct Before {
 pub(crate) async fn run(
     cluster: &Cluster,
     name: &str,
-    ask: &Ask,
+    action: &Action,
     timeout: Duration,
 ) -> Result<(), Error> {
     let object = cluster.resource(name).await?;
-    check(ask, &object)?;
-    let picture = Picture::take_with_operator(cluster, name).await?;
-    if let Some(since) = &picture.no_operator_since {
+    check(action, &object)?;
+    let snapshot = Snapshot::take_with_operator(cluster, name).await?;
+    if let Some(since) = &snapshot.no_operator_since {
         return Err(Error::NoOperator(since.clone()));
     }
     let before = Before {
-        epoch: epoch(ask, &picture),
-        full_resyncs: full_resyncs(ask, &picture.status),
+        epoch: epoch(action, &snapshot),
+        full_resyncs: full_resyncs(action, &snapshot.status),
     };
-    let mut told: BTreeSet<String> = cluster.events(name).await?.iter().map(key).collect();
-    let request = ask.request();
+    let mut printed: BTreeSet<String> = cluster.events(name).await?.iter().map(key).collect();
+    let request = action.request();
     cluster
-        .annotate(name, &ask.annotation(), &request.text)
+        .annotate(name, &action.annotation(), &request.text)
         .await?;
     view::put(&format!("asked: {request}\n"));
     let asked_at = Instant::now();
     let mut taken_at = None;
-    let mut ticks = interval(PACE);
+    let mut ticks = interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         let is_late = asked_at.elapsed() >= timeout;
-        let look = look(cluster, name, ask).await;
-        let (pending, picture, events) = match look {
+        let look = look(cluster, name, action).await;
+        let (pending, snapshot, events) = match look {
             Ok(look) => look,
             // The API server may be briefly unavailable, so retry until the timeout.
             Err(error) if is_late => return Err(error),
@@ -131,7 +131,7 @@ pub(crate) async fn run(
                 continue;
             }
         };
-        for event in events.iter().filter(|event| told.insert(key(event))) {
+        for event in events.iter().filter(|event| printed.insert(key(event))) {
             let reason = event.reason.as_deref().unwrap_or_default();
             let message = event.message.as_deref().unwrap_or_default();
             if reason == Reason::RequestRefused.to_string() {
@@ -145,17 +145,17 @@ pub(crate) async fn run(
         if !pending && taken_at.is_none() {
             taken_at = Some(Instant::now());
         }
-        let stage = judge(ask, &before, pending, &picture);
+        let stage = judge(action, &before, pending, &snapshot);
         let is_settled = taken_at.is_some_and(|taken| taken.elapsed() >= REFUSAL_GRACE);
-        if stage == Stage::Restored && (is_settled || !matches!(ask, Ask::Resync(_))) {
-            view::put(&ending(ask, &picture));
+        if stage == Stage::Restored && (is_settled || !matches!(action, Action::Resync(_))) {
+            view::put(&ending(action, &snapshot));
             return Ok(());
         }
         if is_late && stage == Stage::Served {
-            view::put(&ending(ask, &picture));
+            view::put(&ending(action, &snapshot));
             view::put(&format!(
                 "not complete yet: {}\n",
-                picture.status.waits_for.join("; ")
+                snapshot.status.waits_for.join("; ")
             ));
             return Ok(());
         }
@@ -171,13 +171,13 @@ pub(crate) async fn run(
 async fn look(
     cluster: &Cluster,
     name: &str,
-    ask: &Ask,
-) -> Result<(bool, Picture, Vec<Event>), Error> {
+    action: &Action,
+) -> Result<(bool, Snapshot, Vec<Event>), Error> {
     let object = cluster.resource(name).await?;
-    let pending = asked_of(&object, &ask.annotation()).is_some();
-    let picture = Picture::take(cluster, name).await?;
+    let pending = asked_of(&object, &action.annotation()).is_some();
+    let snapshot = Snapshot::take(cluster, name).await?;
     let events = cluster.events(name).await?;
-    Ok((pending, picture, events))
+    Ok((pending, snapshot, events))
 }
 
 /// Identifies one occurrence of an event.
@@ -199,18 +199,18 @@ fn asked_of<'a>(object: &'a Resource, annotation: &str) -> Option<&'a str> {
 }
 
 /// Rejects invalid requests without involving the operator.
-fn check(ask: &Ask, object: &Resource) -> Result<(), Error> {
-    let unaskable = |problem: String, remedy: &str| Err(Error::unaskable(problem, remedy));
+fn check(action: &Action, object: &Resource) -> Result<(), Error> {
+    let invalid = |problem: String, remedy: &str| Err(Error::invalid(problem, remedy));
     let name = object.metadata.name.clone().unwrap_or_default();
     if object.spec.pause {
-        return unaskable(
+        return invalid(
             format!("`{name}` is paused"),
             "set spec.pause to false first",
         );
     }
     for kind in RequestKind::ALL {
         if let Some(text) = asked_of(object, &annotation(kind)) {
-            return unaskable(
+            return invalid(
                 format!(
                     "there is already a request for `{name}`: `{} {text}`",
                     kind.as_str()
@@ -220,22 +220,24 @@ fn check(ask: &Ask, object: &Resource) -> Result<(), Error> {
         }
     }
     let status = status_of(object)?;
-    let (wanted, slot) = match ask {
-        Ask::Switchover(slot, to) | Ask::Failover(slot, to) => (to.as_ref(), Some(slot.as_str())),
-        Ask::Resync(instance) => (Some(instance), None),
+    let (target, slot) = match action {
+        Action::Switchover(slot, to) | Action::Failover(slot, to) => {
+            (to.as_ref(), Some(slot.as_str()))
+        }
+        Action::Resync(instance) => (Some(instance), None),
     };
     let groups = status.group_names();
     if let Some(slot) = slot.filter(|slot| !groups.contains(slot)) {
-        return unaskable(
+        return invalid(
             format!("there is no slot `{slot}`"),
             &format!("there are {}", groups.join(", ")),
         );
     }
-    if let Some(wanted) = wanted {
-        known(wanted, slot, &object.spec, status)?;
-        if slot.is_some() && status.member(wanted).is_some_and(|member| member.writable) {
-            return unaskable(
-                format!("`{wanted}` is already the master of its slot"),
+    if let Some(target) = target {
+        known(target, slot, &object.spec, status)?;
+        if slot.is_some() && status.member(target).is_some_and(|member| member.writable) {
+            return invalid(
+                format!("`{target}` is already the master of its slot"),
                 "choose a replica, or omit `--to`",
             );
         }
@@ -245,7 +247,7 @@ fn check(ask: &Ask, object: &Resource) -> Result<(), Error> {
 
 /// Checks that an instance exists, and belongs to `slot` if one is given.
 pub(crate) fn known(
-    wanted: &str,
+    target: &str,
     slot: Option<&str>,
     spec: &Specification,
     status: &FleetStatus,
@@ -256,14 +258,14 @@ pub(crate) fn known(
         .filter(|member| slot.is_none_or(|slot| member.slot == slot))
         .map(|member| member.name.as_str())
         .collect();
-    if of_slot.contains(&wanted) {
+    if of_slot.contains(&target) {
         return Ok(());
     }
-    let place = slot.map_or_else(String::new, |slot| format!(" in slot {slot}"));
+    let in_slot = slot.map_or_else(String::new, |slot| format!(" in slot {slot}"));
     let replicas = spec.replicas_per_master;
     let replicas = replicas.map(|number| format!(" ({number} replicas per master)"));
-    Err(Error::unaskable(
-        format!("there is no instance `{wanted}`{place}"),
+    Err(Error::invalid(
+        format!("there is no instance `{target}`{in_slot}"),
         format!(
             "there are {}{}",
             of_slot.join(", "),
@@ -272,42 +274,42 @@ pub(crate) fn known(
     ))
 }
 
-fn slot_of(ask: &Ask) -> Option<&str> {
-    match ask {
-        Ask::Switchover(slot, _) | Ask::Failover(slot, _) => Some(slot.as_str()),
-        Ask::Resync(_) => None,
+fn slot_of(action: &Action) -> Option<&str> {
+    match action {
+        Action::Switchover(slot, _) | Action::Failover(slot, _) => Some(slot.as_str()),
+        Action::Resync(_) => None,
     }
 }
 
-fn epoch(ask: &Ask, picture: &Picture) -> u64 {
-    picture
+fn epoch(action: &Action, snapshot: &Snapshot) -> u64 {
+    snapshot
         .claims
         .iter()
-        .find(|claim| Some(claim.slot.as_str()) == slot_of(ask))
+        .find(|claim| Some(claim.slot.as_str()) == slot_of(action))
         .map_or(0, |claim| claim.epoch)
 }
 
-fn links_of<'a>(ask: &Ask, status: &'a FleetStatus) -> &'a [LinkSummary] {
-    let Ask::Resync(instance) = ask else {
+fn links_of<'a>(action: &Action, status: &'a FleetStatus) -> &'a [LinkSummary] {
+    let Action::Resync(instance) = action else {
         return &[];
     };
     status.member(instance).map_or(&[], |member| &member.links)
 }
 
-fn full_resyncs(ask: &Ask, status: &FleetStatus) -> u64 {
-    links_of(ask, status)
+fn full_resyncs(action: &Action, status: &FleetStatus) -> u64 {
+    links_of(action, status)
         .iter()
         .map(|link| link.full_resyncs)
         .sum()
 }
 
 /// Derives the progress of a request from the resource.
-fn judge(ask: &Ask, before: &Before, pending: bool, picture: &Picture) -> Stage {
+fn judge(action: &Action, before: &Before, pending: bool, snapshot: &Snapshot) -> Stage {
     let unserved = if pending { Stage::Asked } else { Stage::Taken };
-    let status = &picture.status;
-    if let Ask::Resync(_) = ask {
-        let links = links_of(ask, status);
-        let is_over = full_resyncs(ask, status) > before.full_resyncs
+    let status = &snapshot.status;
+    if let Action::Resync(_) = action {
+        let links = links_of(action, status);
+        let is_over = full_resyncs(action, status) > before.full_resyncs
             && links.iter().all(|link| link.state == "streaming");
         return if is_over && !pending {
             Stage::Restored
@@ -315,13 +317,14 @@ fn judge(ask: &Ask, before: &Before, pending: bool, picture: &Picture) -> Stage 
             unserved
         };
     }
-    let slot = slot_of(ask).unwrap_or_default();
-    let Some(claim) = picture.claims.iter().find(|claim| claim.slot == slot) else {
+    let slot = slot_of(action).unwrap_or_default();
+    let Some(claim) = snapshot.claims.iter().find(|claim| claim.slot == slot) else {
         return unserved;
     };
     let member = status.member(&claim.instance);
     let mut services = status.services.iter();
-    let serves = match services.find(|service| service.name == format!("{}-{slot}", picture.name)) {
+    let serves = match services.find(|service| service.name == format!("{}-{slot}", snapshot.name))
+    {
         Some(service) => {
             let writes = member.is_some_and(|member| member.writable);
             writes && service.targets.first() == Some(&claim.instance)
@@ -334,7 +337,7 @@ fn judge(ask: &Ask, before: &Before, pending: bool, picture: &Picture) -> Stage 
     if claim.epoch <= before.epoch || !serves {
         return unserved;
     }
-    let report = picture
+    let report = snapshot
         .last_failover_report
         .as_ref()
         .filter(|report| report.start.group.as_str() == slot)
@@ -346,15 +349,15 @@ fn judge(ask: &Ask, before: &Before, pending: bool, picture: &Picture) -> Stage 
     }
 }
 
-fn ending(ask: &Ask, picture: &Picture) -> String {
-    let Some(slot) = slot_of(ask) else {
+fn ending(action: &Action, snapshot: &Snapshot) -> String {
+    let Some(slot) = slot_of(action) else {
         return "done: the full resync is complete\n".into();
     };
-    let report = picture
+    let report = snapshot
         .last_failover_report
         .as_ref()
         .filter(|report| report.start.group.as_str() == slot);
-    let writer = picture
+    let writer = snapshot
         .claims
         .iter()
         .find(|claim| claim.slot == slot)

@@ -7,45 +7,45 @@ use tandem_operator_core::view;
 
 use crate::args::Output;
 use crate::cluster::api::Cluster;
-use crate::cluster::snapshot::Picture;
+use crate::cluster::snapshot::Snapshot;
 use crate::error::Error;
 
 pub(crate) async fn run(cluster: &Cluster, name: &str, output: Output) -> Result<(), Error> {
-    let picture = Picture::take_with_operator(cluster, name).await?;
+    let snapshot = Snapshot::take_with_operator(cluster, name).await?;
     let text = match output {
-        Output::Table => render(&picture),
+        Output::Table => render(&snapshot),
         Output::Json => {
-            let mut text = serde_json::to_string_pretty(&picture).map_err(Error::Json)?;
+            let mut text = serde_json::to_string_pretty(&snapshot).map_err(Error::Json)?;
             text.push('\n');
             text
         }
-        Output::Yaml => yaml::to_string(&picture).map_err(Error::Yaml)?,
+        Output::Yaml => yaml::to_string(&snapshot).map_err(Error::Yaml)?,
     };
     view::put(&text);
     Ok(())
 }
 
 /// Renders a headline, the table, and one line per claim.
-fn render(picture: &Picture) -> String {
-    let mut text = picture.warning().unwrap_or_default();
+fn render(snapshot: &Snapshot) -> String {
+    let mut text = snapshot.warning().unwrap_or_default();
     let _ = write!(
         text,
         "{} in namespace {}, as of {}",
-        picture.name, picture.namespace, picture.status.observed_at
+        snapshot.name, snapshot.namespace, snapshot.status.observed_at
     );
-    if picture.status.observed_generation < picture.generation {
+    if snapshot.status.observed_generation < snapshot.generation {
         let _ = write!(
             text,
             "; the operator has not processed generation {} yet, this status is for {}",
-            picture.generation, picture.status.observed_generation
+            snapshot.generation, snapshot.status.observed_generation
         );
     }
-    if picture.pause {
+    if snapshot.pause {
         text.push_str("; paused: the operator only observes");
     }
     text.push('\n');
-    text.push_str(&view::render(&picture.status));
-    for claim in &picture.claims {
+    text.push_str(&view::render(&snapshot.status));
+    for claim in &snapshot.claims {
         let _ = writeln!(
             text,
             "slot {}: claimed by {}, epoch {}",
@@ -60,10 +60,10 @@ mod tests {
     use tandem_api::instances::{FleetStatus, MemberStatus};
 
     use super::*;
-    use crate::cluster::snapshot::ClaimSeen;
+    use crate::cluster::snapshot::ClaimSnapshot;
 
-    fn picture() -> Picture {
-        Picture {
+    fn snapshot() -> Snapshot {
+        Snapshot {
             name: "demo".into(),
             namespace: "prod".into(),
             generation: 3,
@@ -84,7 +84,7 @@ mod tests {
             },
             no_operator_since: None,
             is_stale: false,
-            claims: vec![ClaimSeen {
+            claims: vec![ClaimSnapshot {
                 slot: "a".into(),
                 instance: "demo-a-0".into(),
                 epoch: 2,
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn the_output_has_the_members_and_the_claims() {
-        let text = render(&picture());
+        let text = render(&snapshot());
         let head = "demo in namespace prod, as of 2026-11-21T11:43:59.123Z\nMEMBER";
         assert!(text.starts_with(head), "{text}");
         assert!(text.contains("demo-a-0"), "{text}");
@@ -109,22 +109,22 @@ mod tests {
 
     #[test]
     fn a_missing_operator_is_reported_first() {
-        let mut picture = picture();
-        picture.status.operator_lease = Some("tandem-system/tandem".into());
-        picture.no_operator_since = Some("2026-11-21T11:44:01Z".into());
-        let text = render(&picture);
-        let wanted = "NO OPERATOR HAS BEEN RUNNING since 2026-11-21T11:44:01Z: there is no automatic \
+        let mut snapshot = snapshot();
+        snapshot.status.operator_lease = Some("tandem-system/tandem".into());
+        snapshot.no_operator_since = Some("2026-11-21T11:44:01Z".into());
+        let text = render(&snapshot);
+        let expected = "NO OPERATOR HAS BEEN RUNNING since 2026-11-21T11:44:01Z: there is no automatic \
                       failover. The status below is from 2026-11-21T11:43:59.123Z.\n`kubectl -n \
                       tandem-system get pods`";
-        assert!(text.starts_with(wanted), "{text}");
+        assert!(text.starts_with(expected), "{text}");
     }
 
     #[test]
     fn a_stale_status_and_a_pause_are_in_the_headline() {
-        let mut picture = picture();
-        picture.generation = 5;
-        picture.pause = true;
-        let text = render(&picture);
+        let mut snapshot = snapshot();
+        snapshot.generation = 5;
+        snapshot.pause = true;
+        let text = render(&snapshot);
         let head = text.lines().next().unwrap_or_default();
         assert!(
             head.contains("has not processed generation 5 yet, this status is for 3"),

@@ -26,7 +26,7 @@ fn size(claim: &PersistentVolumeClaim) -> Option<&str> {
 fn check(object: &Resource, volume: &str) -> Result<(), Error> {
     let status = status_of(object)?;
     if Some(status.observed_generation) != object.metadata.generation {
-        return Err(Error::unaskable(
+        return Err(Error::invalid(
             "the operator has not processed the latest change of the resource",
             "try again in a moment",
         ));
@@ -39,7 +39,7 @@ fn check(object: &Resource, volume: &str) -> Result<(), Error> {
     } else {
         format!("unused volumes: {}", status.unused_volumes.join(", "))
     };
-    Err(Error::unaskable(
+    Err(Error::invalid(
         format!("`{volume}` is in use, or does not belong to this resource"),
         remedy,
     ))

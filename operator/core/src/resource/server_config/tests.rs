@@ -40,8 +40,8 @@ fn a_removed_key_returns_to_the_default_of_the_server() {
     for key in LIVE_KEYS {
         let default = Config::default();
         let mut set = Config::default();
-        let taken = set.set(&[(key.name, key.default)]);
-        assert!(taken.is_ok(), "{}: {taken:?}", key.name);
+        let accepted = set.set(&[(key.name, key.default)]);
+        assert!(accepted.is_ok(), "{}: {accepted:?}", key.name);
         assert_eq!(set.get(key.name), default.get(key.name), "{}", key.name);
     }
 }
@@ -57,18 +57,18 @@ fn a_rejected_setting_is_reported_with_a_remedy() {
         ("timeout", "soon"),
     ];
     let config = config.map(|(key, value)| (key.to_string(), value.to_string()));
-    let (taken, refused) = separate(&config.into());
-    let taken: Vec<&str> = taken.keys().map(String::as_str).collect();
-    assert_eq!(taken, ["databases", "replica-priority"]);
-    let said: Vec<String> = refused.iter().map(|error| chain(error)).collect();
-    let wanted = [
+    let (accepted, refused) = separate(&config.into());
+    let accepted: Vec<&str> = accepted.keys().map(String::as_str).collect();
+    assert_eq!(accepted, ["databases", "replica-priority"]);
+    let message: Vec<String> = refused.iter().map(|error| chain(error)).collect();
+    let expected = [
         "did you mean `maxmemory`?",
         "`requirepass-file`, which is set by the operator; remove it",
         "`slave-priority` was set to another value",
         "`timeout` cannot be `soon`",
     ];
-    assert_eq!(said.len(), wanted.len(), "{said:?}");
-    for (said, wanted) in said.iter().zip(wanted) {
-        assert!(said.contains(wanted), "{said}");
+    assert_eq!(message.len(), expected.len(), "{message:?}");
+    for (message, expected) in message.iter().zip(expected) {
+        assert!(message.contains(expected), "{message}");
     }
 }

@@ -38,7 +38,7 @@ enum Probe {
 
 /// The leader as a standby observes it.
 #[derive(Debug)]
-pub(super) struct Rival {
+pub(super) struct ObservedLeader {
     holder: String,
     /// Resource version of the Lease.
     version: String,
@@ -52,7 +52,7 @@ pub(super) struct Rival {
     slow_at: Option<Instant>,
 }
 
-impl Rival {
+impl ObservedLeader {
     /// Starts observing a new leader.
     pub(super) fn new(
         holder: String,
@@ -77,7 +77,7 @@ impl Rival {
     }
 
     /// Records the current version of the Lease.
-    pub(super) fn holds(&mut self, version: String, now: Instant) {
+    pub(super) fn observe_version(&mut self, version: String, now: Instant) {
         if self.version != version {
             self.version = version;
             self.since = now;
@@ -92,7 +92,7 @@ impl Rival {
     }
 
     /// Probes the leader and records the result.
-    pub(super) async fn ask(&mut self) {
+    pub(super) async fn probe(&mut self) {
         let Some(probe_address) = self.probe_address else {
             return;
         };
@@ -148,38 +148,38 @@ mod tests {
     use crate::controller::http::{Readiness, serve};
     use crate::controller::metrics::Metrics;
 
-    fn rival(now: Instant) -> Rival {
-        Rival::new("other".into(), "1".into(), None, now)
+    fn leader(now: Instant) -> ObservedLeader {
+        ObservedLeader::new("other".into(), "1".into(), None, now)
     }
 
     #[test]
     fn a_leader_is_silent_when_its_lease_has_expired() {
         let begun = Instant::now();
-        let mut rival = rival(begun);
-        assert!(!rival.is_silent("1", begun + DURATION));
+        let mut leader = leader(begun);
+        assert!(!leader.is_silent("1", begun + DURATION));
         let past = begun + DURATION + Duration::from_millis(1);
-        assert!(rival.is_silent("1", past));
-        assert!(!rival.is_silent("2", past), "it was renewed meanwhile");
-        rival.holds("2".into(), past);
-        assert!(!rival.is_silent("2", past));
+        assert!(leader.is_silent("1", past));
+        assert!(!leader.is_silent("2", past), "it was renewed meanwhile");
+        leader.observe_version("2".into(), past);
+        assert!(!leader.is_silent("2", past));
     }
 
     #[test]
     fn failed_probes_shorten_the_wait_for_a_renewal() {
         let begun = Instant::now();
         let late = begun + LATE + Duration::from_millis(1);
-        let mut rival = rival(begun);
-        rival.note(Probe::Failed, Duration::ZERO, begun);
-        rival.note(Probe::Failed, Duration::ZERO, begun);
-        assert!(!rival.is_silent("1", late), "no probe has ever succeeded");
-        rival.note(Probe::Answered, Duration::ZERO, begun);
-        rival.note(Probe::Failed, Duration::ZERO, begun);
-        assert!(!rival.is_silent("1", late), "one miss is not enough");
-        rival.note(Probe::Failed, Duration::ZERO, begun);
-        assert!(!rival.is_silent("1", begun + LATE), "it may renew in time");
-        assert!(rival.is_silent("1", late));
-        rival.note(Probe::Answered, Duration::ZERO, begun);
-        assert!(!rival.is_silent("1", late));
+        let mut leader = leader(begun);
+        leader.note(Probe::Failed, Duration::ZERO, begun);
+        leader.note(Probe::Failed, Duration::ZERO, begun);
+        assert!(!leader.is_silent("1", late), "no probe has ever succeeded");
+        leader.note(Probe::Answered, Duration::ZERO, begun);
+        leader.note(Probe::Failed, Duration::ZERO, begun);
+        assert!(!leader.is_silent("1", late), "one miss is not enough");
+        leader.note(Probe::Failed, Duration::ZERO, begun);
+        assert!(!leader.is_silent("1", begun + LATE), "it may renew in time");
+        assert!(leader.is_silent("1", late));
+        leader.note(Probe::Answered, Duration::ZERO, begun);
+        assert!(!leader.is_silent("1", late));
     }
 
     #[test]
@@ -187,12 +187,12 @@ mod tests {
         let begun = Instant::now();
         let late = begun + LATE + Duration::from_millis(1);
         let is_replaced = |before: (Probe, Duration), then: Probe, at: Instant| {
-            let mut rival = rival(begun);
-            rival.note(Probe::Answered, Duration::ZERO, begun);
-            rival.note(before.0, before.1, begun);
-            rival.note(then, ANSWER_TIMEOUT, at);
-            rival.note(then, ANSWER_TIMEOUT, at);
-            rival.is_silent("1", late)
+            let mut leader = leader(begun);
+            leader.note(Probe::Answered, Duration::ZERO, begun);
+            leader.note(before.0, before.1, begun);
+            leader.note(then, ANSWER_TIMEOUT, at);
+            leader.note(then, ANSWER_TIMEOUT, at);
+            leader.is_silent("1", late)
         };
         let (prompt, slow) = ((Probe::Answered, Duration::ZERO), (Probe::Answered, SLOW));
         let stalled_itself = (Probe::TimedOut, 2 * ANSWER_TIMEOUT);
@@ -209,22 +209,22 @@ mod tests {
         let listener = TcpListener::bind(address).await.unwrap();
         // The kernel accepts connections but no reply comes, as with a stopped process.
         let probe_address = listener.local_addr().unwrap();
-        let mut rival = Rival::new(
+        let mut leader = ObservedLeader::new(
             "other".into(),
             "1".into(),
             Some(probe_address),
             Instant::now(),
         );
-        rival.ask().await;
-        assert_eq!((rival.has_answered, rival.misses), (false, 1));
+        leader.probe().await;
+        assert_eq!((leader.has_answered, leader.misses), (false, 1));
         drop(listener);
-        rival.ask().await;
-        assert_eq!((rival.has_answered, rival.misses), (false, 2));
+        leader.probe().await;
+        assert_eq!((leader.has_answered, leader.misses), (false, 2));
         let listener = tokio::net::TcpListener::bind(probe_address).await.unwrap();
         let serving = serve(listener, Arc::new(Metrics::new()), Readiness::default());
         let serving = tokio::spawn(serving);
-        rival.ask().await;
-        assert_eq!((rival.has_answered, rival.misses), (true, 0));
+        leader.probe().await;
+        assert_eq!((leader.has_answered, leader.misses), (true, 0));
         serving.abort();
     }
 }

@@ -7,14 +7,14 @@ use tandem_plan::state::State;
 use super::*;
 use crate::objects;
 
-fn wanted(spec: Value) -> Wanted {
+fn desired(spec: Value) -> Desired {
     let mut object = DoubleMaster::new("dm", serde_json::from_value(spec).unwrap());
     object.spec.server_ids = Some(serde_json::from_value(json!({"a": 1, "b": 2})).unwrap());
     object.metadata.namespace = Some("ns".into());
     object.metadata.uid = Some("u".into());
     let asked = ("tandem.dev/switchover".to_string(), "a".to_string());
     object.metadata.annotations = Some([asked].into());
-    Wanted::read(&object, "tandem:1").unwrap().1
+    Desired::read(&object, "tandem:1").unwrap().1
 }
 
 fn name(name: &str) -> InstanceName {
@@ -41,10 +41,10 @@ fn group(primary: &str, released: &[&str]) -> GroupPlan {
 }
 
 /// Builds the two pods of slot `a`, with the second one as the primary.
-fn made(wanted: &Wanted) -> BTreeMap<InstanceName, Arc<Pod>> {
+fn made(desired: &Desired) -> BTreeMap<InstanceName, Arc<Pod>> {
     let pod = |instance: &str| {
-        let instance = wanted.instance(&name(instance)).unwrap();
-        let mut pod = objects::pod(wanted, &instance);
+        let instance = desired.instance(&name(instance)).unwrap();
+        let mut pod = objects::pod(desired, &instance);
         if instance.name.ordinal() == 1 {
             let labels = pod.metadata.labels.as_mut().unwrap();
             labels.insert(labels::ROLE.into(), ROLE_PRIMARY.into());
@@ -61,18 +61,18 @@ fn changes(repairs: Vec<Repair>) -> Vec<(String, Value)> {
 
 #[test]
 fn pods_that_match_the_plan_need_no_repair() {
-    let wanted = wanted(json!({"scheduling": {"podLabels": {"team": "x"}}}));
-    let (pods, groups) = (made(&wanted), [group("dm-a-1", &[])]);
-    let specification = Specification::of(wanted);
+    let desired = desired(json!({"scheduling": {"podLabels": {"team": "x"}}}));
+    let (pods, groups) = (made(&desired), [group("dm-a-1", &[])]);
+    let specification = Specification::of(desired);
     assert_eq!(super::pods(&specification, &pods, &[], &groups), []);
     assert_eq!(super::pods(&specification, &pods, &[], &[]), []);
 }
 
 #[test]
 fn every_changed_label_of_a_pod_is_restored() {
-    let wanted = wanted(json!({"scheduling": {"podLabels": {"team": "x"}}}));
-    let all = made(&wanted);
-    let specification = Specification::of(wanted);
+    let desired = desired(json!({"scheduling": {"podLabels": {"team": "x"}}}));
+    let all = made(&desired);
+    let specification = Specification::of(desired);
     let labels = all[&name("dm-a-1")].metadata.labels.clone().unwrap();
     assert!(labels.len() >= 7, "{labels:?}");
     for (key, value) in labels {
@@ -94,16 +94,21 @@ fn every_changed_label_of_a_pod_is_restored() {
 
 #[test]
 fn a_pod_of_another_revision_keeps_the_labels_it_was_made_with() {
-    let pods = made(&wanted(json!({"scheduling": {"podLabels": {"team": "x"}}})));
-    let wanted = wanted(json!({"scheduling": {"podLabels": {"team": "y"}}}));
-    assert_eq!(super::pods(&Specification::of(wanted), &pods, &[], &[]), []);
+    let pods = made(&desired(
+        json!({"scheduling": {"podLabels": {"team": "x"}}}),
+    ));
+    let desired = desired(json!({"scheduling": {"podLabels": {"team": "y"}}}));
+    assert_eq!(
+        super::pods(&Specification::of(desired), &pods, &[], &[]),
+        []
+    );
 }
 
 #[test]
 fn labels_follow_the_plan_and_a_released_primary_loses_its_protection() {
-    let wanted = wanted(json!({}));
-    let pods = made(&wanted);
-    let specification = Specification::of(wanted);
+    let desired = desired(json!({}));
+    let pods = made(&desired);
+    let specification = Specification::of(desired);
     let names = |readers: &[InstanceName], group: GroupPlan| -> Vec<String> {
         let repairs = super::pods(&specification, &pods, readers, &[group]);
         repairs
@@ -118,19 +123,19 @@ fn labels_follow_the_plan_and_a_released_primary_loses_its_protection() {
 
 #[test]
 fn a_wrong_selector_is_restored() {
-    let wanted = wanted(json!({}));
-    let service = |suffix: &str| wanted.valid.name.service(suffix);
+    let desired = desired(json!({}));
+    let service = |suffix: &str| desired.valid.name.service(suffix);
     let targets: Services = [
         (service("rw"), vec![name("dm-a-0")]),
         (service("ro"), vec![name("dm-a-1")]),
     ]
     .into();
-    let pointed = json!(pod_selector(&wanted.valid.name, Some(&name("dm-a-0"))));
+    let pointed = json!(pod_selector(&desired.valid.name, Some(&name("dm-a-0"))));
     let repairs = |selector: &Value| {
         let live = json!({"metadata": {"name": "dm-rw"}, "spec": {"selector": selector}});
         let live: DynamicObject = serde_json::from_value(live).unwrap();
         let live = Arc::new(live);
-        changes(super::services(&wanted, &targets, &RwPorts::new(), |_| {
+        changes(super::services(&desired, &targets, &RwPorts::new(), |_| {
             Some(Arc::clone(&live))
         }))
     };
@@ -153,19 +158,19 @@ fn a_wrong_selector_is_restored() {
 }
 
 /// Returns the repairs for a new volume after `change` has edited its metadata.
-fn volume(wanted: &Wanted, change: impl FnOnce(&mut ObjectMeta)) -> Vec<(String, Value)> {
-    let instance = wanted.instance(&name("dm-a-1")).unwrap();
-    let mut volume = objects::volume(wanted, &instance, "10Gi".into());
+fn volume(desired: &Desired, change: impl FnOnce(&mut ObjectMeta)) -> Vec<(String, Value)> {
+    let instance = desired.instance(&name("dm-a-1")).unwrap();
+    let mut volume = objects::volume(desired, &instance, "10Gi".into());
     let annotations = volume.metadata.annotations.as_mut().unwrap();
     annotations.insert(labels::EPOCH.into(), "3".into());
     change(&mut volume.metadata);
     let volumes = [("data-dm-a-1".to_string(), Arc::new(volume))].into();
-    changes(super::volumes(wanted, &volumes, &[group("dm-a-0", &[])]))
+    changes(super::volumes(desired, &volumes, &[group("dm-a-0", &[])]))
 }
 
 #[test]
 fn a_volume_is_annotated_unless_it_holds_the_data_of_another_group() {
-    let plain = wanted(json!({}));
+    let plain = desired(json!({}));
     assert_eq!(volume(&plain, |_| {}), []);
     let unlabelled = volume(&plain, |meta| meta.labels = None);
     assert_eq!(unlabelled.len(), 1);
@@ -185,8 +190,8 @@ fn a_volume_is_annotated_unless_it_holds_the_data_of_another_group() {
 
 #[test]
 fn the_owner_reference_of_a_volume_follows_the_reclaim_policy() {
-    let deleted = wanted(json!({"reclaimPolicy": "Delete"}));
-    let retained = wanted(json!({}));
+    let deleted = desired(json!({"reclaimPolicy": "Delete"}));
+    let retained = desired(json!({}));
     assert_eq!(volume(&deleted, |_| {}), []);
     let tied = volume(&deleted, |meta| meta.owner_references = None);
     assert_eq!(tied[0].1["metadata"]["ownerReferences"][0]["uid"], "u");
@@ -198,13 +203,13 @@ fn the_owner_reference_of_a_volume_follows_the_reclaim_policy() {
 
 #[test]
 fn the_annotation_of_an_answered_request_is_removed() {
-    let wanted = wanted(json!({}));
-    assert_eq!(super::answered(&wanted, &BTreeSet::new()), None);
+    let desired = desired(json!({}));
+    assert_eq!(super::answered(&desired, &BTreeSet::new()), None);
     let request = Request {
         kind: RequestKind::Switchover,
         text: "a".into(),
     };
-    let repair = super::answered(&wanted, &[request].into()).unwrap();
+    let repair = super::answered(&desired, &[request].into()).unwrap();
     let change = json!({"metadata": {"annotations": {"tandem.dev/switchover": null}}});
     assert_eq!(
         (repair.target.kind, repair.change),

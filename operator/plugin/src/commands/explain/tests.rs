@@ -9,7 +9,7 @@ use tandem_plan::failover_start::{FailoverStart, Kind, Loss};
 use tandem_plan::report::Phase;
 
 use super::*;
-use crate::cluster::snapshot::{ClaimSeen, EventSeen};
+use crate::cluster::snapshot::{ClaimSnapshot, EventSnapshot};
 
 fn instance(name: &str) -> InstanceName {
     InstanceName::parse(name).unwrap()
@@ -28,7 +28,7 @@ fn member(name: &str, role: &str, lag_records: u64) -> MemberStatus {
     }
 }
 
-fn picture() -> Picture {
+fn snapshot() -> Snapshot {
     let mut replica = member("demo-a-0", "replica", 4);
     let mut other = member("demo-b-0", "waiting", 0);
     (other.slot, other.eligible) = ("b".into(), false);
@@ -38,7 +38,7 @@ fn picture() -> Picture {
         state: "streaming".into(),
         ..LinkSummary::default()
     }];
-    Picture {
+    Snapshot {
         name: "demo".into(),
         namespace: "prod".into(),
         generation: 2,
@@ -60,7 +60,7 @@ fn picture() -> Picture {
         },
         no_operator_since: None,
         is_stale: false,
-        claims: vec![ClaimSeen {
+        claims: vec![ClaimSnapshot {
             slot: "a".into(),
             instance: "demo-a-1".into(),
             epoch: 3,
@@ -109,8 +109,8 @@ fn report() -> FailoverReport {
 
 #[test]
 fn a_slot_shows_its_primary_and_the_likely_successor() {
-    let text = render(&picture());
-    for wanted in [
+    let text = render(&snapshot());
+    for expected in [
         "SLOT a  master demo-a-1, epoch 3",
         "demo-a-1             double_master writes",
         "can be promoted, 4 records behind; replica link from demo-a-1 streaming",
@@ -121,29 +121,29 @@ fn a_slot_shows_its_primary_and_the_likely_successor() {
         "slot a does not stream from its peer",
         "LAST FAILOVER  none",
     ] {
-        assert!(text.contains(wanted), "`{wanted}` is not in\n{text}");
+        assert!(text.contains(expected), "`{expected}` is not in\n{text}");
     }
 }
 
 #[test]
 fn a_pause_is_named_as_what_it_waits_for() {
-    let mut picture = picture();
-    picture.pause = true;
-    assert!(render(&picture).contains("spec.pause to be removed"));
+    let mut snapshot = snapshot();
+    snapshot.pause = true;
+    assert!(render(&snapshot).contains("spec.pause to be removed"));
 }
 
 #[test]
 fn a_failover_shows_witnesses_candidates_and_phases() {
-    let mut picture = picture();
-    picture.last_failover_report = Some(report());
-    picture.events = vec![EventSeen {
+    let mut snapshot = snapshot();
+    snapshot.last_failover_report = Some(report());
+    snapshot.events = vec![EventSnapshot {
         at: "2026-11-21T11:43:59.200Z".into(),
         severity: "Warning".into(),
         reason: "FailoverStarted".into(),
         message: "slot a: demo-a-0 -> demo-a-1".into(),
     }];
-    let text = render(&picture);
-    for wanted in [
+    let text = render(&snapshot);
+    for expected in [
         "demo-a-1 replaces demo-a-0 as the master of slot a, epoch 3. Cause: no answer for 812 ms.",
         "demo-a-1: no contact for 790 ms",
         "120 records of its group, 200 in all: chosen",
@@ -152,18 +152,18 @@ fn a_failover_shows_witnesses_candidates_and_phases() {
         "recovery is still in progress",
         "Warning FailoverStarted    slot a: demo-a-0 -> demo-a-1",
     ] {
-        assert!(text.contains(wanted), "`{wanted}` is not in\n{text}");
+        assert!(text.contains(expected), "`{expected}` is not in\n{text}");
     }
 }
 
 #[test]
 fn a_failure_is_shown_beside_a_later_switchover() {
-    let (mut picture, mut switchover, mut failure) = (picture(), report(), report());
+    let (mut snapshot, mut switchover, mut failure) = (snapshot(), report(), report());
     switchover.start.kind = Kind::Switchover;
     failure.mark(Phase::RwSwitched, failure.lost_at_ms + 850);
-    picture.last_failover_report = Some(switchover);
-    picture.earlier_failure_report = Some(failure);
-    let text = render(&picture);
+    snapshot.last_failover_report = Some(switchover);
+    snapshot.earlier_failure_report = Some(failure);
+    let text = render(&snapshot);
     let (latest, earlier) = text.split_once("LAST FAILURE").unwrap();
     assert!(latest.contains("Switchover of slot a"), "{text}");
     let measured = "The operator switched -rw after 850 ms; clients need more time to reconnect.";
@@ -172,16 +172,16 @@ fn a_failure_is_shown_beside_a_later_switchover() {
 
 #[test]
 fn only_the_latest_events_are_shown() {
-    let mut picture = picture();
-    picture.events = (0..40)
-        .map(|n| EventSeen {
+    let mut snapshot = snapshot();
+    snapshot.events = (0..40)
+        .map(|n| EventSnapshot {
             at: "2026-11-21T11:43:59.200Z".into(),
             severity: "Normal".into(),
             reason: "SlotSwitched".into(),
             message: format!("number {n}."),
         })
         .collect();
-    let text = render(&picture);
+    let text = render(&snapshot);
     assert!(
         text.contains("number 39.") && text.contains("number 25."),
         "{text}"
@@ -196,15 +196,15 @@ fn the_work_on_a_member_is_named_as_in_pika() {
         ("Syncing", "`slaveof`"),
         ("Active", "`transfer`"),
     ] {
-        let mut picture = picture();
+        let mut snapshot = snapshot();
         let group = |name: &str| GroupStatus {
             name: name.into(),
             state: state.into(),
             ..GroupStatus::default()
         };
-        picture.status.groups = vec![group("a"), group("hub")];
-        picture.status.last_failover = Some(report().summary(""));
-        let text = render(&picture);
+        snapshot.status.groups = vec![group("a"), group("hub")];
+        snapshot.status.last_failover = Some(report().summary(""));
+        let text = render(&snapshot);
         assert!(text.contains(word), "{text}");
     }
 }

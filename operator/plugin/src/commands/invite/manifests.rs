@@ -36,7 +36,7 @@ impl<'a> Host<'a> {
         let known = specs.find(|spec| spec.source == source && spec.remote.name == options.to);
         if known.is_some_and(|spec| spec.remote.dial == Dial::Out) {
             let problem = format!("this cluster was invited by {}", options.to);
-            return Err(Error::unaskable(problem, "run the command in that cluster"));
+            return Err(Error::invalid(problem, "run the command in that cluster"));
         }
         let mut members = resource.spec.members.iter();
         let member = members.find(|member| member.name == options.to);
@@ -78,14 +78,14 @@ impl<'a> Host<'a> {
         let name = known.map(|known| &known.cluster).or(name);
         let asked = self.options.own_name.as_ref();
         if let Some(name) = name.filter(|name| asked.is_some_and(|asked| asked != *name)) {
-            return Err(Error::unaskable(
+            return Err(Error::invalid(
                 format!("this cluster is already called {name}"),
                 "omit --as",
             ));
         }
         let cluster = name.or(asked).unwrap_or(&self.spec.source.name).clone();
         if cluster == self.options.to {
-            return Err(Error::unaskable(
+            return Err(Error::invalid(
                 format!("both clusters would be called {cluster}"),
                 "use different names for --as and --to",
             ));

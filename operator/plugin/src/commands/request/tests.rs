@@ -6,10 +6,10 @@ use tandem_api::instances::{MemberStatus, ServiceStatus};
 use tandem_operator_core::resource::kinds;
 
 use super::*;
-use crate::cluster::snapshot::ClaimSeen;
+use crate::cluster::snapshot::ClaimSnapshot;
 
-fn switchover(to: Option<&str>) -> Ask {
-    Ask::Switchover(GroupName::a(), to.map(String::from))
+fn switchover(to: Option<&str>) -> Action {
+    Action::Switchover(GroupName::a(), to.map(String::from))
 }
 
 fn member(name: &str, slot: &str, writable: bool) -> MemberStatus {
@@ -35,8 +35,8 @@ fn object() -> Resource {
     object
 }
 
-fn refusal(ask: &Ask, object: &Resource) -> String {
-    match check(ask, object) {
+fn refusal(action: &Action, object: &Resource) -> String {
+    match check(action, object) {
         Err(error) => format!("{error}; {}", error.remedy().unwrap_or_default()),
         Ok(()) => "taken".into(),
     }
@@ -47,10 +47,10 @@ fn a_request_is_the_annotation_that_the_operator_reads() {
     assert_eq!(switchover(None).annotation(), "tandem.dev/switchover");
     assert_eq!(switchover(None).request().text, "a");
     assert_eq!(switchover(Some("demo-a-1")).request().text, "a=demo-a-1");
-    let resync = Ask::Resync("demo-b-0".into());
+    let resync = Action::Resync("demo-b-0".into());
     assert_eq!(resync.annotation(), "tandem.dev/resync");
     assert_eq!(resync.request().text, "demo-b-0");
-    let failover = Ask::Failover(GroupName::b(), None);
+    let failover = Action::Failover(GroupName::b(), None);
     assert_eq!(failover.annotation(), "tandem.dev/failover");
     assert!(failover.request().target().is_ok() && resync.request().target().is_ok());
 }
@@ -61,9 +61,9 @@ fn a_target_in_another_slot_is_rejected_with_the_valid_ones() {
     let text = refusal(&switchover(Some("demo-b-0")), &object());
     assert!(text.contains("no instance `demo-b-0` in slot a"), "{text}");
     assert!(text.contains("there are demo-a-0, demo-a-1"), "{text}");
-    let text = refusal(&Ask::Resync("demo-c-0".into()), &object());
+    let text = refusal(&Action::Resync("demo-c-0".into()), &object());
     assert!(text.contains("demo-b-0"), "{text}");
-    let other = Ask::Failover(GroupName::parse("c").unwrap(), None);
+    let other = Action::Failover(GroupName::parse("c").unwrap(), None);
     let text = refusal(&other, &object());
     assert_eq!(text, "there is no slot `c`; there are a, b");
 }
@@ -83,7 +83,7 @@ fn a_request_to_a_paused_or_busy_resource_is_rejected() {
     );
 }
 
-fn picture(epoch: u64, holder: &str) -> Picture {
+fn snapshot(epoch: u64, holder: &str) -> Snapshot {
     let status = FleetStatus {
         members: vec![
             member("demo-a-0", "a", holder == "demo-a-0"),
@@ -96,7 +96,7 @@ fn picture(epoch: u64, holder: &str) -> Picture {
         }],
         ..FleetStatus::default()
     };
-    Picture {
+    Snapshot {
         name: "demo".into(),
         namespace: "prod".into(),
         generation: 1,
@@ -105,7 +105,7 @@ fn picture(epoch: u64, holder: &str) -> Picture {
         status,
         no_operator_since: None,
         is_stale: false,
-        claims: vec![ClaimSeen {
+        claims: vec![ClaimSnapshot {
             slot: "a".into(),
             instance: holder.into(),
             epoch,
@@ -116,8 +116,8 @@ fn picture(epoch: u64, holder: &str) -> Picture {
     }
 }
 
-fn ready(picture: &mut Picture) {
-    picture.status.conditions = vec![Condition {
+fn ready(snapshot: &mut Snapshot) {
+    snapshot.status.conditions = vec![Condition {
         kind: "Ready".into(),
         status: ConditionStatus::True,
         reason: "AllServing".into(),
@@ -133,16 +133,16 @@ fn a_switchover_is_served_once_the_new_holder_writes_and_the_slot_points_at_it()
         epoch: 2,
         full_resyncs: 0,
     };
-    let ask = switchover(None);
-    let stage = |pending, picture: &Picture| judge(&ask, &before, pending, picture);
-    let mut old = picture(2, "demo-a-0");
+    let action = switchover(None);
+    let stage = |pending, snapshot: &Snapshot| judge(&action, &before, pending, snapshot);
+    let mut old = snapshot(2, "demo-a-0");
     ready(&mut old);
     assert_eq!(stage(true, &old), Stage::Asked);
     assert_eq!(stage(false, &old), Stage::Taken);
-    let mut closed = picture(3, "demo-a-1");
+    let mut closed = snapshot(3, "demo-a-1");
     closed.status.members[1].writable = false;
     assert_eq!(stage(true, &closed), Stage::Asked);
-    let mut new = picture(3, "demo-a-1");
+    let mut new = snapshot(3, "demo-a-1");
     assert_eq!(stage(true, &new), Stage::Served);
     ready(&mut new);
     assert_eq!(stage(true, &new), Stage::Served);
@@ -157,19 +157,19 @@ fn a_resync_ends_when_one_more_was_counted_and_the_links_stream() {
         epoch: 0,
         full_resyncs: 1,
     };
-    let ask = Ask::Resync("demo-a-1".into());
-    let mut picture = picture(2, "demo-a-0");
+    let action = Action::Resync("demo-a-1".into());
+    let mut snapshot = snapshot(2, "demo-a-0");
     let link = |state: &str, full_resyncs| LinkSummary {
         kind: "replica".into(),
         state: state.into(),
         full_resyncs,
         ..LinkSummary::default()
     };
-    picture.status.members[1].links = vec![link("streaming", 1)];
-    assert_eq!(judge(&ask, &before, false, &picture), Stage::Taken);
-    picture.status.members[1].links = vec![link("full_resync", 2)];
-    assert_eq!(judge(&ask, &before, false, &picture), Stage::Taken);
-    picture.status.members[1].links = vec![link("streaming", 2)];
-    assert_eq!(judge(&ask, &before, true, &picture), Stage::Asked);
-    assert_eq!(judge(&ask, &before, false, &picture), Stage::Restored);
+    snapshot.status.members[1].links = vec![link("streaming", 1)];
+    assert_eq!(judge(&action, &before, false, &snapshot), Stage::Taken);
+    snapshot.status.members[1].links = vec![link("full_resync", 2)];
+    assert_eq!(judge(&action, &before, false, &snapshot), Stage::Taken);
+    snapshot.status.members[1].links = vec![link("streaming", 2)];
+    assert_eq!(judge(&action, &before, true, &snapshot), Stage::Asked);
+    assert_eq!(judge(&action, &before, false, &snapshot), Stage::Restored);
 }
