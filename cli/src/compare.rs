@@ -8,7 +8,7 @@ use tandem_operator_core::instance_client::Endpoint;
 use tandem_operator_core::tools::compare::{Comparison, Side};
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Options {
+pub(crate) struct CompareOptions {
     /// Address of the other server. Its password is read from `TANDEM_OTHER_PASSWORD`
     #[arg(value_name = "HOST:PORT")]
     other: String,
@@ -29,7 +29,7 @@ pub(crate) struct Options {
 }
 
 /// Runs `tandem compare`. Returns whether no key differs.
-pub(crate) async fn run(options: Options) -> Result<bool> {
+pub(crate) async fn run(options: CompareOptions) -> Result<bool> {
     let other = Endpoint {
         server: options.other,
         tls_dir: options.other_tls_dir,

@@ -81,11 +81,11 @@ enum Command {
         print: bool,
     },
     /// Back up a running server to a directory or an object store
-    Backup(backup::create::Options),
+    Backup(backup::create::BackupOptions),
     /// Restore a backup into a running server that has no data
-    Restore(backup::restore::Options),
+    Restore(backup::restore::RestoreOptions),
     /// Compare a database of two servers, also while clients write
-    Compare(compare::Options),
+    Compare(compare::CompareOptions),
     /// Run the masters and replicas of a resource on this machine, with automatic failover
     Local {
         /// Manifest file [default: a built-in example, two masters with one replica each]

@@ -22,7 +22,7 @@ const PART_BYTES: usize = 16 << 20;
 const PING_INTERVAL: Duration = Duration::from_millis(400);
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Options {
+pub(crate) struct BackupOptions {
     #[command(flatten)]
     store: Location,
     #[command(flatten)]
@@ -35,7 +35,7 @@ pub(crate) struct Options {
     list: bool,
 }
 
-pub(crate) async fn run(options: Options) -> Result<()> {
+pub(crate) async fn run(options: BackupOptions) -> Result<()> {
     if options.list {
         let listing = options.store.open()?.list().await?;
         show(&listing.complete);

@@ -15,7 +15,7 @@ use super::location::Location;
 const PIECE_BYTES: usize = 512 << 10;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Options {
+pub(crate) struct RestoreOptions {
     #[command(flatten)]
     store: Location,
     #[command(flatten)]
@@ -25,11 +25,11 @@ pub(crate) struct Options {
 }
 
 pub(crate) async fn run(
-    Options {
+    RestoreOptions {
         store,
         endpoint,
         selection,
-    }: Options,
+    }: RestoreOptions,
 ) -> Result<()> {
     let archive = store.open()?;
     let mut server = endpoint.connect(PASSWORD_VARIABLE).await?;
