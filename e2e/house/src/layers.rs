@@ -8,28 +8,14 @@ use crate::module::{Module, Segments};
 use crate::source::Source;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An import from a lower file to an upper one that is tolerated.
-#[derive(Debug, Clone, Copy)]
-pub struct Upward {
-    /// Directory of the crate.
-    pub package: &'static str,
-    /// The lower file: `log/writer`; `lib` is the root.
-    pub from: &'static str,
-    /// The upper file.
-    pub to: &'static str,
-    /// Why it is tolerated.
-    pub reason: &'static str,
-}
-
 /// For each file of a library, the files that it uses.
 type Graph = BTreeMap<String, BTreeSet<String>>;
 
 /// Number of re-exports that are followed before a cycle is assumed.
 const HOPS_MAX: usize = 16;
 
-/// Returns a finding for each import cycle that remains without the `upward` imports, and for each of those that is
-/// not needed.
-pub fn cycles<'s>(sources: impl IntoIterator<Item = &'s Source>, upward: &[Upward]) -> Vec<String> {
+/// Returns a finding for each import that is part of a cycle.
+pub fn cycles<'s>(sources: impl IntoIterator<Item = &'s Source>) -> Vec<String> {
     let mut packages: BTreeMap<&str, BTreeMap<String, &Module>> = BTreeMap::new();
     for source in sources.into_iter().filter(|source| !source.is_test) {
         let inside = source
@@ -48,20 +34,10 @@ pub fn cycles<'s>(sources: impl IntoIterator<Item = &'s Source>, upward: &[Upwar
     }
     let mut findings = Vec::new();
     for (package, modules) in &packages {
-        let mut graph: Graph = modules
+        let graph: Graph = modules
             .iter()
             .map(|(name, module)| (name.clone(), uses(modules, name, module)))
             .collect();
-        for entry in upward.iter().filter(|entry| entry.package == *package) {
-            let Upward { from, to, .. } = entry;
-            if !graph.get_mut(*from).is_some_and(|uses| uses.remove(*to))
-                || !reach(&graph, to).contains(from)
-            {
-                findings.push(format!(
-                    "{package}: the exception for `{from}` → `{to}` is not needed, remove it"
-                ));
-            }
-        }
         let mut pairs = pairs_in_cycles(&graph);
         pairs.extend(pairs_in_cycles(&between_folders(&graph)));
         findings.extend(pairs.iter().map(|(from, to)| {
@@ -186,13 +162,6 @@ mod tests {
         }
     }
 
-    const BACK: Upward = Upward {
-        package: "a",
-        from: "c",
-        to: "b",
-        reason: "a test",
-    };
-
     #[test]
     fn folders_that_need_each_other_are_found_although_their_files_form_layers() {
         let sources = [
@@ -202,7 +171,7 @@ mod tests {
             source("b/low.rs", "pub struct Low;"),
             source("c.rs", "use crate::b::low::Low;"),
         ];
-        let found = cycles(&sources, &[]);
+        let found = cycles(&sources);
         assert_eq!(found.len(), 1, "{found:?}");
         assert!(
             found[0].contains("`b` and `c` need each other"),
@@ -218,18 +187,11 @@ mod tests {
             source("c.rs", "fn f() { crate::b::g() } use crate::D;"),
             source("d.rs", "pub struct D;"),
         ];
-        let found = cycles(&sources, &[]);
+        let found = cycles(&sources);
         assert_eq!(found.len(), 1, "{found:?}");
         assert!(
             found[0].contains("`b` and `c` need each other"),
             "{found:?}"
         );
-        assert!(cycles(&sources, &[BACK]).is_empty());
-        let unneeded = Upward {
-            from: "b",
-            to: "d",
-            ..BACK
-        };
-        assert!(cycles(&sources, &[BACK, unneeded])[0].contains("not needed"));
     }
 }

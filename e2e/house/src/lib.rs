@@ -13,6 +13,5 @@ pub mod layers;
 pub mod module;
 pub mod source;
 
-pub use layers::Upward;
 pub use module::Module;
 pub use source::{Source, root};

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use tandem_house::crates::{self, Package};
 use tandem_house::source::{read, root};
-use tandem_house::{Source, Upward, layers};
+use tandem_house::{Source, layers};
 
 /// Longest file in lines; 400 is the aim.
 const LINES_MAX: usize = 600;
@@ -182,9 +182,6 @@ const MAY_USE_FILES: &[&str] = &[
     "cli/src/telemetry/log_file.rs",
 ];
 
-/// Imports from a lower file to an upper one.
-const UPWARD: &[Upward] = &[];
-
 fn packages() -> Vec<Package> {
     let packages = crates::read(&root()).unwrap();
     assert!(
@@ -276,7 +273,7 @@ fn names_say_something() {
 
 #[test]
 fn files_and_folders_of_a_crate_form_layers() {
-    assert_none(layers::cycles(&sources(), UPWARD), "import cycles");
+    assert_none(layers::cycles(&sources()), "import cycles");
 }
 
 #[test]
