@@ -55,7 +55,7 @@ fn put_node(entries: &[(&[u8], &[u8])], out: &mut Vec<u8>) {
         let texts = entry.texts().count() as u64;
         for number in [
             0,
-            id.ms - base.ms,
+            id.ms.wrapping_sub(base.ms),
             id.number.wrapping_sub(base.number),
             texts / 2,
         ] {

@@ -60,7 +60,7 @@ pub(super) fn distance(stream: &Stream<'_>, state: &State, id: StreamId) -> Opti
     match id.cmp(&first) {
         _ if has_gaps => None,
         std::cmp::Ordering::Less => Some(before),
-        std::cmp::Ordering::Equal => Some(before + 1),
+        std::cmp::Ordering::Equal => Some(before.saturating_add(1)),
         std::cmp::Ordering::Greater => None,
     }
 }
@@ -100,13 +100,18 @@ pub(super) fn unread(stream: &Stream<'_>, state: &State, group: &Group, count: u
             let of_writer = late.iter().find(|(one, _)| one == writer);
             let mut left = of_writer.into_iter().flat_map(|(_, late)| late);
             let left = left.find(|(id, _)| *id > read_upto);
-            (*writer, left.map_or(*known, |(_, number)| number - 1))
+            (
+                *writer,
+                left.map_or(*known, |(_, number)| number.saturating_sub(1)),
+            )
         });
     let mut cursor = Cursor {
         seen: seen.collect(),
         ..furthest.clone()
     };
-    cursor.read = cursor.read.map(|read| read + ids.len() as u64);
+    cursor.read = cursor
+        .read
+        .map(|read| read.saturating_add(ids.len() as u64));
     let next = furthest.last.next().filter(|_| ids.len() < count);
     if let Some(next) = next {
         let new = stream.between(&Name::entries(), next, StreamId::MAX);
@@ -115,7 +120,7 @@ pub(super) fn unread(stream: &Stream<'_>, state: &State, group: &Group, count: u
         for (name, _) in stream.range(new).take(count - ids.len()) {
             let id = id_in(name);
             cursor.read = match cursor.read {
-                Some(read) if !has_gap_from(ends, state, id) => Some(read + 1),
+                Some(read) if !has_gap_from(ends, state, id) => Some(read.saturating_add(1)),
                 read if state.added == 0 => read,
                 _ => distance(stream, state, id),
             };
