@@ -81,7 +81,7 @@ pub(crate) fn dump(
     Ok(())
 }
 
-/// RestoreOptions of RESTORE.
+/// Options of RESTORE.
 #[derive(Debug, Default)]
 struct RestoreOptions {
     replaces: bool,

@@ -15,7 +15,7 @@ use tandem_proto::{Reply, glob, number};
 /// Default of COUNT.
 const COUNT_DEFAULT: usize = 10;
 
-/// ScanOptions after the cursor.
+/// Options after the cursor.
 struct ScanOptions<'a> {
     pattern: Option<&'a [u8]>,
     count: usize,

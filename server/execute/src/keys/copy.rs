@@ -108,7 +108,7 @@ pub(crate) fn copy(
 }
 
 /// Copies or moves a key to another database, and writes the reply. The caller ensures that `request.database` exists
-/// and differs from the source database. The two keys may_write be equal.
+/// and differs from the source database. The two keys may be equal.
 pub fn copy_across(
     request: &CopyRequest<'_>,
     source: &mut Draft<'_>,

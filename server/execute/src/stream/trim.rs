@@ -22,7 +22,7 @@ pub(super) enum Bound {
     Id(StreamId),
 }
 
-/// TrimOptions for trimming.
+/// Options for trimming.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Trim {
     bound: Bound,

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use tandem_merge::{Draft, Kind};
 use tandem_proto::Reply;
 
-/// LcsOptions of LCS.
+/// Options of LCS.
 #[derive(Debug, Default)]
 struct LcsOptions {
     wants_length: bool,

@@ -144,7 +144,7 @@ pub(crate) fn set(
         match end_ms {
             Some(end_ms) => set_until(key, value, end_ms, draft),
             None if options.end == ExpiryOption::Keep => {
-                set_keeping_expiry(key, value, kind, draft)
+                set_keeping_expiry(key, value, kind, draft);
             }
             None => draft.set(key, value, NEVER),
         }

@@ -7,7 +7,7 @@ use crate::refusal::{Done, Refusal};
 use tandem_merge::{AddError, Draft, Kind, Number};
 use tandem_proto::Reply;
 
-/// ZaddOptions before the scores.
+/// Options before the scores.
 #[derive(Debug, Clone, Copy, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "six independent options")]
 pub(crate) struct ZaddOptions {
