@@ -53,6 +53,10 @@ impl SegmentHead {
         }
         let number = reader.varint("segment number")?;
         let base = reader.varint("segment base")?;
+        // Offsets are added to the base without overflow checks.
+        if i64::try_from(base).is_err() {
+            return Err(reader.error("segment base within bounds"));
+        }
         let origins = Origins::decode(&mut reader)?;
         let vv = VersionVector::decode(&mut reader, origins.len())?;
         Ok(Self {
