@@ -130,6 +130,19 @@ const MAY_USE: &[(&str, &[&str])] = &[
         &["tandem-proto", "tandem-api", "tandem-testing"],
     ),
     ("tandem-bench", &["tandem-proto", "tandem-e2e"]),
+    (
+        "tandem-fuzz",
+        &[
+            "tandem-proto",
+            "tandem-config",
+            "tandem-merge",
+            "tandem-execute",
+            "tandem-script",
+            "tandem-store",
+            "tandem-link",
+            "tandem-sim",
+        ],
+    ),
     ("tandem-house", &[]),
     ("tandem-testing", &["tandem-proto"]),
 ];

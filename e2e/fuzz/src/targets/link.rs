@@ -1,0 +1,163 @@
+//! Frames of a link. A message that decodes must survive a round trip, and so must the structures that it carries.
+//!
+//! An input is the type and body of a frame.
+
+use crate::keyspace::{Keyspace, encoded};
+use tandem_link::message::{
+    FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, Opening, PackedRecords, Verdict, WelcomeDatabase,
+    check_frame, frame_length, put_frame,
+};
+use tandem_link::proof::Challenge;
+use tandem_link::reservations::Start;
+use tandem_link::{
+    Ack, Frontier, FullMode, Hello, HelloDatabase, Message, Owner, Refusal, RefuseCode,
+    Reservations, Welcome,
+};
+use tandem_merge::codec::Reader;
+use tandem_merge::{History, OriginIndex, Row, VersionVector};
+use tandem_proto::status::LinkKind;
+
+pub(super) fn check(input: &[u8]) -> bool {
+    if input.is_empty() {
+        return false;
+    }
+    assert_eq!(payload(&encoded(|out| put_frame(out, input))), input);
+    let opening = Opening::decode(input);
+    let Ok(message) = Message::decode(input) else {
+        return opening.is_ok();
+    };
+    let frame = encoded(|out| message.encode(out));
+    assert_eq!(Message::decode(payload(&frame)).unwrap(), message);
+    match message {
+        Message::Records { packed, .. } => {
+            let (mut records, mut bytes) = (PackedRecords::new(packed), 0);
+            while let Ok(Some(record)) = records.next_record() {
+                bytes += 1 + record.len();
+                assert!(bytes <= packed.len(), "the records overlap");
+            }
+        }
+        Message::FullBegin { history, .. } => check_history(history),
+        _ => {}
+    }
+    true
+}
+
+/// Verifies the header of a frame, and returns the rest.
+fn payload(frame: &[u8]) -> &[u8] {
+    let (head, payload) = frame.split_first_chunk::<FRAME_HEAD>().unwrap();
+    assert_eq!(frame_length(*head, FRAME_BYTES_MAX), Ok(payload.len()));
+    check_frame(*head, payload).unwrap();
+    payload
+}
+
+fn check_history(bytes: &[u8]) {
+    if let Ok(history) = History::decode(&mut Reader::new(bytes)) {
+        let bytes = encoded(|out| history.encode(out));
+        let again = History::decode(&mut Reader::new(&bytes)).unwrap();
+        assert_eq!(encoded(|out| again.encode(out)), bytes);
+    }
+}
+
+fn vector() -> VersionVector {
+    let (mut vector, holes) = (VersionVector::new(), vec![(3, 5), (9, 9)]);
+    vector.raise(OriginIndex(0), 7);
+    vector.set_row(OriginIndex(1), Row { high: 20, holes });
+    vector
+}
+
+fn handshake() -> [Message<'static>; 5] {
+    let origins = Keyspace::new().origins;
+    let hello = Hello {
+        format: FORMAT,
+        kind: LinkKind::Peer,
+        cluster_id: "c".to_owned(),
+        cluster_agreed: true,
+        server_id: 2,
+        instance_id: "i".to_owned(),
+        run: 77,
+        own: origins.origin(OriginIndex(1)),
+        epoch: 9,
+        by_hand: false,
+        merges_lost_place: true,
+        host: "h".to_owned(),
+        port: 6379,
+        password: vec![7; 32],
+        databases: vec![HelloDatabase {
+            number: 0,
+            origins: origins.clone(),
+            vv: vector(),
+            requested_resync: None,
+        }],
+    };
+    let welcome = Welcome {
+        cluster_id: "c".to_owned(),
+        server_id: 1,
+        instance_id: "j".to_owned(),
+        run: 5,
+        epoch: 4,
+        port: 7001,
+        databases: vec![WelcomeDatabase {
+            number: 0,
+            origins,
+            vv: vector(),
+            verdict: Verdict::Full(FullMode::Merge),
+        }],
+    };
+    [
+        Message::Challenge(Challenge {
+            format: FORMAT,
+            nonce: [3; 32],
+            is_required: true,
+        }),
+        Message::Proofs(vec![[4; 32]]),
+        Message::Hello(Box::new(hello)),
+        Message::Welcome(Box::new(welcome)),
+        Message::Refuse(Refusal::new(RefuseCode::Auth, "no")),
+    ]
+}
+
+pub(super) fn seeds() -> Vec<Vec<u8>> {
+    let origins = Keyspace::new().origins;
+    let held = Frontier::new(&vector(), &origins);
+    let mut reservations = Reservations::default();
+    reservations.attach(Owner::Member(2), "i", [(3, Start::State(held.clone()))]);
+    let history = encoded(|out| History::default().encode(out));
+    let database = 1;
+    let messages = [
+        Message::Origins {
+            database,
+            first: 2,
+            origins: origins.iter().map(|(_, origin)| origin).collect(),
+        },
+        Message::Records {
+            database,
+            lsn: 1 << 40,
+            packed: b"\x03abc\x01d",
+        },
+        Message::Ack(Ack {
+            database,
+            applied: vec![(OriginIndex(0), 5)],
+            applied_lsn: 8,
+            durable_lsn: 7,
+        }),
+        Message::Held { database, held },
+        Message::Reservations {
+            clock_ms: 1,
+            all: Box::new(reservations),
+        },
+        Message::FullBegin {
+            database,
+            mode: FullMode::Replace,
+            bytes: 1 << 30,
+            history: &history,
+        },
+        Message::FullEnd {
+            database,
+            vv: (&vector()).into(),
+        },
+    ];
+    let body = |message: &Message<'_>| encoded(|out| message.encode(out)).split_off(FRAME_HEAD);
+    let mut seeds: Vec<_> = handshake().iter().map(body).collect();
+    seeds.extend(messages.iter().map(body));
+    seeds
+}
