@@ -43,7 +43,7 @@ pub struct Config {
     pub bind: Vec<BindAddress>,
     /// Path of a Unix socket for clients.
     pub unixsocket: Option<PathBuf>,
-    /// Permissions of that socket; 0 for access by the own user only.
+    /// Permissions of the Unix socket; 0 for access by its owner only.
     pub unixsocketperm: u32,
     /// Port for the clients of the Service `-rw`; `Some(0)` lets the system choose one.
     pub rw_port: Option<u16>,
@@ -185,18 +185,18 @@ pub struct Config {
     pub duplication_enabled: bool,
     /// Limits for write commands per second.
     pub write_throttling: Throttling,
-    /// Limits for their bytes per second.
+    /// Limits for the bytes of write commands per second.
     pub write_throttling_by_size: Throttling,
     /// Limits for read commands per second.
     pub read_throttling: Throttling,
     /// Whether to continue without the contents of damaged files.
     pub accept_damaged_data: bool,
-    /// Whether the process does without transparent huge pages.
+    /// Whether the process disables transparent huge pages.
     pub disable_thp: bool,
 
     /// Frequency of background maintenance, per second.
     pub hz: u32,
-    /// After which time other clients are told that a script runs; zero: never.
+    /// Run time of a script after which other clients get `BUSY`; zero for never.
     pub busy_reply_threshold: Duration,
     /// Microseconds from which a command is logged as slow; 0 for all commands, negative for none.
     pub slowlog_log_slower_than: i64,

@@ -78,7 +78,7 @@ pub fn run(
     let mut reply = Reply::new(output, session.protocol).bounded(turn.output.hard_bytes);
     let mut args: Words<'_> = args.iter().collect();
     let spec = turn.ahead.spec;
-    // Transactions and the redaction of passwords go by the original name.
+    // Transactions and the redaction of passwords use the original name.
     if !server.names.is_empty()
         && let Some(spec) = spec.filter(|spec| server.names.name_of(spec) != spec.name)
     {
@@ -207,7 +207,7 @@ fn admit(
         return Admission::Refused;
     }
     let is_long = |word: &&[u8]| word.len() > KEY_BYTES_MAX;
-    // Finding the keys costs more than looking at all words.
+    // Checking the length of every argument is cheaper than locating the keys.
     if args.iter().any(is_long)
         && let Some(long) = spec.keys_in(args).find(is_long)
     {

@@ -28,7 +28,7 @@ pub enum StoredRole {
 pub use tandem_proto::Address as Target;
 pub use tandem_proto::admin::Peer;
 
-/// Another instance of the own group.
+/// Another instance of the local group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sibling {
     /// Id of its data directory.
@@ -37,7 +37,7 @@ pub struct Sibling {
     pub target: Option<Target>,
 }
 
-/// A previous life of this instance as a writer.
+/// An origin under which this instance wrote earlier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndedLife {
     /// Server id of the group at that time.
@@ -75,19 +75,19 @@ pub struct Meta {
     pub server_id: u32,
     /// Highest epoch seen or claimed in the group.
     pub epoch: u64,
-    /// Epoch of the last life as a writer; 0 for none.
+    /// Epoch of the last origin that this instance wrote under; 0 for none.
     pub writer_epoch: u64,
-    /// Incarnation of the last life as a writer; 0 if there was none in this group.
+    /// Incarnation of that origin; 0 if this instance has not written in this group.
     pub incarnation: u64,
-    /// Previous lives of this instance that may not be closed by a settled record yet.
+    /// Previous origins of this instance that a settled record may not have closed yet.
     #[serde(default)]
     pub lives: Vec<EndedLife>,
     /// Last assigned role.
     pub role: StoredRole,
     /// Primary that a replica follows.
     pub follow: Option<Target>,
-    /// Values of `replicaof` that are not news: that of the last start, and those that `CONFIG REWRITE` has written
-    /// since. `None` in files of earlier versions.
+    /// Values of `replicaof` that were already applied: that of the last start, and those that `CONFIG REWRITE` has
+    /// written since. `None` in files of earlier versions.
     #[serde(default)]
     pub configured_primaries: Option<Vec<Target>>,
     /// Peers of a writer.
@@ -95,7 +95,7 @@ pub struct Meta {
     pub peers: Vec<Peer>,
     /// Server ids of all groups that write to the data set.
     pub members: Vec<u32>,
-    /// Other instances of the own group.
+    /// Other instances of the local group.
     #[serde(default)]
     pub siblings: Vec<Sibling>,
     /// Saved state of the clock.
@@ -159,7 +159,7 @@ impl Meta {
         }
     }
 
-    /// Adds the last life as a writer to the previous lives.
+    /// Adds the last origin of this instance to the previous ones.
     pub(crate) fn end_life(&mut self) {
         let life = EndedLife {
             server_id: self.server_id,

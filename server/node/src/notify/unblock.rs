@@ -144,7 +144,7 @@ enum Next {
     Lock(Vec<u8>),
 }
 
-/// Serves the clients of a key from a place in its queue on, and advances that place.
+/// Serves the clients of a key, starting at a position in its wait queue, and advances that position.
 fn serve_key(
     instance: &Instance,
     frontend: &Frontend,
