@@ -116,7 +116,7 @@ impl Assembly {
                 self.failed.push(key);
             }
         }
-        self.judge_unused();
+        self.check_unused();
         let origin = |key: &str| self.applied.get(key).map(|one| one.origin.clone());
         // A setting that is missing because of an earlier error is not reported again.
         let is_new = |error: &ConfigError| !self.failed.iter().any(|key| error.is_about(key));
@@ -135,7 +135,9 @@ impl Assembly {
         if let Some(key) = keys::find(&setting.key) {
             runtime::apply(&mut self.config, key, &setting)?;
             let earlier = self.applied.get(key.name);
-            self.config.warnings.extend(setting.unlike_pika(earlier));
+            self.config
+                .warnings
+                .extend(setting.pika_precedence_warning(earlier));
             self.applied.insert(key.name, setting);
         } else if setting.key == RENAME_COMMAND {
             let renamed = match setting.values.as_slice() {
@@ -156,7 +158,7 @@ impl Assembly {
     }
 
     /// Refuses or reports the keys without effect. Harmless ones share one warning.
-    fn judge_unused(&mut self) {
+    fn check_unused(&mut self) {
         let mut harmless = Vec::new();
         for setting in &self.unused {
             let Setting { key, origin, .. } = setting;

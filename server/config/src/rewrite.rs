@@ -70,7 +70,7 @@ impl Config {
             // A line that a later `include` overrides cannot carry the value.
             let key = key.filter(|key| included.lines.get(key.name).is_none_or(|at| *at < number));
             match (setting, key) {
-                (Some(setting), Some(key)) if !self.is_in_a_file_of_its_own(key.name) => {
+                (Some(setting), Some(key)) if !self.is_from_secret_file(key.name) => {
                     // The first line of the key contains all values.
                     if written.insert(key.name) {
                         lines.extend(self.render(key, &setting.key, &included));
@@ -83,7 +83,7 @@ impl Config {
             }
         }
         let added: Vec<Vec<u8>> = keys::all()
-            .filter(|key| !written.contains(key.name) && !self.is_in_a_file_of_its_own(key.name))
+            .filter(|key| !written.contains(key.name) && !self.is_from_secret_file(key.name))
             .filter(|key| (key.show)(self) != (key.show)(&included.config))
             .filter_map(|key| self.render(key, key.name, &included))
             .collect();
@@ -106,7 +106,7 @@ impl Config {
     }
 
     /// Whether the value is a password that was read from a separate file. It stays there.
-    fn is_in_a_file_of_its_own(&self, key: &str) -> bool {
+    fn is_from_secret_file(&self, key: &str) -> bool {
         match key {
             "requirepass" | "requirepass-previous" => self.requirepass_file.is_some(),
             "masterauth" => self.masterauth_file.is_some(),

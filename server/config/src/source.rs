@@ -62,7 +62,7 @@ impl Setting {
     }
 
     /// Returns a warning if Pika would have used the earlier setting of the same key.
-    pub(crate) fn unlike_pika(&self, earlier: Option<&Self>) -> Option<String> {
+    pub(crate) fn pika_precedence_warning(&self, earlier: Option<&Self>) -> Option<String> {
         let earlier = earlier.filter(|one| one.is_pika && one.values != self.values)?;
         self.is_pika.then(|| {
             format!(

@@ -43,7 +43,7 @@ fn address(host: &str, port: u16) -> Address {
 }
 
 #[test]
-fn nothing_given_is_the_default() {
+fn no_settings_yield_the_defaults() {
     let config = by_args(&[]).unwrap();
     assert_eq!(config, Config::default());
     assert_eq!(
@@ -142,7 +142,7 @@ fn a_redis_file_is_read() {
 }
 
 #[test]
-fn a_pika_file_is_read_and_what_has_no_meaning_is_told() {
+fn a_pika_file_is_read_and_ignored_keys_are_reported() {
     let text = "port : 9221\nthread-num : 1\ndb-path : ./db/\nrequirepass :\nmasterauth : p:w\n\
                 slaveof : 10.0.0.1:9222\nslave-read-only : 1\ndouble-master-ip :\n\
                 expire-logs-days : 3\nloglevel : info\nuserpass :\nbinlog-file-size: 104857600\n\
@@ -165,7 +165,7 @@ fn a_pika_file_is_read_and_what_has_no_meaning_is_told() {
 }
 
 #[test]
-fn arguments_go_over_the_file() {
+fn arguments_override_the_file() {
     let file = Some((Path::new("t.conf"), "port 1000\nmaxclients 5\n"));
     let config = Config::parse(file, &args(&["--port", "2000"])).unwrap();
     assert_eq!((config.port, config.maxclients), (2000, 5));
@@ -221,7 +221,7 @@ fn the_file_is_the_first_word_or_named() {
 }
 
 #[test]
-fn what_is_unwise_is_warned_of() {
+fn risky_settings_cause_warnings() {
     let warnings = |text: &str| by_file(text).unwrap().warnings;
     assert_eq!(
         warnings("bind *\n"),
@@ -256,7 +256,7 @@ fn names_are_unique_and_every_default_reads_back() {
         .chain(ignored::all().map(|foreign| foreign.name))
         .collect();
     let unique: BTreeSet<&str> = names.iter().copied().collect();
-    assert_eq!(unique.len(), names.len(), "a key stands in two places");
+    assert_eq!(unique.len(), names.len(), "a key is defined twice");
     assert!(names.iter().all(|name| *name == name.to_lowercase()));
     for key in keys::all() {
         // The default must replace the other value.
@@ -331,7 +331,7 @@ fn a_rewritten_file_gives_the_same_configuration() {
 }
 
 #[test]
-fn a_rewrite_keeps_what_it_does_not_know() {
+fn a_rewrite_keeps_unknown_lines() {
     let text = "# mine\nport 7000\n\nsave 60 1000\nslave-priority : 5\nport 7000\nmaxclients 10\n\
                 slaveof h 1\n";
     let mut config = by_file(text).unwrap();
@@ -431,7 +431,7 @@ fn config_set_changes_all_or_nothing() {
 }
 
 #[test]
-fn what_is_shown_of_a_setting_is_taken_again() {
+fn a_shown_value_is_accepted_again() {
     let mut config = Config::default();
     for (key, value) in config.clone().matching(b"tls-*") {
         let effect = config.set(&[(key, &value)]).unwrap();
@@ -440,7 +440,7 @@ fn what_is_shown_of_a_setting_is_taken_again() {
 }
 
 #[test]
-fn a_running_server_takes_no_key_that_it_would_ignore() {
+fn config_set_rejects_keys_without_effect() {
     let mut config = Config::default();
     for (key, held, other) in [
         ("save", "", "60 1"),
@@ -519,7 +519,7 @@ fn a_password_matches_itself_only() {
 }
 
 #[test]
-fn without_a_password_only_this_machine_is_let_in() {
+fn without_a_password_only_local_clients_are_accepted() {
     let address = |text: &str| text.parse().unwrap();
     let mut config = Config::default();
     for local in ["127.0.0.1", "127.9.9.9", "::1", "::ffff:127.0.0.1"] {

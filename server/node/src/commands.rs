@@ -41,10 +41,10 @@ mod transaction;
 mod wait;
 mod waiters;
 
-pub use data::settle;
+pub use data::flush_stats;
 pub use flow::{Flow, Job, Wait};
 
-use crate::state::clients::Place;
+use crate::state::clients::SlotKind;
 use crate::state::server::Server;
 use crate::state::session::{FULL, Login, Session};
 use crate::state::turn::Turn;
@@ -65,7 +65,7 @@ use tandem_store::hash::KEY_BYTES_MAX;
 /// Arguments of a command, including its name.
 type Words<'a> = SmallVec<[&'a [u8]; 8]>;
 
-/// Runs a command and writes its reply. `turn.ahead` contains the result of its lookup.
+/// Runs a command and writes its reply. `turn.lookup` contains the result of its lookup.
 pub fn run(
     server: &Arc<Server>,
     session: &mut Session,
@@ -77,7 +77,7 @@ pub fn run(
     session.begin_command();
     let mut reply = Reply::new(output, session.protocol).bounded(turn.output.hard_bytes);
     let mut args: Words<'_> = args.iter().collect();
-    let spec = turn.ahead.spec;
+    let spec = turn.lookup.spec;
     // Transactions and the redaction of passwords use the original name.
     if !server.names.is_empty()
         && let Some(spec) = spec.filter(|spec| server.names.name_of(spec) != spec.name)
@@ -89,11 +89,11 @@ pub fn run(
     let flow = match admit(server, session, spec, &args, &mut reply, turn) {
         Admission::Postponed => {
             session.postpone_command();
-            return Flow::Later;
+            return Flow::RetryAfterPause;
         }
         Admission::Delayed(wait) => {
             session.postpone_command();
-            return Flow::After(wait);
+            return Flow::RetryAfter(wait);
         }
         Admission::Refused => {
             if spec.is_some_and(|spec| spec.id == CommandId::Exec) {
@@ -107,7 +107,7 @@ pub fn run(
             }
             Flow::Next
         }
-        Admission::Dismissed(reason) => {
+        Admission::Disconnected(reason) => {
             reply.error(reason);
             Flow::Close
         }
@@ -121,7 +121,7 @@ pub fn run(
             if is_tracking {
                 caching::begin(server, session, named.spec, &args);
             }
-            let flow = carry_out(server, session, named.spec, &args, &mut reply, turn);
+            let flow = dispatch(server, session, named.spec, &args, &mut reply, turn);
             accounting::ran(server, session, named, &args, turn);
             if reply.written().get(before) == Some(&b'-') {
                 turn.counts.failed(named.number());
@@ -138,7 +138,7 @@ pub fn run(
     if output.get(before) == Some(&b'-') {
         server.stats.commands.answered_error(&output[before..]);
     }
-    if !matches!(flow, Flow::Elsewhere(_) | Flow::Blocked(_) | Flow::Apart)
+    if !matches!(flow, Flow::Spawn(_) | Flow::Blocked(_) | Flow::AwaitReply)
         && !session.takes_reply()
     {
         let is_message = session.transaction.is_none()
@@ -161,7 +161,7 @@ enum Admission {
     /// To be repeated after this time.
     Delayed(Duration),
     /// Rejected with this error. The connection is closed.
-    Dismissed(&'static str),
+    Disconnected(&'static str),
 }
 
 #[inline]
@@ -179,10 +179,11 @@ fn admit(
     };
     let named = Named::of(spec, args);
     session.last_command = Some(named);
-    if session.place == Place::Administrator && !admin::serves_administrator(server, session, spec)
+    if session.slot_kind == SlotKind::Administrator
+        && !admin::serves_administrator(server, session, spec)
     {
         server.stats.rejected.fetch_add(1, Ordering::Relaxed);
-        return Admission::Dismissed(FULL);
+        return Admission::Disconnected(FULL);
     }
     if !spec.accepts(args.len()) {
         refuse_arity(spec, reply);
@@ -244,7 +245,7 @@ fn admit_now(
     let publishes = spec.is_write() && server.frontend.notifier.is_on();
     if (publishes || spec.flags.contains(Flags::PUBSUB))
         && session.transaction.is_none()
-        && server.is_behind_with_messages()
+        && server.has_publication_backlog()
     {
         return Admission::Postponed;
     }
@@ -258,7 +259,7 @@ fn admit_now(
         match stale_writes::judge(server, session, spec, args, turn) {
             Verdict::Run => {}
             Verdict::Wait => return Admission::Postponed,
-            Verdict::Discard => return Admission::Dismissed(stale_writes::DISCARDED),
+            Verdict::Discard => return Admission::Disconnected(stale_writes::DISCARDED),
         }
     }
     if spec.is_write() {
@@ -271,7 +272,7 @@ fn admit_now(
         {
             return Admission::Refused;
         }
-        session.writes_now(server);
+        session.mark_writer(server);
     }
     if server.is_stale() && !spec.flags.contains(Flags::STALE) {
         reply.error(server.stale_reason());
@@ -314,7 +315,7 @@ fn reject(spec: &CommandSpec, reason: &str, reply: &mut Reply<'_>) {
 
 /// Runs a command in the module that implements it.
 #[inline]
-fn carry_out(
+fn dispatch(
     server: &Arc<Server>,
     session: &mut Session,
     spec: &'static CommandSpec,
@@ -328,7 +329,7 @@ fn carry_out(
     } else if tandem_execute::is_data_command(spec.id) {
         data::run(server, session, spec, args, reply, turn).map(|()| Flow::Next)
     } else {
-        elsewhere(server, session, spec, args, reply, turn)
+        run_non_data(server, session, spec, args, reply, turn)
     };
     done.unwrap_or_else(|error| {
         reply.rewind(start);
@@ -337,7 +338,7 @@ fn carry_out(
     })
 }
 
-fn elsewhere(
+fn run_non_data(
     server: &Arc<Server>,
     session: &mut Session,
     spec: &'static CommandSpec,
@@ -371,7 +372,7 @@ fn elsewhere(
         | Id::SPublish
         | Id::PubSub => {
             pubsub::run(server, session, spec.id, args, reply);
-            pubsub::send_on(server, session.database, spec.id, args);
+            pubsub::forward_to_links(server, session.database, spec.id, args);
             Ok(Flow::Next)
         }
         Id::Ping

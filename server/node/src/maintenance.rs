@@ -7,4 +7,4 @@ pub(crate) mod schedule;
 mod sweep;
 pub mod upkeep;
 
-pub use sweep::{Sweeper, Swept};
+pub use sweep::{SweepResult, Sweeper};

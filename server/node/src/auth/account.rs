@@ -9,7 +9,7 @@ use tandem_acl::{DefaultChannels, User};
 
 /// Where a user is defined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Source {
+pub enum UserSource {
     Configuration,
     File,
     /// The system database. The random id distinguishes a user from a deleted one of the same name.
@@ -20,7 +20,7 @@ pub enum Source {
 pub struct Account {
     pub name: String,
     pub user: User,
-    pub source: Source,
+    pub source: UserSource,
     /// The stored form; empty for other sources.
     pub(super) encoded: Vec<u8>,
 }
@@ -32,7 +32,7 @@ impl std::fmt::Debug for Account {
 }
 
 impl Account {
-    pub(super) fn new(name: &str, user: User, source: Source) -> Arc<Self> {
+    pub(super) fn new(name: &str, user: User, source: UserSource) -> Arc<Self> {
         Arc::new(Self {
             name: name.to_owned(),
             user,
@@ -65,7 +65,7 @@ impl Account {
         Arc::new(Self {
             name: name.to_owned(),
             user,
-            source: Source::Stored(id.unwrap_or_default()),
+            source: UserSource::Stored(id.unwrap_or_default()),
             encoded: encoded.to_vec(),
         })
     }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// Number of failures per address that cause no delay.
-const FREE: u32 = 10;
+const FREE_FAILURES: u32 = 10;
 const COST: Duration = Duration::from_secs(1);
 /// Longest delay.
 const DELAY_MAX: Duration = Duration::from_secs(3);
@@ -18,14 +18,14 @@ const ADDRESSES_MAX: usize = 4_096;
 
 /// Failed authentications on all ports.
 #[derive(Debug, Default)]
-pub struct Failures {
+pub struct FailedLogins {
     count: AtomicU64,
     /// Time by which all failures of an address have expired.
-    paid: Mutex<HashMap<IpAddr, Instant>>,
+    expiries: Mutex<HashMap<IpAddr, Instant>>,
     log: LogLimiter,
 }
 
-impl Failures {
+impl FailedLogins {
     /// Counts a failure on a port. Returns the delay of this answer. Other connections from the
     /// same address are not delayed.
     pub fn note(&self, peer: SocketAddr, port: &'static str) -> Duration {
@@ -41,20 +41,20 @@ impl Failures {
     }
 
     fn delay(&self, address: IpAddr, now: Instant) -> Duration {
-        let mut paid = self.paid.lock();
-        if paid.len() >= ADDRESSES_MAX {
-            paid.retain(|_, paid| *paid > now);
+        let mut expiries = self.expiries.lock();
+        if expiries.len() >= ADDRESSES_MAX {
+            expiries.retain(|_, expiries| *expiries > now);
         }
-        if paid.len() >= ADDRESSES_MAX {
+        if expiries.len() >= ADDRESSES_MAX {
             // Too many addresses have failed to track each one, so all are delayed.
             return DELAY_MAX;
         }
-        let paid = paid.entry(network_of(address)).or_insert(now);
-        *paid = (*paid).max(now) + COST;
-        let debt = paid.duration_since(now);
-        let delay = debt.saturating_sub(COST * FREE).min(DELAY_MAX);
+        let expiries = expiries.entry(network_of(address)).or_insert(now);
+        *expiries = (*expiries).max(now) + COST;
+        let debt = expiries.duration_since(now);
+        let delay = debt.saturating_sub(COST * FREE_FAILURES).min(DELAY_MAX);
         // The delay itself does not extend later delays.
-        *paid = (*paid).min(now + COST * FREE + DELAY_MAX);
+        *expiries = (*expiries).min(now + COST * FREE_FAILURES + DELAY_MAX);
         delay
     }
 }
@@ -64,10 +64,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failures_are_answered_ever_more_slowly_until_time_has_passed() {
-        let (failures, now) = (Failures::default(), Instant::now());
+    fn the_delay_grows_with_failures_and_decays_with_time() {
+        let (failures, now) = (FailedLogins::default(), Instant::now());
         let address = |last: u8| IpAddr::from([10, 0, 0, last]);
-        for _ in 0..FREE {
+        for _ in 0..FREE_FAILURES {
             assert_eq!(failures.delay(address(1), now), Duration::ZERO);
         }
         let delays: Vec<_> = (0..5)
@@ -80,12 +80,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_is_bounded() {
-        let (failures, now) = (Failures::default(), Instant::now());
+    fn the_number_of_tracked_addresses_is_bounded() {
+        let (failures, now) = (FailedLogins::default(), Instant::now());
         for number in 0..=ADDRESSES_MAX as u32 {
             failures.delay(IpAddr::from(number.to_be_bytes()), now);
         }
-        assert_eq!(failures.paid.lock().len(), ADDRESSES_MAX);
+        assert_eq!(failures.expiries.lock().len(), ADDRESSES_MAX);
         let (later, address) = (now + Duration::from_mins(1), IpAddr::from([10, 0, 0, 1]));
         assert_eq!(failures.delay(address, later), Duration::ZERO);
     }

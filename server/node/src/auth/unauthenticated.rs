@@ -10,7 +10,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// Bounds of [`Newcomers`].
+/// Bounds of [`ConnectionLimiter`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Bounds {
     /// Largest number of connections.
@@ -21,7 +21,7 @@ pub(crate) struct Bounds {
 
 /// The unauthenticated connections of a port.
 #[derive(Debug)]
-pub(crate) struct Newcomers {
+pub(crate) struct ConnectionLimiter {
     /// Purpose of the port, for log lines.
     port: &'static str,
     bounds: Bounds,
@@ -31,30 +31,30 @@ pub(crate) struct Newcomers {
 
 #[derive(Debug, Default)]
 struct List {
-    places: VecDeque<Place>,
+    entries: VecDeque<Registration>,
     /// Number of the next connection.
     next: u64,
 }
 
 #[derive(Debug)]
-struct Place {
+struct Registration {
     number: u64,
     address: IpAddr,
     /// Whether the connection is exempt from being closed.
-    is_identified: bool,
+    is_authenticated: bool,
     /// Dropping the sender evicts the connection.
     _gone: oneshot::Sender<()>,
 }
 
 /// A connection's slot in the limiter, released on drop.
 #[derive(Debug)]
-pub(crate) struct Seat {
-    newcomers: Arc<Newcomers>,
+pub(crate) struct Permit {
+    limiter: Arc<ConnectionLimiter>,
     number: u64,
     gone: oneshot::Receiver<()>,
 }
 
-impl Newcomers {
+impl ConnectionLimiter {
     /// Creates an empty list. `port` is the port's purpose, for log lines.
     pub(crate) fn new(port: &'static str, bounds: Bounds) -> Arc<Self> {
         Arc::new(Self {
@@ -67,46 +67,46 @@ impl Newcomers {
 
     /// Registers a connection, and closes an older one if a limit is reached. Returns `None` if all
     /// others are authenticated.
-    pub(crate) fn admit(self: &Arc<Self>, address: IpAddr) -> Option<Seat> {
+    pub(crate) fn admit(self: &Arc<Self>, address: IpAddr) -> Option<Permit> {
         let address = network_of(address);
         let mut list = self.list.lock();
-        let List { places, next } = &mut *list;
-        let same = places.iter().filter(|place| place.address == address);
+        let List { entries, next } = &mut *list;
+        let same = entries.iter().filter(|entry| entry.address == address);
         let is_address_full = same.count() >= self.bounds.per_address;
-        if is_address_full || places.len() >= self.bounds.total {
+        if is_address_full || entries.len() >= self.bounds.total {
             if let Some(omitted) = self.log.admit() {
                 tracing::warn!(
                     port = self.port,
                     %address,
-                    connections = places.len(),
+                    connections = entries.len(),
                     omitted,
                     "too many unauthenticated connections, closing the oldest one"
                 );
             }
-            let oldest = places.iter().position(|place| {
-                !place.is_identified && (!is_address_full || place.address == address)
+            let oldest = entries.iter().position(|entry| {
+                !entry.is_authenticated && (!is_address_full || entry.address == address)
             });
-            places.remove(oldest?);
+            entries.remove(oldest?);
         }
         let number = *next;
         *next += 1;
         let (sender, gone) = oneshot::channel();
-        places.push_back(Place {
+        entries.push_back(Registration {
             number,
             address,
-            is_identified: false,
+            is_authenticated: false,
             _gone: sender,
         });
         drop(list);
-        Some(Seat {
-            newcomers: Arc::clone(self),
+        Some(Permit {
+            limiter: Arc::clone(self),
             number,
             gone,
         })
     }
 }
 
-impl Seat {
+impl Permit {
     /// Runs `work`. Returns `None` if the connection is evicted first.
     pub(crate) async fn hold<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
@@ -117,19 +117,19 @@ impl Seat {
     }
 
     /// Marks the connection as authenticated, which exempts it from eviction.
-    pub(crate) fn identified(&self) {
-        let mut list = self.newcomers.list.lock();
-        let mut places = list.places.iter_mut();
-        if let Some(place) = places.find(|place| place.number == self.number) {
-            place.is_identified = true;
+    pub(crate) fn mark_authenticated(&self) {
+        let mut list = self.limiter.list.lock();
+        let mut entries = list.entries.iter_mut();
+        if let Some(entry) = entries.find(|entry| entry.number == self.number) {
+            entry.is_authenticated = true;
         }
     }
 }
 
-impl Drop for Seat {
+impl Drop for Permit {
     fn drop(&mut self) {
-        let mut list = self.newcomers.list.lock();
-        list.places.retain(|place| place.number != self.number);
+        let mut list = self.limiter.list.lock();
+        list.entries.retain(|entry| entry.number != self.number);
     }
 }
 
@@ -158,56 +158,59 @@ mod tests {
         [10, 0, 0, last].into()
     }
 
-    async fn is_gone(seat: &mut Seat) -> bool {
+    async fn is_evicted(permit: &mut Permit) -> bool {
         // Completed work takes precedence over eviction.
-        assert_eq!(seat.hold(ready(1)).await, Some(1));
-        let look = seat.hold(pending::<()>());
-        tokio::time::timeout(std::time::Duration::ZERO, look)
+        assert_eq!(permit.hold(ready(1)).await, Some(1));
+        let idle = permit.hold(pending::<()>());
+        tokio::time::timeout(std::time::Duration::ZERO, idle)
             .await
             .is_ok()
     }
 
     #[tokio::test]
-    async fn the_oldest_silent_connection_of_the_same_address_goes_first() {
-        let newcomers = Newcomers::new("test", BOUNDS);
-        let mut other = newcomers.admit(address(1)).expect("there is room");
+    async fn the_oldest_connection_of_the_same_address_is_evicted_first() {
+        let limiter = ConnectionLimiter::new("test", BOUNDS);
+        let mut other = limiter.admit(address(1)).expect("there is room");
         let mut silent = Vec::new();
         for _ in 0..100 {
             silent.push(
-                newcomers
+                limiter
                     .admit(address(2))
-                    .expect("takes the place of an older one"),
+                    .expect("evicts an older connection"),
             );
         }
-        assert!(!is_gone(&mut other).await, "another address is left alone");
+        assert!(
+            !is_evicted(&mut other).await,
+            "another address is left alone"
+        );
         let (old, new) = silent.split_at_mut(98);
-        for seat in old {
-            assert!(is_gone(seat).await);
+        for permit in old {
+            assert!(is_evicted(permit).await);
         }
-        for seat in new {
-            assert!(!is_gone(seat).await);
+        for permit in new {
+            assert!(!is_evicted(permit).await);
         }
     }
 
     #[tokio::test]
-    async fn an_identified_connection_keeps_its_place() {
-        let newcomers = Newcomers::new("test", BOUNDS);
-        let mut known = newcomers.admit(address(1)).expect("there is room");
-        known.identified();
-        let mut silent = newcomers.admit(address(2)).expect("there is room");
-        let more: Vec<_> = (3..=5).map(|last| newcomers.admit(address(last))).collect();
+    async fn an_authenticated_connection_is_not_evicted() {
+        let limiter = ConnectionLimiter::new("test", BOUNDS);
+        let mut known = limiter.admit(address(1)).expect("there is room");
+        known.mark_authenticated();
+        let mut silent = limiter.admit(address(2)).expect("there is room");
+        let more: Vec<_> = (3..=5).map(|last| limiter.admit(address(last))).collect();
         assert!(more.iter().all(Option::is_some));
-        assert!(!is_gone(&mut known).await && is_gone(&mut silent).await);
-        for seat in more.iter().flatten() {
-            seat.identified();
+        assert!(!is_evicted(&mut known).await && is_evicted(&mut silent).await);
+        for permit in more.iter().flatten() {
+            permit.mark_authenticated();
         }
-        assert!(newcomers.admit(address(6)).is_none(), "all places are kept");
+        assert!(limiter.admit(address(6)).is_none(), "none can be evicted");
         drop(known);
-        assert!(newcomers.admit(address(6)).is_some());
+        assert!(limiter.admit(address(6)).is_some());
     }
 
     #[test]
-    fn a_host_of_ipv6_is_one_address() {
+    fn an_ipv6_network_counts_as_one_address() {
         let network = |text: &str| network_of(text.parse().expect("an address"));
         assert_eq!(network("2001:db8::1"), network("2001:db8::ffff:0:1"));
         assert_ne!(network("2001:db8::1"), network("2001:db8:0:1::1"));

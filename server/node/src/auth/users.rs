@@ -8,7 +8,7 @@
 //! ```
 //! Sessions keep their [`Account`], and look it up again when the generation has changed.
 
-use super::account::{Account, Source};
+use super::account::{Account, UserSource};
 use super::denials::Denials;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ use tandem_store::{Locked, SYSTEM, Store, StoreError};
 pub const KEY: &[u8] = b"users";
 
 fn accounts(users: &BTreeMap<String, User>) -> Accounts {
-    let account = |name: &str, user: &User| Account::new(name, user.clone(), Source::File);
+    let account = |name: &str, user: &User| Account::new(name, user.clone(), UserSource::File);
     let all = users.iter();
     all.map(|(name, user)| (name.clone(), account(name, user)))
         .collect()
@@ -31,7 +31,7 @@ fn accounts(users: &BTreeMap<String, User>) -> Accounts {
 
 type Accounts = BTreeMap<String, Arc<Account>>;
 
-struct Table {
+struct UserTable {
     /// The default user with all permissions.
     configured: Arc<Account>,
     /// Whether `configured` overrides the other sources.
@@ -44,7 +44,7 @@ struct Table {
     is_outdated: Option<Arc<AtomicBool>>,
 }
 
-impl Default for Table {
+impl Default for UserTable {
     fn default() -> Self {
         Self {
             configured: configured(false),
@@ -57,7 +57,7 @@ impl Default for Table {
     }
 }
 
-impl Table {
+impl UserTable {
     fn find(&self, name: &str) -> Option<&Arc<Account>> {
         let sources = [&self.lines, &self.file, &self.stored];
         let defined = sources.into_iter().find_map(|source| source.get(name));
@@ -72,14 +72,14 @@ fn configured(is_open: bool) -> Arc<Account> {
     Account::new(
         DEFAULT_USER,
         User::unrestricted(is_open),
-        Source::Configuration,
+        UserSource::Configuration,
     )
 }
 
 /// All users, and the log of their denied commands.
 #[derive(Default)]
 pub struct Users {
-    table: RwLock<Table>,
+    table: RwLock<UserTable>,
     /// Incremented after every change of the table.
     generation: AtomicU64,
     on_change: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -102,7 +102,7 @@ impl Users {
         drop(self.on_change.set(notify));
     }
 
-    fn update(&self, change: impl FnOnce(&mut Table)) {
+    fn update(&self, change: impl FnOnce(&mut UserTable)) {
         change(&mut self.table.write());
         self.generation.fetch_add(1, Ordering::Release);
         if let Some(notify) = self.on_change.get() {
@@ -124,7 +124,8 @@ impl Users {
     /// has its name now.
     pub fn renew(&self, account: &Account) -> Option<Arc<Account>> {
         let current = self.find(account.name.as_bytes())?;
-        let continues = current.source == account.source || account.source == Source::Configuration;
+        let continues =
+            current.source == account.source || account.source == UserSource::Configuration;
         continues.then_some(current)
     }
 

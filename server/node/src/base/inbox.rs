@@ -16,7 +16,7 @@ pub const INBOX: Token = Token(usize::MAX);
 #[derive(Debug)]
 pub enum Message {
     /// An accepted connection.
-    Connection(TcpStream, Entrance),
+    Connection(TcpStream, ListenerKind),
     /// The reply of a command that ran on another thread, and the writes that it acknowledges.
     Reply(Ticket, Vec<u8>, Vec<Write>),
     /// The encoded command of a blocked client, to be run again from the start.
@@ -24,7 +24,7 @@ pub enum Message {
     /// A published message and its subscribers.
     Publication(Arc<Publication>, Arc<Vec<Ticket>>),
     /// A `MONITOR` line for a client.
-    Shown(Ticket, Arc<[u8]>),
+    MonitorLine(Ticket, Arc<[u8]>),
     /// The mailbox of a connection has pending invalidations.
     Invalidated(Ticket),
     /// Closes the connection with this id (`CLIENT KILL`).
@@ -41,7 +41,7 @@ pub enum Message {
 
 /// The port at which a client has arrived.
 #[derive(Debug, Clone, Copy)]
-pub struct Entrance {
+pub struct ListenerKind {
     /// Whether clients use TLS.
     pub is_encrypted: bool,
     /// Whether it is the `rw-port`.
@@ -106,7 +106,7 @@ impl Inbox {
     pub fn send(&self, message: Message) {
         let bytes = match &message {
             Message::Publication(publication, _) => publication.bytes(),
-            Message::Shown(_, line) => size_of::<Message>() + line.len(),
+            Message::MonitorLine(_, line) => size_of::<Message>() + line.len(),
             _ => 0,
         };
         if bytes > 0 {

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_line_a_period_passes_and_tells_how_many_did_not() {
+    fn one_line_per_period_passes_with_the_omitted_count() {
         let limiter = LogLimiter::new();
         assert_eq!(limiter.admit_at(Duration::ZERO), Some(0));
         for second in 0..10 {

@@ -29,7 +29,7 @@ impl Subscriptions {
     }
 
     /// Returns the subscription count that a reply to `SUBSCRIBE` or `SSUBSCRIBE` reports.
-    pub fn count_beside(&self, topic: Topic) -> usize {
+    pub fn reported_count(&self, topic: Topic) -> usize {
         match topic {
             Topic::ShardChannel => self.of(topic).len(),
             _ => self.of(Topic::Channel).len() + self.of(Topic::Pattern).len(),
@@ -51,7 +51,8 @@ impl Subscriptions {
     }
 
     fn listens_to(&self, publication: &Publication) -> bool {
-        self.of(publication.topic).contains(publication.heard_by())
+        self.of(publication.topic)
+            .contains(publication.subscription_name())
     }
 }
 
@@ -79,7 +80,7 @@ impl Publication {
     }
 
     /// Returns the channel or pattern that the recipients subscribed to.
-    fn heard_by(&self) -> &[u8] {
+    fn subscription_name(&self) -> &[u8] {
         match self.topic {
             Topic::Pattern => &self.pattern,
             Topic::Channel | Topic::ShardChannel => &self.channel,

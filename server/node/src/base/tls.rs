@@ -53,12 +53,12 @@ pub(crate) struct Identity {
     /// For client connections.
     pub(crate) clients: Arc<ServerConfig>,
     /// For links; `None` without a CA certificate, which is needed to verify the other side.
-    pub(crate) links: Option<Links>,
+    pub(crate) links: Option<LinkTls>,
 }
 
 /// TLS settings of links, for the two sides.
 #[derive(Debug, Clone)]
-pub(crate) struct Links {
+pub(crate) struct LinkTls {
     pub(crate) accept: Arc<ServerConfig>,
     pub(crate) dial: Arc<ClientConfig>,
 }
@@ -205,7 +205,7 @@ impl Identity {
             config.map(Arc::new).map_err(|error| rejected(&error))
         };
         let links = if files.authorities.is_some() {
-            Some(Links {
+            Some(LinkTls {
                 accept: accepting(AuthClients::Yes)?,
                 dial: client_config(chain.clone(), key.clone_key(), Arc::clone(&roots))?,
             })

@@ -37,7 +37,7 @@ pub enum Durability {
 
 /// State of the writes that unsent replies depend on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Progress {
+pub enum WriteStatus {
     /// All of them are written or synced, as required.
     Saved,
     /// Some of them are not written or synced yet.
@@ -79,9 +79,9 @@ impl Writes {
 
     /// Returns whether replies can be sent. Costs one comparison if nothing was written.
     #[inline]
-    pub fn progress(&mut self, store: &Store, durability: Durability) -> Progress {
+    pub fn progress(&mut self, store: &Store, durability: Durability) -> WriteStatus {
         if !self.has_unsent {
-            return Progress::Saved;
+            return WriteStatus::Saved;
         }
         for write in &self.last {
             let Some(database) = store.get(write.database) else {
@@ -93,13 +93,13 @@ impl Writes {
             };
             if saved < write.lsn {
                 return if database.log.is_poisoned() {
-                    Progress::Lost
+                    WriteStatus::Lost
                 } else {
-                    Progress::Pending
+                    WriteStatus::Pending
                 };
             }
         }
         self.has_unsent = false;
-        Progress::Saved
+        WriteStatus::Saved
     }
 }

@@ -4,7 +4,7 @@ use crate::notify::monitor;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use crate::state::turn::Turn;
-use crate::stats::latency::Event;
+use crate::stats::latency::LatencyEvent;
 use std::time::Duration;
 use tandem_proto::command::{CommandId, Flags, Named};
 
@@ -20,9 +20,9 @@ pub(super) fn ran(
     args: &[&[u8]],
     turn: &mut Turn,
 ) {
-    if server.observers.are_any() && monitor::is_shown(named.spec) {
-        let observers = &server.observers;
-        observers.show(session.database, session.peer, args);
+    if server.monitors.is_active() && monitor::is_shown(named.spec) {
+        let monitors = &server.monitors;
+        monitors.show(session.database, session.peer, args);
     }
     if turn.is_quick && turn.slow >= QUICK_MAX {
         turn.ran_quickly(named.number());
@@ -30,9 +30,9 @@ pub(super) fn ran(
     }
     let took = turn.measure(Some(named.number()));
     let event = if named.spec.flags.contains(Flags::FAST) {
-        Event::FastCommand
+        LatencyEvent::FastCommand
     } else {
-        Event::Command
+        LatencyEvent::Command
     };
     server.latency.note(event, took);
     // The commands of a transaction are logged, not `EXEC`.

@@ -1,7 +1,7 @@
 //! `ACL` and its subcommands.
 
 use super::data::{commit, database};
-use crate::auth::account::{Account, Source};
+use crate::auth::account::{Account, UserSource};
 use crate::auth::users::{KEY, Users};
 use crate::base::random::{random_hex, random_u64};
 use crate::state::server::Server;
@@ -94,7 +94,7 @@ fn change(
         reply.error(&refusal);
         return Ok(());
     }
-    session.writes_now(server);
+    session.mark_writer(server);
     let users = &server.frontend.users;
     let mut locked = database(server, SYSTEM)?.lock_one(KEY, turn.now)?;
     users.load_locked(&mut locked)?;
@@ -120,7 +120,7 @@ fn set_user(
     )?)?;
     let before = users.find(name);
     let id = match before.as_ref().map(|account| account.source) {
-        Some(Source::Stored(id)) => id,
+        Some(UserSource::Stored(id)) => id,
         _ => random_u64(),
     };
     let user = before

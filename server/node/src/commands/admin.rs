@@ -70,7 +70,7 @@ pub(super) fn run(
         }
         CommandId::SlowLog => slowlog(server, args, reply),
         CommandId::Monitor => {
-            server.observers.add(&session.inbox, session.ticket());
+            server.monitors.add(&session.inbox, session.ticket());
             reply.ok();
         }
         CommandId::Latency => super::latency::run(server, args, reply),
@@ -269,7 +269,7 @@ fn debug(
                 reply.error("ERR value is not a valid float between 0 and 600");
                 return Ok(Flow::Next);
             };
-            return Ok(Flow::Elsewhere(Box::pin(async move {
+            return Ok(Flow::Spawn(Box::pin(async move {
                 tokio::time::sleep(std::time::Duration::from_secs_f64(seconds)).await;
                 b"+OK\r\n".to_vec()
             })));

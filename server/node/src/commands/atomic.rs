@@ -13,7 +13,7 @@ mod overlay;
 mod step;
 
 pub(super) use locks::Needs;
-pub(super) use mode::{Manner, changes_role, manner, runs_script};
+pub(super) use mode::{Mode, changes_role, mode_of, runs_script};
 pub(super) use step::Step;
 
 use super::data::{database, note};
@@ -23,7 +23,7 @@ use crate::base::publication::Topic;
 use crate::state::server::Server;
 use crate::state::session::{Session, Watches};
 use crate::state::turn::Turn;
-use mode::names_by_content;
+use mode::has_dynamic_keys;
 use outbox::Outgoing;
 use overlay::Overlay;
 use std::collections::BTreeMap;
@@ -39,7 +39,7 @@ use tandem_store::{Locked, LockedView, StoreError};
 
 /// Outcome of an atomic run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Ended {
+pub(super) enum Outcome {
     /// All commands ran, and their writes are committed.
     Done,
     /// A watched key was modified, so no command ran.
@@ -67,10 +67,10 @@ impl From<StoreError> for Stop {
 
 /// Runs a script, or a command that manages scripts.
 pub(super) type RunScript =
-    fn(&mut Running<'_, '_, '_, '_>, Step<'_>, &mut Reply<'_>) -> Result<(), Stop>;
+    fn(&mut AtomicRun<'_, '_, '_, '_>, Step<'_>, &mut Reply<'_>) -> Result<(), Stop>;
 
 /// Commands that run atomically.
-pub(super) struct Bundle<'q> {
+pub(super) struct AtomicBatch<'q> {
     pub(super) steps: &'q [Step<'q>],
     pub(super) watched: &'q Watches,
     /// Locks that are needed in addition to the keys of the commands.
@@ -86,12 +86,12 @@ type Answers = BTreeMap<usize, Vec<u8>>;
 pub(super) fn run(
     server: &Arc<Server>,
     session: &mut Session,
-    bundle: Bundle<'_>,
+    bundle: AtomicBatch<'_>,
     run_script: RunScript,
     reply: &mut Reply<'_>,
     turn: &mut Turn,
-) -> Result<Ended, StoreError> {
-    let Bundle {
+) -> Result<Outcome, StoreError> {
+    let AtomicBatch {
         steps,
         watched,
         mut needs,
@@ -103,7 +103,7 @@ pub(super) fn run(
     for (database, key) in watched.keys() {
         needs.add_key(*database, key);
     }
-    let answers = answer_aside(server, session, steps, reply.protocol(), turn)?;
+    let answers = answer_server_queries(server, session, steps, reply.protocol(), turn)?;
     let start = reply.written().len();
     let (mut locks, written, outbox) = loop {
         let locks = lock(server, &needs, turn)?;
@@ -112,7 +112,7 @@ pub(super) fn run(
                 return Ok(None);
             }
             let drafts = views.iter().map(|view| (view.number(), view.draft()));
-            let mut running = Running {
+            let mut running = AtomicRun {
                 server,
                 session,
                 turn,
@@ -127,9 +127,9 @@ pub(super) fn run(
         })?;
         let (written, outbox) = match ran {
             Ok(Some(output)) => output,
-            Ok(None) => return Ok(Ended::Changed),
+            Ok(None) => return Ok(Outcome::Changed),
             Err(Stop::Failed(error)) => return Err(error),
-            Err(Stop::Slow) => return Ok(Ended::Slow),
+            Err(Stop::Slow) => return Ok(Outcome::Slow),
             Err(Stop::Reach(more)) => {
                 reply.rewind(start);
                 needs.extend(more);
@@ -158,7 +158,7 @@ pub(super) fn run(
     while let Some((number, locked)) = locks.pop_last() {
         super::waiters::serve_waiting(server, database(server, number)?, locked, turn);
     }
-    Ok(Ended::Done)
+    Ok(Outcome::Done)
 }
 
 /// Whether a watched key was modified. A flushed or expired key is detected by its absence.
@@ -213,7 +213,7 @@ fn finish(drafts: BTreeMap<u32, Draft<'_>>) -> Vec<(u32, EffectWriter)> {
 }
 
 /// Answers the commands that query the server, before any lock is taken.
-fn answer_aside(
+fn answer_server_queries(
     server: &Arc<Server>,
     session: &mut Session,
     steps: &[Step<'_>],
@@ -222,17 +222,17 @@ fn answer_aside(
 ) -> Result<Answers, StoreError> {
     let mut answers = Answers::new();
     for (at, step) in steps.iter().enumerate() {
-        if manner(step.spec.id) == Some(Manner::Aside) {
+        if mode_of(step.spec.id) == Some(Mode::ServerQuery) {
             let mut bytes = Vec::new();
             let mut reply = Reply::new(&mut bytes, protocol);
-            ask_server(server, session, *step, &mut reply, turn)?;
+            query_server(server, session, *step, &mut reply, turn)?;
             answers.insert(at, bytes);
         }
     }
     Ok(answers)
 }
 
-fn ask_server(
+fn query_server(
     server: &Arc<Server>,
     session: &mut Session,
     step: Step<'_>,
@@ -258,7 +258,7 @@ fn ask_server(
 }
 
 /// State of an atomic run.
-pub(super) struct Running<'r, 'q, 'l, 'd> {
+pub(super) struct AtomicRun<'r, 'q, 'l, 'd> {
     pub(super) server: &'r Arc<Server>,
     pub(super) session: &'r mut Session,
     pub(super) turn: &'r mut Turn,
@@ -269,7 +269,7 @@ pub(super) struct Running<'r, 'q, 'l, 'd> {
     is_transaction: bool,
 }
 
-impl Running<'_, '_, '_, '_> {
+impl AtomicRun<'_, '_, '_, '_> {
     fn run_all(
         &mut self,
         steps: &[Step<'_>],
@@ -281,7 +281,7 @@ impl Running<'_, '_, '_, '_> {
             let start = reply.written().len();
             match answers.get(&at) {
                 Some(answer) => reply.raw(answer),
-                None if manner(step.spec.id) == Some(Manner::Script) => {
+                None if mode_of(step.spec.id) == Some(Mode::Script) => {
                     run_script(self, *step, reply)?;
                 }
                 None => self.run_step(*step, reply)?,
@@ -312,9 +312,9 @@ impl Running<'_, '_, '_, '_> {
 
     /// Runs a command for a script, provided that its keys are locked.
     pub(super) fn call(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), Stop> {
-        let is_plain = manner(step.spec.id) == Some(Manner::Data)
+        let is_plain = mode_of(step.spec.id) == Some(Mode::Data)
             && !matches!(step.spec.id, CommandId::Copy | CommandId::Move)
-            && !names_by_content(step.spec.id, step.args);
+            && !has_dynamic_keys(step.spec.id, step.args);
         if !is_plain || !self.needs.cover_keys(step) {
             let mut wanted = Needs::default();
             wanted.add(step, self.server);
@@ -322,8 +322,8 @@ impl Running<'_, '_, '_, '_> {
                 return Err(Stop::Reach(wanted.widened()));
             }
         }
-        if manner(step.spec.id) == Some(Manner::Aside) {
-            return Ok(ask_server(
+        if mode_of(step.spec.id) == Some(Mode::ServerQuery) {
+            return Ok(query_server(
                 self.server,
                 self.session,
                 step,
@@ -343,10 +343,10 @@ impl Running<'_, '_, '_, '_> {
         let start = reply.written().len();
         let notifier = &self.server.frontend.notifier;
         let before = self.drafts.get(&step.database).and_then(|draft| {
-            let shown = notifier.look(step.spec, step.args, draft)?;
+            let shown = notifier.snapshot(step.spec, step.args, draft)?;
             Some((shown, draft.changes()))
         });
-        self.carry_out(step, reply)?;
+        self.dispatch(step, reply)?;
         if let Some((before, draft)) = before.zip(self.drafts.get(&step.database)) {
             let events = events_of(step, &before, draft, &reply.written()[start..]);
             self.outbox.extend(events.into_iter().map(Outgoing::event));
@@ -354,14 +354,14 @@ impl Running<'_, '_, '_, '_> {
         Ok(())
     }
 
-    fn carry_out(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), StoreError> {
+    fn dispatch(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), StoreError> {
         let (id, server) = (step.spec.id, self.server);
         if copies_across(step) {
             copy_step(&mut self.drafts, step, reply);
             return Ok(());
         }
-        match manner(id) {
-            Some(Manner::Flush) => {
+        match mode_of(id) {
+            Some(Mode::Flush) => {
                 if super::keyspace::refuse_flush_option(step.args, reply) {
                     return Ok(());
                 }
@@ -373,21 +373,21 @@ impl Running<'_, '_, '_, '_> {
                 }
                 reply.ok();
             }
-            Some(Manner::PubSub) => match super::pubsub::published_by(id) {
+            Some(Mode::PubSub) => match super::pubsub::published_by(id) {
                 Some(topic) => self.publish(topic, step, reply),
                 None => super::pubsub::run(server, self.session, id, step.args, reply),
             },
             // EXEC has already cleared the watched keys.
-            Some(Manner::Connection) if id == CommandId::Unwatch => reply.ok(),
-            Some(Manner::Connection) => {
+            Some(Mode::Connection) if id == CommandId::Unwatch => reply.ok(),
+            Some(Mode::Connection) => {
                 let flow = super::connection::run(server, self.session, id, step.args, reply);
                 // The reply to a wrong password cannot be delayed here.
-                if matches!(flow, Flow::Elsewhere(_)) {
+                if matches!(flow, Flow::Spawn(_)) {
                     reply.error(super::connection::WRONG_PASSWORD);
                 }
             }
             _ if memory::is_about_server(id, step.args) => memory::run(server, step.args, reply),
-            manner => return self.carry_out_on_data(manner, step, reply),
+            mode => return self.dispatch_to_data(mode, step, reply),
         }
         Ok(())
     }
@@ -405,9 +405,9 @@ impl Running<'_, '_, '_, '_> {
         });
     }
 
-    fn carry_out_on_data(
+    fn dispatch_to_data(
         &mut self,
-        manner: Option<Manner>,
+        mode: Option<Mode>,
         step: Step<'_>,
         reply: &mut Reply<'_>,
     ) -> Result<(), StoreError> {
@@ -421,13 +421,13 @@ impl Running<'_, '_, '_, '_> {
         };
         let random = &mut self.turn.random;
         let mut draw = || random.u64(..);
-        if manner == Some(Manner::AllKeys) {
+        if mode == Some(Mode::AllKeys) {
             return Overlay { view, draft }.answer(step.spec.id, step.args, draw(), reply);
         }
         let mut env = Env {
             now: draft.now(),
             wall_ms: self.turn.wall_ms,
-            life: self.turn.life,
+            life: self.turn.writer_tag,
             random: &mut draw,
         };
         execute(step.spec, step.args, draft, &mut env, reply);

@@ -4,7 +4,7 @@ use super::data::{database, note, run_on};
 use super::flow::{Flow, Wait};
 use super::waiters::serve_waiting;
 use crate::base::machine::uptime_ms;
-use crate::notify::blocked::Request;
+use crate::notify::blocked::BlockedRequest;
 use crate::notify::keyspace_events::Ran;
 use crate::notify::unblock::{fails_on_removal, is_nothing};
 use crate::state::server::Server;
@@ -31,7 +31,7 @@ pub(super) fn run(
     let notifier = &server.frontend.notifier;
     let start = reply.written().len();
     let before = locked.read(|view| {
-        let before = notifier.look(spec, args, view);
+        let before = notifier.snapshot(spec, args, view);
         run_on(view, spec, args, reply, turn);
         before
     })?;
@@ -58,7 +58,7 @@ pub(super) fn run(
         waiting[0] = server.names.name_of(spec).into();
     }
     // Registered while the keys are locked, so that no write is missed.
-    server.frontend.blocked.enter(Request {
+    server.frontend.blocked.enter(BlockedRequest {
         spec,
         args: waiting,
         protocol: session.protocol,
@@ -78,7 +78,7 @@ pub(super) fn run(
         .collect();
     Ok(Flow::Blocked(Wait {
         database: session.database,
-        place: locked.wait(&keys, session.id, fails_on_removal(spec)),
+        position: locked.wait(&keys, session.id, fails_on_removal(spec)),
         keys,
         deadline: time_limit(spec, args).map(|limit| Instant::now() + limit),
     }))

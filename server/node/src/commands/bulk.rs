@@ -22,7 +22,7 @@ pub(super) fn run(server: &Arc<Server>, session: &mut Session, command: BulkComm
         Arc::clone(server),
         Arc::clone(session.transfer.get_or_insert_default()),
     );
-    Flow::Elsewhere(Box::pin(async move {
+    Flow::Spawn(Box::pin(async move {
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, Protocol::Resp2);
         if let Err(error) =

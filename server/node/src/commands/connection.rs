@@ -102,7 +102,7 @@ fn refuse_password(server: &Server, session: &Session, user: &[u8], reply: &mut 
         reply.error(WRONG_PASSWORD);
         return Flow::Next;
     }
-    Flow::Elsewhere(Box::pin(async move {
+    Flow::Spawn(Box::pin(async move {
         tokio::time::sleep(delay).await;
         format!("-{WRONG_PASSWORD}\r\n").into_bytes()
     }))

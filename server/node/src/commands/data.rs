@@ -43,13 +43,13 @@ pub(super) fn run(
     let Some(key) = spec.only_key(args.len()).map(|at| args[at]) else {
         return several(server, session, database, spec, args, reply, turn);
     };
-    let hash = turn.ahead.hash.unwrap_or_else(|| hash_key(key));
+    let hash = turn.lookup.hash.unwrap_or_else(|| hash_key(key));
     let mut locked = database.lock_key(hash, key, turn.now)?;
     turn.effects.clear();
     let notifier = &server.frontend.notifier;
     let (mut before, start) = (None, reply.written().len());
     let has_run = locked.read(|view| {
-        before = notifier.look(spec, args, view);
+        before = notifier.snapshot(spec, args, view);
         let object = view.present();
         if !spec.is_write() {
             let counter = if object.is_some() {
@@ -64,7 +64,7 @@ pub(super) fn run(
         let mut env = Env {
             now: view.now(),
             wall_ms: turn.wall_ms,
-            life: turn.life,
+            life: turn.writer_tag,
             random: &mut draw,
         };
         let (own, origins, effects) = (view.own(), view.origins(), &mut turn.effects);
@@ -73,7 +73,7 @@ pub(super) fn run(
             let is_small = bytes < QUICK_BYTES_MAX && args.len() <= QUICK_ARGS_MAX;
             turn.is_quick = is_small && !locked.has_waited();
         } else if spec.id == CommandId::Move {
-            // It also locks a key in another database.
+            // The command also locks a key in another database.
             return false;
         } else {
             let mut draft = view.draft();
@@ -192,7 +192,7 @@ pub(super) fn run_on(
     let mut env = Env {
         now,
         wall_ms: turn.wall_ms,
-        life: turn.life,
+        life: turn.writer_tag,
         random: &mut draw,
     };
     execute(spec, args, &mut draft, &mut env, reply);
@@ -223,7 +223,7 @@ fn several(
     let mut locked = lock_by_content(database, locked, spec, args)?;
     let notifier = &server.frontend.notifier;
     let before = locked.read(|view| {
-        let before = notifier.look(spec, args, view);
+        let before = notifier.snapshot(spec, args, view);
         run_on(view, spec, args, reply, turn);
         before
     })?;
@@ -326,7 +326,7 @@ fn copy_between(
 }
 
 /// Adds the statistics of a turn to those of the server.
-pub fn settle(server: &Server, turn: &mut Turn) {
+pub fn flush_stats(server: &Server, turn: &mut Turn) {
     let stats = &server.stats;
     stats
         .hits

@@ -28,7 +28,7 @@ const USAGE: [&str; 11] = [
     "DETAIL db id",
 ];
 
-enum Request {
+enum DupRequest {
     Change(Command),
     List,
     Detail(u32, u64),
@@ -43,14 +43,14 @@ pub(super) fn run(gateway: &Arc<Gateway>, args: &[&[u8]], reply: &mut Reply<'_>)
             .find(|one| (one.terms.database, one.id) == (database, id));
         found.ok_or(CommandError::NotFound(database, id))
     };
-    match Words(args[2..].iter()).request(&String::from_utf8_lossy(args[1]).to_uppercase()) {
-        Ok(Request::Change(command)) => return change(Arc::clone(gateway), command),
-        Ok(Request::List) => lines(&all().iter().map(overview).collect::<Vec<_>>(), reply),
-        Ok(Request::Detail(database, id)) => match find(database, id) {
+    match Arguments(args[2..].iter()).request(&String::from_utf8_lossy(args[1]).to_uppercase()) {
+        Ok(DupRequest::Change(command)) => return change(Arc::clone(gateway), command),
+        Ok(DupRequest::List) => lines(&all().iter().map(overview).collect::<Vec<_>>(), reply),
+        Ok(DupRequest::Detail(database, id)) => match find(database, id) {
             Ok(one) => reply.bulk(detail(&one).as_bytes()),
             Err(error) => reply.error_display(error),
         },
-        Ok(Request::Help) => lines(&USAGE, reply),
+        Ok(DupRequest::Help) => lines(&USAGE, reply),
         Err(text) => reply.error_display(format_args!("ERR {text}")),
     }
     Flow::Next
@@ -77,7 +77,7 @@ pub(super) fn refuses_write(
 }
 
 fn change(gateway: Arc<Gateway>, command: Command) -> Flow {
-    Flow::Elsewhere(Box::pin(async move {
+    Flow::Spawn(Box::pin(async move {
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, Protocol::Resp2);
         match tokio::task::block_in_place(|| gateway.execute(command)) {
@@ -137,14 +137,14 @@ fn detail(one: &DuplicationStatus) -> String {
 }
 
 /// The remaining arguments. Errors never quote an argument, because it may be a secret key.
-struct Words<'a>(std::slice::Iter<'a, &'a [u8]>);
+struct Arguments<'a>(std::slice::Iter<'a, &'a [u8]>);
 
 type Parsed<T> = Result<T, &'static str>;
 
 const SYNTAX: &str = "syntax error";
 
-impl Words<'_> {
-    fn request(mut self, name: &str) -> Result<Request, String> {
+impl Arguments<'_> {
+    fn request(mut self, name: &str) -> Result<DupRequest, String> {
         let usage = USAGE
             .iter()
             .find(|line| line.split(' ').next() == Some(name));
@@ -153,11 +153,11 @@ impl Words<'_> {
         request.map_err(|text| format!("{text}; use DUP {}", usage.unwrap_or(&"HELP")))
     }
 
-    fn arguments(&mut self, name: &str) -> Parsed<Request> {
-        Ok(Request::Change(match name {
-            "HELP" => return Ok(Request::Help),
-            "LIST" => return Ok(Request::List),
-            "DETAIL" => return Ok(Request::Detail(self.value()?, self.value()?)),
+    fn arguments(&mut self, name: &str) -> Parsed<DupRequest> {
+        Ok(DupRequest::Change(match name {
+            "HELP" => return Ok(DupRequest::Help),
+            "LIST" => return Ok(DupRequest::List),
+            "DETAIL" => return Ok(DupRequest::Detail(self.value()?, self.value()?)),
             "FAILMODE" => Command::FailMode(self.value()?, self.value()?, self.fail_mode()?),
             "CLUSTER" => Command::Cluster(self.name()?),
             "REMOTE" => Command::Remote(self.name()?, self.remote()?),

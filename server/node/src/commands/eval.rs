@@ -6,9 +6,9 @@ mod host;
 mod invocation;
 mod run;
 
-pub(super) use run::{only_reads, reached_by, run_script, set_limit};
+pub(super) use run::{only_reads, run_script, set_limit, whole_database_locks};
 
-use super::atomic::Ended;
+use super::atomic::Outcome;
 use super::flow::Flow;
 use crate::state::server::Server;
 use crate::state::session::Session;
@@ -30,7 +30,7 @@ pub(super) fn run(
 ) -> Result<Flow, StoreError> {
     set_limit(server, turn);
     match run_alone(server, session, spec, args, reply, turn)? {
-        Ended::Slow => Ok(background::begin(server, session, spec, args, reply)),
-        Ended::Done | Ended::Changed => Ok(Flow::Next),
+        Outcome::Slow => Ok(background::begin(server, session, spec, args, reply)),
+        Outcome::Done | Outcome::Changed => Ok(Flow::Next),
     }
 }

@@ -29,7 +29,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Arguments of `FAILOVER`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Request {
+pub(super) struct FailoverRequest {
     /// The replica to promote. If it is `None`, the replica with the smallest lag is chosen, then
     /// the one with the lowest `replica-priority`. Replicas with priority 0 are excluded.
     pub(super) target: Option<Target>,
@@ -40,7 +40,7 @@ pub(super) struct Request {
 }
 
 /// Starts a failover. Writes are paused from now on.
-pub(super) fn begin(server: &Arc<Server>, request: &Request) -> Result<(), &'static str> {
+pub(super) fn begin(server: &Arc<Server>, request: &FailoverRequest) -> Result<(), &'static str> {
     if !server.instance.is_writable() {
         return Err("ERR FAILOVER is not valid when server is a replica.");
     }

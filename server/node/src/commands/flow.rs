@@ -10,7 +10,7 @@ pub struct Wait {
     pub database: u32,
     pub keys: Vec<Vec<u8>>,
     /// Position in the wait queues of the keys.
-    pub place: u64,
+    pub position: u64,
     /// When the command times out; `None` for never.
     pub deadline: Option<Instant>,
 }
@@ -25,17 +25,17 @@ pub enum Flow {
     /// Sends the remaining replies and closes.
     Close,
     /// Waits for the reply of a job.
-    Elsewhere(Job),
+    Spawn(Job),
     /// Waits for a reply that another thread sends to the worker's inbox.
-    Apart,
+    AwaitReply,
     /// Blocks until one of the keys has data.
     Blocked(Wait),
     /// Discards all replies and closes, because the reply exceeds its limit.
     Abort,
     /// Repeats the command after the end of a pause. It had no effect so far.
-    Later,
+    RetryAfterPause,
     /// Repeats the command after this time. It had no effect so far.
-    After(Duration),
+    RetryAfter(Duration),
 }
 
 impl std::fmt::Debug for Flow {
@@ -43,12 +43,12 @@ impl std::fmt::Debug for Flow {
         f.write_str(match self {
             Self::Next => "Next",
             Self::Close => "Close",
-            Self::Elsewhere(_) => "Elsewhere",
-            Self::Apart => "Apart",
+            Self::Spawn(_) => "Spawn",
+            Self::AwaitReply => "AwaitReply",
             Self::Blocked(_) => "Blocked",
             Self::Abort => "Abort",
-            Self::Later => "Later",
-            Self::After(_) => "After",
+            Self::RetryAfterPause => "RetryAfterPause",
+            Self::RetryAfter(_) => "RetryAfter",
         })
     }
 }

@@ -67,7 +67,7 @@ pub(super) fn run(
     };
     match change.and_then(|change| server.accepts_writes().map(|()| change)) {
         Ok(change) => {
-            session.writes_now(server);
+            session.mark_writer(server);
             apply(server, session, &change, reply, turn)
         }
         Err(refusal) => {

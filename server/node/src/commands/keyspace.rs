@@ -103,7 +103,7 @@ impl FoundKeys {
 }
 
 /// Type in a `SCAN`; `None` if the name is not a type, which matches no key.
-type Wanted = Option<Kind>;
+type TypeFilter = Option<Kind>;
 
 /// Arguments of `SCAN`.
 pub(super) struct ScanRequest<'a> {
@@ -111,7 +111,7 @@ pub(super) struct ScanRequest<'a> {
     pub(super) count: usize,
     pattern: Option<&'a [u8]>,
     /// Value of the `TYPE` option.
-    kind: Option<Wanted>,
+    kind: Option<TypeFilter>,
 }
 
 impl<'a> ScanRequest<'a> {

@@ -66,7 +66,7 @@ pub(super) fn published_by(id: CommandId) -> Option<Topic> {
 
 /// Forwards a published message to other instances. In a transaction this happens after its record
 /// was written.
-pub(super) fn send_on(server: &Server, database: u32, id: CommandId, args: &[&[u8]]) {
+pub(super) fn forward_to_links(server: &Server, database: u32, id: CommandId, args: &[&[u8]]) {
     if let Some(topic) = published_by(id)
         && let Some(links) = server.links()
     {
@@ -105,7 +105,7 @@ fn subscribe(
             .frontend
             .pubsub
             .subscribe(subscriptions, (topic, name), listener);
-        answer(verb, Some(name), subscriptions.count_beside(topic), reply);
+        answer(verb, Some(name), subscriptions.reported_count(topic), reply);
     }
 }
 
@@ -132,10 +132,10 @@ fn unsubscribe(
             .frontend
             .pubsub
             .unsubscribe(subscriptions, (topic, name), ticket);
-        answer(verb, Some(name), subscriptions.count_beside(topic), reply);
+        answer(verb, Some(name), subscriptions.reported_count(topic), reply);
     }
     if names.is_empty() {
-        answer(verb, None, subscriptions.count_beside(topic), reply);
+        answer(verb, None, subscriptions.reported_count(topic), reply);
     }
     if subscriptions.is_empty() {
         session.subscriptions = None;

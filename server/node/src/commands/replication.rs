@@ -1,6 +1,6 @@
 //! `ROLE`, `REPLICAOF`, `FAILOVER` and `DUP`: the commands for roles and links, except [`TANDEM`](super::tandem).
 
-use super::failover::Request;
+use super::failover::FailoverRequest;
 use super::flow::Flow;
 use super::{duplication, failover};
 use crate::import::control::Control;
@@ -37,7 +37,7 @@ pub(super) fn run(
         CommandId::Failover => failover(server, args, reply),
         _ => {
             slaveof(server, links, args, reply);
-            server.judge_links();
+            server.refresh_link_health();
         }
     }
     Flow::Next
@@ -119,8 +119,8 @@ fn failover(server: &Arc<Server>, args: &[&[u8]], reply: &mut Reply<'_>) {
     }
 }
 
-fn failover_request(words: &[&[u8]]) -> Result<Request, &'static str> {
-    let mut request = Request::default();
+fn failover_request(words: &[&[u8]]) -> Result<FailoverRequest, &'static str> {
+    let mut request = FailoverRequest::default();
     let mut words = words.iter();
     while let Some(word) = words.next() {
         match word.to_ascii_lowercase().as_slice() {

@@ -57,7 +57,7 @@ fn release(server: &Arc<Server>) -> Flow {
         server.await_workers(|| Instant::now() >= deadline);
         Instant::now() < deadline && !server.scripts.is_busy()
     });
-    Flow::Elsewhere(Box::pin(async move {
+    Flow::Spawn(Box::pin(async move {
         match released.await {
             Ok(true) => b"+OK\r\n".to_vec(),
             _ => b"-BUSY a command of a client is still running; try again\r\n".to_vec(),

@@ -54,7 +54,7 @@ fn save(server: &Arc<Server>, reply: &mut Reply<'_>) -> Flow {
         return Flow::Next;
     }
     let server = Arc::clone(server);
-    Flow::Elsewhere(Box::pin(async move {
+    Flow::Spawn(Box::pin(async move {
         let saved = tokio::task::spawn_blocking(move || checkpoint(&server)).await;
         match saved {
             Ok(Ok(())) => b"+OK\r\n".to_vec(),

@@ -144,7 +144,7 @@ fn import(server: &Arc<Server>, command: ImportCommand) -> Result<(), ImportErro
 /// Fetches the records that only the group has, then removes it.
 fn remove(server: &Arc<Server>, links: &Arc<Links>, server_id: u32, is_forced: bool) -> Flow {
     let (server, links) = (Arc::clone(server), Arc::clone(links));
-    Flow::Elsewhere(Box::pin(async move {
+    Flow::Spawn(Box::pin(async move {
         match removal::remove(&server.instance, &links, server_id, is_forced).await {
             Ok(()) => b"+OK\r\n".to_vec(),
             Err(refusal) => format!("-{refusal}\r\n").into_bytes(),
@@ -161,7 +161,7 @@ fn promote(
     timeout: Duration,
 ) -> Flow {
     let (server, links) = (Arc::clone(server), Arc::clone(links));
-    Flow::Elsewhere(Box::pin(async move {
+    Flow::Spawn(Box::pin(async move {
         let begun = Instant::now();
         let collected = if from.is_empty() {
             0

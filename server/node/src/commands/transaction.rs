@@ -2,9 +2,9 @@
 
 use super::acl::changes_users;
 use super::atomic;
-use super::atomic::{Bundle, Ended, Step, changes_role, runs_script};
+use super::atomic::{AtomicBatch, Outcome, Step, changes_role, runs_script};
 use super::data::database;
-use super::eval::{reached_by, run_script, set_limit};
+use super::eval::{run_script, set_limit, whole_database_locks};
 use crate::state::server::Server;
 use crate::state::session::{Login, Session, Transaction, Watched};
 use crate::state::turn::Turn;
@@ -158,22 +158,22 @@ fn exec(
     }
     let start = reply.written().len();
     reply.array(steps.len());
-    let bundle = Bundle {
+    let bundle = AtomicBatch {
         steps: &steps,
         watched: &watched,
-        needs: reached_by(server, &steps),
+        needs: whole_database_locks(server, &steps),
         is_transaction: true,
     };
     if steps.iter().any(|step| runs_script(step.spec.id)) {
         set_limit(server, turn);
     }
     match atomic::run(server, session, bundle, run_script, reply, turn)? {
-        Ended::Done => {}
-        Ended::Changed => {
+        Outcome::Done => {}
+        Outcome::Changed => {
             reply.rewind(start);
             reply.null_array();
         }
-        Ended::Slow => {
+        Outcome::Slow => {
             reply.rewind(start);
             reply.error(
                 "EXECABORT Transaction discarded because of: a script that runs longer than \
@@ -210,11 +210,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_run_in_a_transaction_is_refused_before_exec() {
+    fn unsupported_commands_are_rejected_before_exec() {
         for spec in tandem_proto::command::all() {
             let is_queued = !is_immediate(spec.id) && !spec.flags.contains(Flags::NO_MULTI);
             assert_eq!(
-                atomic::manner(spec.id).is_some(),
+                atomic::mode_of(spec.id).is_some(),
                 is_queued,
                 "{}",
                 spec.name

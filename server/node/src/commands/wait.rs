@@ -17,7 +17,7 @@ const CLIENT_PERIOD: Duration = Duration::from_millis(100);
 
 /// Condition that a client waits for.
 #[derive(Debug, Clone)]
-struct Request {
+struct WaitRequest {
     /// Last write of the connection to each database; empty if there is none.
     writes: SmallVec<[Write; 1]>,
     /// Whether the local log has to be synced.
@@ -28,7 +28,7 @@ struct Request {
     durable: bool,
 }
 
-impl Request {
+impl WaitRequest {
     /// Returns whether the local log is synced (0 or 1), and the number of replicas.
     fn count(&self, server: &Server) -> (usize, usize) {
         let Some(links) = server.links() else {
@@ -68,7 +68,7 @@ pub(super) fn run(
         }
     };
     let (server, client) = (Arc::clone(server), session.id);
-    Flow::Elsewhere(Box::pin(async move {
+    Flow::Spawn(Box::pin(async move {
         let counts = wait(&server, client, &request, timeout).await;
         let mut bytes = Vec::new();
         answer(
@@ -94,7 +94,7 @@ pub(super) fn count_now(
     }
 }
 
-fn answer((local, replicas): (usize, usize), request: &Request, reply: &mut Reply<'_>) {
+fn answer((local, replicas): (usize, usize), request: &WaitRequest, reply: &mut Reply<'_>) {
     if request.durable {
         reply.array(2);
         reply.integer(local as i64);
@@ -108,7 +108,7 @@ fn parse(
     session: &Session,
     id: CommandId,
     args: &[&[u8]],
-) -> Result<(Request, Option<Duration>), String> {
+) -> Result<(WaitRequest, Option<Duration>), String> {
     let is_aof = id == CommandId::WaitAof;
     let counts = args.len() - 1;
     let local = if is_aof { parse_i64(args[1]) } else { Some(0) };
@@ -130,7 +130,7 @@ fn parse(
         let name = id.spec().name.to_uppercase();
         return Err(format!("ERR {name} cannot be used with replica instances."));
     }
-    let request = Request {
+    let request = WaitRequest {
         writes: session.writes.last().into(),
         local: local == 1,
         replicas: usize::try_from(replicas).unwrap_or(0),
@@ -143,7 +143,7 @@ fn parse(
 async fn wait(
     server: &Server,
     client: u64,
-    request: &Request,
+    request: &WaitRequest,
     timeout: Option<Duration>,
 ) -> (usize, usize) {
     let deadline = timeout.map(|timeout| Instant::now() + timeout);

@@ -5,9 +5,9 @@ use super::gateway::{Gateway, Plan};
 use super::tasks::Tasks;
 use super::tunnel::Line;
 use super::{control, data, tls, tunnel};
-use crate::auth::unauthenticated::{Newcomers, Seat};
+use crate::auth::unauthenticated::{ConnectionLimiter, Permit};
 use crate::base::random::random_u64;
-use crate::replication::accept::NEWCOMERS;
+use crate::replication::accept::UNAUTHENTICATED_LIMITS;
 use anyhow::{Context as _, Result, anyhow, bail};
 use rustls::server::Acceptor;
 use serde::{Deserialize, Serialize};
@@ -218,19 +218,22 @@ async fn accept_all(gateway: &Arc<Gateway>) -> Result<()> {
 }
 
 async fn accept(gateway: Arc<Gateway>, listener: TcpListener) {
-    let (newcomers, mut connections) = (Newcomers::new("duplication", NEWCOMERS), JoinSet::new());
+    let (limiter, mut connections) = (
+        ConnectionLimiter::new("duplication", UNAUTHENTICATED_LIMITS),
+        JoinSet::new(),
+    );
     loop {
         let Ok((socket, address)) = listener.accept().await else {
             sleep(RETRY_DELAY).await;
             continue;
         };
         while connections.try_join_next().is_some() {}
-        let Some(seat) = newcomers.admit(address.ip()) else {
+        let Some(permit) = limiter.admit(address.ip()) else {
             continue;
         };
         let gateway = Arc::clone(&gateway);
         connections.spawn(async move {
-            if let Err(error) = serve(&gateway, socket, seat).await
+            if let Err(error) = serve(&gateway, socket, permit).await
                 && let Some(omitted) = gateway.shared.refusals.admit()
             {
                 tracing::info!(%address, %error, omitted, "remote cluster refused");
@@ -239,15 +242,15 @@ async fn accept(gateway: Arc<Gateway>, listener: TcpListener) {
     }
 }
 
-async fn serve(gateway: &Gateway, socket: TcpStream, mut seat: Seat) -> Result<()> {
-    let opened = seat
+async fn serve(gateway: &Gateway, socket: TcpStream, mut permit: Permit) -> Result<()> {
+    let opened = permit
         .hold(timeout(
             OPEN_TIMEOUT,
             Box::pin(authenticate(gateway, socket)),
         ))
         .await;
     let (ends, mut line) = opened.context("replaced by a newer connection")???;
-    drop(seat);
+    drop(permit);
     let purpose = tunnel::receive(&mut line, PURPOSE_BYTES_MAX, OPEN_TIMEOUT).await?;
     let remote = &ends.remote;
     match serde_json::from_slice(&purpose)? {

@@ -6,13 +6,13 @@ use super::tunnel;
 use super::tunnel::Line;
 use crate::base::machine::now;
 use crate::instance::identity::Target;
-use crate::replication::accept::listen_to;
-use crate::replication::downstream::Attached;
+use crate::replication::accept::read_receiver;
+use crate::replication::downstream::Downstream;
 use crate::replication::handshake::{Adoption, Agreed, hello};
 use crate::replication::receive::pull;
-use crate::replication::send::ship;
+use crate::replication::send::send_frames;
 use crate::replication::shared::Settings;
-use crate::replication::upstream::{Dial, Wanted};
+use crate::replication::upstream::{LinkSpec, Upstream};
 use crate::replication::wire::{read_frame, write_message};
 use anyhow::{Context as _, Result, bail};
 use std::sync::Arc;
@@ -125,7 +125,7 @@ async fn send(gateway: &Gateway, flow: &Flow, pace: Pace, mut pipe: DuplexStream
         bail!(refusal);
     }
     let receiver = Arc::new(Receiver::new(&hello, flow.remote.clone(), None, now()));
-    let attached = Attached::new(Arc::clone(&receiver), &hello);
+    let downstream = Downstream::new(Arc::clone(&receiver), &hello);
     let said = (&Arc::from(hello), &welcome);
     let mut session = SourceSession::begin(
         store,
@@ -139,8 +139,8 @@ async fn send(gateway: &Gateway, flow: &Flow, pace: Pace, mut pipe: DuplexStream
     gateway.with_sessions(flow.id, |all| all.outgoing.add(&receiver));
     let (mut reading, mut writing) = tokio::io::split(pipe);
     tokio::select! {
-        ended = ship(shared, &settings, &attached, &mut session, &mut writing) => ended?,
-        ended = listen_to(shared, &settings, &attached, &mut reading) => ended?,
+        ended = send_frames(shared, &settings, &downstream, &mut session, &mut writing) => ended?,
+        ended = read_receiver(shared, &settings, &downstream, &mut reading) => ended?,
     }
     bail!("{} has ended the session; see its status", flow.remote)
 }
@@ -187,7 +187,7 @@ async fn receive(gateway: &Gateway, flow: &Flow, mut pipe: DuplexStream) -> Resu
     let Message::Welcome(welcome) = Message::decode(&buffer)? else {
         bail!("the hello was not answered");
     };
-    let wanted = Wanted {
+    let wanted = LinkSpec {
         kind: LinkKind::Peer,
         target: Target {
             host: flow.remote.clone(),
@@ -202,11 +202,11 @@ async fn receive(gateway: &Gateway, flow: &Flow, mut pipe: DuplexStream) -> Resu
         hello,
         welcome: *welcome,
     };
-    let dial = Dial::new(wanted, None);
-    gateway.with_sessions(flow.id, |all| all.incoming.add(&dial));
-    let ended = pull(shared, &dial, &settings, agreed, pipe).await;
+    let upstream = Upstream::new(wanted, None);
+    gateway.with_sessions(flow.id, |all| all.incoming.add(&upstream));
+    let ended = pull(shared, &upstream, &settings, agreed, pipe).await;
     gateway.with_sessions(flow.id, |all| {
-        all.requested_resync = *dial.requested_resync.lock();
+        all.requested_resync = *upstream.requested_resync.lock();
     });
     Ok(ended?)
 }

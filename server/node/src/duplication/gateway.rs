@@ -1,10 +1,10 @@
 //! State that the tasks of the gateway share.
 
-use super::live::Live;
+use super::live::LiveSet;
 use crate::base::machine::{now, uptime_ms};
 use crate::base::random::random_u64;
 use crate::replication::shared::Shared;
-use crate::replication::upstream::Dial;
+use crate::replication::upstream::Upstream;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -52,7 +52,7 @@ pub(super) struct Plan {
 #[derive(Debug, Default)]
 pub(super) struct Contact {
     /// The cluster's last report. The connection owns it, so it is dropped with the connection.
-    pub(super) holdings: Live<Holdings>,
+    pub(super) holdings: LiveSet<Holdings>,
     /// Uptime at the last report.
     pub(super) heard_ms: u64,
     /// Why the last attempt has failed.
@@ -62,8 +62,8 @@ pub(super) struct Contact {
 /// The sessions of one duplication.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
-    pub(super) outgoing: Live<Receiver>,
-    pub(super) incoming: Live<Dial>,
+    pub(super) outgoing: LiveSet<Receiver>,
+    pub(super) incoming: LiveSet<Upstream>,
     /// Why the last session has ended.
     pub(super) failure: String,
     pub(super) traffic: Traffic,
@@ -81,7 +81,8 @@ impl Sessions {
             self.samples = self.samples.drain(..).step_by(2).collect();
         }
         self.samples.push_back((uptime_ms(), here.clone()));
-        self.samples.retain(|(_, place)| there.lacks(place) > 0);
+        self.samples
+            .retain(|(_, frontier)| there.lacks(frontier) > 0);
         self.observe(there);
     }
 

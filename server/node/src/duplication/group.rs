@@ -16,7 +16,9 @@ pub(super) fn report(shared: &Shared, catalog: &Catalog) -> Result<GroupReport, 
     let (store, meta) = (&shared.instance.store, shared.instance.meta());
     let replicas: Vec<Arc<Receiver>> = {
         let all = shared.receivers.lock();
-        let all = all.iter().map(|attached| Arc::clone(&attached.receiver));
+        let all = all
+            .iter()
+            .map(|downstream| Arc::clone(&downstream.receiver));
         all.filter(|one| one.kind == LinkKind::Replica && one.idle_ms(now()) <= PRESENCE_MS)
             .collect()
     };
@@ -50,9 +52,9 @@ pub(super) fn report(shared: &Shared, catalog: &Catalog) -> Result<GroupReport, 
     }
     report.closed_at.clear();
     for number in promise.closed() {
-        let place = report.closed_at.entry(number).or_default();
+        let frontier = report.closed_at.entry(number).or_default();
         if let Some(database) = store.get(number) {
-            *place = Place::of(database);
+            *frontier = Place::of(database);
             // The new writer waits for these records, so they must not be lost.
             database.sync()?;
         }

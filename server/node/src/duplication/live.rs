@@ -5,15 +5,15 @@ use std::sync::{Arc, Weak};
 /// One value per open connection. There can be several, because an instance of the other cluster acts
 /// as its gateway until it learns that the role has moved.
 #[derive(Debug)]
-pub(super) struct Live<T>(Vec<Weak<T>>);
+pub(super) struct LiveSet<T>(Vec<Weak<T>>);
 
-impl<T> Default for Live<T> {
+impl<T> Default for LiveSet<T> {
     fn default() -> Self {
         Self(Vec::new())
     }
 }
 
-impl<T> Live<T> {
+impl<T> LiveSet<T> {
     /// Lists a value until its owner drops it.
     pub(super) fn add(&mut self, value: &Arc<T>) {
         self.0.retain(|one| one.strong_count() > 0);

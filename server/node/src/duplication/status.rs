@@ -41,7 +41,7 @@ impl Gateway {
             match (one.phase, lost) {
                 (Phase::Paused, _) => one.reason.clear(),
                 (Phase::Init, _) | (_, None) => {}
-                (_, Some(lost)) if !self.is_on_duty() => one.reason.clone_from(&lost.reason),
+                (_, Some(lost)) if !self.is_active_gateway() => one.reason.clone_from(&lost.reason),
                 (_, Some(lost)) => {
                     one.reason = format!("{} is not connected: {}", lost.name, lost.reason);
                 }
@@ -56,7 +56,7 @@ impl Gateway {
     }
 
     /// Whether this instance is currently its cluster's gateway.
-    pub(crate) fn is_on_duty(&self) -> bool {
+    pub(crate) fn is_active_gateway(&self) -> bool {
         let gateway = self.shared.instance.catalog.known().gateway;
         self.shared
             .own()
@@ -64,7 +64,7 @@ impl Gateway {
     }
 
     fn disconnection(&self, catalog: &Catalog, name: &str, remote: &Remote) -> String {
-        if !self.is_on_duty() {
+        if !self.is_active_gateway() {
             return format!(
                 "this is not the gateway; ask the master with server id {}",
                 catalog.gateway

@@ -41,17 +41,17 @@ async fn supervise(gateway: Arc<Gateway>) {
             ),
         }
         // A handshake is valid for one origin of this instance and one run of its data.
-        let life = shared.own().map(|own| (own, shared.endpoint.run()));
+        let origin = shared.own().map(|own| (own, shared.endpoint.run()));
         let remotes = gateway.plan.borrow().remotes.clone();
         let is_dialled = remotes.values().any(|remote| remote.addresses.is_empty());
-        listeners.follow(life.filter(|_| is_dialled), |_| {
+        listeners.follow(origin.filter(|_| is_dialled), |_| {
             connect::listen(Arc::clone(&gateway))
         });
         let dialled = remotes
             .into_iter()
             .filter(|(_, remote)| !remote.addresses.is_empty());
         diallers.follow(
-            dialled.filter_map(|(name, remote)| Some((name, remote.addresses, life?))),
+            dialled.filter_map(|(name, remote)| Some((name, remote.addresses, origin?))),
             |(name, ..)| connect::keep_dialling(Arc::clone(&gateway), name),
         );
         let period = match catalog.known() {

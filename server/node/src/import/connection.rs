@@ -43,7 +43,7 @@ impl Blocking {
     }
 }
 
-pub(super) struct Connection<'c> {
+pub(super) struct SourceConnection<'c> {
     instance: &'c Instance,
     blocking: &'c Blocking,
     socket: Socket,
@@ -54,7 +54,7 @@ pub(super) struct Connection<'c> {
     last_sent: Instant,
 }
 
-impl<'c> Connection<'c> {
+impl<'c> SourceConnection<'c> {
     pub(super) fn open(
         instance: &'c Instance,
         blocking: &'c Blocking,
@@ -141,7 +141,7 @@ impl<'c> Connection<'c> {
     }
 }
 
-impl Read for Connection<'_> {
+impl Read for SourceConnection<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         if self.input.is_empty() {
             self.receive()?;

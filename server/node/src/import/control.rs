@@ -27,7 +27,7 @@ const PROBE_PERIOD: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Serialize, Deserialize)]
-struct Stored {
+struct StoredImport {
     source: Source,
     /// Epoch of the instance when the import started.
     epoch: u64,
@@ -54,7 +54,7 @@ impl<'s> Control<'s> {
         }
         match instance.import.marker() {
             Some(marker) if marker.server_id != meta.server_id => {
-                return Err(ImportError::Elsewhere);
+                return Err(ImportError::OtherImporter);
             }
             None if has_keys(instance) && !replaces => return Err(ImportError::NotEmpty),
             _ => {}
@@ -69,7 +69,7 @@ impl<'s> Control<'s> {
             instance_id: meta.instance_id,
             server_id: meta.server_id,
         };
-        self.store(Some(&Stored {
+        self.store(Some(&StoredImport {
             source: source.clone(),
             epoch: meta.epoch,
         }))?;
@@ -92,7 +92,7 @@ impl<'s> Control<'s> {
             .run()
         };
         let thread = std::thread::Builder::new().name("tandem-import".to_owned());
-        // The import loads the functions of the source.
+        // The thread loads the Lua functions of the source, which needs a large stack.
         let thread = thread.stack_size(tandem_script::STACK_BYTES);
         let thread = thread.spawn(follow).map_err(ImportError::System)?;
         *self.task = Some(Task { cancel, thread });
@@ -118,7 +118,7 @@ impl<'s> Control<'s> {
         let check = || match instance.import.marker().filter(|_| !is_forced) {
             _ if !instance.is_writable() => Err(ImportError::NotMaster),
             Some(marker) if marker.instance_id != instance.meta().instance_id => {
-                Err(ImportError::Elsewhere)
+                Err(ImportError::OtherImporter)
             }
             Some(marker) if marker.is_incomplete => Err(ImportError::Incomplete),
             _ => Ok(()),
@@ -145,7 +145,7 @@ impl<'s> Control<'s> {
             .file
             .read_other(FILE)
             .map_err(ImportError::System)?;
-        match text.and_then(|text| serde_json::from_slice::<Stored>(&text).ok()) {
+        match text.and_then(|text| serde_json::from_slice::<StoredImport>(&text).ok()) {
             Some(stored) if stored.epoch == instance.meta().epoch && !instance.is_shared() => {
                 self.start(stored.source, true)?;
             }
@@ -168,7 +168,7 @@ impl<'s> Control<'s> {
         self.halt();
     }
 
-    fn store(&self, stored: Option<&Stored>) -> Result<(), ImportError> {
+    fn store(&self, stored: Option<&StoredImport>) -> Result<(), ImportError> {
         let text = serde_json::to_vec(&stored).map_err(io::Error::from);
         let file = &self.server.instance.file;
         text.and_then(|text| file.replace_other(FILE, &text))

@@ -38,7 +38,7 @@ pub(crate) enum ImportError {
         "the import was started on another instance; use that one, or if it is lost, \
          run TANDEM IMPORT STOP FORCE"
     )]
-    Elsewhere,
+    OtherImporter,
     #[error(
         "the import is incomplete, see INFO replication; to accept writes anyway, \
          run TANDEM IMPORT STOP FORCE"

@@ -13,7 +13,7 @@ use tandem_proto::value::{Value, decode, encode_command, encode_command_into};
 const BATCH_BYTES: usize = 64 << 10;
 const TIMEOUT: Duration = Duration::from_mins(5);
 
-type Command = Vec<Vec<u8>>;
+type OwnedCommand = Vec<Vec<u8>>;
 
 /// Builds a command from texts and byte strings.
 macro_rules! command {
@@ -62,7 +62,7 @@ struct Pipeline {
 }
 
 impl Pipeline {
-    fn push(&mut self, command: &Command) -> anyhow::Result<()> {
+    fn push(&mut self, command: &OwnedCommand) -> anyhow::Result<()> {
         encode_command_into(command, &mut self.output);
         self.count += 1;
         // If one of these fails, the following commands would run as another user or in another database.
@@ -92,7 +92,7 @@ impl Pipeline {
     }
 }
 
-type Output<'o> = &'o mut dyn FnMut(&Command) -> anyhow::Result<()>;
+type Output<'o> = &'o mut dyn FnMut(&OwnedCommand) -> anyhow::Result<()>;
 
 fn convert_checked(path: &Path, output: Output<'_>) -> anyhow::Result<u64> {
     let checked = convert(path, &mut |_| Ok(()));
@@ -132,7 +132,7 @@ fn convert_key(
     output: Output<'_>,
 ) -> anyhow::Result<()> {
     let name = key.name.as_slice();
-    let (mut batch, mut bytes, mut is_first) = (Command::new(), 0, true);
+    let (mut batch, mut bytes, mut is_first) = (OwnedCommand::new(), 0, true);
     file.read_value(key, &mut |piece| {
         let is_new = std::mem::take(&mut is_first);
         if is_new && !matches!(piece, Piece::String(_)) {
@@ -179,7 +179,7 @@ fn convert_key(
     Ok(())
 }
 
-fn stream_command(key: &[u8], piece: StreamPiece) -> Command {
+fn stream_command(key: &[u8], piece: StreamPiece) -> OwnedCommand {
     let (mut command, rest) = match piece {
         StreamPiece::Entry(id, texts) => {
             return [command!["XADD", key, id.to_string()], texts].concat();

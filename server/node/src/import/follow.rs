@@ -6,7 +6,7 @@
 //!   └──────────── connection lost ────────────┘
 //! ```
 
-use super::connection::{Blocking, Connection};
+use super::connection::{Blocking, SourceConnection};
 use super::error::ImportError;
 use super::writer::Writer;
 use super::{replay, snapshot};
@@ -78,14 +78,15 @@ impl Follower<'_> {
         // Another master may have ended the import.
         let current = self.server.instance.import.marker();
         if current.is_none_or(|current| current.instance_id != self.marker.instance_id) {
-            return Err(ImportError::Elsewhere);
+            return Err(ImportError::OtherImporter);
         }
         self.marker.is_incomplete = is_incomplete;
         Writer::new(self.server).set_marker(Some(&self.marker))
     }
 
     fn session(&mut self) -> Result<Infallible, ImportError> {
-        let mut connection = Connection::open(&self.server.instance, self.blocking, &self.source)?;
+        let mut connection =
+            SourceConnection::open(&self.server.instance, self.blocking, &self.source)?;
         let answer = self.handshake(&mut connection)?;
         let words: Vec<&str> = answer.split(' ').collect();
         let mut position = match (&words[..], self.position.take()) {
@@ -113,7 +114,7 @@ impl Follower<'_> {
     }
 
     /// Returns the answer to `PSYNC`.
-    fn handshake(&self, connection: &mut Connection<'_>) -> io::Result<String> {
+    fn handshake(&self, connection: &mut SourceConnection<'_>) -> io::Result<String> {
         let config = self.server.instance.config.read().clone();
         let credentials = self.source.credentials.clone();
         let credentials = credentials.unwrap_or_else(|| config.redis_credentials());
@@ -140,7 +141,7 @@ impl Follower<'_> {
     }
 
     /// Loads a snapshot, which is preceded by its size or enclosed in a delimiter. Returns the selected database.
-    fn load(&mut self, connection: &mut Connection<'_>) -> Result<u32, ImportError> {
+    fn load(&mut self, connection: &mut SourceConnection<'_>) -> Result<u32, ImportError> {
         tracing::info!(source = %self.source.target, "import is loading a snapshot");
         self.enter(Phase::Loading, None);
         self.progress().keys = 0;
@@ -168,7 +169,7 @@ impl Follower<'_> {
 
     fn stream(
         &self,
-        connection: &mut Connection<'_>,
+        connection: &mut SourceConnection<'_>,
         position: &mut Position,
     ) -> Result<Infallible, ImportError> {
         let mut writer = Writer::new(self.server);

@@ -16,7 +16,7 @@ pub(super) fn load(
 ) -> Result<(), ImportError> {
     writer.clear_all()?;
     change_libraries(writer, &[b"flush"])?;
-    let mut batch = Batch::default();
+    let mut batch = RecordBatch::default();
     while let Some(item) = file.next_item()? {
         match item {
             RdbItem::Library(code) => change_libraries(writer, &[b"load", &code])?,
@@ -36,13 +36,13 @@ pub(super) fn load(
 
 /// The content of the next record.
 #[derive(Default)]
-struct Batch {
+struct RecordBatch {
     database: u32,
     keys: Vec<(RdbKey, Vec<Piece>)>,
     bytes: usize,
 }
 
-impl Batch {
+impl RecordBatch {
     fn add(
         &mut self,
         key: &RdbKey,

@@ -17,7 +17,7 @@ use tandem_store::log::is_want_of_space;
 /// Timeout for status requests to other instances.
 const TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval at which a writer with incomplete data checks whether it has been repaired.
-const REPAIR_LOOK: Duration = Duration::from_millis(200);
+const REPAIR_POLL_PERIOD: Duration = Duration::from_millis(200);
 
 /// Takes the role that follows from the configuration and the stored identity. Other instances are
 /// asked on `runtime`.
@@ -48,7 +48,7 @@ pub fn take_role(
     runtime.block_on(resume(instance, is_new))?;
     if instance.meta().role == StoredRole::Writer && !instance.is_writable() {
         tracing::error!("not writable until the data is complete and the disk has free space");
-        runtime.spawn(resume_when_whole(Arc::downgrade(instance)));
+        runtime.spawn(resume_when_repaired(Arc::downgrade(instance)));
     }
     Ok(())
 }
@@ -88,7 +88,7 @@ async fn resume(instance: &Arc<Instance>, is_new: bool) -> anyhow::Result<()> {
             );
             Ok(())
         }
-        // Without free space it serves reads until `resume_when_whole` succeeds.
+        // Without free space it serves reads until `resume_when_repaired` succeeds.
         Err(RoleError::Persist(error)) if is_want_of_space(&error) => Ok(()),
         Err(error) => Err(error.into()),
     }
@@ -96,9 +96,9 @@ async fn resume(instance: &Arc<Instance>, is_new: bool) -> anyhow::Result<()> {
 
 /// Resumes the role of a writer after a full resync has repaired the data, or when there is free
 /// space again.
-async fn resume_when_whole(instance: Weak<Instance>) {
+async fn resume_when_repaired(instance: Weak<Instance>) {
     loop {
-        tokio::time::sleep(REPAIR_LOOK).await;
+        tokio::time::sleep(REPAIR_POLL_PERIOD).await;
         let Some(instance) = instance.upgrade() else {
             return;
         };

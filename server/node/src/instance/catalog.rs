@@ -105,7 +105,7 @@ impl StoredCatalog {
                     .map(|one| Place::of(one))
                     .unwrap_or_default()
             };
-            catalog.is_closed(*number, |place| held().lacks(place) == 0)
+            catalog.is_closed(*number, |frontier| held().lacks(frontier) == 0)
         });
         store.set_closed(closed);
         Ok(catalog)

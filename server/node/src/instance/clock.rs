@@ -31,7 +31,7 @@ impl StoredClock {
 
 /// The current time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Present {
+pub struct ClockReading {
     /// Time of the instance's clock.
     pub now: Stamp,
     /// Unix milliseconds of the wall clock, for absolute times in commands.
@@ -71,11 +71,11 @@ impl InstanceClock {
 
     /// Returns the current time of both clocks.
     #[inline]
-    pub fn present(&self) -> Present {
+    pub fn present(&self) -> ClockReading {
         let machine = self.machine.read();
         let now_us = machine.uptime_us + self.offset_us.load(Ordering::Relaxed);
         let now_ms = now_us.max(0) as u64 / 1_000;
-        Present {
+        ClockReading {
             now: stamp_of_ms(now_ms),
             wall_ms: wall_beside(now_ms, machine.wall_us as u64 / 1_000),
         }

@@ -14,7 +14,7 @@ use tandem_store::disk::Disk;
 use tandem_store::log::{Corruption, Damage};
 
 /// Result of the check.
-pub(crate) struct Found {
+pub(crate) struct Inspection {
     /// How to handle damage.
     pub(crate) repair: Repair,
     /// Databases whose files are all missing.
@@ -22,7 +22,11 @@ pub(crate) struct Found {
 }
 
 /// Reads the identity and checks which databases exist.
-pub(crate) fn look(config: &Config, disk: &dyn Disk, directory: &Path) -> anyhow::Result<Found> {
+pub(crate) fn inspect(
+    config: &Config,
+    disk: &dyn Disk,
+    directory: &Path,
+) -> anyhow::Result<Inspection> {
     let file = MetaFile::at(directory);
     let (meta, damage) = match MetaFile::read(disk, &file) {
         Ok(Some(meta)) => (Some(meta), None),
@@ -68,7 +72,7 @@ pub(crate) fn look(config: &Config, disk: &dyn Disk, directory: &Path) -> anyhow
         tracing::error!(database = number, "all files of a database are missing");
         lost.push(number);
     }
-    Ok(Found { repair, lost })
+    Ok(Inspection { repair, lost })
 }
 
 fn database_directory(directory: &Path, number: u32) -> PathBuf {
@@ -105,7 +109,7 @@ fn repair(config: &Config, meta: Option<&Meta>) -> Repair {
 }
 
 /// Logs the result of a database's recovery.
-pub(crate) fn tell_recovery(database: u32, report: &OpenReport) {
+pub(crate) fn log_recovery(database: u32, report: &OpenReport) {
     tracing::info!(
         database,
         replayed = report.replayed,

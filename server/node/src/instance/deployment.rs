@@ -16,8 +16,8 @@ const FILE: &str = "deployment";
 /// instances of the copy get the same id, however often a start is interrupted.
 const KEPT_DIGITS: usize = 24;
 
-/// Moves a data directory into the deployment of this process, unless it is there already. Must be called before the identity is
-/// loaded.
+/// Moves a data directory into the deployment of this process, unless it is there already. Must be called before the
+/// identity is loaded.
 pub(crate) fn enter(file: &MetaFile) -> io::Result<()> {
     let (own, stored) = (name().unwrap_or_default(), file.read_other(FILE)?);
     if !own.is_empty() {

@@ -39,19 +39,19 @@ pub struct Sibling {
 
 /// An origin under which this instance wrote earlier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EndedLife {
+pub struct PastOrigin {
     /// Server id of the group at that time.
     pub server_id: u32,
     pub epoch: u64,
     pub incarnation: u64,
 }
 
-impl From<EndedLife> for Origin {
-    fn from(life: EndedLife) -> Self {
+impl From<PastOrigin> for Origin {
+    fn from(origin: PastOrigin) -> Self {
         Self {
-            server_id: life.server_id,
-            epoch: life.epoch,
-            incarnation: life.incarnation,
+            server_id: origin.server_id,
+            epoch: origin.epoch,
+            incarnation: origin.incarnation,
         }
     }
 }
@@ -81,7 +81,7 @@ pub struct Meta {
     pub incarnation: u64,
     /// Previous origins of this instance that a settled record may not have closed yet.
     #[serde(default)]
-    pub lives: Vec<EndedLife>,
+    pub lives: Vec<PastOrigin>,
     /// Last assigned role.
     pub role: StoredRole,
     /// Primary that a replica follows.
@@ -161,13 +161,13 @@ impl Meta {
 
     /// Adds the last origin of this instance to the previous ones.
     pub(crate) fn end_life(&mut self) {
-        let life = EndedLife {
+        let origin = PastOrigin {
             server_id: self.server_id,
             epoch: self.writer_epoch,
             incarnation: self.incarnation,
         };
-        if life.incarnation != 0 && !self.lives.contains(&life) {
-            self.lives.push(life);
+        if origin.incarnation != 0 && !self.lives.contains(&origin) {
+            self.lives.push(origin);
         }
     }
 

@@ -9,10 +9,10 @@ use tokio::sync::Notify;
 #[derive(Default)]
 pub struct LogNotifier {
     /// Signalled when a log has grown.
-    pub written: Event,
+    pub written: ProgressSignal,
     /// Signalled when receivers have sent acks.
-    pub acknowledged: Event,
-    durable: Event,
+    pub acknowledged: ProgressSignal,
+    durable: ProgressSignal,
     on_durable: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
@@ -45,13 +45,13 @@ impl LogNotifier {
 
 /// A kind of progress that tasks can wait for.
 #[derive(Debug, Default)]
-pub struct Event {
+pub struct ProgressSignal {
     sleepers: AtomicUsize,
     notify: Notify,
 }
 
 /// Registration of a waiting task, until dropped.
-struct Sleeper<'e>(&'e Event);
+struct Sleeper<'e>(&'e ProgressSignal);
 
 impl Drop for Sleeper<'_> {
     fn drop(&mut self) {
@@ -59,7 +59,7 @@ impl Drop for Sleeper<'_> {
     }
 }
 
-impl Event {
+impl ProgressSignal {
     /// Wakes the waiting tasks. The progress must be visible before the call.
     #[inline]
     pub fn announce(&self) {
@@ -96,12 +96,15 @@ mod tests {
 
     /// Checks that a task cannot miss progress that is made visible directly before the signal.
     #[test]
-    fn no_progress_is_slept_through() {
+    fn no_wakeup_is_lost() {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .build()
             .expect("a runtime");
-        let (event, progress) = (Arc::new(Event::default()), Arc::new(AtomicU64::new(0)));
+        let (event, progress) = (
+            Arc::new(ProgressSignal::default()),
+            Arc::new(AtomicU64::new(0)),
+        );
         let (there, head) = (Arc::clone(&event), Arc::clone(&progress));
         let waiting = runtime.spawn(async move {
             for wanted in 1..=10_000 {
@@ -116,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn who_holds_replies_hears_of_durable_logs() {
+    fn the_callback_runs_when_a_log_becomes_durable() {
         let (notifier, calls) = (LogNotifier::default(), Arc::new(AtomicU64::new(0)));
         let counter = Arc::clone(&calls);
         notifier.set_on_durable(Box::new(move || {

@@ -67,7 +67,8 @@ impl Instance {
         }
         let mut next = meta.clone();
         next.end_life();
-        next.lives.retain(|life| self.is_open(&Origin::from(*life)));
+        next.lives
+            .retain(|origin| self.is_open(&Origin::from(*origin)));
         next.epoch = epoch;
         next.writer_epoch = epoch;
         next.incarnation = random_u64();
@@ -106,13 +107,13 @@ impl Instance {
     }
 
     /// Whether the instance has records of an origin that no settled record has closed.
-    fn is_open(&self, life: &Origin) -> bool {
+    fn is_open(&self, origin: &Origin) -> bool {
         self.store.opened().any(|database| {
             let commit = database.commit();
             let history = &commit.history;
-            let index = history.origins.get(life);
+            let index = history.origins.get(origin);
             index.is_some_and(|index| history.vv.high(index) > 0)
-                && !history.ends.contains_key(life)
+                && !history.ends.contains_key(origin)
         })
     }
 

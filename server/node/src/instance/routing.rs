@@ -20,7 +20,7 @@ pub(crate) enum Destination {
 }
 
 #[derive(Debug)]
-struct State {
+struct RoutingState {
     routing: Routing,
     is_primary: bool,
 }
@@ -28,7 +28,7 @@ struct State {
 /// The state of the `rw-port`.
 #[derive(Debug)]
 pub struct SharedRouting {
-    state: Mutex<State>,
+    state: Mutex<RoutingState>,
     /// Number of the port if there is one, set when the ports are bound.
     pub(crate) port: OnceLock<Option<u16>>,
     /// Whether commands of connected clients run.
@@ -39,7 +39,7 @@ pub struct SharedRouting {
 impl SharedRouting {
     pub(crate) fn new(routing: Routing) -> Self {
         Self {
-            state: Mutex::new(State {
+            state: Mutex::new(RoutingState {
                 routing,
                 is_primary: false,
             }),
@@ -65,7 +65,7 @@ impl SharedRouting {
         self.publish(&state);
     }
 
-    fn publish(&self, state: &State) {
+    fn publish(&self, state: &RoutingState) {
         let phase = state.routing.phase();
         let serves = state.is_primary && matches!(phase, Phase::Open | Phase::Draining);
         self.serves.store(serves, Ordering::Release);

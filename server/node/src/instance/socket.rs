@@ -1,7 +1,7 @@
 //! Sockets between instances, with or without TLS. With TLS, both sides have certificates.
 
 use super::state::Instance;
-use crate::base::tls::Links;
+use crate::base::tls::LinkTls;
 use std::io;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsStream};
@@ -10,7 +10,7 @@ use tokio_util::either::Either;
 /// A connection between two instances.
 pub type Socket = Either<TcpStream, TlsStream<TcpStream>>;
 
-fn certificates(instance: &Instance) -> io::Result<Links> {
+fn certificates(instance: &Instance) -> io::Result<LinkTls> {
     let identity = instance.tls.current();
     let links = identity.and_then(|identity| identity.links.clone());
     links.ok_or_else(|| {

@@ -56,7 +56,7 @@ pub struct Instance {
     /// Whether the cluster has other groups.
     has_members: AtomicBool,
     /// A non-zero number derived from the incarnation.
-    life: AtomicU32,
+    writer_tag: AtomicU32,
     /// Incremented by every change of role, peers or primary, so that links notice it.
     generation: AtomicU64,
     changed: tokio::sync::Notify,
@@ -133,7 +133,7 @@ impl Instance {
             logs: LogNotifier::default(),
             syncer: Syncer::default(),
             has_members: AtomicBool::default(),
-            life: AtomicU32::default(),
+            writer_tag: AtomicU32::default(),
             meta: RwLock::new(meta),
             file,
             writable: AtomicBool::new(false),
@@ -198,9 +198,9 @@ impl Instance {
     /// Returns a number that distinguishes the current origin from other writers, or 0 if no other group writes to the
     /// data set.
     #[inline]
-    pub fn life(&self) -> u32 {
+    pub fn writer_tag(&self) -> u32 {
         if self.is_shared() {
-            self.life.load(Ordering::Relaxed)
+            self.writer_tag.load(Ordering::Relaxed)
         } else {
             0
         }
@@ -257,7 +257,8 @@ impl Instance {
     /// Updates the copies of the identity that are read without its lock.
     pub(super) fn mirror_meta(&self) {
         let meta = self.meta.read();
-        self.life.store(life_of(&meta), Ordering::Relaxed);
+        self.writer_tag
+            .store(writer_tag_of(&meta), Ordering::Relaxed);
         self.has_members
             .store(meta.members.len() > 1, Ordering::Relaxed);
         let is_alone = meta.siblings.is_empty() && meta.peers.is_empty();
@@ -290,7 +291,7 @@ impl Instance {
     }
 
     /// Adds or updates the address of another instance of the local group.
-    pub fn meet(&self, instance_id: &str, target: Target) -> io::Result<()> {
+    pub fn record_sibling(&self, instance_id: &str, target: Target) -> io::Result<()> {
         let sibling = Sibling {
             instance_id: instance_id.to_owned(),
             target: Some(target),
@@ -317,7 +318,7 @@ impl Instance {
 
     /// Stores the state of the clock and the list of databases if they have changed. To be called
     /// once a second.
-    pub fn keep_notes(&self) -> io::Result<()> {
+    pub fn persist_state(&self) -> io::Result<()> {
         let clock = self.clock.stored();
         let databases: Vec<u32> = self.store.opened().map(|one| one.number).collect();
         let meta = self.meta.upgradable_read();
@@ -342,7 +343,7 @@ pub(super) fn known_epoch(database: &Arc<Database>, server_id: u32) -> u64 {
     epochs.map(|(_, origin)| origin.epoch).max().unwrap_or(0)
 }
 
-/// See [`Instance::life`].
-fn life_of(meta: &Meta) -> u32 {
+/// See [`Instance::writer_tag`].
+fn writer_tag_of(meta: &Meta) -> u32 {
     (meta.incarnation as u32).max(1)
 }

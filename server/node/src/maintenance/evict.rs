@@ -40,7 +40,7 @@ pub(crate) fn run(instance: &Instance, stats: &Stats) {
         let budget = memory::object_bytes(total);
         let target = memory::eviction_target(total, memory::resident_bytes());
         let (held, writing) = write_dirty(instance, budget as usize, &mut small);
-        instance.pressure.begin_look(held as u64, budget);
+        instance.pressure.begin_check(held as u64, budget);
         let held = evict(instance, stats, (held, target as usize), &mut hand);
         // While the process is too large, objects that wait for a checkpoint get less room, too.
         let budget = budget - (budget - target).min(writing as u64 / 3 * 2);
@@ -118,9 +118,9 @@ fn evict(
         if held <= target {
             break;
         }
-        let place = *hand % (SHARDS * SLICES);
-        *hand = place + 1;
-        let (shard, slice) = (place / SLICES, place % SLICES);
+        let position = *hand % (SHARDS * SLICES);
+        *hand = position + 1;
+        let (shard, slice) = (position / SLICES, position % SLICES);
         if slice == 0 || occupied.is_empty() {
             let databases = instance.store.opened();
             occupied = databases

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn logs_take_their_part_of_what_is_free_without_them() {
+    fn logs_get_a_share_of_the_otherwise_free_space() {
         let cases: [(&[u64], u64, u64); 6] = [
             (&[], 1_000, 500),
             (&[100], 900, 500),

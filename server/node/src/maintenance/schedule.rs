@@ -1,11 +1,11 @@
 //! The maintenance thread: tasks of each round and of each second.
 
-use super::{Sweeper, Swept, log_space, upkeep};
+use super::{SweepResult, Sweeper, log_space, upkeep};
 use crate::base::machine::uptime_ms;
 use crate::instance::identity::{StoredRole, Target};
 use crate::replication::heartbeats;
 use crate::state::server::Server;
-use crate::stats::latency::Event;
+use crate::stats::latency::LatencyEvent;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime};
@@ -26,10 +26,10 @@ const SHORT_REPLAY_BYTES: u64 = 4 << 20;
 
 /// Runs until stopped.
 pub(crate) fn run(server: &Arc<Server>) {
-    let mut keeper = Keeper {
+    let mut scheduler = Scheduler {
         server,
         sweeper: Sweeper::default(),
-        awaited: Swept::default(),
+        awaited: SweepResult::default(),
         second: Instant::now(),
         checkpointed: Instant::now(),
         commands: 0,
@@ -40,19 +40,19 @@ pub(crate) fn run(server: &Arc<Server>) {
         if !server.upkeep.rest(period) {
             return;
         }
-        keeper.round(period);
-        if keeper.second.elapsed() >= SECOND {
-            keeper.second = Instant::now();
-            keeper.each_second();
+        scheduler.round(period);
+        if scheduler.second.elapsed() >= SECOND {
+            scheduler.second = Instant::now();
+            scheduler.each_second();
         }
     }
 }
 
-struct Keeper<'s> {
+struct Scheduler<'s> {
     server: &'s Arc<Server>,
     sweeper: Sweeper,
     /// Results of the rounds since the last heartbeats.
-    awaited: Swept,
+    awaited: SweepResult,
     second: Instant,
     /// When periodic checkpoints were last due.
     checkpointed: Instant,
@@ -60,7 +60,7 @@ struct Keeper<'s> {
     commands: u64,
 }
 
-impl Keeper<'_> {
+impl Scheduler<'_> {
     fn round(&mut self, period: Duration) {
         let server = self.server;
         let instance = &server.instance;
@@ -80,7 +80,7 @@ impl Keeper<'_> {
                 upkeep::checkpoint(database);
             }
         }
-        server.judge_links();
+        server.refresh_link_health();
         crate::import::control::review(server);
         server.tracker.evict(EVICTED_PER_ROUND);
         // A successor may have extended the keys that have expired here.
@@ -90,7 +90,9 @@ impl Keeper<'_> {
             let swept =
                 self.sweeper
                     .round(instance, &server.frontend.notifier, period / SWEEP_PART);
-            server.latency.note(Event::ExpireCycle, begun.elapsed());
+            server
+                .latency
+                .note(LatencyEvent::ExpireCycle, begun.elapsed());
             let expired = &server.stats.expired;
             expired.fetch_add(swept.expired, Ordering::Relaxed);
             if swept.wrote {
@@ -109,7 +111,7 @@ impl Keeper<'_> {
         }
         let keep = retention(server);
         upkeep::tend_logs(instance, &|database| horizon(server, database), keep);
-        if let Err(error) = instance.keep_notes() {
+        if let Err(error) = instance.persist_state() {
             // A full disk is reported elsewhere.
             tracing::debug!(
                 error = &error as &dyn std::error::Error,
@@ -123,7 +125,7 @@ impl Keeper<'_> {
             .users
             .refresh(&config, &instance.store, instance.clock.now());
         server.upkeep.watch_clocks(instance);
-        meet_siblings(server);
+        record_siblings(server);
         for database in instance.store.opened() {
             database.review_lives(&instance.members_of(database.number));
         }
@@ -164,7 +166,7 @@ fn retention(server: &Server) -> Retention {
 }
 
 /// Stores the addresses of the linked instances of the local group.
-fn meet_siblings(server: &Server) {
+fn record_siblings(server: &Server) {
     let Some(links) = server.links() else { return };
     let meta = server.instance.meta();
     let (dialled, receivers) = links.status();
@@ -183,7 +185,10 @@ fn meet_siblings(server: &Server) {
         if instance_id.is_empty() {
             continue;
         }
-        if let Err(error) = server.instance.meet(&instance_id, Target { host, port }) {
+        if let Err(error) = server
+            .instance
+            .record_sibling(&instance_id, Target { host, port })
+        {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
                 "failed to store the address of an instance of the group"

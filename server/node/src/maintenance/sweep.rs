@@ -6,7 +6,7 @@
 use super::upkeep::checkpoint;
 use crate::instance::Instance;
 use crate::instance::identity::Meta;
-use crate::notify::keyspace_events::{Event, Happened, Notifier};
+use crate::notify::keyspace_events::{Event, KeyEvent, Notifier};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -30,11 +30,11 @@ const RECALL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_sec
 /// Additional interval per remaining key, which limits the checks to a hundredth of a core.
 const RECALL_KEY: Duration = Duration::from_micros(30);
 /// Number of remaining keys above which a checkpoint is written, so that they can be evicted.
-const STAYED_MAX: usize = 10_000;
+const RETAINED_MAX: usize = 10_000;
 
 /// Result of a round.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Swept {
+pub struct SweepResult {
     /// Number of expired keys that were removed.
     pub expired: u64,
     /// Databases in which other members need a heartbeat.
@@ -56,33 +56,38 @@ pub struct Sweeper {
 
 impl Sweeper {
     /// Runs a round of about `budget`.
-    pub fn round(&mut self, instance: &Instance, notifier: &Notifier, budget: Duration) -> Swept {
+    pub fn round(
+        &mut self,
+        instance: &Instance,
+        notifier: &Notifier,
+        budget: Duration,
+    ) -> SweepResult {
         let end = Instant::now() + budget;
         let meta = instance.meta();
         let (absence, is_hub) = {
             let config = instance.config.read();
             (config.member_absence_bound, config.hub)
         };
-        let mut swept = Swept::default();
+        let mut swept = SweepResult::default();
         self.hand = self.hand.wrapping_add(1);
         for database in instance.store.opened() {
             let members = instance.members_of(database.number);
             self.recall(database, &members, absence);
             let unsettled = self.unsettled.get(&database.number).into_iter().flatten();
             let overdue = unsettled.filter(|(_, since)| since.elapsed() > absence);
-            let judge = Judge {
+            let pass = ExpiryPass {
                 database,
                 notifier,
                 meta: &meta,
                 members,
-                overdue: overdue.map(|(life, _)| *life).collect(),
+                overdue: overdue.map(|(origin, _)| *origin).collect(),
                 now: instance.clock.now(),
                 absence_ms: absence.as_millis() as u64,
                 is_writer: instance.is_writable(),
                 is_passive: is_hub || database.check_open().is_err() || instance.import.is_active(),
             };
-            let mut expired = Swept::default();
-            let done = judge.sweep(self.hand, end, &mut expired);
+            let mut expired = SweepResult::default();
+            let done = pass.sweep(self.hand, end, &mut expired);
             // Writes all records with one system call.
             let flushed = if expired.wrote {
                 database.flush_all()
@@ -117,7 +122,7 @@ impl Sweeper {
         }
         let stayed = database.recall();
         let pause = RECALL.0.max(RECALL_KEY * stayed as u32);
-        if now >= times.1 && stayed > STAYED_MAX {
+        if now >= times.1 && stayed > RETAINED_MAX {
             checkpoint(database);
         }
         *times = (now + pause, now + latest.max(pause));
@@ -127,18 +132,18 @@ impl Sweeper {
     /// Records when each origin was first seen unsettled. A restart resets the wait.
     fn note_unsettled(&mut self, database: &Database, members: &[u32], now: Instant) {
         let commit = database.commit();
-        let lives = commit.history.unsettled_lives(commit.own(), members);
+        let origins = commit.history.unsettled_lives(commit.own(), members);
         let known = self.unsettled.entry(database.number).or_default();
-        let with_time = |life: Origin| {
-            let found = known.iter().find(|(other, _)| *other == life);
-            found.copied().unwrap_or((life, now))
+        let with_time = |origin: Origin| {
+            let found = known.iter().find(|(other, _)| *other == origin);
+            found.copied().unwrap_or((origin, now))
         };
-        *known = lives.into_iter().map(with_time).collect();
+        *known = origins.into_iter().map(with_time).collect();
     }
 }
 
 /// Decides which expired keys of one database may be removed, and removes them.
-struct Judge<'a> {
+struct ExpiryPass<'a> {
     database: &'a Database,
     notifier: &'a Notifier,
     meta: &'a Meta,
@@ -153,16 +158,16 @@ struct Judge<'a> {
     is_passive: bool,
 }
 
-impl Judge<'_> {
+impl ExpiryPass<'_> {
     /// Handles expired keys in memory, starting with shard `hand`, then those on disk.
-    fn sweep(&self, hand: usize, end: Instant, swept: &mut Swept) -> Result<(), StoreError> {
+    fn sweep(&self, hand: usize, end: Instant, swept: &mut SweepResult) -> Result<(), StoreError> {
         for step in 0..SHARDS {
             loop {
                 let found = self.database.look((hand + step) % SHARDS, self.now);
                 if found.is_empty() {
                     break;
                 }
-                self.settle(&found, swept)?;
+                self.try_remove(&found, swept)?;
                 if Instant::now() >= end {
                     return Ok(());
                 }
@@ -179,13 +184,13 @@ impl Judge<'_> {
                 break;
             }
             let found = self.database.walk(slice, self.now)?;
-            self.settle(&found, swept)?;
+            self.try_remove(&found, swept)?;
         }
         Ok(())
     }
 
     /// Removes keys if possible. After an error, they are checked again later.
-    fn settle(&self, found: &Found, swept: &mut Swept) -> Result<(), StoreError> {
+    fn try_remove(&self, found: &Found, swept: &mut SweepResult) -> Result<(), StoreError> {
         let done = self.remove_found(found, swept);
         if done.is_err() {
             let left = found.hollow.iter().chain(&found.dead).chain(&found.fields);
@@ -194,7 +199,7 @@ impl Judge<'_> {
         done
     }
 
-    fn remove_found(&self, found: &Found, swept: &mut Swept) -> Result<(), StoreError> {
+    fn remove_found(&self, found: &Found, swept: &mut SweepResult) -> Result<(), StoreError> {
         let mut keys: Vec<&[u8]> = Vec::new();
         if self.is_writer {
             let mut stays = Vec::new();
@@ -202,7 +207,7 @@ impl Judge<'_> {
                 let commit = self.database.commit();
                 let sweep = self.sweep_of(&commit);
                 for ended in &found.ended {
-                    if self.may_go(&commit, &sweep, ended, swept) && !self.is_passive {
+                    if self.may_remove(&commit, &sweep, ended, swept) && !self.is_passive {
                         keys.push(&ended.key);
                     } else if self.passed_ms(ended) > AWAY_MS {
                         stays.push(&ended.key);
@@ -243,9 +248,9 @@ impl Judge<'_> {
     /// Returns the origins that have to confirm an expiry.
     fn sweep_of<'c>(&self, commit: &'c Commit) -> Sweep<'c> {
         let group = self.meta.server_id;
-        let is_presumed_settled = |life: Origin| {
-            let is_alone = life.server_id == group && self.meta.siblings.is_empty();
-            is_alone || self.overdue.contains(&life)
+        let is_presumed_settled = |origin: Origin| {
+            let is_alone = origin.server_id == group && self.meta.siblings.is_empty();
+            is_alone || self.overdue.contains(&origin)
         };
         let (history, own) = (&commit.history, commit.own());
         Sweep::new(history, own, group, &self.members, &is_presumed_settled)
@@ -256,7 +261,13 @@ impl Judge<'_> {
     }
 
     /// Whether an expired key may be removed now.
-    fn may_go(&self, commit: &Commit, sweep: &Sweep, ended: &Ended, swept: &mut Swept) -> bool {
+    fn may_remove(
+        &self,
+        commit: &Commit,
+        sweep: &Sweep,
+        ended: &Ended,
+        swept: &mut SweepResult,
+    ) -> bool {
         let (key, passed_ms) = (ended.expired(), self.passed_ms(ended));
         if key.is_only_here || passed_ms > self.absence_ms {
             return true;
@@ -276,7 +287,7 @@ impl Judge<'_> {
     }
 
     /// Removes expired fields of a hash with one record. If more are left, the key is found again.
-    fn remove_fields(&self, key: &[u8], swept: &mut Swept) -> Result<(), StoreError> {
+    fn remove_fields(&self, key: &[u8], swept: &mut SweepResult) -> Result<(), StoreError> {
         let mut locked = self.database.lock_one(key, self.now)?;
         let (has_expired, effects) = locked.draft(|draft| draft.sweep_fields(key))?;
         let receipt = match locked.commit(&effects) {
@@ -290,7 +301,7 @@ impl Judge<'_> {
             let deleted = (!locked.is_shown(key)?).then_some(Event::DEL);
             let events = [Event::FIELDS_EXPIRED].into_iter().chain(deleted);
             let database = self.database.number;
-            self.notifier.publish(events.map(|event| Happened {
+            self.notifier.publish(events.map(|event| KeyEvent {
                 database,
                 event,
                 key,
@@ -300,7 +311,7 @@ impl Judge<'_> {
     }
 
     /// Removes keys whose counters do not fit in one record: first the counters, then each key.
-    fn remove_in_parts(&self, keys: &[&[u8]], swept: &mut Swept) -> Result<(), StoreError> {
+    fn remove_in_parts(&self, keys: &[&[u8]], swept: &mut SweepResult) -> Result<(), StoreError> {
         for key in keys {
             let shed = {
                 let mut locked = self.database.lock_one(key, self.now)?;
@@ -317,7 +328,7 @@ impl Judge<'_> {
     }
 
     /// Removes those keys that are still expired or empty, with one record.
-    fn remove(&self, keys: &[&[u8]], swept: &mut Swept) -> Result<(), StoreError> {
+    fn remove(&self, keys: &[&[u8]], swept: &mut SweepResult) -> Result<(), StoreError> {
         let mut locked = self.database.lock_keys(keys.iter().copied(), self.now)?;
         let now = locked.now();
         let mut effects = EffectWriter::default();
@@ -340,7 +351,7 @@ impl Judge<'_> {
             swept.wrote = true;
             swept.expired += expired.len() as u64;
             self.notifier
-                .publish(expired.into_iter().map(|key| Happened {
+                .publish(expired.into_iter().map(|key| KeyEvent {
                     database: self.database.number,
                     event: Event::EXPIRED,
                     key,

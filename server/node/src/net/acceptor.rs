@@ -2,8 +2,8 @@
 //! descriptors, it retries periodically, because the end of the condition causes no event.
 
 use super::unix::UnixSocket;
-use crate::base::inbox::Entrance;
-use crate::state::accept_health::Accepting;
+use crate::base::inbox::ListenerKind;
+use crate::state::accept_health::AcceptHealth;
 use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Token, Waker};
 use std::io;
@@ -22,16 +22,16 @@ pub struct ListenAddress {
     pub address: SocketAddr,
     /// Whether the server may start if the system does not have the address.
     pub is_optional: bool,
-    pub entrance: Entrance,
+    pub listener_kind: ListenerKind,
 }
 
 /// The listening sockets.
 pub struct Acceptor {
     poll: Poll,
-    listeners: Vec<(TcpListener, Entrance)>,
+    listeners: Vec<(TcpListener, ListenerKind)>,
     unix: Option<UnixSocket>,
     rw_port: Option<u16>,
-    accepting: Arc<Accepting>,
+    accepting: Arc<AcceptHealth>,
     stop: Arc<AtomicBool>,
     waker: Arc<Waker>,
 }
@@ -51,14 +51,14 @@ impl Acceptor {
     pub fn bind(
         binds: &[ListenAddress],
         backlog: i32,
-        accepting: Arc<Accepting>,
+        accepting: Arc<AcceptHealth>,
     ) -> io::Result<Self> {
         let poll = Poll::new()?;
         let mut listeners = Vec::new();
         let mut rw_port = None;
         for (at, listen) in binds.iter().enumerate() {
             let mut address = listen.address;
-            if let Some(port) = rw_port.filter(|_| listen.entrance.is_rw) {
+            if let Some(port) = rw_port.filter(|_| listen.listener_kind.is_rw) {
                 address.set_port(port);
             }
             let mut listener = match crate::base::listener::bind(address, backlog, true) {
@@ -73,10 +73,10 @@ impl Acceptor {
             };
             poll.registry()
                 .register(&mut listener, Token(at), Interest::READABLE)?;
-            if listen.entrance.is_rw {
+            if listen.listener_kind.is_rw {
                 rw_port = Some(listener.local_addr()?.port());
             }
-            listeners.push((listener, listen.entrance));
+            listeners.push((listener, listen.listener_kind));
         }
         let waker = Arc::new(Waker::new(poll.registry(), STOP)?);
         Ok(Self {
@@ -119,7 +119,7 @@ impl Acceptor {
     }
 
     /// Passes new connections to `take` until stopped.
-    pub fn run(mut self, take: impl Fn(TcpStream, Entrance)) {
+    pub fn run(mut self, take: impl Fn(TcpStream, ListenerKind)) {
         let mut events = Events::with_capacity(64);
         let mut timeout = None;
         while !self.stop.load(Ordering::Acquire) {
@@ -130,17 +130,20 @@ impl Acceptor {
                 self.accepting.failed(&error);
                 return;
             }
-            let over_tcp = self.listeners.iter().try_for_each(|(listener, entrance)| {
-                let accept = || listener.accept().map(|(socket, _)| socket.into());
-                accept_waiting(accept, |socket| take(socket, *entrance))
-            });
+            let over_tcp = self
+                .listeners
+                .iter()
+                .try_for_each(|(listener, listener_kind)| {
+                    let accept = || listener.accept().map(|(socket, _)| socket.into());
+                    accept_waiting(accept, |socket| take(socket, *listener_kind))
+                });
             let over_unix = self.unix.iter().try_for_each(|listener| {
-                let entrance = Entrance {
+                let listener_kind = ListenerKind {
                     is_encrypted: false,
                     is_rw: false,
                     is_unix: true,
                 };
-                accept_waiting(|| listener.accept(), |socket| take(socket, entrance))
+                accept_waiting(|| listener.accept(), |socket| take(socket, listener_kind))
             });
             timeout = match over_tcp.and(over_unix) {
                 Ok(()) => {

@@ -1,8 +1,8 @@
 //! Turns an accepted socket into a connection, or refuses it.
 
 use super::connection::Connection;
-use super::socket::Socket;
-use crate::base::inbox::{Entrance, Inbox};
+use super::socket::ClientSocket;
+use crate::base::inbox::{Inbox, ListenerKind};
 use crate::state::clients::Address;
 use crate::state::server::Server;
 use crate::state::session::{Session, refuse_denied, refuse_full};
@@ -22,11 +22,11 @@ const UNIX_PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0
 pub(super) fn admit(
     server: &Arc<Server>,
     socket: std::net::TcpStream,
-    Entrance {
+    ListenerKind {
         is_encrypted,
         is_rw,
         is_unix,
-    }: Entrance,
+    }: ListenerKind,
     (inbox, registry): (&Arc<Inbox>, &Registry),
     slot: usize,
 ) -> Option<Connection> {
@@ -65,7 +65,7 @@ pub(super) fn admit(
     let mut socket = TcpStream::from_std(socket);
     let interest = Interest::READABLE | Interest::WRITABLE;
     let registered = registry.register(&mut socket, Token(slot), interest);
-    let Ok(socket) = registered.and_then(|()| Socket::new(socket, tls)) else {
+    let Ok(socket) = registered.and_then(|()| ClientSocket::new(socket, tls)) else {
         session.leave(server);
         return None;
     };

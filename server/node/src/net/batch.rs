@@ -6,7 +6,7 @@ use crate::base::inbox::Inbox;
 use crate::base::log_limiter::LogLimiter;
 use crate::commands;
 use crate::commands::Flow;
-use crate::state::lookup::Ahead;
+use crate::state::lookup::Lookup;
 use crate::state::server::Server;
 use crate::state::turn::Turn;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ struct Parsing {
     args: Args,
     /// Size of the request in bytes.
     length: usize,
-    ahead: Ahead,
+    lookup: Lookup,
 }
 
 impl Batch {
@@ -81,27 +81,27 @@ impl Batch {
                 continue;
             }
             let (input, session, output) = connection.parts();
-            turn.ahead = command.ahead;
+            turn.lookup = command.lookup;
             let flow = commands::run(server, session, command.args.view(input), output, turn);
             let ticket = session.ticket();
-            if matches!(flow, Flow::Later) {
+            if matches!(flow, Flow::RetryAfterPause) {
                 connection.hold = Hold::Paused;
                 return false;
             }
-            if let Flow::After(wait) = flow {
-                connection.hold = Hold::Elsewhere;
+            if let Flow::RetryAfter(wait) = flow {
+                connection.hold = Hold::AwaitingReply;
                 let timer = async move {
                     tokio::time::sleep(wait).await;
                     Vec::new()
                 };
-                server.run_elsewhere(Box::pin(timer), ticket, Arc::clone(inbox));
+                server.spawn_job(Box::pin(timer), ticket, Arc::clone(inbox));
                 return false;
             }
             connection.consume(command.length);
             match flow {
-                Flow::Next | Flow::Later | Flow::After(_) => {}
+                Flow::Next | Flow::RetryAfterPause | Flow::RetryAfter(_) => {}
                 Flow::Abort => {
-                    connection.blame_output();
+                    connection.log_output_overflow();
                     connection.abort();
                     return false;
                 }
@@ -109,18 +109,18 @@ impl Batch {
                     connection.closing = true;
                     return false;
                 }
-                Flow::Elsewhere(job) => {
-                    connection.hold = Hold::Elsewhere;
-                    server.run_elsewhere(job, ticket, Arc::clone(inbox));
+                Flow::Spawn(job) => {
+                    connection.hold = Hold::AwaitingReply;
+                    server.spawn_job(job, ticket, Arc::clone(inbox));
                     return false;
                 }
-                Flow::Apart => {
+                Flow::AwaitReply => {
                     connection.runs_script = true;
-                    connection.hold = Hold::Elsewhere;
+                    connection.hold = Hold::AwaitingReply;
                     return false;
                 }
                 Flow::Blocked(wait) => {
-                    connection.hold = Hold::Elsewhere;
+                    connection.hold = Hold::AwaitingReply;
                     connection.wait = Some(wait);
                     return false;
                 }
@@ -157,7 +157,7 @@ impl Batch {
                 Ok(Parsed::Complete { consumed }) => {
                     command.length = consumed;
                     if !command.args.is_empty() {
-                        command.ahead = Ahead::look(command.args.view(&input[at..]), names);
+                        command.lookup = Lookup::new(command.args.view(&input[at..]), names);
                     }
                     at += consumed;
                     self.count += 1;
@@ -191,8 +191,8 @@ impl Batch {
     fn fetch(&self, database: &Database, mut input: &[u8]) {
         let (mut keys, mut count) = ([(0, None); COMMANDS_MAX], 0);
         for command in &self.commands[..self.count] {
-            if let Some(hash) = command.ahead.hash {
-                keys[count] = (hash, command.ahead.element(command.args.view(input)));
+            if let Some(hash) = command.lookup.hash {
+                keys[count] = (hash, command.lookup.element(command.args.view(input)));
                 count += 1;
             }
             input = &input[command.length..];

@@ -1,6 +1,6 @@
 //! A client connection: socket, buffers and state.
 
-use super::socket::Socket;
+use super::socket::ClientSocket;
 use crate::commands::Wait;
 use crate::state::server::Server;
 use crate::state::session::{Login, Session};
@@ -23,7 +23,7 @@ pub(crate) enum Hold {
     /// It reads input.
     Open,
     /// A command runs in another thread.
-    Elsewhere,
+    AwaitingReply,
     /// The next command waits for the end of a pause.
     Paused,
 }
@@ -75,7 +75,7 @@ impl Input {
     reason = "each is a fact of its own about the socket"
 )]
 pub(crate) struct Connection {
-    pub socket: Socket,
+    pub socket: ClientSocket,
     pub session: Session,
     pub hold: Hold,
     /// Keys and timeout of a blocked command.
@@ -113,7 +113,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Creates a connection.
-    pub(crate) fn new(socket: Socket, session: Session) -> Self {
+    pub(crate) fn new(socket: ClientSocket, session: Session) -> Self {
         Self {
             socket,
             session,
@@ -266,7 +266,7 @@ impl Connection {
 
     /// Whether the client has received all replies and no further request was read.
     pub(crate) fn is_between_commands(&self) -> bool {
-        let is_held = matches!(self.hold, Hold::Elsewhere | Hold::Paused);
+        let is_held = matches!(self.hold, Hold::AwaitingReply | Hold::Paused);
         !is_held
             && self.session.transaction.is_none()
             && self.input.pending().is_empty()
@@ -377,7 +377,7 @@ impl Connection {
     }
 
     /// Logs that the client is disconnected because of its waiting replies.
-    pub(crate) fn blame_output(&self) {
+    pub(crate) fn log_output_overflow(&self) {
         tracing::warn!(
             client = self.session.id,
             unsent_bytes = self.unsent(),

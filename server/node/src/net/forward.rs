@@ -2,7 +2,7 @@
 //! Bytes are relayed as they are, so TLS and authentication end at the holder.
 
 use super::socket::has_left;
-use crate::base::inbox::{Entrance, Message};
+use crate::base::inbox::{ListenerKind, Message};
 use crate::base::machine::uptime_ms;
 use crate::instance::routing::Destination;
 use crate::state::server::Server;
@@ -25,10 +25,14 @@ const HOLDER_TIMEOUT: Duration = Duration::from_secs(5);
 const BUFFER_BYTES: usize = 16 << 10;
 
 /// Serves, holds or forwards a new connection.
-pub(crate) fn accept(server: &Arc<Server>, socket: std::net::TcpStream, entrance: Entrance) {
+pub(crate) fn accept(
+    server: &Arc<Server>,
+    socket: std::net::TcpStream,
+    listener_kind: ListenerKind,
+) {
     let routing = &server.instance.routing;
-    if !entrance.is_rw || routing.is_open() {
-        return server.send_next(Message::Connection(socket, entrance));
+    if !listener_kind.is_rw || routing.is_open() {
+        return server.send_next(Message::Connection(socket, listener_kind));
     }
     let is_admitted = socket.peer_addr().is_ok_and(|at| !server.denies(at.ip()));
     if !is_admitted || routing.forwarded() >= server.clients_max() {
@@ -36,7 +40,7 @@ pub(crate) fn accept(server: &Arc<Server>, socket: std::net::TcpStream, entrance
     }
     let (task, destination) = (Arc::clone(server), routing.destination());
     server.spawn(async move {
-        if let Err(error) = route(&task, socket, entrance, destination).await {
+        if let Err(error) = route(&task, socket, listener_kind, destination).await {
             let error = &error as &dyn std::error::Error;
             tracing::debug!(error, "connection to the rw-port closed");
         }
@@ -46,7 +50,7 @@ pub(crate) fn accept(server: &Arc<Server>, socket: std::net::TcpStream, entrance
 async fn route(
     server: &Server,
     socket: std::net::TcpStream,
-    entrance: Entrance,
+    listener_kind: ListenerKind,
     mut destination: watch::Receiver<Destination>,
 ) -> io::Result<()> {
     let decided = destination.wait_for(|to| *to != Destination::Undecided);
@@ -64,7 +68,7 @@ async fn route(
             server.clients.leave(id);
             return relayed;
         }
-        Ok(Destination::Here) => server.send_next(Message::Connection(socket, entrance)),
+        Ok(Destination::Here) => server.send_next(Message::Connection(socket, listener_kind)),
         Ok(Destination::Undecided) | Err(_) => {}
     }
     Ok(())

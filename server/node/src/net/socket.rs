@@ -13,7 +13,7 @@ use std::time::Duration;
 const LINGER_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
-pub(crate) enum Socket {
+pub(crate) enum ClientSocket {
     /// Without TLS.
     Clear(TcpStream),
     /// With TLS.
@@ -27,7 +27,7 @@ pub(crate) struct Encrypted {
     session: ServerConnection,
 }
 
-impl Socket {
+impl ClientSocket {
     /// Creates a socket. `tls` is set for TLS.
     pub(crate) fn new(socket: TcpStream, tls: Option<Arc<ServerConfig>>) -> io::Result<Self> {
         Ok(match tls {
@@ -70,7 +70,7 @@ impl Socket {
     }
 }
 
-impl Read for Socket {
+impl Read for ClientSocket {
     fn read(&mut self, space: &mut [u8]) -> io::Result<usize> {
         match self {
             Self::Clear(socket) => socket.read(space),
@@ -79,7 +79,7 @@ impl Read for Socket {
     }
 }
 
-impl Write for Socket {
+impl Write for ClientSocket {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Clear(socket) => socket.write(bytes),

@@ -4,12 +4,12 @@ use super::admit::admit;
 use super::batch::Batch;
 use super::connection::{Connection, Hold, Input};
 use super::stall::StallWatch;
-use crate::base::inbox::{Entrance, INBOX, Inbox, Message, Ticket};
+use crate::base::inbox::{INBOX, Inbox, ListenerKind, Message, Ticket};
 use crate::base::publication::Publication;
-use crate::base::writes::{Progress, Write};
+use crate::base::writes::{Write, WriteStatus};
 use crate::commands;
 use crate::commands::Wait;
-use crate::state::clients::Place;
+use crate::state::clients::SlotKind;
 use crate::state::server::Server;
 use crate::state::turn::Turn;
 use crate::state::turn_boundary::{begin_turn, write_logs};
@@ -168,7 +168,7 @@ impl Worker {
         self.review_users();
         for message in messages {
             match message {
-                Message::Connection(socket, entrance) => self.admit(socket, entrance),
+                Message::Connection(socket, listener_kind) => self.admit(socket, listener_kind),
                 Message::Reply(ticket, reply, writes) => self.unblock(ticket, &reply, writes),
                 Message::Repeat(ticket, request) => {
                     if let Some(connection) = self.resume(ticket) {
@@ -180,7 +180,7 @@ impl Worker {
                 Message::Publication(publication, listeners) => {
                     self.deliver(&publication, &listeners);
                 }
-                Message::Shown(ticket, line) => self.show(ticket, &line),
+                Message::MonitorLine(ticket, line) => self.show(ticket, &line),
                 Message::Invalidated(ticket) => {
                     if let Some(connection) = self.connections.get_mut(ticket.slot) {
                         connection.catch_up(&self.server);
@@ -220,11 +220,11 @@ impl Worker {
         }
     }
 
-    fn admit(&mut self, socket: std::net::TcpStream, entrance: Entrance) {
+    fn admit(&mut self, socket: std::net::TcpStream, listener_kind: ListenerKind) {
         let entry = self.connections.vacant_entry();
         let slot = entry.key();
         let worker = (&self.inbox, self.poll.registry());
-        if let Some(connection) = admit(&self.server, socket, entrance, worker, slot) {
+        if let Some(connection) = admit(&self.server, socket, listener_kind, worker, slot) {
             entry.insert(connection);
             self.serve(slot);
         }
@@ -305,7 +305,7 @@ impl Worker {
     /// Ends the wait of a connection for another thread, and returns it unless it was closed.
     fn resume(&mut self, ticket: Ticket) -> Option<&mut Connection> {
         let connection = self.connections.get_mut(ticket.slot)?;
-        if connection.session.id != ticket.client || connection.hold != Hold::Elsewhere {
+        if connection.session.id != ticket.client || connection.hold != Hold::AwaitingReply {
             return None;
         }
         (connection.hold, connection.runs_script) = (Hold::Open, false);
@@ -374,7 +374,7 @@ impl Worker {
         };
         self.stalls.review(connection);
         let is_dismissed = connection.session.is_rw && !self.server.instance.routing.serves();
-        connection.closing |= is_dismissed && connection.hold != Hold::Elsewhere;
+        connection.closing |= is_dismissed && connection.hold != Hold::AwaitingReply;
         connection.borrow(&mut self.input);
         let bytes_max = self.turn.request_bytes_max;
         if connection.should_read(bytes_max) && connection.read().is_err() {
@@ -433,7 +433,7 @@ impl Worker {
                 end_wait(&self.server, &wait);
             }
         }
-        commands::settle(&self.server, &mut self.turn);
+        commands::flush_stats(&self.server, &mut self.turn);
         self.turn.effects.shrink(EFFECTS_KEPT_BYTES);
         self.unpark();
         for slot in std::mem::take(&mut self.sending) {
@@ -478,17 +478,17 @@ impl Worker {
         // writes.
         let (store, durability) = (&self.server.instance.store, self.server.durability());
         match connection.session.writes.progress(store, durability) {
-            Progress::Saved => {
+            WriteStatus::Saved => {
                 if std::mem::take(&mut connection.is_withheld) {
                     self.again.push(slot);
                 }
             }
-            Progress::Pending => {
+            WriteStatus::Pending => {
                 connection.is_withheld = true;
                 park(&mut self.parked, connection, slot);
                 return;
             }
-            Progress::Lost => {
+            WriteStatus::Lost => {
                 connection.drop_replies();
                 connection.closing = true;
             }
@@ -508,7 +508,7 @@ impl Worker {
             }
             Ok(false) => {
                 if connection.is_over(&self.turn, self.turn.clock) {
-                    connection.blame_output();
+                    connection.log_output_overflow();
                     self.close(slot);
                 }
             }
@@ -546,11 +546,12 @@ impl Worker {
                     || (connection.leaving
                         && connection.session.transaction.is_none()
                         && idle > LEAVING_IDLE)
-                    || (connection.session.place == Place::Administrator && idle > ADMIN_TIMEOUT));
+                    || (connection.session.slot_kind == SlotKind::Administrator
+                        && idle > ADMIN_TIMEOUT));
             // A client that does not read causes no events.
             let is_over = connection.is_over(&self.turn, now);
             if is_over {
-                connection.blame_output();
+                connection.log_output_overflow();
             }
             if is_idle || is_over || connection.is_abandoned(&self.server, CLOSED_TIMEOUT) {
                 ended.push(slot);
@@ -570,7 +571,7 @@ const ROLE_LOST: &[u8] =
 /// Removes a client from the wait queues of its keys.
 fn end_wait(server: &Server, wait: &Wait) {
     if let Some(database) = server.instance.store.get(wait.database) {
-        database.end_wait(&wait.keys, wait.place);
+        database.end_wait(&wait.keys, wait.position);
     }
 }
 

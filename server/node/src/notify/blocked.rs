@@ -18,7 +18,7 @@ use tandem_store::Receipt;
 
 /// A blocked command.
 #[derive(Debug)]
-pub struct Request {
+pub struct BlockedRequest {
     pub spec: &'static CommandSpec,
     /// Arguments, including the command's name.
     pub args: Vec<Vec<u8>>,
@@ -38,7 +38,7 @@ pub struct Request {
     pub since_ms: u64,
 }
 
-impl Request {
+impl BlockedRequest {
     /// Checks whether the user may still run the command. The error is the text of the reply.
     pub fn authorize(&self, users: &Users, args: &[&[u8]]) -> Result<(), String> {
         let account = users
@@ -76,22 +76,22 @@ impl Request {
 
 /// All blocked clients, by id.
 #[derive(Debug, Default)]
-pub struct Blocked(Mutex<BTreeMap<u64, Arc<Request>>>);
+pub struct Blocked(Mutex<BTreeMap<u64, Arc<BlockedRequest>>>);
 
 impl Blocked {
     /// Adds a client.
-    pub fn enter(&self, request: Request) {
+    pub fn enter(&self, request: BlockedRequest) {
         let client = request.ticket.client;
         self.0.lock().insert(client, Arc::new(request));
     }
 
     /// Returns a client's command, unless the client is being answered already.
-    pub fn get(&self, client: u64) -> Option<Arc<Request>> {
+    pub fn get(&self, client: u64) -> Option<Arc<BlockedRequest>> {
         self.0.lock().get(&client).cloned()
     }
 
     /// Removes a client, unless it was removed already.
-    pub fn take(&self, client: u64) -> Option<Arc<Request>> {
+    pub fn take(&self, client: u64) -> Option<Arc<BlockedRequest>> {
         self.0.lock().remove(&client)
     }
 

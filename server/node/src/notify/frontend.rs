@@ -3,7 +3,7 @@
 use super::blocked::Blocked;
 use super::keyspace_events::Notifier;
 use super::pubsub::PubSub;
-use crate::auth::failed_logins::Failures;
+use crate::auth::failed_logins::FailedLogins;
 use crate::auth::users::Users;
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub struct Frontend {
     pub users: Users,
     /// Failed authentications of clients and links.
-    pub failures: Failures,
+    pub failures: FailedLogins,
     /// Subscriptions of clients. They also receive messages from other instances.
     pub pubsub: Arc<PubSub>,
     /// Publisher of keyspace events.
@@ -26,7 +26,7 @@ impl Default for Frontend {
         let pubsub = Arc::<PubSub>::default();
         Self {
             users: Users::default(),
-            failures: Failures::default(),
+            failures: FailedLogins::default(),
             notifier: Notifier::new(Arc::clone(&pubsub)),
             pubsub,
             blocked: Blocked::default(),

@@ -11,9 +11,9 @@ mod received;
 mod table;
 mod view;
 
-pub use event::{Event, Happened};
+pub use event::{Event, KeyEvent};
 pub use table::{Ran, transfer};
-pub use view::{KeyState, Shown, View};
+pub use view::{KeyState, KeyStates, View};
 
 use super::pubsub::PubSub;
 use crate::base::publication::Topic;
@@ -58,7 +58,12 @@ impl Notifier {
     /// Returns the state of the keys of a command before it runs, or `None` if notifications are
     /// disabled.
     #[inline]
-    pub fn look(&self, spec: &CommandSpec, args: &[&[u8]], view: &impl View) -> Option<Shown> {
+    pub fn snapshot(
+        &self,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+        view: &impl View,
+    ) -> Option<KeyStates> {
         self.is_on().then(|| {
             spec.keys_in(args)
                 .map(|key| view.state(spec.id, args, key))
@@ -68,7 +73,7 @@ impl Notifier {
 
     /// Publishes the events of a command that has been committed. If its keys could not be read afterwards, the command
     /// still succeeds and only its events are lost.
-    pub fn publish_if_read(&self, events: Result<Vec<Happened<'_>>, StoreError>) {
+    pub fn publish_if_read(&self, events: Result<Vec<KeyEvent<'_>>, StoreError>) {
         match events {
             Ok(events) => self.publish(events),
             Err(error) => {
@@ -82,9 +87,9 @@ impl Notifier {
     }
 
     /// Publishes the events whose class is enabled.
-    pub fn publish<'k>(&self, happened: impl IntoIterator<Item = Happened<'k>>) {
+    pub fn publish<'k>(&self, happened: impl IntoIterator<Item = KeyEvent<'k>>) {
         let classes = EventClasses::from_bits(self.classes.load(Ordering::Relaxed));
-        for Happened {
+        for KeyEvent {
             database,
             event,
             key,

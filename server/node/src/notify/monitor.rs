@@ -13,30 +13,30 @@ const WAITING_BYTES_MAX: usize = 32 << 20;
 
 /// Clients that have sent `MONITOR`.
 #[derive(Debug, Default)]
-pub struct Observers {
+pub struct Monitors {
     clients: Mutex<Vec<(Arc<Inbox>, Ticket)>>,
-    are_any: AtomicBool,
+    is_active: AtomicBool,
 }
 
-impl Observers {
+impl Monitors {
     pub fn add(&self, inbox: &Arc<Inbox>, ticket: Ticket) {
         let mut clients = self.clients.lock();
         if clients.iter().all(|(_, one)| *one != ticket) {
             clients.push((Arc::clone(inbox), ticket));
         }
-        self.are_any.store(true, Ordering::Relaxed);
+        self.is_active.store(true, Ordering::Relaxed);
     }
 
     pub fn remove(&self, ticket: Ticket) {
         let mut clients = self.clients.lock();
         clients.retain(|(_, one)| *one != ticket);
-        self.are_any.store(!clients.is_empty(), Ordering::Relaxed);
+        self.is_active.store(!clients.is_empty(), Ordering::Relaxed);
     }
 
     /// Whether any client is monitoring.
     #[inline]
-    pub fn are_any(&self) -> bool {
-        self.are_any.load(Ordering::Relaxed)
+    pub fn is_active(&self) -> bool {
+        self.is_active.load(Ordering::Relaxed)
     }
 
     /// Sends a command to the monitoring clients.
@@ -45,7 +45,7 @@ impl Observers {
         let line: Arc<[u8]> = line(database, by, args).into_bytes().into();
         for (inbox, ticket) in &*self.clients.lock() {
             if inbox.publication_bytes() < WAITING_BYTES_MAX {
-                inbox.send(Message::Shown(*ticket, Arc::clone(&line)));
+                inbox.send(Message::MonitorLine(*ticket, Arc::clone(&line)));
             }
         }
     }

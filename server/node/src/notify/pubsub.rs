@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_hands_out_does_not_fill_the_memory() {
+    fn undelivered_messages_are_bounded() {
         let (_poll, inbox) = crate::base::inbox::poll_with_inbox().expect("an event loop");
         let (pubsub, mut subscriptions) = (PubSub::default(), Subscriptions::default());
         let ticket = Ticket { slot: 0, client: 1 };

@@ -82,12 +82,12 @@ impl Tracking {
 }
 
 #[derive(Debug, Default)]
-struct Clients {
+struct TrackingClients {
     by_id: HashMap<u64, Arc<Tracking>>,
     by_prefix: BTreeMap<Vec<u8>, BTreeMap<u64, Arc<Tracking>>>,
 }
 
-impl Clients {
+impl TrackingClients {
     fn invalidate(&self, key: &[u8], readers: impl IntoIterator<Item = u64>) {
         let readers = readers.into_iter().filter_map(|id| self.by_id.get(&id));
         for tracking in readers.filter(|one| one.mode != Mode::Broadcast) {
@@ -117,7 +117,7 @@ pub struct Totals {
 /// The tracking table of a server. `clients` is locked before a shard.
 #[derive(Debug)]
 pub struct Tracker {
-    clients: RwLock<Clients>,
+    clients: RwLock<TrackingClients>,
     has_clients: AtomicBool,
     shards: Vec<Mutex<Shard>>,
     key_count: AtomicUsize,
@@ -177,11 +177,11 @@ impl Tracker {
                 shard.readers.insert_full(key.into(), SmallVec::new()).0
             });
             let readers = &mut shard.readers[at];
-            let Err(place) = readers.binary_search(&id) else {
+            let Err(position) = readers.binary_search(&id) else {
                 return;
             };
             shard.items -= readers.len();
-            readers.insert(place, id);
+            readers.insert(position, id);
             if readers.len() > 2 * clients.by_id.len() {
                 readers.retain(|id| clients.by_id.contains_key(id));
             }
@@ -205,7 +205,7 @@ impl Tracker {
         }
     }
 
-    fn invalidate_readers(&self, clients: &Clients, hash: u64, key: &[u8]) {
+    fn invalidate_readers(&self, clients: &TrackingClients, hash: u64, key: &[u8]) {
         let mut shard = self.shards[shard_of(hash)].lock();
         let Some((owned, mut readers)) = shard.readers.swap_remove_entry(key) else {
             return;

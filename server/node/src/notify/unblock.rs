@@ -1,7 +1,7 @@
 //! Serves blocked clients as soon as a key gets content. The client that has waited longest is
 //! served first, before other commands can use the content.
 
-use super::blocked::Request;
+use super::blocked::BlockedRequest;
 use super::frontend::Frontend;
 use super::keyspace_events::Ran;
 use crate::base::machine::uptime_ms;
@@ -20,7 +20,7 @@ use tandem_store::{Database, Locked, LockedView, Receipt, StoreError};
 /// Reply to a blocked client. It can be sent when the log contains the record.
 #[derive(Debug)]
 pub struct Answer {
-    request: Arc<Request>,
+    request: Arc<BlockedRequest>,
     reply: Vec<u8>,
     /// How long the command took.
     took: Duration,
@@ -113,12 +113,18 @@ fn serve_keys<'d>(
     mut ready: VecDeque<Vec<u8>>,
     answers: &mut Vec<Answer>,
 ) -> Result<(), StoreError> {
-    let mut place = 0;
+    let mut position = 0;
     while let Some(key) = ready.front().cloned() {
-        let next = serve_key(instance, frontend, &mut locked, (&key, &mut place), answers)?;
+        let next = serve_key(
+            instance,
+            frontend,
+            &mut locked,
+            (&key, &mut position),
+            answers,
+        )?;
         if matches!(next, Next::Key) {
             ready.pop_front();
-            place = 0;
+            position = 0;
         }
         // A served command may have written content for other clients, in shards that the next lock lacks.
         for key in locked.take_ready() {
@@ -153,8 +159,8 @@ fn serve_key(
     answers: &mut Vec<Answer>,
 ) -> Result<Next, StoreError> {
     let was_shown = locked.is_shown(key)?;
-    while let Some((place, client)) = locked.waiter(key, *from) {
-        *from = place + 1;
+    while let Some((position, client)) = locked.waiter(key, *from) {
+        *from = position + 1;
         // Clients for which no content is left are skipped without cost.
         if was_shown && !locked.is_shown(key)? {
             break;
@@ -187,14 +193,14 @@ fn serve_key(
         let args = narrow(request.spec, &args, key);
         for needed in request.spec.keys_in(&args) {
             if !locked.reach(needed)? {
-                *from = place;
+                *from = position;
                 return Ok(Next::Lock(needed.to_vec()));
             }
         }
         let notifier = &frontend.notifier;
         let begun = Instant::now();
         let attempted = locked.read(|view| {
-            let before = notifier.look(request.spec, &args, view);
+            let before = notifier.snapshot(request.spec, &args, view);
             attempt(instance, view, &request, &args)
                 .map(|(reply, effects)| (before, reply, effects))
         });
@@ -236,7 +242,7 @@ fn serve_key(
 }
 
 /// Whether a blocked client may have left unnoticed, while this instance was unreachable.
-fn is_in_doubt(instance: &Instance, request: &Request) -> bool {
+fn is_in_doubt(instance: &Instance, request: &BlockedRequest) -> bool {
     let (tenure, now_ms) = (&instance.tenure, uptime_ms());
     tenure.is_replaceable()
         && now_ms > request.since_ms + tenure.timeout_ms()
@@ -258,14 +264,14 @@ fn has_content(view: &LockedView<'_, '_>, key: &[u8], spec: &CommandSpec) -> boo
 fn attempt(
     instance: &Instance,
     view: &LockedView<'_, '_>,
-    request: &Request,
+    request: &BlockedRequest,
     args: &[&[u8]],
 ) -> Option<(Vec<u8>, EffectWriter)> {
     let mut draw = random_u64;
     let mut env = Env {
         now: view.now(),
         wall_ms: instance.clock.present().wall_ms,
-        life: instance.life(),
+        life: instance.writer_tag(),
         random: &mut draw,
     };
     let (mut bytes, mut effects) = (Vec::new(), EffectWriter::default());

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_get_what_tables_logs_and_links_leave() {
+    fn clients_get_the_descriptors_that_are_not_reserved() {
         let most = |limit| {
             (
                 Descriptors(limit).tables_max(),

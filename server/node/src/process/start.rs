@@ -4,7 +4,7 @@ use super::descriptors::Descriptors;
 use super::executor::Executor;
 use super::service;
 use super::service::PidFile;
-use crate::base::inbox::{Entrance, Inbox, Message, poll_with_inbox};
+use crate::base::inbox::{Inbox, ListenerKind, Message, poll_with_inbox};
 use crate::base::machine::Machine;
 use crate::base::memory;
 use crate::import::control::{Control, watch_primary};
@@ -13,7 +13,7 @@ use crate::maintenance::{evict, role_check, schedule};
 use crate::net::{Acceptor, ListenAddress, Worker, forward};
 use crate::notify::Frontend;
 use crate::replication::Links;
-use crate::report::http::Monitor;
+use crate::report::http::HttpServer;
 use crate::state::server::Server;
 use anyhow::Context as _;
 use std::net::SocketAddr;
@@ -56,7 +56,7 @@ pub struct Running {
     syncing: JoinHandle<()>,
     keeping: JoinHandle<()>,
     evicting: JoinHandle<()>,
-    monitor: Option<Monitor>,
+    http_server: Option<HttpServer>,
     _claim: Claim,
 }
 
@@ -109,8 +109,8 @@ impl Running {
         };
         let runtime = Executor::start()?;
         // Started before the recovery of the log, which may take long.
-        let monitor = Monitor::start(&config)?;
-        let found = damage::look(&config, &*machine.disk, &directory)?;
+        let http_server = HttpServer::start(&config)?;
+        let found = damage::inspect(&config, &*machine.disk, &directory)?;
         let store = open_store(&config, &machine.disk, found.repair, descriptors)?;
         // Only valid for one start, so `CONFIG REWRITE` must not write it.
         config.accept_damaged_data = false;
@@ -118,7 +118,7 @@ impl Running {
         if !found.lost.is_empty() && found.repair == Repair::Fill {
             instance.update(|meta| meta.unfinished_resync = true)?;
         }
-        serve(runtime, &instance, claim, monitor)
+        serve(runtime, &instance, claim, http_server)
     }
 
     pub fn server(&self) -> &Arc<Server> {
@@ -162,8 +162,8 @@ impl Running {
                 );
             }
         }
-        if let Some(monitor) = self.monitor {
-            monitor.stop();
+        if let Some(http_server) = self.http_server {
+            http_server.stop();
         }
         tracing::info!("stopped");
     }
@@ -197,7 +197,7 @@ fn open_store(
         Arc::clone(disk),
         engine,
         options,
-        |database, report| damage::tell_recovery(database, &report),
+        |database, report| damage::log_recovery(database, &report),
     )?)
 }
 
@@ -219,7 +219,7 @@ fn listen_addresses(config: &Config) -> Vec<ListenAddress> {
         config.bind.iter().map(move |bind| ListenAddress {
             address: SocketAddr::new(bind.ip, port),
             is_optional: bind.is_optional,
-            entrance: Entrance {
+            listener_kind: ListenerKind {
                 is_encrypted,
                 is_rw,
                 is_unix: false,
@@ -243,7 +243,7 @@ fn serve(
     runtime: Executor,
     instance: &Arc<Instance>,
     claim: Claim,
-    monitor: Option<Monitor>,
+    http_server: Option<HttpServer>,
 ) -> anyhow::Result<Running> {
     let frontend = Arc::<Frontend>::default();
     let (threads, link_addresses) = {
@@ -280,7 +280,7 @@ fn serve(
     let start = async { Links::start(Arc::clone(instance), frontend, &link_addresses) };
     let links = runtime.block_on(start)?;
     server.set_links(links);
-    server.judge_links();
+    server.refresh_link_health();
     if let Err(error) = Control::lock(&server).resume() {
         tracing::error!(error = error.into_line(), "failed to resume the import");
     }
@@ -301,17 +301,17 @@ fn serve(
             .syncer
             .run(&instance.store, |took| synced.synced(took));
     })?;
-    let keeper = Arc::clone(&server);
-    let keeping = spawn("tandem-upkeep", move || schedule::run(&keeper))?;
+    let scheduler = Arc::clone(&server);
+    let keeping = spawn("tandem-upkeep", move || schedule::run(&scheduler))?;
     let evictor = Arc::clone(&server);
     let evicting = spawn("tandem-memory", move || {
         evict::run(&evictor.instance, &evictor.stats);
     })?;
     let taker = Arc::clone(&server);
-    let take = move |socket, entrance| forward::accept(&taker, socket, entrance);
+    let take = move |socket, listener_kind| forward::accept(&taker, socket, listener_kind);
     serving.push(spawn("tandem-accept", move || acceptor.run(take))?);
-    if let Some(monitor) = &monitor {
-        monitor.recovered(&server);
+    if let Some(http_server) = &http_server {
+        http_server.recovered(&server);
     }
     tracing::info!(
         port = instance.config.read().client_port(),
@@ -326,7 +326,7 @@ fn serve(
         syncing,
         keeping,
         evicting,
-        monitor,
+        http_server,
         _claim: claim,
     })
 }
@@ -389,7 +389,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_whose_process_ends_is_taken_over_and_another_ones_is_refused() {
+    fn a_locked_directory_is_acquired_only_after_its_process_exits() {
         let directory = tempfile::tempdir().unwrap();
         let held = lock_directory(directory.path(), Duration::ZERO).unwrap();
         let refused = lock_directory(directory.path(), Duration::ZERO).unwrap_err();

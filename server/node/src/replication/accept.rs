@@ -1,13 +1,13 @@
 //! The source's side of links: listener, handshake, and one task per receiver.
 
-use super::authenticate::{NotMet, meet};
-use super::downstream::Attached;
+use super::authenticate::{HandshakeError, accept_hello};
+use super::downstream::Downstream;
 use super::handshake::{local, remember_as_source, welcome};
-use super::send::ship;
+use super::send::send_frames;
 use super::shared::{Settings, Shared};
 use super::wire::{WireError, read_frame, write_message};
 use super::{conflicts, handover};
-use crate::auth::unauthenticated::{Bounds, Newcomers, Seat};
+use crate::auth::unauthenticated::{Bounds, ConnectionLimiter, Permit};
 use crate::base::machine::now;
 use crate::instance::identity::Target;
 use crate::instance::socket;
@@ -24,13 +24,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 /// Timeout for the last message to a receiver.
-const FAREWELL_TIMEOUT: Duration = Duration::from_secs(10);
+const LAST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the TLS handshake.
 const TLS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Largest message of a receiver, in bytes: its version vector after a full resync.
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// Limits of connections before the hello.
-pub(crate) const NEWCOMERS: Bounds = Bounds {
+pub(crate) const UNAUTHENTICATED_LIMITS: Bounds = Bounds {
     total: 256,
     per_address: 64,
 };
@@ -39,16 +39,16 @@ const RECEIVERS_MAX: usize = 256;
 
 /// Accepts connections until the task is dropped.
 pub(crate) async fn listen(shared: Arc<Shared>, listener: TcpListener) {
-    let newcomers = Newcomers::new("link", NEWCOMERS);
+    let limiter = ConnectionLimiter::new("link", UNAUTHENTICATED_LIMITS);
     loop {
         match listener.accept().await {
             Ok((socket, address)) => {
-                let Some(seat) = newcomers.admit(address.ip()) else {
+                let Some(permit) = limiter.admit(address.ip()) else {
                     continue;
                 };
                 let shared = Arc::clone(&shared);
                 tokio::spawn(async move {
-                    if let Err(error) = serve(&shared, socket, address, seat).await {
+                    if let Err(error) = serve(&shared, socket, address, permit).await {
                         tracing::debug!(%address, error = &error as &dyn std::error::Error, "receiver left");
                     }
                 });
@@ -68,12 +68,12 @@ async fn serve(
     shared: &Arc<Shared>,
     socket: TcpStream,
     address: SocketAddr,
-    mut seat: Seat,
+    mut permit: Permit,
 ) -> Result<(), WireError> {
     shared.check_not_cut()?;
     let settings = shared.settings();
     let is_encrypted = shared.instance.config.read().tls_replication;
-    let begun = seat.hold(timeout(
+    let begun = permit.hold(timeout(
         TLS_TIMEOUT,
         socket::accept(&shared.instance, socket, is_encrypted),
     ));
@@ -81,9 +81,9 @@ async fn serve(
         return Ok(());
     };
     let mut socket = begun.map_err(|_| WireError::Silent(TLS_TIMEOUT))??;
-    let met = match meet(shared, &settings, &mut socket, address, &mut seat).await {
-        Err(NotMet::Wire(error)) => return Err(error),
-        Err(NotMet::Refused(refusal)) => Err(refusal),
+    let met = match accept_hello(shared, &settings, &mut socket, address, &mut permit).await {
+        Err(HandshakeError::Wire(error)) => return Err(error),
+        Err(HandshakeError::Refused(refusal)) => Err(refusal),
         Ok(hello) => tokio::task::block_in_place(|| answer(shared, &settings, &hello))
             .map(|answer| (hello, answer)),
     };
@@ -94,30 +94,31 @@ async fn serve(
                 let reason = refusal.reason.as_str();
                 tracing::info!(%address, reason, omitted, "receiver refused");
             }
-            return write_message(&mut socket, &Message::Refuse(refusal), FAREWELL_TIMEOUT).await;
+            return write_message(&mut socket, &Message::Refuse(refusal), LAST_MESSAGE_TIMEOUT)
+                .await;
         }
     };
-    drop(seat);
+    drop(permit);
     let host = if hello.host.is_empty() {
         address.ip().to_string()
     } else {
         hello.host.clone()
     };
-    pull_what_it_alone_holds(shared, &hello, &answer.welcome, &host);
+    fetch_if_ahead(shared, &hello, &answer.welcome, &host);
     let message = Message::Welcome(Box::new(answer.welcome.clone()));
     write_message(&mut socket, &message, settings.timeout).await?;
-    attend(shared, &settings, socket, &Arc::new(hello), &answer, host).await
+    serve_connection(shared, &settings, socket, &Arc::new(hello), &answer, host).await
 }
 
 /// Answer to a receiver. `cluster_id` is the data set that this instance belongs to; the welcome of a handover may name
 /// another one.
-struct Answer {
+struct HelloOutcome {
     welcome: Welcome,
     cluster_id: String,
 }
 
 /// Decides about a hello, and stores the decision if necessary.
-fn answer(shared: &Shared, settings: &Settings, hello: &Hello) -> Result<Answer, Refusal> {
+fn answer(shared: &Shared, settings: &Settings, hello: &Hello) -> Result<HelloOutcome, Refusal> {
     let instance = &shared.instance;
     let meta = instance.meta();
     let held = hello.databases.iter();
@@ -153,7 +154,7 @@ fn answer(shared: &Shared, settings: &Settings, hello: &Hello) -> Result<Answer,
     } else {
         meta.cluster_id
     };
-    Ok(Answer {
+    Ok(HelloOutcome {
         welcome,
         cluster_id,
     })
@@ -161,7 +162,7 @@ fn answer(shared: &Shared, settings: &Settings, hello: &Hello) -> Result<Answer,
 
 /// Fetches the records that only a replica has: if it is ahead of its primary, the primary dials
 /// it.
-fn pull_what_it_alone_holds(shared: &Arc<Shared>, hello: &Hello, welcome: &Welcome, host: &str) {
+fn fetch_if_ahead(shared: &Arc<Shared>, hello: &Hello, welcome: &Welcome, host: &str) {
     let ahead = |number: u32| {
         let held = hello.databases.iter().find(|held| held.number == number)?;
         let answer = welcome
@@ -190,12 +191,12 @@ fn pull_what_it_alone_holds(shared: &Arc<Shared>, hello: &Hello, welcome: &Welco
     }
 }
 
-async fn attend(
+async fn serve_connection(
     shared: &Arc<Shared>,
     settings: &Settings,
     socket: Socket,
     hello: &Arc<Hello>,
-    answer: &Answer,
+    answer: &HelloOutcome,
     host: String,
 ) -> Result<(), WireError> {
     let welcome = &answer.welcome;
@@ -211,11 +212,11 @@ async fn attend(
             let message = Message::Bye {
                 reason: error.to_string(),
             };
-            return write_message(&mut writing, &message, FAREWELL_TIMEOUT).await;
+            return write_message(&mut writing, &message, LAST_MESSAGE_TIMEOUT).await;
         }
     };
-    let attached = Arc::new(Attached::new(Arc::clone(&receiver), hello));
-    let entered = enter(shared, &attached);
+    let downstream = Arc::new(Downstream::new(Arc::clone(&receiver), hello));
+    let entered = enter(shared, &downstream);
     tracing::info!(
         kind = ?receiver.kind,
         host = receiver.host.as_str(),
@@ -224,14 +225,14 @@ async fn attend(
         "receiver attached"
     );
     let reason = tokio::select! {
-        ended = ship(shared, settings, &attached, &mut session, &mut writing) => {
+        ended = send_frames(shared, settings, &downstream, &mut session, &mut writing) => {
             ended.err().map(|error| error.to_string())
         }
-        ended = listen_to(shared, settings, &attached, &mut reading) => {
+        ended = read_receiver(shared, settings, &downstream, &mut reading) => {
             ended.err().map(|error| error.to_string())
         }
-        reason = attached.closed() => Some(reason),
-        reason = no_longer_welcome(shared, hello, answer) => Some(reason),
+        reason = downstream.closed() => Some(reason),
+        reason = until_rejected(shared, hello, answer) => Some(reason),
     };
     drop(entered);
     let reason = reason.unwrap_or_default();
@@ -246,7 +247,7 @@ async fn attend(
 }
 
 /// Removes the receiver from the list when the link ends.
-struct Entered<'s>(&'s Shared, Arc<Attached>);
+struct Entered<'s>(&'s Shared, Arc<Downstream>);
 
 impl Drop for Entered<'_> {
     fn drop(&mut self) {
@@ -258,39 +259,41 @@ impl Drop for Entered<'_> {
 }
 
 /// Adds the receiver to the list, and closes an older link of the same instance and kind.
-fn enter<'s>(shared: &'s Shared, attached: &Arc<Attached>) -> Entered<'s> {
+fn enter<'s>(shared: &'s Shared, downstream: &Arc<Downstream>) -> Entered<'s> {
     let mut list = shared.receivers.lock();
-    let new = &attached.receiver;
+    let new = &downstream.receiver;
     for older in list.iter() {
         let known = &older.receiver;
         if known.instance_id == new.instance_id && known.kind == new.kind {
             older.close("replaced by a newer link of the same instance");
         }
     }
-    list.push(Arc::clone(attached));
-    Entered(shared, Arc::clone(attached))
+    list.push(Arc::clone(downstream));
+    Entered(shared, Arc::clone(downstream))
 }
 
 /// Reads the receiver's messages until the link ends.
-pub(crate) async fn listen_to(
+pub(crate) async fn read_receiver(
     shared: &Shared,
     settings: &Settings,
-    attached: &Attached,
+    downstream: &Downstream,
     socket: &mut (impl AsyncRead + Unpin),
 ) -> Result<(), WireError> {
     let mut buffer = Vec::new();
     loop {
         read_frame(socket, &mut buffer, MESSAGE_BYTES_MAX, settings.timeout).await?;
         let message = Message::decode(&buffer)?;
-        let heard = attached.receiver.message(&shared.endpoint, message, now());
-        let heard = heard.map_err(|confused| WireError::Unexpected(confused.0))?;
-        if heard.may_send {
-            attached.wake.notify_one();
+        let outcome = downstream
+            .receiver
+            .message(&shared.endpoint, message, now());
+        let outcome = outcome.map_err(|confused| WireError::Unexpected(confused.0))?;
+        if outcome.may_send {
+            downstream.wake.notify_one();
         }
-        if heard.is_ack {
+        if outcome.is_ack {
             shared.instance.logs.acknowledged.announce();
         }
-        if heard.has_ended {
+        if outcome.has_ended {
             return Ok(());
         }
     }
@@ -298,7 +301,7 @@ pub(crate) async fn listen_to(
 
 /// Resolves when this instance has changed so that it would refuse the link or belongs to another
 /// data set.
-async fn no_longer_welcome(shared: &Shared, hello: &Hello, answer: &Answer) -> String {
+async fn until_rejected(shared: &Shared, hello: &Hello, answer: &HelloOutcome) -> String {
     loop {
         let generation = shared.instance.generation();
         let meta = shared.instance.meta();

@@ -5,7 +5,7 @@ use super::publish;
 use super::queue::Received;
 use super::seen_messages::Name;
 use super::shared::Shared;
-use super::upstream::Dial;
+use super::upstream::Upstream;
 use crate::base::machine::now;
 use crate::base::publication::Topic;
 use crate::instance::identity::StoredRole;
@@ -36,16 +36,16 @@ pub(super) enum ApplyError {
 }
 
 /// This instance, as the host of a link's session.
-pub(super) struct Puller {
+pub(super) struct Applier {
     pub(super) shared: Arc<Shared>,
-    pub(super) dial: Arc<Dial>,
+    pub(super) upstream: Arc<Upstream>,
     pub(super) adoption: Adoption,
     /// Whether received records are synced before the next ones are applied.
     pub(super) sync_always: bool,
     pub(super) has_resynced: AtomicBool,
 }
 
-impl Host for Puller {
+impl Host for Applier {
     fn store(&self) -> &Store {
         &self.shared.instance.store
     }
@@ -75,15 +75,15 @@ impl Host for Puller {
         }
         let meta = instance.meta();
         if meta.role == StoredRole::Writer {
-            let life = instance.resume_writer(meta.epoch);
-            let epoch = life.map_err(|error| error.to_string())?.epoch;
-            tracing::info!(epoch, "local state discarded, writing under a new life");
+            let origin = instance.resume_writer(meta.epoch);
+            let epoch = origin.map_err(|error| error.to_string())?.epoch;
+            tracing::info!(epoch, "local state discarded, writing under a new origin");
         }
         Ok(())
     }
 }
 
-impl Puller {
+impl Applier {
     /// Applies messages until the queue ends, a handover is complete, or the local state was
     /// discarded. The handshake has to be repeated then, because it described the old state.
     pub(super) fn run(
@@ -93,8 +93,8 @@ impl Puller {
         outgoing: &UnboundedSender<Vec<u8>>,
     ) -> Result<(), ApplyError> {
         loop {
-            self.dial.lags(session.lag_records());
-            if self.dial.wanted.kind == LinkKind::Handover && session.is_complete() {
+            self.upstream.lags(session.lag_records());
+            if self.upstream.wanted.kind == LinkKind::Handover && session.is_complete() {
                 return Ok(());
             }
             let Some(received) = queue.blocking_recv() else {
@@ -127,10 +127,10 @@ impl Puller {
             let changed = progress.switched.iter().map(|one| one.database);
             let changed: SmallVec<[u32; 2]> = changed.chain(appended).collect();
             if !progress.switched.is_empty() && !session.is_resyncing() {
-                *self.dial.requested_resync.lock() = None;
+                *self.upstream.requested_resync.lock() = None;
             }
             if matches!(taken, Err(ReceiveError::Store(StoreError::NeedsState))) {
-                let mut requested = self.dial.requested_resync.lock();
+                let mut requested = self.upstream.requested_resync.lock();
                 requested.get_or_insert(FullMode::Merge);
             }
 
@@ -180,13 +180,13 @@ impl Puller {
 
     /// Delivers a published message to local clients and forwards it.
     fn publish(&self, name: Name, database: u32, topic: Topic, message: (&[u8], &[u8])) {
-        let mut heard = self.shared.heard.lock();
-        if !heard.is_new(name) {
+        let mut seen_messages = self.shared.seen_messages.lock();
+        if !seen_messages.is_new(name) {
             return;
         }
         let pubsub = &self.shared.frontend.pubsub;
         pubsub.publish(topic, message.0, message.1);
-        let from = self.dial.status().server_id;
+        let from = self.upstream.status().server_id;
         publish::forward(&self.shared, name, database, topic, message, Some(from));
     }
 
@@ -200,11 +200,11 @@ impl Puller {
 
     /// Updates statistics and status.
     pub(super) fn note(&self, progress: Progress) {
-        let (shared, dial) = (&self.shared, &self.dial);
+        let (shared, upstream) = (&self.shared, &self.upstream);
         if progress.appended.is_some() || !progress.switched.is_empty() {
             shared.instance.announce_log();
         }
-        let counts = &dial.counts;
+        let counts = &upstream.counts;
         counts
             .applied
             .fetch_add(progress.applied, Ordering::Relaxed);
@@ -212,7 +212,7 @@ impl Puller {
             .duplicates
             .fetch_add(progress.duplicates, Ordering::Relaxed);
         if let Some((database, lsn)) = progress.received {
-            dial.received.lock().insert(database, lsn);
+            upstream.received.lock().insert(database, lsn);
         }
         for switched in progress.switched {
             // The databases of one connection count as one resync.
@@ -229,7 +229,7 @@ impl Puller {
             );
         }
         if let Some((state, reason)) = progress.status {
-            dial.show(state, &reason);
+            upstream.show(state, &reason);
         }
     }
 }

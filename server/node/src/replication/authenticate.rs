@@ -3,7 +3,7 @@
 
 use super::shared::{Settings, Shared};
 use super::wire::{Begun, WireError, begin_frame, read_frame, within, write_message};
-use crate::auth::unauthenticated::Seat;
+use crate::auth::unauthenticated::Permit;
 use crate::instance::socket::Socket;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -22,7 +22,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reason why the handshake has failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum NotMet {
+pub(super) enum HandshakeError {
     /// The connection has failed.
     #[error(transparent)]
     Wire(#[from] WireError),
@@ -32,7 +32,7 @@ pub(super) enum NotMet {
 }
 
 /// First message of a receiver.
-enum Introduced {
+enum Introduction {
     /// A greeting. The hello follows.
     Greeted,
     /// The beginning of a hello of the previous protocol version.
@@ -40,14 +40,14 @@ enum Introduced {
 }
 
 /// The source's side: authenticates the receiver, then reads its hello.
-pub(super) async fn meet(
+pub(super) async fn accept_hello(
     shared: &Shared,
     settings: &Settings,
     socket: &mut Socket,
     address: SocketAddr,
-    seat: &mut Seat,
-) -> Result<Hello, NotMet> {
-    let replaced = || WireError::Unexpected("a newer connection, which took the place of this one");
+    permit: &mut Permit,
+) -> Result<Hello, HandshakeError> {
+    let replaced = || WireError::Unexpected("a newer connection, which replaced this one");
     let proving = async {
         let is_denied = shared
             .instance
@@ -55,34 +55,34 @@ pub(super) async fn meet(
             .read()
             .denies(address.ip(), !settings.secrets.taken.is_empty());
         let introduced = within(PROOF_TIMEOUT, admit(settings, socket, is_denied)).await?;
-        if let Err(NotMet::Refused(refusal)) = &introduced
+        if let Err(HandshakeError::Refused(refusal)) = &introduced
             && refusal.code == RefuseCode::Auth
         {
             sleep(shared.frontend.failures.note(address, "link")).await;
         }
         introduced
     };
-    let introduced = seat.hold(proving).await.ok_or_else(replaced)??;
+    let introduced = permit.hold(proving).await.ok_or_else(replaced)??;
     if !settings.secrets.taken.is_empty() {
-        seat.identified();
+        permit.mark_authenticated();
     }
     let mut buffer = Vec::new();
     let reading = async {
         match introduced {
-            Introduced::Greeted => {
+            Introduction::Greeted => {
                 read_frame(socket, &mut buffer, HELLO_BYTES_MAX, HELLO_TIMEOUT).await
             }
-            Introduced::Former(begun, beginning) => {
+            Introduction::Former(begun, beginning) => {
                 buffer = beginning;
                 begun.finish(socket, &mut buffer, HELLO_TIMEOUT).await
             }
         }
     };
-    let read = seat.hold(within(HELLO_TIMEOUT, reading)).await;
+    let read = permit.hold(within(HELLO_TIMEOUT, reading)).await;
     read.ok_or_else(replaced)???;
     match tokio::task::block_in_place(|| Message::decode(&buffer)).map_err(WireError::from)? {
         Message::Hello(hello) => Ok(*hello),
-        _ => Err(WireError::Unexpected("something else than a hello").into()),
+        _ => Err(WireError::Unexpected("something other than a hello").into()),
     }
 }
 
@@ -91,7 +91,7 @@ async fn admit(
     settings: &Settings,
     socket: &mut Socket,
     is_denied: bool,
-) -> Result<Introduced, NotMet> {
+) -> Result<Introduction, HandshakeError> {
     let taken = &settings.secrets.taken;
     let mut beginning = Vec::new();
     let begun = begin_frame(socket, &mut beginning, HELLO_BYTES_MAX, OPENING_BYTES_MAX).await?;
@@ -105,9 +105,9 @@ async fn admit(
         Opening::Former { password } => {
             let matches = taken.iter().map(|secret| secret.is_matched_by(password));
             return if taken.is_empty() || matches.fold(false, |any, one| any | one) {
-                Ok(Introduced::Former(begun, beginning))
+                Ok(Introduction::Former(begun, beginning))
             } else {
-                Err(not_proved(settings).into())
+                Err(authentication_failure(settings).into())
             };
         }
     };
@@ -120,7 +120,7 @@ async fn admit(
     write_message(socket, &Message::Challenge(challenge), PROOF_TIMEOUT).await?;
     read_frame(socket, &mut beginning, PROOF_BYTES_MAX, PROOF_TIMEOUT).await?;
     let Message::Proofs(proofs) = Message::decode(&beginning).map_err(WireError::from)? else {
-        return Err(WireError::Unexpected("something else than proofs").into());
+        return Err(WireError::Unexpected("something other than proofs").into());
     };
     let said = Transcript {
         greeting,
@@ -131,14 +131,14 @@ async fn admit(
     } else {
         let secrets = taken.iter().map(|secret| secret.expose().as_bytes());
         let shared = said.shared_secret(secrets, &proofs);
-        let shared = shared.ok_or_else(|| not_proved(settings))?;
+        let shared = shared.ok_or_else(|| authentication_failure(settings))?;
         Some(said.prove(Side::Source, shared))
     };
     write_message(socket, &Message::Proved(proof), PROOF_TIMEOUT).await?;
-    Ok(Introduced::Greeted)
+    Ok(Introduction::Greeted)
 }
 
-fn not_proved(settings: &Settings) -> Refusal {
+fn authentication_failure(settings: &Settings) -> Refusal {
     let text = if settings.secrets.is_mutual {
         "wrong or no `link-secret`; set the same one on both sides"
     } else {
@@ -156,7 +156,7 @@ fn random_nonce() -> Result<Nonce, WireError> {
 
 /// Properties of the source that are known before the hello.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Source {
+pub(super) struct SourceInfo {
     /// Common protocol version.
     pub(super) format: u32,
     /// Whether messages that stop this instance are accepted: the source has proved the secret, or
@@ -165,7 +165,10 @@ pub(super) struct Source {
 }
 
 /// The receiver's side: proves its secrets and checks the source's proof.
-pub(super) async fn introduce(settings: &Settings, socket: &mut Socket) -> Result<Source, NotMet> {
+pub(super) async fn introduce(
+    settings: &Settings,
+    socket: &mut Socket,
+) -> Result<SourceInfo, HandshakeError> {
     let (secrets, timeout) = (&settings.secrets, settings.timeout);
     let greeting = Greeting {
         format: FORMAT,
@@ -211,7 +214,7 @@ pub(super) async fn introduce(settings: &Settings, socket: &mut Socket) -> Resul
         let text = "the source does not know this `link-secret`; set the same one on both sides";
         return Err(Refusal::new(RefuseCode::Auth, text).into());
     }
-    Ok(Source {
+    Ok(SourceInfo {
         format: challenge.format,
         is_trusted: is_proved.is_some() || secrets.given.is_empty(),
     })
@@ -219,7 +222,7 @@ pub(super) async fn introduce(settings: &Settings, socket: &mut Socket) -> Resul
 
 /// Handles a source of the previous release. It needs the password in clear text, and any server can
 /// claim to be one. So that is only allowed by a setting, and never for a link secret.
-fn former(settings: &Settings) -> Result<Source, NotMet> {
+fn former(settings: &Settings) -> Result<SourceInfo, HandshakeError> {
     if settings.secrets.is_mutual {
         let text = "the source runs a release that does not know `link-secret`; upgrade it, or remove \
                     `link-secret` here until then";
@@ -230,7 +233,7 @@ fn former(settings: &Settings) -> Result<Source, NotMet> {
                     this instance with `link-allow-cleartext yes` until then";
         return Err(Refusal::new(RefuseCode::Format, text).into());
     }
-    Ok(Source {
+    Ok(SourceInfo {
         format: FORMAT_FORMER,
         is_trusted: settings.secrets.given.is_empty(),
     })

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn restarts_are_no_clones() {
+    fn a_restart_is_not_a_clone() {
         let mut runs = Runs::default();
         for run in [1, 1, 2, 3, 3, 4] {
             assert!(!runs.is_clone("a", run, None), "{run}");
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_living_processes_the_one_that_is_not_dialled_ends() {
+    fn of_two_live_processes_the_undialled_one_is_the_clone() {
         let mut runs = Runs::default();
         assert!(!runs.is_clone("a", 1, Some(1)));
         assert!(!runs.is_clone("a", 2, Some(1)), "it may be a restart");

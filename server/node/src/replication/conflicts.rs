@@ -11,7 +11,7 @@ pub(super) fn check(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
     if hello.kind != LinkKind::Peer {
         return Ok(());
     }
-    let claim = hello.own.map_or(hello.epoch, |life| life.epoch);
+    let claim = hello.own.map_or(hello.epoch, |origin| origin.epoch);
     let dials = shared.dials.lock();
     let dialled = dials
         .iter()
@@ -40,15 +40,15 @@ pub(super) fn check(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
 /// Closes links of other masters that have the server id of the dialled peer, unless their epoch is
 /// higher.
 pub(super) fn end_others(shared: &Shared, welcome: &Welcome, address: &str) {
-    for attached in shared.receivers.lock().iter() {
-        let receiver = &attached.receiver;
-        let claim = receiver.own.map_or(0, |life| life.epoch);
+    for downstream in shared.receivers.lock().iter() {
+        let receiver = &downstream.receiver;
+        let claim = receiver.own.map_or(0, |origin| origin.epoch);
         if receiver.kind == LinkKind::Peer
             && receiver.server_id == welcome.server_id
             && receiver.instance_id != welcome.instance_id
             && claim <= welcome.epoch
         {
-            attached.close(&text(welcome.server_id, address));
+            downstream.close(&text(welcome.server_id, address));
         }
     }
 }

@@ -1,9 +1,9 @@
 //! The receiver's side of links: which sources to dial, and reconnecting.
 
 use super::receive;
-use super::receive::Ended;
+use super::receive::LinkEnd;
 use super::shared::Shared;
-use super::upstream::{Dial, Wanted};
+use super::upstream::{LinkSpec, Upstream};
 use crate::base::random::random_u64;
 use crate::instance::identity::{Peer, StoredRole};
 use std::sync::{Arc, Weak};
@@ -12,18 +12,18 @@ use tandem_link::Backoff;
 use tandem_proto::status::{LinkKind, LinkState};
 
 /// Returns the links that the instance should have.
-fn wanted(shared: &Shared) -> Vec<Wanted> {
+fn wanted(shared: &Shared) -> Vec<LinkSpec> {
     let meta = shared.instance.meta();
     // An origin begun since the last handshake may have records that the source lacks.
     let (incarnation, run) = (meta.incarnation, shared.endpoint.run());
-    let primary = |target| Wanted {
+    let primary = |target| LinkSpec {
         kind: LinkKind::Replica,
         target,
         expected: None,
         incarnation,
         run,
     };
-    let peer = |peer: Peer| Wanted {
+    let peer = |peer: Peer| LinkSpec {
         kind: LinkKind::Peer,
         target: peer.target,
         expected: (peer.server_id != 0).then_some(peer.server_id),
@@ -47,25 +47,25 @@ pub(super) async fn supervise(shared: Arc<Shared>) {
 }
 
 /// Starts and ends links. Returns the current ones.
-pub(super) fn adjust(shared: &Arc<Shared>) -> Vec<Arc<Dial>> {
+pub(super) fn adjust(shared: &Arc<Shared>) -> Vec<Arc<Upstream>> {
     let wanted = wanted(shared);
     let mut dials = shared.dials.lock();
     let mut ended = Vec::new();
-    dials.retain(|dial| {
-        let keep = wanted.contains(&dial.wanted);
+    dials.retain(|upstream| {
+        let keep = wanted.contains(&upstream.wanted);
         if !keep {
-            dial.stop();
-            ended.push(Arc::clone(dial));
+            upstream.stop();
+            ended.push(Arc::clone(upstream));
         }
         keep
     });
     for one in wanted {
-        if !dials.iter().any(|dial| dial.wanted == one) {
+        if !dials.iter().any(|upstream| upstream.wanted == one) {
             let mut ended = ended.iter();
-            let older = ended.find(|older| older.goes_to_source_of(&one));
-            let dial = Dial::new(one, older.map(|older| &**older));
-            begin(&dial, shared);
-            dials.push(dial);
+            let older = ended.find(|older| older.has_same_source(&one));
+            let upstream = Upstream::new(one, older.map(|older| &**older));
+            begin(&upstream, shared);
+            dials.push(upstream);
         }
     }
     dials.clone()
@@ -77,40 +77,42 @@ const STEADY: Duration = Duration::from_secs(1);
 const REFUSED_WAIT: Duration = Duration::from_secs(2);
 
 /// Dials repeatedly until stopped.
-pub(super) fn begin(dial: &Arc<Dial>, shared: &Arc<Shared>) {
+pub(super) fn begin(upstream: &Arc<Upstream>, shared: &Arc<Shared>) {
     // The previous task must not overwrite the status of this one.
-    dial.stop();
-    let turn = dial.next_turn();
-    let task = keep_dialling(Arc::clone(shared), Arc::downgrade(dial), turn);
-    dial.run_by(shared.runtime.spawn(task).abort_handle());
+    upstream.stop();
+    let turn = upstream.next_turn();
+    let task = keep_dialling(Arc::clone(shared), Arc::downgrade(upstream), turn);
+    upstream.run_by(shared.runtime.spawn(task).abort_handle());
 }
 
-async fn keep_dialling(shared: Arc<Shared>, dial: Weak<Dial>, turn: u64) {
+async fn keep_dialling(shared: Arc<Shared>, upstream: Weak<Upstream>, turn: u64) {
     let mut backoff = Backoff::default();
     loop {
-        let Some(dial) = dial.upgrade() else { return };
+        let Some(upstream) = upstream.upgrade() else {
+            return;
+        };
         let begun = Instant::now();
-        let Ended {
+        let LinkEnd {
             state,
             reason,
             worked,
             is_gone: _,
-        } = receive::run(&shared, &dial).await;
-        if !dial.is_turn(turn) {
+        } = receive::run(&shared, &upstream).await;
+        if !upstream.is_turn(turn) {
             return;
         }
         if worked && begun.elapsed() >= STEADY {
             backoff.reset();
         }
-        dial.tell(state, &reason);
-        dial.show(state, &reason);
+        upstream.tell(state, &reason);
+        upstream.show(state, &reason);
         let wait = match state {
             LinkState::LostPlace | LinkState::Refused => REFUSED_WAIT.min(Duration::from_millis(
                 backoff.next_ms(random_u64()).max(200),
             )),
             _ => Duration::from_millis(backoff.next_ms(random_u64())),
         };
-        drop(dial);
+        drop(upstream);
         tokio::time::sleep(wait).await;
     }
 }

@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 
 /// A linked receiver.
 #[derive(Debug)]
-pub(crate) struct Attached {
+pub(crate) struct Downstream {
     pub(crate) receiver: Arc<Receiver>,
     /// Wakes the sending task after an ack or a switch.
     pub(crate) wake: Notify,
@@ -19,7 +19,7 @@ pub(crate) struct Attached {
     close: Notify,
 }
 
-impl Attached {
+impl Downstream {
     pub(crate) fn new(receiver: Arc<Receiver>, hello: &Hello) -> Self {
         Self {
             receiver,

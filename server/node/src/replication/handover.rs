@@ -2,7 +2,7 @@
 
 use super::receive;
 use super::shared::Shared;
-use super::upstream::{Dial, Wanted};
+use super::upstream::{LinkSpec, Upstream};
 use crate::base::random::random_u64;
 use crate::instance::identity::Target;
 use std::sync::Arc;
@@ -43,23 +43,23 @@ async fn pull(
     deadline: Instant,
     refusals_max: u32,
 ) -> (u64, Result<(), String>) {
-    let wanted = Wanted {
+    let wanted = LinkSpec {
         kind: LinkKind::Handover,
         target,
         expected: None,
         incarnation: 0,
         run: 0,
     };
-    let dial = Dial::new(wanted, None);
+    let upstream = Upstream::new(wanted, None);
     let mut backoff = Backoff::default();
     let tries = async {
         let mut refusals = 0;
         loop {
-            let ended = receive::run(shared, &dial).await;
+            let ended = receive::run(shared, &upstream).await;
             if ended.state == LinkState::Streaming {
                 return Ok(());
             }
-            dial.show(ended.state, &ended.reason);
+            upstream.show(ended.state, &ended.reason);
             if matches!(ended.state, LinkState::Refused | LinkState::LostPlace) {
                 return Err(ended.reason);
             }
@@ -71,14 +71,14 @@ async fn pull(
         }
     };
     let outcome = timeout_at(deadline, tries).await.unwrap_or_else(|_| {
-        let last = dial.status().reason;
+        let last = upstream.status().reason;
         Err(if last.is_empty() {
             "incomplete at the deadline".to_owned()
         } else {
             last
         })
     });
-    (dial.counts.applied.load(Ordering::Relaxed), outcome)
+    (upstream.counts.applied.load(Ordering::Relaxed), outcome)
 }
 
 /// Fetches from all instances at the same time, until the deadline.

@@ -1,7 +1,7 @@
 //! Builds the messages of the handshake, and stores what was agreed on.
 
 use super::shared::{Settings, Shared};
-use super::upstream::Wanted;
+use super::upstream::LinkSpec;
 use crate::instance::Instance;
 use crate::instance::identity::{Meta, Sibling, StoredRole};
 use std::io;
@@ -128,7 +128,7 @@ pub(crate) struct Adoption {
 }
 
 impl Adoption {
-    pub(crate) fn new(wanted: &Wanted, welcome: &Welcome, decision: Decision) -> Self {
+    pub(crate) fn new(wanted: &LinkSpec, welcome: &Welcome, decision: Decision) -> Self {
         let kind = wanted.kind;
         let waits = welcome
             .databases

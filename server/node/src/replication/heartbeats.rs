@@ -13,12 +13,12 @@ use tandem_store::{Database, StoreError};
 
 /// Statistics since the start.
 #[derive(Debug, Default)]
-pub struct Counts {
+pub struct HeartbeatCounts {
     heartbeats: AtomicU64,
     closed: AtomicU64,
 }
 
-impl Counts {
+impl HeartbeatCounts {
     /// Returns the number of heartbeats.
     pub fn heartbeats(&self) -> u64 {
         self.heartbeats.load(Ordering::Relaxed)
@@ -32,7 +32,12 @@ impl Counts {
 
 /// Writes the required heartbeats. To be called once a second. `awaited` contains databases in
 /// which the removal of expired keys needs one. Returns whether any was written.
-pub fn write(instance: &Instance, links: &Links, awaited: &BTreeSet<u32>, counts: &Counts) -> bool {
+pub fn write(
+    instance: &Instance,
+    links: &Links,
+    awaited: &BTreeSet<u32>,
+    counts: &HeartbeatCounts,
+) -> bool {
     if !instance.is_writable() {
         return false;
     }
@@ -104,21 +109,24 @@ fn closable(commit: &Commit, meta: &Meta, removed: &Removed, database: u32) -> V
     let Some(own) = commit.own() else {
         return Vec::new();
     };
-    let was_removed = |index: OriginIndex, life: &Origin| {
-        let places = removed.get(&life.server_id);
-        let place = places
-            .and_then(|places| places.get(&database))
-            .filter(|place| place.knows(life));
+    let was_removed = |index: OriginIndex, origin: &Origin| {
+        let frontiers = removed.get(&origin.server_id);
+        let frontier = frontiers
+            .and_then(|frontiers| frontiers.get(&database))
+            .filter(|frontier| frontier.knows(origin));
         let context = history.last_context(index);
-        let seen = place.zip(context);
-        seen.is_some_and(|(place, seen)| !place.is_reached_by(&history.origins, seen))
+        let seen = frontier.zip(context);
+        seen.is_some_and(|(frontier, seen)| !frontier.is_reached_by(&history.origins, seen))
     };
-    let is_ended = |life: &Origin| {
-        (life.server_id == meta.server_id && life.epoch < meta.writer_epoch)
-            || meta.lives.iter().any(|ended| Origin::from(*ended) == *life)
+    let is_ended = |origin: &Origin| {
+        (origin.server_id == meta.server_id && origin.epoch < meta.writer_epoch)
+            || meta
+                .lives
+                .iter()
+                .any(|ended| Origin::from(*ended) == *origin)
     };
-    history.closable(own, |index, life| {
-        is_ended(life) || was_removed(index, life)
+    history.closable(own, |index, origin| {
+        is_ended(origin) || was_removed(index, origin)
     })
 }
 
@@ -132,7 +140,7 @@ mod tests {
     use tandem_store::{Options, Store};
 
     #[test]
-    fn only_lives_that_have_surely_ended_are_closed() {
+    fn only_origins_that_have_certainly_ended_are_closed() {
         let directory = tempfile::tempdir().unwrap();
         let machine = Machine::default();
         let engine = Engine::new(8 << 20, 64);
@@ -148,12 +156,12 @@ mod tests {
         let instance = Instance::new(store.unwrap(), Config::default(), machine, root).unwrap();
         instance.join_group(1, &[]).unwrap();
         let database = Arc::clone(instance.store.database(0).unwrap().unwrap());
-        let write = |life: Origin| {
+        let write = |origin: Origin| {
             let mut commit = database.commit();
-            let index = commit.history.origins.intern(life);
+            let index = commit.history.origins.intern(origin);
             commit.history.vv.raise(index, 1);
         };
-        let life = |server_id, epoch, incarnation| Origin {
+        let origin = |server_id, epoch, incarnation| Origin {
             server_id,
             epoch,
             incarnation,
@@ -163,8 +171,8 @@ mod tests {
         instance.suspend();
         // The epoch remains the same after a restart.
         write(instance.resume_writer(3).unwrap());
-        let (superseded, newer) = (life(1, 2, 5), life(1, 4, 5));
-        let (twin, peer) = (life(1, 3, 5), life(2, 1, 5));
+        let (superseded, newer) = (origin(1, 2, 5), origin(1, 4, 5));
+        let (twin, peer) = (origin(1, 3, 5), origin(2, 1, 5));
         for one in [superseded, newer, twin, peer] {
             write(one);
         }
@@ -178,7 +186,7 @@ mod tests {
 
         let last = instance.meta();
         instance.join_group(7, &[]).unwrap();
-        let under_the_old_id = life(1, last.writer_epoch, last.incarnation);
+        let under_the_old_id = origin(1, last.writer_epoch, last.incarnation);
         assert_eq!(found(), BTreeSet::from([earlier, under_the_old_id]));
     }
 }

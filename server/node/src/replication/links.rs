@@ -82,8 +82,8 @@ impl Links {
 
     /// Forwards a message that a client has published to all receivers.
     pub fn publish(&self, database: u32, topic: Topic, message: (&[u8], &[u8])) {
-        let mut heard = self.shared.heard.lock();
-        let name = heard.next();
+        let mut seen_messages = self.shared.seen_messages.lock();
+        let name = seen_messages.next();
         publish::forward(&self.shared, name, database, topic, message, None);
     }
 
@@ -101,7 +101,7 @@ impl Links {
             .receivers
             .lock()
             .iter()
-            .map(|attached| attached.receiver.status(now()))
+            .map(|downstream| downstream.receiver.status(now()))
             .collect();
         (links, receivers)
     }
@@ -132,7 +132,7 @@ impl Links {
 
     fn count(&self, mut counts: impl FnMut(&Receiver) -> bool) -> usize {
         let receivers = self.shared.receivers.lock();
-        let receivers = receivers.iter().map(|attached| &*attached.receiver);
+        let receivers = receivers.iter().map(|downstream| &*downstream.receiver);
         receivers
             .filter(|one| one.kind != LinkKind::Handover && counts(one))
             .count()
@@ -140,22 +140,22 @@ impl Links {
 
     /// Whether a linked replica has acknowledged everything that this instance holds.
     pub fn replica_holds_all(&self, instance_id: &str) -> bool {
-        self.is_so_of_replica(instance_id, Receiver::reaches)
+        self.replica_satisfies(instance_id, Receiver::reaches)
     }
 
     /// Whether this instance holds everything that a linked replica is known to hold.
     pub fn holds_all_of(&self, instance_id: &str) -> bool {
-        self.is_so_of_replica(instance_id, Receiver::is_within)
+        self.replica_satisfies(instance_id, Receiver::is_within)
     }
 
     /// Evaluates a predicate on a linked replica. Returns false if the replica is not linked.
-    fn is_so_of_replica(
+    fn replica_satisfies(
         &self,
         instance_id: &str,
         is_so: impl Fn(&Receiver, &Database) -> bool,
     ) -> bool {
         let receivers = self.shared.receivers.lock();
-        let mut receivers = receivers.iter().map(|attached| &*attached.receiver);
+        let mut receivers = receivers.iter().map(|downstream| &*downstream.receiver);
         let replica =
             receivers.find(|one| one.kind == LinkKind::Replica && one.instance_id == instance_id);
         replica.is_some_and(|one| {

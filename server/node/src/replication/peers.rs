@@ -14,7 +14,7 @@ use tandem_store::StoreError;
 use tokio::time::sleep;
 
 /// Interval at which the end of a link is checked.
-const LINK_LOOK: Duration = Duration::from_millis(5);
+const LINK_POLL_PERIOD: Duration = Duration::from_millis(5);
 
 impl Links {
     /// Runs `TANDEM PEERS`: sets the peers. Existing links to them are not interrupted. A peer without a
@@ -97,9 +97,9 @@ impl Links {
         let opened = shared.instance.store.opened();
         let never = shared.own().map(|own| Place::behind(own, u64::MAX));
         let never = opened.filter_map(|one| {
-            let mut place = never.clone()?;
-            place.join(&Place::of(one));
-            Some((one.number, place))
+            let mut frontier = never.clone()?;
+            frontier.join(&Place::of(one));
+            Some((one.number, frontier))
         });
         let reservations = &shared.endpoint.reservations;
         reservations.remove_member(server_id, never.collect());
@@ -114,25 +114,25 @@ impl Links {
             })
         };
         while is_linked() {
-            sleep(LINK_LOOK).await;
+            sleep(LINK_POLL_PERIOD).await;
         }
     }
 
     /// Writes a heartbeat to each database. Returns the resulting frontiers.
     fn write_heartbeats(&self) -> Result<BTreeMap<u32, Place>, StoreError> {
         let instance = &self.shared.instance;
-        let mut behind = BTreeMap::new();
+        let mut frontiers = BTreeMap::new();
         for database in instance.store.opened() {
             let receipt = database.append_heartbeat(instance.clock.now(), false, &[])?;
             database.flush(receipt.lsn)?;
-            behind.insert(database.number, Place::of(database));
+            frontiers.insert(database.number, Place::of(database));
         }
         instance.announce_log();
-        Ok(behind)
+        Ok(frontiers)
     }
 
-    /// Returns whether a group is refused because it was removed from the data set. `held` is the number, the origins and
-    /// the vector of each of its databases.
+    /// Returns whether a group is refused because it was removed from the data set. `held` is the number, the origins
+    /// and the vector of each of its databases.
     pub(crate) fn refuses(&self, server_id: u32, held: &[(u32, Origins, VersionVector)]) -> bool {
         let held = held.iter();
         let held = held.map(|(number, origins, vv)| (*number, origins, vv));

@@ -5,7 +5,7 @@
 //! messages, and an instance drops those that arrive again, because links can form a ring while
 //! they are changed.
 
-use super::downstream::Attached;
+use super::downstream::Downstream;
 use super::outbox::Waiting;
 use super::seen_messages::Name;
 use super::shared::Shared;
@@ -19,7 +19,7 @@ use tandem_proto::status::LinkKind;
 const HEAD_BYTES_MAX: usize = 64;
 
 /// Forwards a message to all receivers except those of the group that it came from. The caller
-/// holds the lock of [`Shared::heard`], so that messages are sent in the order of their numbers.
+/// holds the lock of [`Shared::seen_messages`], so that messages are sent in the order of their numbers.
 pub(super) fn forward(
     shared: &Shared,
     name: Name,
@@ -29,10 +29,10 @@ pub(super) fn forward(
     from: Option<u32>,
 ) {
     let receivers = shared.receivers.lock();
-    let goes_to = |attached: &&Arc<Attached>| {
-        let receiver = &attached.receiver;
+    let goes_to = |downstream: &&Arc<Downstream>| {
+        let receiver = &downstream.receiver;
         let is_back = receiver.kind == LinkKind::Peer && Some(receiver.server_id) == from;
-        attached.outbox.is_open && !is_back
+        downstream.outbox.is_open && !is_back
     };
     let mut receivers = receivers.iter().filter(goes_to).peekable();
     if receivers.peek().is_none()
@@ -53,16 +53,16 @@ pub(super) fn forward(
     let frame: Arc<[u8]> = frame.into();
     let written = shared.instance.store.get(database);
     let lsn = written.map_or(0, |database| database.commit().head());
-    for attached in receivers {
+    for downstream in receivers {
         let message = Waiting {
             database,
             lsn,
             frame: Arc::clone(&frame),
         };
-        if attached.outbox.add(message) {
-            attached.wake.notify_one();
+        if downstream.outbox.add(message) {
+            downstream.wake.notify_one();
         } else if let Some(omitted) = shared.refusals.admit() {
-            let instance = attached.receiver.instance_id.as_str();
+            let instance = downstream.receiver.instance_id.as_str();
             tracing::warn!(
                 instance,
                 omitted,

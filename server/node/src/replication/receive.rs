@@ -4,13 +4,13 @@
 //! socket ─ reader ─▶ queue (bounded in bytes) ─▶ applier thread ─▶ acks ─▶ writer ─ socket
 //! ```
 
-use super::apply::{ApplyError, Puller};
-use super::authenticate::{NotMet, Source, introduce};
+use super::apply::{Applier, ApplyError};
+use super::authenticate::{HandshakeError, SourceInfo, introduce};
 use super::conflicts;
 use super::handshake::{Adoption, Agreed, hello};
 use super::queue::Received;
 use super::shared::{Settings, Shared};
-use super::upstream::Dial;
+use super::upstream::Upstream;
 use super::wire::{WireError, read_frame, write_bytes, write_message};
 use crate::base::machine::{now, uptime_ms};
 use crate::base::memory;
@@ -40,7 +40,7 @@ const QUEUE_FRAMES: usize = 256;
 
 /// End of a connection.
 #[derive(Debug)]
-pub(crate) struct Ended {
+pub(crate) struct LinkEnd {
     pub(crate) state: LinkState,
     pub(crate) reason: String,
     /// Whether the handshake has succeeded.
@@ -64,29 +64,29 @@ pub(crate) enum Failure {
     #[error(transparent)]
     Apply(#[from] ApplyError),
     #[error(transparent)]
-    Ended(#[from] receiver::Ended),
+    LinkEnd(#[from] receiver::Ended),
     #[error("waiting for another source to complete an interrupted full resync")]
     Resyncing,
     #[error("failed to store the result of the handshake: {0}")]
     Persist(std::io::Error),
 }
 
-impl From<NotMet> for Failure {
-    fn from(error: NotMet) -> Self {
+impl From<HandshakeError> for Failure {
+    fn from(error: HandshakeError) -> Self {
         match error {
-            NotMet::Wire(error) => Self::Wire(error),
-            NotMet::Refused(refusal) => Self::Refused(refusal),
+            HandshakeError::Wire(error) => Self::Wire(error),
+            HandshakeError::Refused(refusal) => Self::Refused(refusal),
         }
     }
 }
 
 /// Runs a connection until it ends.
-pub(crate) async fn run(shared: &Arc<Shared>, dial: &Arc<Dial>) -> Ended {
-    let mut contact = Contact::default();
-    let ended = session(shared, dial, &mut contact).await;
-    let Contact { worked, is_trusted } = contact;
+pub(crate) async fn run(shared: &Arc<Shared>, upstream: &Arc<Upstream>) -> LinkEnd {
+    let mut contact = HandshakeState::default();
+    let ended = session(shared, upstream, &mut contact).await;
+    let HandshakeState { worked, is_trusted } = contact;
     match ended {
-        Ok(()) => Ended {
+        Ok(()) => LinkEnd {
             state: LinkState::Streaming,
             reason: String::new(),
             worked,
@@ -113,7 +113,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, dial: &Arc<Dial>) -> Ended {
             {
                 shared.stop_cloned(&refused.to_string());
             }
-            Ended {
+            LinkEnd {
                 state,
                 reason: failure.to_string(),
                 worked,
@@ -125,27 +125,27 @@ pub(crate) async fn run(shared: &Arc<Shared>, dial: &Arc<Dial>) -> Ended {
 
 /// Progress of a connection.
 #[derive(Debug, Default)]
-struct Contact {
+struct HandshakeState {
     /// Whether the handshake has succeeded.
     worked: bool,
-    /// See [`Source::is_trusted`].
+    /// See [`SourceInfo::is_trusted`].
     is_trusted: bool,
 }
 
 async fn session(
     shared: &Arc<Shared>,
-    dial: &Arc<Dial>,
-    contact: &mut Contact,
+    upstream: &Arc<Upstream>,
+    contact: &mut HandshakeState,
 ) -> Result<(), Failure> {
     let mut settings = shared.settings();
-    if let Some(password) = shared.instance.peer_password(&dial.wanted.target) {
+    if let Some(password) = shared.instance.peer_password(&upstream.wanted.target) {
         settings.secrets.given.insert(0, password);
     }
-    let mut socket = connect(shared, dial).await?;
+    let mut socket = connect(shared, upstream).await?;
     let source = introduce(&settings, &mut socket).await?;
     if source.format <= FORMAT_FORMER {
         // The source has refused the greeting and closed the connection.
-        socket = connect(shared, dial).await?;
+        socket = connect(shared, upstream).await?;
     }
     contact.is_trusted = source.is_trusted;
     // Continues a full resync that was interrupted by a crash, with one source only, because the
@@ -156,21 +156,28 @@ async fn session(
         None
     };
     let unfinished_mode = unfinished.is_some().then_some(FullMode::Overwrite);
-    let requested = dial.requested_resync.lock().or(unfinished_mode);
-    let agreed = shake_hands(shared, &settings, dial, (source, requested), &mut socket).await?;
+    let requested = upstream.requested_resync.lock().or(unfinished_mode);
+    let agreed = exchange_hello(
+        shared,
+        &settings,
+        upstream,
+        (source, requested),
+        &mut socket,
+    )
+    .await?;
     contact.worked = true;
-    dial.heard();
-    dial.met(&agreed.welcome);
-    if dial.wanted.kind == LinkKind::Peer {
-        conflicts::end_others(shared, &agreed.welcome, &dial.wanted.target.to_string());
+    upstream.record_message();
+    upstream.met(&agreed.welcome);
+    if upstream.wanted.kind == LinkKind::Peer {
+        conflicts::end_others(shared, &agreed.welcome, &upstream.wanted.target.to_string());
     }
-    pull(shared, dial, &settings, agreed, socket).await
+    pull(shared, upstream, &settings, agreed, socket).await
 }
 
 /// Receives and applies the source's messages after the handshake, until the connection ends.
 pub(crate) async fn pull(
     shared: &Arc<Shared>,
-    dial: &Arc<Dial>,
+    upstream: &Arc<Upstream>,
     settings: &Settings,
     agreed: Agreed,
     socket: impl AsyncRead + AsyncWrite,
@@ -178,17 +185,17 @@ pub(crate) async fn pull(
     let refused = receiver::reason_to_redial(&agreed.hello, &agreed.welcome);
     let (outgoing, to_send) = mpsc::unbounded_channel();
     let (incoming, queue) = mpsc::channel(QUEUE_FRAMES);
-    let begun = tokio::task::block_in_place(|| begin(shared, dial, settings, agreed));
-    let (puller, session) = begun.map_err(ApplyError::from)?;
+    let begun = tokio::task::block_in_place(|| begin(shared, upstream, settings, agreed));
+    let (applier, session) = begun.map_err(ApplyError::from)?;
     let acks = Arc::clone(session.acks());
     let answers = outgoing.clone();
-    let applying = move || puller.run(session, queue, &answers);
+    let applying = move || applier.run(session, queue, &answers);
     let mut applying = shared.runtime.spawn_blocking(applying);
     let (mut reading, mut writing) = tokio::io::split(socket);
     let ended = tokio::select! {
-        ended = read(shared, dial, settings, &mut reading, incoming, &outgoing) => ended,
+        ended = read(shared, upstream, settings, &mut reading, incoming, &outgoing) => ended,
         ended = write(settings, &mut writing, to_send) => ended,
-        ended = keep_time(shared, &acks, &outgoing) => ended,
+        ended = run_timers(shared, &acks, &outgoing) => ended,
         ended = retry_refused(refused) => ended,
         applied = &mut applying => {
             let message = Message::Bye { reason: "done".to_owned() };
@@ -205,30 +212,32 @@ pub(crate) async fn pull(
 /// Starts the session after the handshake.
 fn begin(
     shared: &Arc<Shared>,
-    dial: &Arc<Dial>,
+    upstream: &Arc<Upstream>,
     settings: &Settings,
     agreed: Agreed,
-) -> Result<(Puller, ReceiverSession), ReceiveError> {
+) -> Result<(Applier, ReceiverSession), ReceiveError> {
     let Agreed {
         hello,
         welcome,
         adoption,
     } = agreed;
-    let puller = Puller {
+    let applier = Applier {
         shared: Arc::clone(shared),
-        dial: Arc::clone(dial),
+        upstream: Arc::clone(upstream),
         adoption,
         sync_always: settings.sync_always,
         has_resynced: false.into(),
     };
-    let mut session = ReceiverSession::begin(&puller, &shared.endpoint, (&hello, &welcome), now())?;
-    puller.note(session.take_progress());
+    let mut session =
+        ReceiverSession::begin(&applier, &shared.endpoint, (&hello, &welcome), now())?;
+    applier.note(session.take_progress());
     let answers = welcome.databases.iter();
     let partial = answers.filter(|answer| answer.verdict == Verdict::Partial);
-    dial.counts
+    upstream
+        .counts
         .partial_resyncs
         .fetch_add(partial.count() as u64, Ordering::Relaxed);
-    Ok((puller, session))
+    Ok((applier, session))
 }
 
 /// Time after which a link is replaced if the source has refused some of its databases, or put off a repair.
@@ -242,8 +251,8 @@ async fn retry_refused(refused: Option<Refusal>) -> Result<(), Failure> {
     Err(refusal.into())
 }
 
-async fn connect(shared: &Shared, dial: &Dial) -> Result<Socket, Failure> {
-    let target = &dial.wanted.target;
+async fn connect(shared: &Shared, upstream: &Upstream) -> Result<Socket, Failure> {
+    let target = &upstream.wanted.target;
     let port = u32::from(target.port) + u32::from(LINK_PORT_OFFSET);
     let failed = |reason: String, is_gone| Failure::Connect {
         target: format!("{target} at its link port {port} (client port + {LINK_PORT_OFFSET})"),
@@ -264,16 +273,16 @@ async fn connect(shared: &Shared, dial: &Dial) -> Result<Socket, Failure> {
     })
 }
 
-async fn shake_hands(
+async fn exchange_hello(
     shared: &Arc<Shared>,
     settings: &Settings,
-    dial: &Dial,
-    (source, requested): (Source, Option<FullMode>),
+    upstream: &Upstream,
+    (source, requested): (SourceInfo, Option<FullMode>),
     socket: &mut Socket,
 ) -> Result<Agreed, Failure> {
     shared.check_not_cut()?;
-    let by_hand = dial.by_hand.load(Ordering::Relaxed);
-    let kind = dial.wanted.kind;
+    let by_hand = upstream.by_hand.load(Ordering::Relaxed);
+    let kind = upstream.wanted.kind;
     let hello = hello(shared, settings, source.format, kind, by_hand, requested);
     write_message(
         socket,
@@ -302,13 +311,13 @@ async fn shake_hands(
         let reservations = &shared.endpoint.reservations;
         reservations.check_removed(welcome.server_id, held.clone())?;
     }
-    let decision = check_welcome(&hello, &welcome, dial.wanted.expected)?;
+    let decision = check_welcome(&hello, &welcome, upstream.wanted.expected)?;
     check_lives(&shared.instance.store, shared.own(), held).inspect_err(|refusal| {
         if source.is_trusted {
             shared.stop_cloned(&refusal.reason);
         }
     })?;
-    let adoption = Adoption::new(&dial.wanted, &welcome, decision);
+    let adoption = Adoption::new(&upstream.wanted, &welcome, decision);
     if !adoption.waits() {
         adoption
             .remember(&shared.instance)
@@ -323,7 +332,7 @@ async fn shake_hands(
 
 async fn read(
     shared: &Shared,
-    dial: &Dial,
+    upstream: &Upstream,
     settings: &Settings,
     socket: &mut (impl AsyncRead + Unpin),
     queue: mpsc::Sender<Received>,
@@ -337,7 +346,7 @@ async fn read(
         let mut payload = Vec::new();
         read_frame(socket, &mut payload, FRAME_BYTES_MAX, settings.timeout).await?;
         shared.check_not_cut()?;
-        dial.heard();
+        upstream.record_message();
         match Lane::of(&payload) {
             Lane::Control => {
                 let message = Message::decode(&payload).map_err(WireError::from)?;
@@ -385,7 +394,7 @@ async fn write(
 }
 
 /// Acknowledges durable records, syncs old ones, and sends pings.
-async fn keep_time(
+async fn run_timers(
     shared: &Arc<Shared>,
     acks: &Arc<Acks>,
     outgoing: &mpsc::UnboundedSender<Vec<u8>>,

@@ -17,11 +17,11 @@ const KEPT_BYTES: usize = 4 << 20;
 const CHUNK_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Result of a scan: a chunk, the end, or an error.
-type Found = Result<Option<(Chunk, Vec<u8>)>, StoreError>;
+type ScanResult = Result<Option<(Chunk, Vec<u8>)>, StoreError>;
 
 /// A running scan. Dropping it ends the thread.
 struct Scanning {
-    found: Option<Receiver<Found>>,
+    found: Option<Receiver<ScanResult>>,
     spare: Sender<Vec<u8>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -82,7 +82,7 @@ impl Drop for Scanning {
 fn scan(
     mut source: Source,
     chunk_bytes: usize,
-    give: &SyncSender<Found>,
+    give: &SyncSender<ScanResult>,
     reused: &Receiver<Vec<u8>>,
 ) {
     loop {

@@ -10,12 +10,12 @@ pub(super) type Name = (u64, u64);
 
 /// Last sequence number of each publisher.
 #[derive(Debug)]
-pub(super) struct Heard {
+pub(super) struct SeenMessages {
     own: u64,
     last: BTreeMap<u64, u64>,
 }
 
-impl Heard {
+impl SeenMessages {
     /// Creates an empty table for an instance with this publisher id.
     pub(super) fn new(own: u64) -> Self {
         Self {
@@ -49,16 +49,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_is_new_once_and_publishers_are_not_remembered_without_end() {
-        let mut heard = Heard::new(7);
-        let own = heard.next();
-        assert!(!heard.is_new(own), "it came back");
-        assert!(heard.is_new((1, 1)) && heard.is_new((1, 3)));
-        assert!(!heard.is_new((1, 2)) && !heard.is_new((1, 3)));
+    fn duplicates_are_detected_and_the_publisher_table_is_bounded() {
+        let mut seen_messages = SeenMessages::new(7);
+        let own = seen_messages.next();
+        assert!(!seen_messages.is_new(own), "it came back");
+        assert!(seen_messages.is_new((1, 1)) && seen_messages.is_new((1, 3)));
+        assert!(!seen_messages.is_new((1, 2)) && !seen_messages.is_new((1, 3)));
         for publisher in 10..3 * PUBLISHERS_MAX as u64 {
-            assert!(heard.is_new((publisher, 1)));
+            assert!(seen_messages.is_new((publisher, 1)));
         }
-        assert!(heard.last.len() <= PUBLISHERS_MAX);
-        assert!(!heard.is_new(own), "it came back late");
+        assert!(seen_messages.last.len() <= PUBLISHERS_MAX);
+        assert!(!seen_messages.is_new(own), "it came back late");
     }
 }

@@ -1,6 +1,6 @@
 //! Sends the frames of a source's session to its receiver.
 
-use super::downstream::Attached;
+use super::downstream::Downstream;
 use super::shared::{PING_PERIOD, Settings, Shared};
 use super::wire::{WireError, write_bytes};
 use crate::base::machine::now;
@@ -15,7 +15,7 @@ const KEPT_BYTES: usize = 8 << 20;
 
 /// Reason why a link ends on the source's side.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ShipError {
+pub(crate) enum SendError {
     /// The connection has failed.
     #[error(transparent)]
     Wire(#[from] WireError),
@@ -25,19 +25,19 @@ pub(crate) enum ShipError {
 }
 
 /// Sends until the connection fails or log that the receiver needs was purged.
-pub(crate) async fn ship(
+pub(crate) async fn send_frames(
     shared: &Shared,
     settings: &Settings,
-    attached: &Attached,
+    downstream: &Downstream,
     session: &mut SourceSession,
     socket: &mut (impl AsyncWrite + Unpin),
-) -> Result<(), ShipError> {
+) -> Result<(), SendError> {
     let store = &shared.instance.store;
     let mut out = Vec::new();
     let mut tick = Instant::now() + PING_PERIOD;
     loop {
         out.clear();
-        attached.outbox.take(session, &mut out);
+        downstream.outbox.take(session, &mut out);
         if !out.is_empty() {
             write_bytes(socket, &out, settings.timeout).await?;
         }
@@ -54,7 +54,7 @@ pub(crate) async fn ship(
             let is_ready = move || waiting.is_ready(store);
             tokio::select! {
                 () = shared.instance.logs.written.until(is_ready) => {}
-                () = attached.wake.notified() => {}
+                () = downstream.wake.notified() => {}
                 () = sleep_until(tick) => {}
             }
         }

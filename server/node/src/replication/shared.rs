@@ -1,9 +1,9 @@
 //! State that all links of an instance share.
 
 use super::clones::Runs;
-use super::downstream::Attached;
-use super::seen_messages::Heard;
-use super::upstream::Dial;
+use super::downstream::Downstream;
+use super::seen_messages::SeenMessages;
+use super::upstream::Upstream;
 use super::wire::WireError;
 use super::{reservations, scan};
 use crate::base::log_limiter::LogLimiter;
@@ -28,8 +28,8 @@ pub(crate) struct Shared {
     pub(crate) frontend: Arc<Frontend>,
     pub(crate) endpoint: Arc<Endpoint>,
     pub(crate) runtime: tokio::runtime::Handle,
-    pub(crate) receivers: Mutex<Vec<Arc<Attached>>>,
-    pub(crate) dials: Mutex<Vec<Arc<Dial>>>,
+    pub(crate) receivers: Mutex<Vec<Arc<Downstream>>>,
+    pub(crate) dials: Mutex<Vec<Arc<Upstream>>>,
     /// Run ids of other masters, for detecting clones.
     pub(crate) runs: Mutex<Runs>,
     /// Ensures that only one link continues an interrupted full resync.
@@ -37,7 +37,7 @@ pub(crate) struct Shared {
     /// Instances from which a handover is in progress.
     pub(crate) pulling: Mutex<Vec<Target>>,
     /// Published messages that have arrived.
-    pub(crate) heard: Mutex<Heard>,
+    pub(crate) seen_messages: Mutex<SeenMessages>,
     /// Number of received records that were present already.
     pub(crate) duplicates: AtomicU64,
     /// Uptime in milliseconds at which a simulated partition ends; 0 if there was none.
@@ -87,7 +87,7 @@ impl Shared {
             runs: Mutex::default(),
             unfinished: Slots::new(1),
             pulling: Mutex::default(),
-            heard: Mutex::new(Heard::new(random_u64())),
+            seen_messages: Mutex::new(SeenMessages::new(random_u64())),
             duplicates: AtomicU64::new(0),
             cut_until_ms: AtomicU64::new(0),
             refusals: LogLimiter::new(),
@@ -147,7 +147,7 @@ impl Shared {
     pub(crate) fn stop_cloned(&self, reason: &str) {
         tracing::error!(
             reason,
-            "own life was written elsewhere: this volume was cloned, writing stops; remove one of \
+            "local origin was written elsewhere: this volume was cloned, writing stops; remove one of \
              the two volumes and start with an empty one"
         );
         self.give_up_role();

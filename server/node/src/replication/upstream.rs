@@ -11,7 +11,7 @@ use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
 
 /// Properties of a link. If one changes, the link is replaced.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Wanted {
+pub(crate) struct LinkSpec {
     pub(crate) kind: LinkKind,
     pub(crate) target: Target,
     /// Server id that the source must have.
@@ -24,7 +24,7 @@ pub(crate) struct Wanted {
 
 /// Statistics of all links to a source since the start of the process.
 #[derive(Debug, Default)]
-pub(crate) struct Counts {
+pub(crate) struct LinkCounts {
     pub(crate) full_resyncs: AtomicU64,
     pub(crate) partial_resyncs: AtomicU64,
     /// Number of applied records.
@@ -32,14 +32,14 @@ pub(crate) struct Counts {
 }
 
 /// A link that this instance dials.
-pub(crate) struct Dial {
-    pub(crate) wanted: Wanted,
+pub(crate) struct Upstream {
+    pub(crate) wanted: LinkSpec,
     /// Full resync that was requested.
     pub(crate) requested_resync: Mutex<Option<FullMode>>,
     /// Whether an administrator requested the link.
     pub(crate) by_hand: AtomicBool,
-    shown: Mutex<Shown>,
-    pub(crate) counts: Arc<Counts>,
+    shown: Mutex<ReportedState>,
+    pub(crate) counts: Arc<LinkCounts>,
     /// Uptime in milliseconds at the last message of the source; 0 for none.
     pub(crate) last_received_ms: AtomicU64,
     lag_records: AtomicU64,
@@ -52,22 +52,22 @@ pub(crate) struct Dial {
     turn: AtomicU64,
 }
 
-impl std::fmt::Debug for Dial {
+impl std::fmt::Debug for Upstream {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Dial")
+        f.debug_struct("Upstream")
             .field("wanted", &self.wanted)
             .finish_non_exhaustive()
     }
 }
 
-impl Drop for Dial {
+impl Drop for Upstream {
     fn drop(&mut self) {
         self.stop();
     }
 }
 
 #[derive(Debug)]
-struct Shown {
+struct ReportedState {
     state: LinkState,
     reason: String,
     server_id: u32,
@@ -77,9 +77,9 @@ struct Shown {
     epoch: u64,
 }
 
-impl Dial {
+impl Upstream {
     /// Creates a link. It takes over the statistics of an older link to the same source.
-    pub(crate) fn new(wanted: Wanted, older: Option<&Self>) -> Arc<Self> {
+    pub(crate) fn new(wanted: LinkSpec, older: Option<&Self>) -> Arc<Self> {
         let last = |of: fn(&Self) -> &AtomicU64, first| {
             AtomicU64::new(older.map_or(first, |older| of(older).load(Ordering::Relaxed)))
         };
@@ -87,7 +87,7 @@ impl Dial {
             wanted,
             requested_resync: Mutex::new(None),
             by_hand: AtomicBool::new(false),
-            shown: Mutex::new(Shown {
+            shown: Mutex::new(ReportedState {
                 state: LinkState::Connecting,
                 reason: String::new(),
                 server_id: 0,
@@ -106,7 +106,7 @@ impl Dial {
     }
 
     /// Whether the link has the same source and kind.
-    pub(crate) fn goes_to_source_of(&self, wanted: &Wanted) -> bool {
+    pub(crate) fn has_same_source(&self, wanted: &LinkSpec) -> bool {
         self.wanted.kind == wanted.kind && self.wanted.target == wanted.target
     }
 
@@ -169,7 +169,7 @@ impl Dial {
     }
 
     /// Records a message of the source.
-    pub(crate) fn heard(&self) {
+    pub(crate) fn record_message(&self) {
         self.last_received_ms.store(uptime_ms(), Ordering::Relaxed);
     }
 
@@ -209,11 +209,11 @@ impl Dial {
 
     pub(crate) fn status(&self) -> LinkStatus {
         let shown = self.shown.lock();
-        let heard = self.last_received_ms.load(Ordering::Relaxed);
+        let last_ms = self.last_received_ms.load(Ordering::Relaxed);
         // After a disconnect, the source may have written more records.
         let behind_since = match self.behind_since_ms.load(Ordering::Relaxed) {
             0 if shown.state == LinkState::Streaming => None,
-            0 => Some(heard),
+            0 => Some(last_ms),
             since => Some(since),
         };
         LinkStatus {
@@ -227,7 +227,7 @@ impl Dial {
             instance_id: shown.instance_id.clone(),
             state: shown.state,
             reason: shown.reason.clone(),
-            last_contact_ms: (heard > 0).then(|| uptime_ms().saturating_sub(heard)),
+            last_contact_ms: (last_ms > 0).then(|| uptime_ms().saturating_sub(last_ms)),
             lag_records: self.lag_records.load(Ordering::Relaxed),
             lag_ms: behind_since.map_or(0, |since| uptime_ms().saturating_sub(since)),
             full_resyncs: self.counts.full_resyncs.load(Ordering::Relaxed),

@@ -21,12 +21,12 @@ use tandem_config::Config;
 use tokio::sync::Notify;
 
 #[derive(Debug)]
-pub(crate) struct Monitor {
+pub(crate) struct HttpServer {
     subject: Arc<Subject>,
     thread: JoinHandle<()>,
 }
 
-impl Monitor {
+impl HttpServer {
     /// Starts the server, or returns `None` if no port is configured.
     pub(crate) fn start(config: &Config) -> anyhow::Result<Option<Self>> {
         if config.metrics_port == 0 {

@@ -105,8 +105,8 @@ fn describe(database: &Database, fold: Fold) -> DatabaseStatus {
         })
     };
     let folded = fold(history);
-    let summaries = folded.iter().filter_map(|lives| {
-        let rows: Vec<VvRow> = lives.iter().copied().filter_map(row_of).collect();
+    let summaries = folded.iter().filter_map(|indexes| {
+        let rows: Vec<VvRow> = indexes.iter().copied().filter_map(row_of).collect();
         VvRow::summary(rows.iter())
     });
     let hidden: BTreeSet<&OriginIndex> = folded.iter().flatten().collect();

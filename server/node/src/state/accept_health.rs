@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 /// Start and reason of a failure to accept connections, for health checks.
 #[derive(Debug, Default)]
-pub struct Accepting(Mutex<Option<(Instant, String)>>);
+pub struct AcceptHealth(Mutex<Option<(Instant, String)>>);
 
-impl Accepting {
+impl AcceptHealth {
     /// Returns the failure if it has lasted for at least this time.
     pub fn failure(&self, lasting: Duration) -> Option<String> {
         let failure = self.0.lock();

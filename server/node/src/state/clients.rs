@@ -16,7 +16,7 @@ use tandem_acl::DEFAULT_USER;
 use tandem_proto::command::Named;
 
 /// Number of slots beyond `maxclients` that are reserved for administrators.
-pub const ADMIN_PLACES: usize = 16;
+pub const ADMIN_SLOTS: usize = 16;
 /// Idle time after which an administrator can be disconnected for another one.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -175,7 +175,7 @@ impl Client {
 
 /// The kind of slot that a client occupies, which determines the commands that it may run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place {
+pub enum SlotKind {
     /// All commands.
     Ordinary,
     /// Only administrative commands, because all ordinary slots are taken.
@@ -194,7 +194,7 @@ impl Table {
     /// Frees a reserved slot if all are taken. Clients that never ran an administrative command are disconnected first,
     /// then the one that has been idle longest.
     fn make_room(&mut self) -> bool {
-        if self.administrators.len() < ADMIN_PLACES {
+        if self.administrators.len() < ADMIN_SLOTS {
             return true;
         }
         let silent = self.administrators.iter().min_by_key(|(_, seen)| **seen);
@@ -246,12 +246,12 @@ impl Clients {
         inbox: &Arc<Inbox>,
         slot: usize,
         max: usize,
-    ) -> Option<(u64, Client, Place)> {
+    ) -> Option<(u64, Client, SlotKind)> {
         let mut table = self.table.lock();
-        let place = if table.clients.len() - table.administrators.len() < max {
-            Place::Ordinary
+        let slot_kind = if table.clients.len() - table.administrators.len() < max {
+            SlotKind::Ordinary
         } else if table.make_room() {
-            Place::Administrator
+            SlotKind::Administrator
         } else {
             return None;
         };
@@ -267,11 +267,11 @@ impl Clients {
             tracking: None,
             user: DEFAULT_USER.to_owned(),
         };
-        if place == Place::Administrator {
+        if slot_kind == SlotKind::Administrator {
             table.administrators.insert(id, (false, live.since));
         }
         table.clients.insert(id, client.clone());
-        Some((id, client, place))
+        Some((id, client, slot_kind))
     }
 
     /// Returns an unused client id.

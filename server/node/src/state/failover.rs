@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Phase of a `FAILOVER`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Phase {
+pub enum FailoverPhase {
     /// No failover is in progress.
     #[default]
     None,
@@ -15,7 +15,7 @@ pub enum Phase {
     InProgress,
 }
 
-impl Phase {
+impl FailoverPhase {
     /// Returns the name in `INFO`.
     pub fn name(self) -> &'static str {
         match self {
@@ -29,13 +29,13 @@ impl Phase {
 /// State of the failover of an instance.
 #[derive(Debug, Default)]
 pub struct Failover {
-    phase: Mutex<Phase>,
+    phase: Mutex<FailoverPhase>,
     paused: AtomicBool,
     aborted: AtomicBool,
 }
 
 impl Failover {
-    pub fn phase(&self) -> Phase {
+    pub fn phase(&self) -> FailoverPhase {
         *self.phase.lock()
     }
 
@@ -45,11 +45,11 @@ impl Failover {
         choose: impl FnOnce() -> Result<T, &'static str>,
     ) -> Result<T, &'static str> {
         let mut phase = self.phase.lock();
-        if *phase != Phase::None {
+        if *phase != FailoverPhase::None {
             return Err("ERR FAILOVER already in progress.");
         }
         let chosen = choose()?;
-        *phase = Phase::WaitingForSync;
+        *phase = FailoverPhase::WaitingForSync;
         self.aborted.store(false, Ordering::Release);
         self.paused.store(true, Ordering::Release);
         Ok(chosen)
@@ -57,12 +57,12 @@ impl Failover {
 
     /// Begins the promotion of the replica.
     pub(crate) fn promote(&self) {
-        *self.phase.lock() = Phase::InProgress;
+        *self.phase.lock() = FailoverPhase::InProgress;
     }
 
     /// Ends the failover and the pause.
     pub(crate) fn end(&self) {
-        *self.phase.lock() = Phase::None;
+        *self.phase.lock() = FailoverPhase::None;
         self.paused.store(false, Ordering::Release);
     }
 
@@ -80,8 +80,8 @@ impl Failover {
     /// Aborts the failover unless the promotion has begun.
     pub fn abort(&self) -> Result<(), &'static str> {
         match self.phase() {
-            Phase::None => Err("ERR No failover in progress."),
-            Phase::WaitingForSync | Phase::InProgress => {
+            FailoverPhase::None => Err("ERR No failover in progress."),
+            FailoverPhase::WaitingForSync | FailoverPhase::InProgress => {
                 self.aborted.store(true, Ordering::Release);
                 Ok(())
             }

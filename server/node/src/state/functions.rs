@@ -25,7 +25,7 @@ pub const KEY: &[u8] = b"functions";
 pub struct KnownLibrary {
     pub library: Library,
     /// Whether one of its functions has accessed undeclared keys. If so, calls lock the whole database up front.
-    pub reaches_out: AtomicBool,
+    pub uses_undeclared_keys: AtomicBool,
 }
 
 /// A snapshot of all libraries.
@@ -69,7 +69,7 @@ impl Libraries {
         self.functions.retain(|_, owner| *owner != library.name);
         self.add(Arc::new(KnownLibrary {
             library,
-            reaches_out: AtomicBool::new(false),
+            uses_undeclared_keys: AtomicBool::new(false),
         }));
     }
 
@@ -94,7 +94,7 @@ impl Libraries {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct LibraryCache {
     /// Set when the hash changes; `None` before it is first read.
     is_changed: Option<Arc<AtomicBool>>,
     libraries: Arc<Libraries>,
@@ -102,7 +102,7 @@ struct State {
 
 /// The libraries of a server.
 #[derive(Debug, Default)]
-pub struct Functions(RwLock<State>);
+pub struct Functions(RwLock<LibraryCache>);
 
 impl Functions {
     /// Returns the cached libraries, which may be outdated.
@@ -165,7 +165,7 @@ impl Functions {
             }
         }
         let libraries = Arc::new(libraries);
-        *self.0.write() = State {
+        *self.0.write() = LibraryCache {
             is_changed: Some(is_changed),
             libraries: Arc::clone(&libraries),
         };

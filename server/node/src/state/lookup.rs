@@ -9,17 +9,17 @@ use tandem_store::hash::hash_key;
 
 /// Result of a lookup.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Ahead {
+pub struct Lookup {
     /// Row in the command table; `None` if the command does not exist.
     pub spec: Option<&'static CommandSpec>,
     /// Hash of the key, if there is exactly one. For a script, the hash of its first key or argument.
     pub hash: Option<u64>,
 }
 
-impl Ahead {
+impl Lookup {
     /// Looks up a command, which has at least a name.
     #[inline]
-    pub fn look(args: ArgsView<'_>, names: &CommandNames) -> Self {
+    pub fn new(args: ArgsView<'_>, names: &CommandNames) -> Self {
         let spec = names.lookup(args.get(0));
         let only = spec.and_then(|spec| {
             let of_script = || (spec.group == Group::Scripting && args.len() > 3).then_some(3);

@@ -44,14 +44,14 @@ impl Pause {
     #[inline]
     pub fn present(&self) -> Option<(Paused, Duration)> {
         if self.is_active.load(Ordering::Acquire) {
-            self.look()
+            self.read_slow()
         } else {
             None
         }
     }
 
     #[cold]
-    fn look(&self) -> Option<(Paused, Duration)> {
+    fn read_slow(&self) -> Option<(Paused, Duration)> {
         let mut present = self.present.lock();
         let left = present.map(|(paused, end)| (paused, end.duration_since(Instant::now())));
         let left = left.filter(|(_, left)| !left.is_zero());

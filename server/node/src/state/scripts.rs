@@ -25,7 +25,7 @@ const EVALUATED_MAX: usize = 500;
 pub struct KnownScript {
     pub script: Script,
     /// Whether the script has accessed undeclared keys. If so, it locks the whole database up front.
-    pub reaches_out: AtomicBool,
+    pub uses_undeclared_keys: AtomicBool,
     /// Whether `SCRIPT LOAD` added the script, which keeps it until `SCRIPT FLUSH`.
     is_loaded: AtomicBool,
     /// Logical time of the last run, for eviction.
@@ -47,7 +47,7 @@ pub struct BusyScript {
 }
 
 /// A job for the script thread.
-type Job = Box<dyn FnOnce(&mut Turn) + Send>;
+type ScriptJob = Box<dyn FnOnce(&mut Turn) + Send>;
 
 /// The scripts of a server.
 #[derive(Default)]
@@ -59,7 +59,7 @@ pub struct Scripts {
     is_busy: AtomicBool,
     /// The busy threshold in milliseconds; 0 for none.
     threshold_ms: AtomicU64,
-    jobs: OnceLock<Sender<Job>>,
+    jobs: OnceLock<Sender<ScriptJob>>,
 }
 
 impl std::fmt::Debug for Scripts {
@@ -102,7 +102,7 @@ impl Scripts {
             oldest.and_then(|(_, digest)| known.remove(&digest));
         }
         let added = Arc::new(KnownScript {
-            reaches_out: AtomicBool::new(false),
+            uses_undeclared_keys: AtomicBool::new(false),
             is_loaded: AtomicBool::new(is_loaded),
             used: AtomicU64::new(self.runs.fetch_add(1, Ordering::Relaxed)),
             script,
@@ -159,15 +159,15 @@ impl Scripts {
     }
 
     /// Queues a job for the script thread, which ends with the server.
-    pub fn run_apart(
+    pub fn run_in_background(
         &self,
         register: impl FnOnce() -> Arc<CommandCounts>,
-        job: Job,
+        job: ScriptJob,
     ) -> std::io::Result<()> {
         let jobs = if let Some(jobs) = self.jobs.get() {
             jobs
         } else {
-            let (sender, receiver) = channel::<Job>();
+            let (sender, receiver) = channel::<ScriptJob>();
             let counts = register();
             let run = move || {
                 let mut turn = Turn::new(counts);

@@ -1,6 +1,6 @@
 //! State that all client sessions share.
 
-use super::accept_health::Accepting;
+use super::accept_health::AcceptHealth;
 use super::clients::Clients;
 use super::failover::Failover;
 use super::functions::Functions;
@@ -18,11 +18,11 @@ use crate::duplication::{self, Gateway};
 use crate::instance::identity::{Peer, StoredRole};
 use crate::instance::{Instance, RoleError};
 use crate::notify::Frontend;
-use crate::notify::monitor::Observers;
+use crate::notify::monitor::Monitors;
 use crate::notify::tracking::Tracker;
 use crate::replication::{Links, heartbeats};
 use crate::stats::Stats;
-use crate::stats::latency::{Event, Latency};
+use crate::stats::latency::{Latency, LatencyEvent};
 use crate::stats::slowlog::Slowlog;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -50,14 +50,14 @@ pub struct Server {
     /// Connected clients.
     pub clients: Clients,
     /// Whether clients can connect.
-    pub accepting: Arc<Accepting>,
+    pub accepting: Arc<AcceptHealth>,
     pub stats: Stats,
     /// The maintenance thread.
     pub upkeep: Upkeep,
     pub slowlog: Slowlog,
     pub latency: Latency,
     /// Clients that have sent `MONITOR`.
-    pub observers: Observers,
+    pub monitors: Monitors,
     /// Scripts that clients have sent.
     pub scripts: Scripts,
     /// Libraries of functions.
@@ -100,7 +100,7 @@ impl Server {
             upkeep: Upkeep::default(),
             slowlog: Slowlog::default(),
             latency: Latency::default(),
-            observers: Observers::default(),
+            monitors: Monitors::default(),
             scripts: Scripts::default(),
             functions: Functions::default(),
             tracker: Arc::default(),
@@ -162,8 +162,8 @@ impl Server {
     /// Records the duration of a sync.
     pub(crate) fn synced(&self, took: Duration) {
         let event = match self.durability() {
-            Durability::Durable => Event::FsyncAlways,
-            Durability::Written => Event::Fsync,
+            Durability::Durable => LatencyEvent::FsyncAlways,
+            Durability::Written => LatencyEvent::Fsync,
         };
         self.latency.note(event, took);
         self.instance.logs.announce_durable();
@@ -187,7 +187,7 @@ impl Server {
     }
 
     /// Whether too many messages wait for a worker, so that publishing clients have to wait.
-    pub fn is_behind_with_messages(&self) -> bool {
+    pub fn has_publication_backlog(&self) -> bool {
         let mut inboxes = self.inboxes.iter();
         inboxes.any(|inbox| inbox.publication_bytes() > PUBLICATION_BYTES_MAX)
     }
@@ -232,16 +232,16 @@ impl Server {
         {
             return Ok(());
         }
-        self.judge_writes(self.instance.import.is_active())
+        self.check_writes(self.instance.import.is_active())
     }
 
     /// Checks whether changes of users are accepted. Unlike writes, they are allowed during an import.
     pub fn accepts_user_changes(&self) -> Result<(), String> {
-        self.judge_writes(false)
+        self.check_writes(false)
     }
 
     #[cold]
-    fn judge_writes(&self, is_imported: bool) -> Result<(), String> {
+    fn check_writes(&self, is_imported: bool) -> Result<(), String> {
         if self.instance.is_writable() {
             if self.tuning.is_hub.load(Ordering::Relaxed) {
                 let refusal =
@@ -296,7 +296,7 @@ impl Server {
     }
 
     /// Updates the state that depends on links: timely replicas and stale data.
-    pub fn judge_links(&self) {
+    pub fn refresh_link_health(&self) {
         let (needed, lag, serves_stale) = {
             let config = self.instance.config.read();
             (
@@ -331,7 +331,7 @@ impl Server {
     /// Applies changed settings.
     pub fn reconfigured(&self, effect: &tandem_config::Effect) {
         self.retune();
-        self.judge_links();
+        self.refresh_link_health();
         let (group, pair) = (effect.has("server-id"), effect.has("double-master-"));
         if group || pair {
             self.rejoin(group, pair);
@@ -480,7 +480,7 @@ impl Server {
     }
 
     /// Runs a command in the background and sends its reply.
-    pub fn run_elsewhere(
+    pub fn spawn_job(
         &self,
         job: Pin<Box<dyn Future<Output = Vec<u8>> + Send>>,
         ticket: Ticket,

@@ -1,6 +1,6 @@
 //! Session of a client: identity, selected database, transaction and subscriptions.
 
-use super::clients::{Address, Live, Place};
+use super::clients::{Address, Live, SlotKind};
 use super::rate_limits::Penalty;
 use super::server::Server;
 use crate::auth::account::Account;
@@ -100,7 +100,7 @@ pub struct Session {
     /// Index of the connection in the worker's table.
     pub slot: usize,
     /// The kind of slot, which determines the commands that the client may run.
-    pub place: Place,
+    pub slot_kind: SlotKind,
     pub peer: SocketAddr,
     /// Name set by `CLIENT SETNAME`.
     pub name: Vec<u8>,
@@ -157,7 +157,7 @@ impl Session {
         let entered = server
             .clients
             .enter(address, inbox, slot, server.clients_max());
-        let Some((id, client, place)) = entered else {
+        let Some((id, client, slot_kind)) = entered else {
             server.stats.rejected.fetch_add(1, Relaxed);
             return None;
         };
@@ -168,7 +168,7 @@ impl Session {
             id,
             inbox: Arc::clone(inbox),
             slot,
-            place,
+            slot_kind,
             peer: address.peer,
             name: Vec::new(),
             database: 0,
@@ -321,7 +321,7 @@ impl Session {
 
     /// Records that the client has sent a write.
     #[inline]
-    pub fn writes_now(&mut self, server: &Server) {
+    pub fn mark_writer(&mut self, server: &Server) {
         if !self.has_written {
             self.has_written = true;
             server.clients.wrote(self.id);
@@ -331,7 +331,7 @@ impl Session {
     /// Returns a copy of the session for a command that runs on another thread. Subscriptions, watches and the queued
     /// transaction are not copied.
     #[must_use]
-    pub fn for_elsewhere(&self) -> Self {
+    pub fn clone_for_background(&self) -> Self {
         Self {
             inbox: Arc::clone(&self.inbox),
             name: self.name.clone(),
@@ -359,8 +359,8 @@ impl Session {
     fn stop_listening(&mut self, server: &Server) {
         self.set_tracking(server, None);
         let ticket = self.ticket();
-        if server.observers.are_any() {
-            server.observers.remove(ticket);
+        if server.monitors.is_active() {
+            server.monitors.remove(ticket);
         }
         let Some(mut subscriptions) = self.subscriptions.take() else {
             return;

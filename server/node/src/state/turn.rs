@@ -1,7 +1,7 @@
 //! State of one iteration of an I/O thread's event loop, which commands use.
 
 use super::interpreter::Interpreter;
-use super::lookup::Ahead;
+use super::lookup::Lookup;
 use crate::notify::unblock::Answer;
 use crate::stats::commands::CommandCounts;
 use smallvec::SmallVec;
@@ -38,8 +38,8 @@ pub struct Turn {
     pub now: Stamp,
     /// Unix milliseconds of the wall clock, read at the same time.
     pub wall_ms: u64,
-    /// Tag of the current origin; see [`Instance::life`](crate::instance::Instance::life).
-    pub life: u32,
+    /// Tag of the current origin; see [`Instance::writer_tag`](crate::instance::Instance::writer_tag).
+    pub writer_tag: u32,
     /// Buffer for the effects of a command.
     pub effects: EffectWriter,
     /// Reads that found a key, since the statistics were last updated.
@@ -69,7 +69,7 @@ pub struct Turn {
     /// Largest size of an incomplete request or a queued transaction.
     pub request_bytes_max: usize,
     /// Result of the lookup of the current command.
-    pub ahead: Ahead,
+    pub lookup: Lookup,
     /// Set by commands that are known to be quick.
     pub is_quick: bool,
     /// Random generator for commands such as `RANDOMKEY`. Not for secrets.
@@ -89,7 +89,7 @@ impl Turn {
             answers: Vec::new(),
             now: 0,
             wall_ms: 0,
-            life: 0,
+            writer_tag: 0,
             effects: EffectWriter::default(),
             hits: 0,
             misses: 0,
@@ -101,7 +101,7 @@ impl Turn {
             output: OutputLimits::NONE,
             pubsub_output: OutputLimits::NONE,
             request_bytes_max: usize::MAX,
-            ahead: Ahead::default(),
+            lookup: Lookup::default(),
             is_quick: false,
             random: fastrand::Rng::with_seed(crate::base::random::random_u64()),
             interpreter: None,

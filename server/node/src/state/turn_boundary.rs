@@ -8,7 +8,7 @@ use std::time::Instant;
 pub(crate) fn begin_turn(server: &Server, turn: &mut Turn) {
     let present = server.instance.clock.present();
     (turn.now, turn.wall_ms) = (present.now, present.wall_ms);
-    turn.life = server.instance.life();
+    turn.writer_tag = server.instance.writer_tag();
     turn.clock = Instant::now();
     turn.slow = server.slow_limit();
     server.stats.commands.renew(&mut turn.counts);

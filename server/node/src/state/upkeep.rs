@@ -1,6 +1,6 @@
 //! Controls the maintenance thread, and holds its measurements.
 
-use crate::replication::heartbeats::Counts;
+use crate::replication::heartbeats::HeartbeatCounts;
 use parking_lot::{Condvar, Mutex};
 use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::time::Duration;
@@ -15,7 +15,7 @@ pub struct Upkeep {
     /// How far the instance's clock is ahead of the wall clock, in milliseconds.
     pub clock_ahead_ms: AtomicI64,
     /// Statistics of heartbeats.
-    pub counts: Counts,
+    pub counts: HeartbeatCounts,
 }
 
 impl Upkeep {

@@ -13,7 +13,7 @@ const SAMPLES_MAX: usize = 160;
 
 /// Kinds of events, with the names of Redis.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Event {
+pub enum LatencyEvent {
     /// A command whose duration depends on its data.
     Command,
     /// A command with constant or logarithmic complexity.
@@ -26,7 +26,7 @@ pub enum Event {
     FsyncAlways,
 }
 
-impl Event {
+impl LatencyEvent {
     const ALL: [Self; 5] = [
         Self::Command,
         Self::FastCommand,
@@ -87,7 +87,7 @@ impl Series {
 pub struct Latency {
     /// 0 if disabled.
     threshold_ms: AtomicU64,
-    events: Mutex<BTreeMap<Event, Series>>,
+    events: Mutex<BTreeMap<LatencyEvent, Series>>,
 }
 
 impl Latency {
@@ -102,7 +102,7 @@ impl Latency {
 
     /// Records an event if it exceeds the threshold.
     #[inline]
-    pub fn note(&self, event: Event, took: Duration) {
+    pub fn note(&self, event: LatencyEvent, took: Duration) {
         let threshold_ms = self.threshold_ms();
         let took_ms = took.as_millis() as u64;
         if threshold_ms > 0 && took_ms >= threshold_ms {
@@ -113,14 +113,14 @@ impl Latency {
     }
 
     /// Returns all recorded events.
-    pub fn events(&self) -> BTreeMap<Event, Series> {
+    pub fn events(&self) -> BTreeMap<LatencyEvent, Series> {
         self.events.lock().clone()
     }
 
     /// Returns the history of an event, which may be empty.
     pub fn event(&self, name: &[u8]) -> Series {
         let events = self.events.lock();
-        let series = Event::find(name).and_then(|event| events.get(&event));
+        let series = LatencyEvent::find(name).and_then(|event| events.get(&event));
         series.cloned().unwrap_or_default()
     }
 
@@ -129,7 +129,7 @@ impl Latency {
         let mut events = self.events.lock();
         let before = events.len();
         events.retain(|event, _| {
-            let is_named = |name: &&[u8]| Event::find(name) == Some(*event);
+            let is_named = |name: &&[u8]| LatencyEvent::find(name) == Some(*event);
             !names.is_empty() && !names.iter().any(is_named)
         });
         before - events.len()
@@ -141,15 +141,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_takes_long_is_kept_and_one_sample_a_second() {
+    fn only_slow_events_are_kept_with_one_sample_per_second() {
         let latency = Latency::default();
-        latency.note(Event::Command, Duration::from_secs(9));
+        latency.note(LatencyEvent::Command, Duration::from_secs(9));
         assert!(latency.events().is_empty(), "the monitor is off");
         latency.set_threshold(100);
-        latency.note(Event::Command, Duration::from_millis(99));
+        latency.note(LatencyEvent::Command, Duration::from_millis(99));
         assert!(latency.events().is_empty(), "it was quick");
-        latency.note(Event::Command, Duration::from_millis(100));
-        latency.note(Event::ExpireCycle, Duration::from_millis(300));
+        latency.note(LatencyEvent::Command, Duration::from_millis(100));
+        latency.note(LatencyEvent::ExpireCycle, Duration::from_millis(300));
         assert_eq!(latency.event(b"COMMAND").longest_ms, 100);
         assert_eq!(latency.event(b"nonsense"), Series::default());
         assert_eq!(latency.reset(&[b"nonsense", b"command"]), 1);

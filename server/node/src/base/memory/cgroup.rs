@@ -16,7 +16,7 @@ const FILES_V2: &[&str] = &["memory.max", "memory.high"];
 
 /// A limit and the file that contains it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Limit {
+pub(crate) struct CgroupLimit {
     pub(crate) bytes: u64,
     pub(crate) file: PathBuf,
 }
@@ -31,7 +31,7 @@ struct Group {
 
 /// Returns the smallest limit. `read` returns the contents of a file, or `None` if it does not
 /// exist.
-pub(crate) fn limit(read: &dyn Fn(&Path) -> Option<String>) -> Option<Limit> {
+pub(crate) fn limit(read: &dyn Fn(&Path) -> Option<String>) -> Option<CgroupLimit> {
     let own = read(Path::new("/proc/self/cgroup"))?;
     let mounts = read(Path::new("/proc/self/mountinfo"))?;
     let groups = mounts.lines().filter_map(|mount| group(mount, &own));
@@ -43,7 +43,7 @@ pub(crate) fn limit(read: &dyn Fn(&Path) -> Option<String>) -> Option<Limit> {
         files
             .filter_map(|file| {
                 let bytes = read(&file)?.trim().parse().ok()?;
-                Some(Limit { bytes, file })
+                Some(CgroupLimit { bytes, file })
             })
             .collect::<Vec<_>>()
     });
@@ -53,9 +53,9 @@ pub(crate) fn limit(read: &dyn Fn(&Path) -> Option<String>) -> Option<Limit> {
 /// Returns the group of this process in the hierarchy that a line of mountinfo describes, if the
 /// memory controller belongs to it.
 fn group(mount: &str, own: &str) -> Option<Group> {
-    let (place, kind) = mount.split_once(" - ")?;
-    let mut place = place.split(' ').skip(3);
-    let (root, top) = (place.next()?, PathBuf::from(place.next()?));
+    let (fields, kind) = mount.split_once(" - ")?;
+    let mut fields = fields.split(' ').skip(3);
+    let (root, top) = (fields.next()?, PathBuf::from(fields.next()?));
     let mut kind = kind.split(' ');
     let (files, path) = match kind.next()? {
         "cgroup2" => (FILES_V2, path_of(own, "")?),
@@ -100,7 +100,7 @@ mod tests {
             let file = files.iter().find(|(name, _)| Path::new(name) == path)?;
             Some(file.1.to_owned())
         };
-        let expected = expected.map(|(bytes, file)| Limit {
+        let expected = expected.map(|(bytes, file)| CgroupLimit {
             bytes,
             file: file.into(),
         });
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn of_both_versions_side_by_side_the_smaller_limit_counts() {
+    fn with_both_versions_the_smaller_limit_applies() {
         let mounts = MEMORY_V1.replace("ROOT", "/") + V2;
         found(
             &[

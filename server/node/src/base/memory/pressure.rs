@@ -9,7 +9,7 @@ use std::time::Duration;
 /// Largest excess as a fraction of the budget. Writers are almost stopped there.
 const EXCESS_PART: u64 = 4;
 /// Fraction of the budget that, once written, triggers an immediate memory check.
-const LOOK_PART: u64 = 16;
+const CHECK_PART: u64 = 16;
 /// Fraction of the budget that, once written, makes writers wait for the check. On a busy machine they could otherwise
 /// write a whole budget before the checking thread runs.
 const WAIT_PART: u64 = 8;
@@ -43,13 +43,13 @@ pub(crate) struct Pressure {
     /// Number of written bytes at which writers wait for the next check.
     wait_after: AtomicU64,
     looked: Condvar,
-    state: Mutex<State>,
+    state: Mutex<CheckState>,
     signal: Condvar,
     lines: LogLimiter,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct CheckState {
     is_stopped: bool,
     is_due: bool,
 }
@@ -108,7 +108,7 @@ impl Pressure {
             self.signal.notify_one();
         }
         if self.is_unchecked() {
-            let waits = |state: &mut State| !state.is_stopped && self.is_unchecked();
+            let waits = |state: &mut CheckState| !state.is_stopped && self.is_unchecked();
             let mut state = self.state.lock();
             self.looked.wait_while_for(&mut state, waits, PAUSE_MAX.0);
         }
@@ -147,10 +147,10 @@ impl Pressure {
     }
 
     /// Starts a check, with the size of the objects before any eviction.
-    pub(crate) fn begin_look(&self, held: u64, budget: u64) {
+    pub(crate) fn begin_check(&self, held: u64, budget: u64) {
         self.peak.fetch_max(held, Ordering::Relaxed);
         self.written.store(0, Ordering::Relaxed);
-        let look_after = (budget / LOOK_PART).max(1);
+        let look_after = (budget / CHECK_PART).max(1);
         self.look_after.store(look_after, Ordering::Relaxed);
         let wait_after = (budget / WAIT_PART).max(1);
         self.wait_after.store(wait_after, Ordering::Relaxed);
@@ -186,7 +186,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[test]
-    fn writers_slow_down_the_more_the_further_memory_exceeds_its_budget() {
+    fn the_write_rate_falls_as_the_excess_grows() {
         let budget = 400 * MIB;
         let pressure = Pressure::default();
         let rates = [300, 400, 401, 425, 450, 475, 499, 600].map(|held| {
@@ -212,13 +212,13 @@ mod tests {
     #[test]
     fn writers_wait_when_they_are_far_ahead_of_the_check() {
         let (pressure, budget) = (Pressure::default(), 1 << 20);
-        pressure.begin_look(0, budget);
+        pressure.begin_check(0, budget);
         pressure.wrote(budget / WAIT_PART - 1);
         assert!(!pressure.is_unchecked());
         let begun = std::time::Instant::now();
         pressure.wrote(1);
         assert!(begun.elapsed() >= PAUSE_MAX.0, "no check has run");
-        pressure.begin_look(0, budget);
+        pressure.begin_check(0, budget);
         assert!(!pressure.is_unchecked());
     }
 }

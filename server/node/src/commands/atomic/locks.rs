@@ -1,6 +1,6 @@
 //! The locks for commands that run atomically.
 
-use super::mode::{Manner, manner, names_by_content};
+use super::mode::{Mode, has_dynamic_keys, mode_of};
 use super::step::Step;
 use crate::state::server::Server;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,7 +46,7 @@ impl<'k> Needs<'k> {
                 let need = self.0.entry(number).or_default();
                 (need.whole, need.flushed) = (true, true);
             }
-            id if manner(id) == Some(Manner::AllKeys) => self.add_database(number),
+            id if mode_of(id) == Some(Mode::AllKeys) => self.add_database(number),
             CommandId::Copy | CommandId::Move => {
                 let Some(request) = CopyRequest::parse(step.spec.id, step.args) else {
                     self.0.entry(number).or_default();
@@ -62,9 +62,9 @@ impl<'k> Needs<'k> {
             id if is_data_command(id) => {
                 let need = self.0.entry(number).or_default();
                 need.keys.extend(step.spec.keys_in(step.args));
-                need.whole |= names_by_content(id, step.args);
+                need.whole |= has_dynamic_keys(id, step.args);
             }
-            id if manner(id) == Some(Manner::Script) => {
+            id if mode_of(id) == Some(Mode::Script) => {
                 let need = self.0.entry(number).or_default();
                 need.keys.extend(step.spec.keys_in(step.args));
             }

@@ -5,7 +5,7 @@ use tandem_proto::command::{CommandId, Group};
 
 /// How a command runs inside a transaction or script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Manner {
+pub(crate) enum Mode {
     /// Operates on the keys that it names.
     Data,
     /// Removes all keys.
@@ -13,7 +13,7 @@ pub(crate) enum Manner {
     /// Reads the keyspace, which requires locking the whole database.
     AllKeys,
     /// Queries the server. It runs before the locks are taken, because it would otherwise deadlock on them.
-    Aside,
+    ServerQuery,
     /// Reads or changes the state of the connection.
     Connection,
     /// Publishes or subscribes.
@@ -24,11 +24,11 @@ pub(crate) enum Manner {
 
 /// Returns the mode of a command. Returns `None` for commands that run immediately, and for those with
 /// [`Flags::NO_MULTI`](tandem_proto::command::Flags::NO_MULTI).
-pub(crate) fn manner(id: CommandId) -> Option<Manner> {
+pub(crate) fn mode_of(id: CommandId) -> Option<Mode> {
     use CommandId as Id;
     Some(match id {
-        Id::FlushDb | Id::FlushAll => Manner::Flush,
-        Id::Scan | Id::Keys | Id::RandomKey | Id::DbSize => Manner::AllKeys,
+        Id::FlushDb | Id::FlushAll => Mode::Flush,
+        Id::Scan | Id::Keys | Id::RandomKey | Id::DbSize => Mode::AllKeys,
         Id::Time
         | Id::Lolwut
         | Id::Info
@@ -47,15 +47,15 @@ pub(crate) fn manner(id: CommandId) -> Option<Manner> {
         | Id::BgRewriteAof
         | Id::Role
         | Id::Wait
-        | Id::WaitAof => Manner::Aside,
-        _ if changes_role(id) => Manner::Aside,
+        | Id::WaitAof => Mode::ServerQuery,
+        _ if changes_role(id) => Mode::ServerQuery,
         Id::Ping | Id::Echo | Id::Client | Id::Select | Id::Hello | Id::Auth | Id::Unwatch => {
-            Manner::Connection
+            Mode::Connection
         }
-        _ if id.spec().group == Group::PubSub => Manner::PubSub,
-        Id::Script => Manner::Script,
-        _ if runs_script(id) => Manner::Script,
-        _ if is_data_command(id) => Manner::Data,
+        _ if id.spec().group == Group::PubSub => Mode::PubSub,
+        Id::Script => Mode::Script,
+        _ if runs_script(id) => Mode::Script,
+        _ if is_data_command(id) => Mode::Data,
         _ => return None,
     })
 }
@@ -73,7 +73,7 @@ pub(crate) fn runs_script(id: CommandId) -> bool {
 }
 
 /// Whether the keys that a command reads depend on stored data, as for `SORT` with a pattern.
-pub(super) fn names_by_content(id: CommandId, args: &[&[u8]]) -> bool {
+pub(super) fn has_dynamic_keys(id: CommandId, args: &[&[u8]]) -> bool {
     let has_star = |arg: &&[u8]| arg.contains(&b'*');
     matches!(id, CommandId::Sort | CommandId::SortRo) && args[2..].iter().any(has_star)
 }

@@ -1,7 +1,7 @@
 //! Notifications of atomic commands, which are sent once their records are written.
 
 use crate::base::publication::Topic;
-use crate::notify::keyspace_events::{Event, Happened};
+use crate::notify::keyspace_events::{Event, KeyEvent};
 use crate::state::server::Server;
 
 /// A message or an event.
@@ -23,7 +23,7 @@ pub(super) enum Outgoing {
 }
 
 impl Outgoing {
-    pub(super) fn event(happened: Happened<'_>) -> Self {
+    pub(super) fn event(happened: KeyEvent<'_>) -> Self {
         Self::Event {
             database: happened.database,
             event: happened.event,
@@ -38,7 +38,7 @@ impl Outgoing {
                 database,
                 event,
                 key,
-            } => server.frontend.notifier.publish([Happened {
+            } => server.frontend.notifier.publish([KeyEvent {
                 database: *database,
                 event: *event,
                 key,

@@ -12,7 +12,7 @@ use tandem_store::hash::hash_key;
 use tandem_store::{LockedView, StoreError};
 
 /// Number of candidates of `RANDOMKEY`.
-const DRAWN_MAX: usize = 64;
+const CANDIDATES_MAX: usize = 64;
 
 /// A locked database and the draft of a transaction.
 pub(super) struct Overlay<'a, 'd> {
@@ -74,12 +74,12 @@ impl Overlay<'_, '_> {
         if !self.draft.is_flushed() {
             let (now, origins) = (self.draft.now(), self.view.origins());
             self.view.visit_from(from, |hash, object| {
-                let place = (hash, object.key());
-                while let Some(before) = waiting.next_if(|one| **one < place) {
+                let position = (hash, object.key());
+                while let Some(before) = waiting.next_if(|one| **one < position) {
                     wants_more = wants_more && show_touched(before, &mut each);
                 }
                 if wants_more
-                    && !touched.contains(&place)
+                    && !touched.contains(&position)
                     && let Some(kind) = object.kind(now, origins)
                 {
                     wants_more = each(hash, object.key(), kind);
@@ -113,7 +113,7 @@ impl Overlay<'_, '_> {
             let mut found = Vec::new();
             self.each_from(from, |_, key, _| {
                 found.push(key.to_vec());
-                found.len() < DRAWN_MAX
+                found.len() < CANDIDATES_MAX
             })?;
             if !found.is_empty() {
                 let at = draw as usize % found.len();

@@ -1,6 +1,6 @@
 //! A single command of a transaction: copies to other databases, and keyspace events.
 
-use crate::notify::keyspace_events::{Happened, Ran, Shown, transfer};
+use crate::notify::keyspace_events::{KeyEvent, KeyStates, Ran, transfer};
 use std::collections::BTreeMap;
 use tandem_execute::{CopyRequest, copy_across};
 use tandem_merge::Draft;
@@ -50,10 +50,10 @@ pub(super) fn copy_step(
 /// existence of its keys and the number of earlier changes.
 pub(super) fn events_of<'q>(
     step: Step<'q>,
-    (before, changes): &(Shown, usize),
+    (before, changes): &(KeyStates, usize),
     draft: &Draft<'_>,
     answer: &[u8],
-) -> Vec<Happened<'q>> {
+) -> Vec<KeyEvent<'q>> {
     if answer.starts_with(b"-") {
         return Vec::new();
     }

@@ -2,10 +2,10 @@
 
 use super::run::run_alone;
 use crate::base::inbox::Message;
-use crate::commands::atomic::Ended;
+use crate::commands::atomic::Outcome;
 use crate::commands::caching;
 use crate::commands::compile::interpreter;
-use crate::commands::data::settle;
+use crate::commands::data::flush_stats;
 use crate::commands::flow::Flow;
 use crate::commands::store_errors::refuse;
 use crate::state::interpreter::Limit;
@@ -29,13 +29,13 @@ pub(super) fn begin(
     args: &[&[u8]],
     reply: &mut Reply<'_>,
 ) -> Flow {
-    let mut session = session.for_elsewhere();
+    let mut session = session.clone_for_background();
     let words: Vec<Vec<u8>> = args.iter().map(|word| word.to_vec()).collect();
     let shared = Arc::clone(server);
     let job = move |turn: &mut Turn| run(&shared, &mut session, spec, words, turn);
     let register = || server.stats.commands.register();
-    match server.scripts.run_apart(register, Box::new(job)) {
-        Ok(()) => Flow::Apart,
+    match server.scripts.run_in_background(register, Box::new(job)) {
+        Ok(()) => Flow::AwaitReply,
         Err(error) => {
             reply.error_display(format_args!("ERR the script was not run: {error}"));
             Flow::Next
@@ -74,7 +74,7 @@ fn run(
     }
     caching::begin(server, session, spec, &args);
     match run_alone(server, session, spec, &args, &mut reply, turn) {
-        Ok(Ended::Slow) => {
+        Ok(Outcome::Slow) => {
             reply.rewind(0);
             let by = if busy.is_function {
                 "FUNCTION"
@@ -86,7 +86,7 @@ fn run(
                 "ERR Script killed by user with {by} KILL... script: {name}"
             ));
         }
-        Ok(Ended::Done | Ended::Changed) => {}
+        Ok(Outcome::Done | Outcome::Changed) => {}
         Err(error) => {
             reply.rewind(0);
             refuse(&error, &mut reply);
@@ -94,7 +94,7 @@ fn run(
     }
     caching::end(session, Some(spec));
     write_logs(server, turn);
-    settle(server, turn);
+    flush_stats(server, turn);
     server.scripts.set_busy(None);
     let writes = session.writes.last().to_vec();
     let message = Message::Reply(session.ticket(), bytes, writes);

@@ -25,11 +25,11 @@ impl Growth {
             return None;
         }
         self.next = Some(now + PERIOD);
-        self.judge(memory::resident_bytes(), memory::available().bytes)
+        self.check(memory::resident_bytes(), memory::available().bytes)
     }
 
     /// A script may take half of the memory that was free, because its commit needs memory too.
-    fn judge(&mut self, resident: u64, available: u64) -> Option<u64> {
+    fn check(&mut self, resident: u64, available: u64) -> Option<u64> {
         // The size is unknown if no file can be opened.
         let resident = Some(resident).filter(|bytes| *bytes > 0)?;
         let first = *self.first.get_or_insert(resident);
@@ -46,7 +46,7 @@ mod tests {
     #[test]
     fn a_script_may_take_half_of_the_free_memory() {
         let mut growth = Growth::default();
-        let judged = [0, 400, 300, 700, 701].map(|resident| growth.judge(resident, 1000));
-        assert_eq!(judged, [None, None, None, None, Some(301)]);
+        let results = [0, 400, 300, 700, 701].map(|resident| growth.check(resident, 1000));
+        assert_eq!(results, [None, None, None, None, Some(301)]);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::growth::Growth;
 use super::invocation::Invocation;
-use crate::commands::atomic::{Manner, Running, Step, Stop, manner};
+use crate::commands::atomic::{AtomicRun, Mode, Step, Stop, mode_of};
 use crate::commands::{caching, connection, data, pubsub};
 use std::time::Instant;
 use tandem_execute::may_wait;
@@ -14,7 +14,7 @@ use tandem_store::hash::KEY_BYTES_MAX;
 
 /// The server's side of `redis.call` and the other callbacks of a script.
 pub(super) struct ScriptHost<'h, 'r, 'q, 'l, 'd> {
-    running: &'h mut Running<'r, 'q, 'l, 'd>,
+    running: &'h mut AtomicRun<'r, 'q, 'l, 'd>,
     /// The database that the script has selected.
     database: u32,
     is_read_only: bool,
@@ -27,7 +27,7 @@ pub(super) struct ScriptHost<'h, 'r, 'q, 'l, 'd> {
 
 impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
     pub(super) fn new(
-        running: &'h mut Running<'r, 'q, 'l, 'd>,
+        running: &'h mut AtomicRun<'r, 'q, 'l, 'd>,
         database: u32,
         invocation: &Invocation<'h>,
     ) -> Self {
@@ -44,7 +44,7 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
     /// Returns the error that rejects a command, with the order of checks and the wording of Redis's `scriptCall`.
     fn refusal(&mut self, named: Named, args: &[&[u8]]) -> Option<String> {
         let (server, spec) = (self.running.server, named.spec);
-        if spec.flags.contains(Flags::NOSCRIPT) || manner(spec.id).is_none() {
+        if spec.flags.contains(Flags::NOSCRIPT) || mode_of(spec.id).is_none() {
             return Some("ERR This Redis command is not allowed from script".to_owned());
         }
         if let Err(refusal) = self.running.session.authorize(server, (named, args), "lua") {
@@ -72,7 +72,7 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
             if let Err(refusal) = server.accepts_writes() {
                 return Some(refusal);
             }
-            self.running.session.writes_now(server);
+            self.running.session.mark_writer(server);
         }
         None
     }
@@ -126,8 +126,8 @@ impl Host for ScriptHost<'_, '_, '_, '_, '_> {
             return true;
         }
         let server = self.running.server;
-        if server.observers.are_any() && manner(spec.id) != Some(Manner::Aside) {
-            server.observers.show(self.database, "lua", args);
+        if server.monitors.is_active() && mode_of(spec.id) != Some(Mode::ServerQuery) {
+            server.monitors.show(self.database, "lua", args);
         }
         let begun = Instant::now();
         if let Some(bytes) = self.growth.excess(begun) {

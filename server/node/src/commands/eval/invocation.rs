@@ -24,10 +24,10 @@ pub(super) enum Body {
 
 impl Body {
     /// Returns the flag that records whether the code has accessed undeclared keys.
-    pub(super) fn reaches_out(&self) -> &AtomicBool {
+    pub(super) fn uses_undeclared_keys(&self) -> &AtomicBool {
         match self {
-            Self::Script(known) => &known.reaches_out,
-            Self::Function(known, _) => &known.reaches_out,
+            Self::Script(known) => &known.uses_undeclared_keys,
+            Self::Function(known, _) => &known.uses_undeclared_keys,
         }
     }
 

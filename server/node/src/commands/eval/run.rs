@@ -2,7 +2,7 @@
 
 use super::host::ScriptHost;
 use super::invocation::{Body, Invocation};
-use crate::commands::atomic::{Bundle, Ended, Needs, Running, Step, Stop, runs_script};
+use crate::commands::atomic::{AtomicBatch, AtomicRun, Needs, Outcome, Step, Stop, runs_script};
 use crate::commands::compile::interpreter;
 use crate::commands::{atomic, scripting};
 use crate::state::interpreter::{Interpreter, Limit};
@@ -34,16 +34,16 @@ pub(super) fn run_alone(
     args: &[&[u8]],
     reply: &mut Reply<'_>,
     turn: &mut Turn,
-) -> Result<Ended, StoreError> {
+) -> Result<Outcome, StoreError> {
     let steps = [Step {
         spec,
         args,
         database: session.database,
     }];
-    let bundle = Bundle {
+    let bundle = AtomicBatch {
         steps: &steps,
         watched: &crate::state::session::Watches::new(),
-        needs: reached_by(server, &steps),
+        needs: whole_database_locks(server, &steps),
         is_transaction: false,
     };
     atomic::run(server, session, bundle, run_script, reply, turn)
@@ -71,11 +71,11 @@ pub(crate) fn only_reads(server: &Server, step: Step<'_>, turn: &mut Turn) -> bo
 }
 
 /// Returns the databases to lock as a whole, because their scripts have accessed undeclared keys before.
-pub(crate) fn reached_by(server: &Server, steps: &[Step<'_>]) -> Needs<'static> {
+pub(crate) fn whole_database_locks(server: &Server, steps: &[Step<'_>]) -> Needs<'static> {
     let mut needs = Needs::default();
     for step in steps.iter().filter(|step| runs_script(step.spec.id)) {
         let known = Body::known(server, *step);
-        if known.is_some_and(|body| body.reaches_out().load(Ordering::Relaxed)) {
+        if known.is_some_and(|body| body.uses_undeclared_keys().load(Ordering::Relaxed)) {
             needs.add_database(step.database);
         }
     }
@@ -84,7 +84,7 @@ pub(crate) fn reached_by(server: &Server, steps: &[Step<'_>]) -> Needs<'static> 
 
 /// Runs a step that invokes or manages scripts.
 pub(crate) fn run_script(
-    running: &mut Running<'_, '_, '_, '_>,
+    running: &mut AtomicRun<'_, '_, '_, '_>,
     step: Step<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Stop> {
@@ -93,10 +93,10 @@ pub(crate) fn run_script(
         scripting::run(server, step.args, reply, turn);
         return Ok(());
     }
-    if server.observers.are_any() {
+    if server.monitors.is_active() {
         // `MONITOR` shows the script before its commands.
-        let observers = &server.observers;
-        observers.show(step.database, running.session.peer, step.args);
+        let monitors = &server.monitors;
+        monitors.show(step.database, running.session.peer, step.args);
     }
     if let Err(refusal) = interpreter(turn) {
         reply.error(&refusal);
@@ -113,7 +113,7 @@ pub(crate) fn run_script(
 
 fn run_in(
     interpreter: &mut Interpreter,
-    running: &mut Running<'_, '_, '_, '_>,
+    running: &mut AtomicRun<'_, '_, '_, '_>,
     step: Step<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Stop> {
@@ -139,8 +139,8 @@ fn run_in(
     }
     let stop = host.stop.take().unwrap_or(Stop::Slow);
     if matches!(stop, Stop::Reach(_)) {
-        let reaches_out = invocation.body.reaches_out();
-        reaches_out.store(true, Ordering::Relaxed);
+        let uses_undeclared_keys = invocation.body.uses_undeclared_keys();
+        uses_undeclared_keys.store(true, Ordering::Relaxed);
     }
     Err(stop)
 }

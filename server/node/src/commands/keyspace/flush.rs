@@ -36,8 +36,8 @@ pub(super) fn run(
     let databases: Vec<&Arc<Database>> = databases.collect::<Result<_, _>>()?;
     databases.iter().try_for_each(|one| one.check_open())?;
     if databases.iter().any(|one| one.is_slow_to_flush()) {
-        run_apart(server, session, databases.into_iter().cloned().collect());
-        return Ok(Flow::Apart);
+        run_in_background(server, session, databases.into_iter().cloned().collect());
+        return Ok(Flow::AwaitReply);
     }
     for database in databases {
         let mut locked = database.lock_all(turn.now);
@@ -52,7 +52,7 @@ pub(super) fn run(
 }
 
 /// Starts the flush in the background. The reply arrives through the inbox of the client's worker.
-fn run_apart(server: &Arc<Server>, session: &Session, databases: Vec<Arc<Database>>) {
+fn run_in_background(server: &Arc<Server>, session: &Session, databases: Vec<Arc<Database>>) {
     let (ticket, inbox) = (session.ticket(), Arc::clone(&session.inbox));
     let shared = Arc::clone(server);
     server.spawn(async move {

@@ -31,7 +31,7 @@ impl Event {
 
 /// An event on a specific key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Happened<'k> {
+pub struct KeyEvent<'k> {
     pub database: u32,
     pub event: Event,
     pub key: &'k [u8],

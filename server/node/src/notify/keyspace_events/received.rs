@@ -1,14 +1,14 @@
 //! Events of records from other instances. A record contains no commands, only their effects, so
 //! each key gets the event of the simplest command with the same effect.
 
-use super::event::{Event, Happened};
+use super::event::{Event, KeyEvent};
 use tandem_config::EventClasses;
 use tandem_execute::is_entry;
 use tandem_merge::{CellId, Effect, EffectReader, End, Kind, NEVER, RecordHeader};
 
 /// Returns the events of a record. An invalid record has none; the error is reported elsewhere.
-pub(super) fn events(database: u32, record: &[u8]) -> Vec<Happened<'_>> {
-    let mut events: Vec<Happened<'_>> = Vec::new();
+pub(super) fn events(database: u32, record: &[u8]) -> Vec<KeyEvent<'_>> {
+    let mut events: Vec<KeyEvent<'_>> = Vec::new();
     let Ok((_, effects)) = RecordHeader::decode(record) else {
         return events;
     };
@@ -17,7 +17,7 @@ pub(super) fn events(database: u32, record: &[u8]) -> Vec<Happened<'_>> {
         let Some((key, event)) = effect.key().zip(event(&effect)) else {
             continue;
         };
-        let happened = Happened {
+        let happened = KeyEvent {
             database,
             event,
             key,

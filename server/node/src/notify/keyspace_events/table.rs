@@ -1,7 +1,7 @@
 //! Events of commands, with the names of Redis.
 
-use super::event::{Event, Happened};
-use super::view::{Shown, View};
+use super::event::{Event, KeyEvent};
+use super::view::{KeyStates, View};
 use tandem_config::EventClasses;
 use tandem_execute::CopyRequest;
 use tandem_proto::command::{Access, CommandId, CommandSpec, Group};
@@ -24,11 +24,11 @@ fn takes(access: Access) -> bool {
 
 impl<'k> Ran<'_, 'k> {
     /// Returns the events in order. `before` is the earlier state of the keys.
-    pub fn events(&self, before: &Shown, view: &impl View) -> Vec<Happened<'k>> {
+    pub fn events(&self, before: &KeyStates, view: &impl View) -> Vec<KeyEvent<'k>> {
         use CommandId::{BLMove, BRPopLPush, LMove, RPopLPush};
         let mut events = Vec::new();
         let mut happened = |event, key| {
-            events.push(Happened {
+            events.push(KeyEvent {
                 database: self.database,
                 event,
                 key,
@@ -86,10 +86,10 @@ impl<'k> Ran<'_, 'k> {
 }
 
 /// Returns the events of a key that was moved or copied from one database to another.
-pub fn transfer<'k>(request: &CopyRequest<'k>, from: u32, to: u32) -> Vec<Happened<'k>> {
+pub fn transfer<'k>(request: &CopyRequest<'k>, from: u32, to: u32) -> Vec<KeyEvent<'k>> {
     let (source, target) = (request.source, request.target);
     let generic = |name| Event::new(EventClasses::GENERIC, name);
-    let one = |database, event, key| Happened {
+    let one = |database, event, key| KeyEvent {
         database,
         event,
         key,
@@ -156,7 +156,7 @@ fn event(id: CommandId, args: &[&[u8]], access: Access) -> Option<Event> {
     let is_left = |at: usize| args.get(at).is_some_and(|word| is_any(word, &["left"]));
     let pop = |at| if is_left(at) { "lpop" } else { "rpop" };
     // Returns the argument after the list of keys, whose length is at index `count`.
-    let behind_keys = |count: usize| {
+    let after_keys = |count: usize| {
         let keys = args.get(count).and_then(|word| parse_i64(word));
         keys.map_or(0, |keys| count + 1 + keys as usize)
     };
@@ -184,8 +184,8 @@ fn event(id: CommandId, args: &[&[u8]], access: Access) -> Option<Event> {
         Id::HPExpire | Id::HExpireAt | Id::HPExpireAt => "hexpire",
         Id::BLPop => "lpop",
         Id::BRPop => "rpop",
-        Id::LMPop => pop(behind_keys(1)),
-        Id::BLMPop => pop(behind_keys(2)),
+        Id::LMPop => pop(after_keys(1)),
+        Id::BLMPop => pop(after_keys(2)),
         Id::LMove | Id::BLMove if takes(access) => pop(3),
         Id::LMove | Id::BLMove if is_left(4) => "lpush",
         Id::LMove | Id::BLMove | Id::RPushX => "rpush",
@@ -197,8 +197,8 @@ fn event(id: CommandId, args: &[&[u8]], access: Access) -> Option<Event> {
         Id::ZAdd if increments(args) => "zincr",
         Id::BZPopMin => "zpopmin",
         Id::BZPopMax => "zpopmax",
-        Id::ZMPop => zpop(behind_keys(1)),
-        Id::BZMPop => zpop(behind_keys(2)),
+        Id::ZMPop => zpop(after_keys(1)),
+        Id::BZMPop => zpop(after_keys(2)),
         Id::GeoAdd => "zadd",
         Id::GeoRadius | Id::GeoRadiusByMember => "georadiusstore",
         Id::GetEx if args[2..].iter().any(|word| is_any(word, &["persist"])) => "persist",

@@ -15,7 +15,7 @@ pub struct KeyState {
 }
 
 /// States of the keys of a command, in order.
-pub type Shown = SmallVec<[KeyState; 2]>;
+pub type KeyStates = SmallVec<[KeyState; 2]>;
 
 /// Read access to the keys of a command.
 pub trait View {

@@ -35,7 +35,7 @@ const COUNTERS: [Metric<Traffic, u64>; 12] = [
 pub(super) fn write(server: &Server, page: &mut Page<'_>) -> std::fmt::Result {
     let status = server
         .gateway()
-        .filter(|one| one.is_on_duty())
+        .filter(|one| one.is_active_gateway())
         .and_then(|one| one.status());
     let status = status.unwrap_or_default();
     let all = || status.duplications.iter();

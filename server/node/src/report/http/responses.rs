@@ -21,19 +21,19 @@ const ALIVE_AGE_MAX: Duration = Duration::from_millis(100);
 /// How long clients may be unable to connect before the process counts as dead.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval at which the responses of the event loops are counted.
-const TURN_LOOK: Duration = Duration::from_millis(2);
+const TURN_POLL_PERIOD: Duration = Duration::from_millis(2);
 /// Timeout of responses that read data.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(4);
+const READ_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A response.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct HttpReply {
     pub(super) status: StatusCode,
     pub(super) kind: &'static str,
     pub(super) body: String,
 }
 
-impl Answer {
+impl HttpReply {
     /// Creates a response with plain text.
     pub(super) fn plain(status: StatusCode, body: impl Into<String>) -> Self {
         Self {
@@ -45,27 +45,27 @@ impl Answer {
 }
 
 /// Responds to a path.
-pub(super) async fn answer(subject: &Arc<Subject>, path: &str) -> Answer {
+pub(super) async fn answer(subject: &Arc<Subject>, path: &str) -> HttpReply {
     match path {
         "/livez" => is_alive(subject).await,
         "/readyz" => {
-            look(subject, |subject| match readiness(subject) {
-                Ok(role) => Answer::plain(StatusCode::OK, format!("{role}\n")),
+            run_blocking(subject, |subject| match readiness(subject) {
+                Ok(role) => HttpReply::plain(StatusCode::OK, format!("{role}\n")),
                 Err(reason) => {
-                    Answer::plain(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"))
+                    HttpReply::plain(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"))
                 }
             })
             .await
         }
         "/metrics" => {
-            look(subject, |subject| Answer {
+            run_blocking(subject, |subject| HttpReply {
                 status: StatusCode::OK,
                 kind: "application/openmetrics-text; version=1.0.0; charset=utf-8",
                 body: metrics::render(subject),
             })
             .await
         }
-        _ => Answer::plain(
+        _ => HttpReply::plain(
             StatusCode::NOT_FOUND,
             "there are /metrics, /livez and /readyz\n",
         ),
@@ -73,12 +73,12 @@ pub(super) async fn answer(subject: &Arc<Subject>, path: &str) -> Answer {
 }
 
 /// Runs `find` on a separate thread, because it may wait for a lock.
-async fn look(subject: &Arc<Subject>, find: fn(&Arc<Subject>) -> Answer) -> Answer {
+async fn run_blocking(subject: &Arc<Subject>, find: fn(&Arc<Subject>) -> HttpReply) -> HttpReply {
     let subject = Arc::clone(subject);
     let found = tokio::task::spawn_blocking(move || find(&subject));
-    match tokio::time::timeout(LOOK_TIMEOUT, found).await {
+    match tokio::time::timeout(READ_TIMEOUT, found).await {
         Ok(Ok(answer)) => answer,
-        _ => Answer::plain(
+        _ => HttpReply::plain(
             StatusCode::SERVICE_UNAVAILABLE,
             "the server does not answer in time\n",
         ),
@@ -87,35 +87,35 @@ async fn look(subject: &Arc<Subject>, find: fn(&Arc<Subject>) -> Answer) -> Answ
 
 /// Checks that every event loop handles a message. There are none while the log is recovered.
 /// Simultaneous requests share one check.
-async fn is_alive(subject: &Subject) -> Answer {
+async fn is_alive(subject: &Subject) -> HttpReply {
     let Some(server) = subject.server() else {
-        return Answer::plain(StatusCode::OK, "recovering\n");
+        return HttpReply::plain(StatusCode::OK, "recovering\n");
     };
     let mut looked = subject.looked.lock().await;
     let is_recent = |(at, _): &&(Instant, bool)| at.elapsed() < ALIVE_AGE_MAX;
     let is_alive = if let Some((_, is_alive)) = looked.as_ref().filter(is_recent) {
         *is_alive
     } else {
-        let is_alive = do_loops_turn(&server).await;
+        let is_alive = event_loops_respond(&server).await;
         *looked = Some((Instant::now(), is_alive));
         is_alive
     };
     if !is_alive {
-        return Answer::plain(
+        return HttpReply::plain(
             StatusCode::SERVICE_UNAVAILABLE,
             "an event loop does not respond\n",
         );
     }
     match server.accepting.failure(ACCEPT_TIMEOUT) {
-        Some(reason) => Answer::plain(
+        Some(reason) => HttpReply::plain(
             StatusCode::SERVICE_UNAVAILABLE,
             format!("connections are not accepted: {reason}\n"),
         ),
-        None => Answer::plain(StatusCode::OK, "alive\n"),
+        None => HttpReply::plain(StatusCode::OK, "alive\n"),
     }
 }
 
-async fn do_loops_turn(server: &Server) -> bool {
+async fn event_loops_respond(server: &Server) -> bool {
     let turned = Arc::new(AtomicUsize::new(0));
     server.send_all(&|| Message::Echo(Arc::clone(&turned)));
     let deadline = Instant::now() + TURN_TIMEOUT;
@@ -123,7 +123,7 @@ async fn do_loops_turn(server: &Server) -> bool {
         if Instant::now() >= deadline {
             return false;
         }
-        tokio::time::sleep(TURN_LOOK).await;
+        tokio::time::sleep(TURN_POLL_PERIOD).await;
     }
     true
 }

@@ -1,9 +1,9 @@
 //! The HTTP server for probes and metrics. It accepts GET and HEAD, one request per connection,
 //! with limits for connections, bytes and time.
 
-use super::responses::{Answer, answer};
+use super::responses::{HttpReply, answer};
 use super::subject::Subject;
-use crate::auth::unauthenticated::{Bounds, Newcomers, Seat};
+use crate::auth::unauthenticated::{Bounds, ConnectionLimiter, Permit};
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
@@ -37,15 +37,11 @@ const ACCEPT_WAIT: Duration = Duration::from_millis(100);
 
 /// Serves requests until stopped.
 pub(super) async fn serve(subject: &Arc<Subject>, listeners: Vec<TcpListener>) {
-    let newcomers = Newcomers::new("metrics", CONNECTIONS);
+    let limiter = ConnectionLimiter::new("metrics", CONNECTIONS);
     for listener in listeners {
         match tokio::net::TcpListener::from_std(listener) {
             Ok(listener) => {
-                tokio::spawn(accept(
-                    Arc::clone(subject),
-                    listener,
-                    Arc::clone(&newcomers),
-                ));
+                tokio::spawn(accept(Arc::clone(subject), listener, Arc::clone(&limiter)));
             }
             Err(error) => tracing::error!(%error, "failed to serve metrics on an address"),
         }
@@ -56,15 +52,15 @@ pub(super) async fn serve(subject: &Arc<Subject>, listeners: Vec<TcpListener>) {
 async fn accept(
     subject: Arc<Subject>,
     listener: tokio::net::TcpListener,
-    newcomers: Arc<Newcomers>,
+    limiter: Arc<ConnectionLimiter>,
 ) {
     loop {
         match listener.accept().await {
             Ok((socket, address)) => {
-                let Some(seat) = newcomers.admit(address.ip()) else {
+                let Some(permit) = limiter.admit(address.ip()) else {
                     continue;
                 };
-                tokio::spawn(attend(Arc::clone(&subject), socket, seat));
+                tokio::spawn(serve_connection(Arc::clone(&subject), socket, permit));
             }
             Err(_) => tokio::time::sleep(ACCEPT_WAIT).await,
         }
@@ -72,7 +68,7 @@ async fn accept(
 }
 
 /// Serves one request.
-async fn attend(subject: Arc<Subject>, socket: TcpStream, mut seat: Seat) {
+async fn serve_connection(subject: Arc<Subject>, socket: TcpStream, mut permit: Permit) {
     let asked = Notify::new();
     let service = service_fn(|request| {
         asked.notify_one();
@@ -88,14 +84,14 @@ async fn attend(subject: Arc<Subject>, socket: TcpStream, mut seat: Seat) {
             .header_read_timeout(ASK_TIMEOUT)
             .serve_connection(TokioIo::new(socket), service)
     );
-    let asking = seat.hold(async {
+    let asking = permit.hold(async {
         tokio::select! {
             _ = &mut connection => false,
             () = asked.notified() => true,
         }
     });
     if asking.await == Some(true) {
-        seat.identified();
+        permit.mark_authenticated();
         // A client that has disconnected gets no response.
         drop(timeout(ANSWER_TIMEOUT, connection).await);
     }
@@ -104,7 +100,7 @@ async fn attend(subject: Arc<Subject>, socket: TcpStream, mut seat: Seat) {
 async fn respond(subject: &Arc<Subject>, request: &Request<Incoming>) -> Response<Full<Bytes>> {
     let answer = match *request.method() {
         Method::GET | Method::HEAD => answer(subject, request.uri().path()).await,
-        _ => Answer::plain(StatusCode::METHOD_NOT_ALLOWED, "only GET is served\n"),
+        _ => HttpReply::plain(StatusCode::METHOD_NOT_ALLOWED, "only GET is served\n"),
     };
     let mut response = Response::new(Full::from(answer.body));
     *response.status_mut() = answer.status;

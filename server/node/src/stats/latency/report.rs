@@ -1,6 +1,6 @@
 //! Output of `LATENCY GRAPH` and `LATENCY DOCTOR`.
 
-use super::{Event, Sample, Series};
+use super::{LatencyEvent, Sample, Series};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -55,29 +55,29 @@ pub fn draw(name: &str, series: &Series, now: u64) -> String {
     lines.join("\n")
 }
 
-fn advice(event: Event) -> &'static str {
+fn advice(event: LatencyEvent) -> &'static str {
     match event {
-        Event::Command => {
+        LatencyEvent::Command => {
             "SLOWLOG GET shows the slow commands. Read large collections in parts, with HSCAN, SSCAN, ZSCAN \
              or LRANGE"
         }
-        Event::FastCommand => {
+        LatencyEvent::FastCommand => {
             "Even simple commands were slow: the server got no CPU time, or waited for the disk. Check the \
              CPU limit and the load of the machine, and whether the data in use fits into `maxmemory`"
         }
-        Event::ExpireCycle => "Many keys expire at the same time. Spread their expiry",
-        Event::Fsync => {
+        LatencyEvent::ExpireCycle => "Many keys expire at the same time. Spread their expiry",
+        LatencyEvent::Fsync => {
             "The disk is slow. A power failure can lose more than one second of writes. Use a faster disk, \
              or one of its own"
         }
-        Event::FsyncAlways => {
+        LatencyEvent::FsyncAlways => {
             "Replies to writes wait for the disk. Use a faster one, or `appendfsync everysec`"
         }
     }
 }
 
 /// Describes the events and possible remedies.
-pub fn explain(events: &BTreeMap<Event, Series>, threshold_ms: u64, now: u64) -> String {
+pub fn explain(events: &BTreeMap<LatencyEvent, Series>, threshold_ms: u64, now: u64) -> String {
     if events.is_empty() {
         return if threshold_ms == 0 {
             "Latency monitoring is disabled. Enable it with CONFIG SET latency-monitor-threshold \
@@ -145,7 +145,7 @@ mod tests {
         let none = BTreeMap::new();
         assert!(explain(&none, 0, 9).contains("CONFIG SET latency-monitor-threshold"));
         assert_eq!(explain(&none, 50, 9), "Nothing took 50 ms or longer.\n");
-        let events = BTreeMap::from([(Event::Fsync, series(&[(1, 100), (4, 200)]))]);
+        let events = BTreeMap::from([(LatencyEvent::Fsync, series(&[(1, 100), (4, 200)]))]);
         let text = explain(&events, 50, 10);
         let begin = "aof-fsync: slow in 2 of the last 10 seconds (average 150 ms, mean deviation 50 ms, \
                      longest 200 ms).\n  The disk is slow.";
