@@ -21,7 +21,7 @@ const REPAIR_POLL_PERIOD: Duration = Duration::from_millis(200);
 
 /// Takes the role that follows from the configuration and the stored identity. Other instances are
 /// asked on `runtime`.
-pub fn take_role(
+pub(crate) fn take_role(
     instance: &Arc<Instance>,
     runtime: &tokio::runtime::Runtime,
 ) -> anyhow::Result<()> {

@@ -23,7 +23,7 @@ use tokio::sync::mpsc::{Receiver, UnboundedSender};
 
 /// Reason why the thread has ended.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ApplyError {
+pub(crate) enum ApplyError {
     /// The session has failed.
     #[error(transparent)]
     Receive(#[from] ReceiveError),

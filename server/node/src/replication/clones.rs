@@ -16,7 +16,7 @@ const EARLIER_MAX: usize = 16;
 
 /// The run ids that instances have used.
 #[derive(Debug, Default)]
-pub(super) struct Runs(BTreeMap<String, Known>);
+pub(crate) struct Runs(BTreeMap<String, Known>);
 
 #[derive(Debug, Default)]
 struct Known {

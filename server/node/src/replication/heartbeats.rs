@@ -32,7 +32,7 @@ impl HeartbeatCounts {
 
 /// Writes the required heartbeats. To be called once a second. `awaited` contains databases in
 /// which the removal of expired keys needs one. Returns whether any was written.
-pub fn write(
+pub(crate) fn write(
     instance: &Instance,
     links: &Links,
     awaited: &BTreeSet<u32>,

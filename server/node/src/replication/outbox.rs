@@ -20,7 +20,7 @@ pub(super) struct Waiting {
 
 /// The messages that wait for a receiver.
 #[derive(Debug)]
-pub(super) struct Outbox {
+pub(crate) struct Outbox {
     waiting: Mutex<(usize, VecDeque<Waiting>)>,
     /// Whether the receiver supports such messages and has clients.
     pub(super) is_open: bool,

@@ -10,7 +10,7 @@ pub(super) type Name = (u64, u64);
 
 /// Last sequence number of each publisher.
 #[derive(Debug)]
-pub(super) struct SeenMessages {
+pub(crate) struct SeenMessages {
     own: u64,
     last: BTreeMap<u64, u64>,
 }
