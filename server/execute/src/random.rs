@@ -23,7 +23,7 @@ pub(crate) fn choose(
     let (key, kind) = (args[1], collection.kind);
     let Some(count) = args.get(2) else {
         holds(draft, key, kind)?;
-        let elements = draft.by_place(key, kind);
+        let elements = draft.by_hash(key, kind);
         let chosen = (!elements.is_empty()).then(|| env.below(elements.len()));
         match chosen.and_then(|index| elements.at(index)) {
             Some((name, _)) => reply.bulk(name),
@@ -44,7 +44,7 @@ pub(crate) fn choose(
     if !is_empty && count < 0 && count.unsigned_abs() > REPEATED_MAX {
         return Err(Refusal::OutOfRange);
     }
-    let elements = draft.by_place(key, kind);
+    let elements = draft.by_hash(key, kind);
     let wanted = count.unsigned_abs() as usize;
     let chosen: Vec<usize> = if is_empty {
         Vec::new()

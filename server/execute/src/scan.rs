@@ -9,7 +9,7 @@
 use crate::argument::{integer, is};
 use crate::collection::{Collection, Values, holds};
 use crate::refusal::{Done, Refusal};
-use tandem_merge::{Draft, place, score};
+use tandem_merge::{Draft, name_hash, score};
 use tandem_proto::{Reply, glob, number};
 
 /// Default of COUNT.
@@ -67,21 +67,21 @@ pub(crate) fn scan(
         return Ok(());
     }
     let options = ScanOptions::parse(&args[3..])?;
-    let elements = draft.by_place(key, kind);
+    let elements = draft.by_hash(key, kind);
     // Redis returns a whole listpack in one call.
     let (start, end) = if collection.is_listpack(draft, key) {
         (0, elements.len())
     } else {
-        let start = elements.partition_point(|name, _| place(name) < cursor);
+        let start = elements.partition_point(|name, _| name_hash(name) < cursor);
         let last = elements.at(start.saturating_add(options.count - 1));
         // Include all elements with the same hash as the last one, because a cursor cannot separate them.
         let end = last.map_or(elements.len(), |(last, _)| {
-            let last = place(last);
-            elements.partition_point(|name, _| place(name) <= last)
+            let last = name_hash(last);
+            elements.partition_point(|name, _| name_hash(name) <= last)
         });
         (start, end)
     };
-    let next = elements.at(end).map_or(0, |(name, _)| place(name));
+    let next = elements.at(end).map_or(0, |(name, _)| name_hash(name));
     let range = elements.range(start..end);
     let found: Vec<_> = range.filter(|(name, _)| options.matches(name)).collect();
     answer(collection.values, next, &found, reply);

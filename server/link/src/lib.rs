@@ -58,7 +58,6 @@ pub use session::{
 
 pub use clock::Now;
 pub use message::{Ack, FullMode, Hello, HelloDatabase, Message, Refusal, RefuseCode, Welcome};
-pub use reservations::Frontier as Place;
 pub use reservations::{DurableFrontier, Frontier, Owner, Reservation, Reservations};
 pub use session::backoff::Backoff;
 pub use session::endpoint::Endpoint;

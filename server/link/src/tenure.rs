@@ -38,7 +38,7 @@ pub struct Doubt {
 
 /// The decision about a write in doubt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum WriteVerdict {
     /// The write runs.
     Run,
     /// The write waits for a check.
@@ -147,17 +147,17 @@ impl Tenure {
     }
 
     /// Judges a write in doubt. `has_left` says whether its client has closed the connection.
-    pub fn judge(&self, doubt: Doubt, has_left: bool, now_ms: u64) -> Verdict {
+    pub fn judge(&self, doubt: Doubt, has_left: bool, now_ms: u64) -> WriteVerdict {
         if doubt.is_late && has_left {
-            return Verdict::Discard;
+            return WriteVerdict::Discard;
         }
         let is_checked = self.check.is_some_and(|(at_ms, _)| at_ms >= doubt.since_ms);
         if !is_checked && now_ms < doubt.since_ms + self.timeout_ms {
-            return Verdict::Wait;
+            return WriteVerdict::Wait;
         }
         match self.check {
-            Some((_, Finding::Replaced)) => Verdict::Discard,
-            Some((_, Finding::Confirmed)) | None => Verdict::Run,
+            Some((_, Finding::Replaced)) => WriteVerdict::Discard,
+            Some((_, Finding::Confirmed)) | None => WriteVerdict::Run,
         }
     }
 }
@@ -190,31 +190,31 @@ mod tests {
         let mut tenure = Tenure::default();
         tenure.checked(4999, Finding::Confirmed);
         assert_eq!(tenure.current_until_ms(), 5599);
-        assert_eq!(tenure.judge(LATE, false, 5001), Verdict::Wait);
+        assert_eq!(tenure.judge(LATE, false, 5001), WriteVerdict::Wait);
         tenure.checked(5000, Finding::Confirmed);
-        assert_eq!(tenure.judge(LATE, false, 5001), Verdict::Run);
+        assert_eq!(tenure.judge(LATE, false, 5001), WriteVerdict::Run);
     }
 
     #[test]
     fn a_late_write_of_a_client_that_has_left_is_discarded_whatever_the_role() {
         let mut tenure = Tenure::default();
         tenure.checked(5000, Finding::Confirmed);
-        assert_eq!(tenure.judge(LATE, true, 5001), Verdict::Discard);
+        assert_eq!(tenure.judge(LATE, true, 5001), WriteVerdict::Discard);
         let timely = Doubt {
             is_late: false,
             ..LATE
         };
-        assert_eq!(tenure.judge(timely, true, 5001), Verdict::Run);
+        assert_eq!(tenure.judge(timely, true, 5001), WriteVerdict::Run);
     }
 
     #[test]
     fn an_isolated_primary_goes_on_after_the_timeout_unless_it_knows_a_successor() {
         let mut tenure = Tenure::default();
-        assert_eq!(tenure.judge(LATE, false, 5599), Verdict::Wait);
-        assert_eq!(tenure.judge(LATE, false, 5600), Verdict::Run);
+        assert_eq!(tenure.judge(LATE, false, 5599), WriteVerdict::Wait);
+        assert_eq!(tenure.judge(LATE, false, 5600), WriteVerdict::Run);
         tenure.checked(100, Finding::Replaced);
-        assert_eq!(tenure.judge(LATE, false, 5600), Verdict::Discard);
+        assert_eq!(tenure.judge(LATE, false, 5600), WriteVerdict::Discard);
         tenure.promoted();
-        assert_eq!(tenure.judge(LATE, false, 5600), Verdict::Run);
+        assert_eq!(tenure.judge(LATE, false, 5600), WriteVerdict::Run);
     }
 }

@@ -188,7 +188,7 @@ fn measure_order(mut all: Collections) {
     let draft = Draft::new(&table, &all.origins, None, 1 << 62);
     let elements = match all.kind {
         Kind::Zset => draft.by_score(b"k"),
-        kind => draft.by_place(b"k", kind),
+        kind => draft.by_hash(b"k", kind),
     };
     let (by_index, longest) = timed(1 << 20, |n| {
         black_box(elements.at(n.wrapping_mul(7_368_787) % all.fields));

@@ -219,7 +219,7 @@ impl History {
                 got: header.sequence,
             });
         }
-        self.check_own_life(own, |origin| header.closes.contains(origin))?;
+        self.check_not_closed(own, |origin| header.closes.contains(origin))?;
         if !off(Rule::ContextCheck) {
             for (whose, row) in &header.gains {
                 let have = self.vv.high(*whose);
@@ -253,7 +253,7 @@ impl History {
 
     /// Fails if `is_closed` holds for the local origin. Other members would consider that origin over while this
     /// instance keeps writing under it (rule 10).
-    pub fn check_own_life(
+    pub fn check_not_closed(
         &self,
         own: Option<OriginIndex>,
         is_closed: impl Fn(&Origin) -> bool,

@@ -40,7 +40,7 @@ pub use effect::{CellId, Effect, EffectReader, EffectWriter, Kind, Number, Water
 pub use history::{Admission, History, Last, Refused};
 pub use object::{
     NewPage, Object, Observed, PageId, Pages, PartEnd, Summary, Wanted, is_leaf, is_paged,
-    is_unordered, merge_objects, place, score,
+    is_unordered, merge_objects, name_hash, score,
 };
 pub use origin::{Dot, ORIGINS_MAX, Origin, OriginIndex, OriginSet, Origins};
 pub use patch::Patch;

@@ -53,7 +53,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store_errors::refuse;
-use tandem_link::tenure::Verdict;
+use tandem_link::tenure::WriteVerdict;
 use tandem_proto::command::{
     CommandId, CommandSpec, Flags, Named, refuse_arity, refuse_subcommand, refuse_unknown,
 };
@@ -257,9 +257,9 @@ fn admit_now(
     }
     if session.doubt.is_some() || turn.clock > turn.stalls_at {
         match stale_writes::judge(server, session, spec, args, turn) {
-            Verdict::Run => {}
-            Verdict::Wait => return Admission::Postponed,
-            Verdict::Discard => return Admission::Disconnected(stale_writes::DISCARDED),
+            WriteVerdict::Run => {}
+            WriteVerdict::Wait => return Admission::Postponed,
+            WriteVerdict::Discard => return Admission::Disconnected(stale_writes::DISCARDED),
         }
     }
     if spec.is_write() {

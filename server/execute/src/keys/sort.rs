@@ -147,7 +147,7 @@ impl<'a> SortRequest<'a> {
         let kind = draft.kind(key).unwrap_or(Kind::List);
         let ordered = match kind {
             Kind::List => draft.by_position(key),
-            Kind::Set => draft.by_place(key, kind),
+            Kind::Set => draft.by_hash(key, kind),
             Kind::Zset => draft.by_score(key),
             _ => return Err(Refusal::WrongType),
         };

@@ -22,7 +22,7 @@ pub(crate) fn spop(
         _ => return Err(Refusal::Syntax),
     };
     is_set(draft, key)?;
-    let elements = draft.by_place(key, Kind::Set);
+    let elements = draft.by_hash(key, Kind::Set);
     let chosen = distinct(elements.len(), count.unwrap_or(1), env);
     let takes_all = chosen.len() == elements.len();
     let members = chosen.into_iter().filter_map(|index| elements.at(index));

@@ -63,7 +63,7 @@ mod tests {
             epoch: 1,
             incarnation: 1,
         };
-        Frontier::behind(origin, sequence)
+        Frontier::up_to(origin, sequence)
     }
 
     /// Returns the sessions, out of 15, that try a copy.

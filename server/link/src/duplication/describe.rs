@@ -104,7 +104,7 @@ impl Catalog {
         let mut sent = applied(there, terms.target)
             .rows()
             .filter(|(origin, _)| writers.contains(&origin.server_id));
-        sent.any(|(origin, high)| here.lacks(&Frontier::behind(origin, high)) > 0).then(|| {
+        sent.any(|(origin, high)| here.lacks(&Frontier::up_to(origin, high)) > 0).then(|| {
             format!(
                 "{remote} has writes that this cluster has lost, so its copy differs; start the instance that \
                  has them, or fetch them with a duplication in both directions"

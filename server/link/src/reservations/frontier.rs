@@ -86,7 +86,7 @@ impl Frontier {
     }
 
     /// Returns the frontier that includes one origin's records up to `sequence`.
-    pub fn behind(origin: Origin, sequence: u64) -> Self {
+    pub fn up_to(origin: Origin, sequence: u64) -> Self {
         Self(BTreeMap::from([(origin, sequence)]))
     }
 

@@ -14,7 +14,7 @@ mod session;
 mod settings;
 mod survivors;
 
-pub use answer::{answer_database, answer_databases, check_lives, check_server_ids};
+pub use answer::{answer_database, answer_databases, check_not_cloned, check_server_ids};
 pub use feed::FeedError;
 pub use receiver::{MessageOutcome, ProtocolViolation, Receiver};
 pub use session::SourceSession;

@@ -12,7 +12,7 @@ const SEED: (u64, u64) = (0x7461_6e64_656d_0002, 0x6873_6361_6e2d_6f72);
 const HASH_BITS: u32 = 53;
 
 /// Returns the hash that orders a name within a hash, set or sorted set. It is below 2^53, and serves as a scan cursor.
-pub fn place(name: &[u8]) -> u64 {
+pub fn name_hash(name: &[u8]) -> u64 {
     SipHasher13::new_with_keys(SEED.0, SEED.1).hash(name) >> (u64::BITS - HASH_BITS)
 }
 
@@ -24,7 +24,7 @@ pub fn score(value: &[u8]) -> f64 {
 /// An order of elements.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Order<'o> {
-    /// By [`place`].
+    /// By [`name_hash`].
     Hash,
     /// By [`score`], as clients see a sorted set.
     Score,
@@ -59,7 +59,7 @@ impl<'o> Order<'o> {
     #[inline]
     pub(crate) fn key(self, name: &[u8], value: &[u8]) -> u64 {
         match self {
-            Self::Hash => place(name),
+            Self::Hash => name_hash(name),
             Self::Score => ascending(score(value)),
             Self::Position(_) => position::key(name),
             Self::Name => prefix_key(name),
@@ -93,7 +93,7 @@ pub(crate) fn key_of(kind: Kind, name: &[u8]) -> u64 {
     match kind {
         Kind::List => position::key(name),
         Kind::Stream | Kind::String | Kind::FieldExpiry => prefix_key(name),
-        _ => place(name),
+        _ => name_hash(name),
     }
 }
 

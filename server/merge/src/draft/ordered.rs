@@ -105,8 +105,8 @@ impl<'a> Elements<'a> {
 }
 
 impl Draft<'_> {
-    /// Returns the elements of a key ordered by [`place`](crate::place); empty if the key has another type.
-    pub fn by_place(&self, key: &[u8], kind: Kind) -> Elements<'_> {
+    /// Returns the elements of a key ordered by [`name_hash`](crate::name_hash); empty if the key has another type.
+    pub fn by_hash(&self, key: &[u8], kind: Kind) -> Elements<'_> {
         let table = self.view(key, kind);
         Elements {
             table,

@@ -101,7 +101,7 @@ impl History {
     }
 
     /// Returns the unsettled ones among the local origin and the newest origin of each member.
-    pub fn unsettled_lives(&self, own: Option<OriginIndex>, members: &[u32]) -> Vec<Origin> {
+    pub fn unsettled_origins(&self, own: Option<OriginIndex>, members: &[u32]) -> Vec<Origin> {
         let newest = members
             .iter()
             .filter_map(|group| self.newest_origin(*group));

@@ -12,7 +12,7 @@ const STEP: usize = 16;
 impl History {
     /// Returns the old closed origins of each group that has many. They have no holes, and the context of a listed
     /// origin covers them: an instance that holds the listed origins holds these, too.
-    pub fn folded_lives(&self) -> Vec<Vec<OriginIndex>> {
+    pub fn folded_origins(&self) -> Vec<Vec<OriginIndex>> {
         let mut groups: BTreeMap<u32, Vec<_>> = BTreeMap::new();
         for ((index, origin), last) in self.origins.iter().zip(&self.last) {
             if last.is_closed && self.vv.high(index) > 0 {

@@ -138,7 +138,7 @@ impl History {
                 got,
             });
         }
-        self.check_own_life(own, |origin| side.ends.contains_key(origin))?;
+        self.check_not_closed(own, |origin| side.ends.contains_key(origin))?;
         for (origin, row) in side.vv.rows() {
             let before = self.vv.row(origin);
             if row.high > before.high {

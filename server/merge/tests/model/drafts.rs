@@ -7,7 +7,7 @@ use tandem_merge::draft::direct;
 use tandem_merge::site::{Shown, Site};
 use tandem_merge::{
     AddError, Context, Dot, Draft, EffectReader, EffectWriter, Elements, Kind, NEVER, Number,
-    Object, OriginIndex, Origins, Stamp, place, score,
+    Object, OriginIndex, Origins, Stamp, name_hash, score,
 };
 
 type Objects = BTreeMap<Vec<u8>, Object>;
@@ -249,7 +249,7 @@ fn check_orders(draft: &Draft<'_>, key: &[u8], kind: Kind, elements: &BTreeMap<V
         .iter()
         .map(|(name, value)| (&name[..], &value[..]))
         .collect();
-    expected.sort_by_key(|(name, _)| (place(name), *name));
+    expected.sort_by_key(|(name, _)| (name_hash(name), *name));
     let check = |ordered: &Elements<'_>, expected: &[(&[u8], &[u8])]| {
         assert!(ordered.range(0..usize::MAX).eq(expected.iter().copied()));
         for (index, (name, value)) in expected.iter().enumerate() {
@@ -257,7 +257,7 @@ fn check_orders(draft: &Draft<'_>, key: &[u8], kind: Kind, elements: &BTreeMap<V
             assert_eq!(ordered.rank(name), Some(index));
         }
     };
-    check(&draft.by_place(key, kind), &expected);
+    check(&draft.by_hash(key, kind), &expected);
     expected.sort_by(|(one, its), (other, theirs)| {
         score(its).total_cmp(&score(theirs)).then(one.cmp(other))
     });

@@ -6,7 +6,7 @@ use crate::state::pause::Paused;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use crate::state::turn::Turn;
-use tandem_link::tenure::Verdict;
+use tandem_link::tenure::WriteVerdict;
 use tandem_proto::command::CommandSpec;
 
 /// Reply to a write that is discarded.
@@ -21,30 +21,30 @@ pub(super) fn judge(
     spec: &'static CommandSpec,
     args: &[&[u8]],
     turn: &mut Turn,
-) -> Verdict {
+) -> WriteVerdict {
     let instance = &server.instance;
     if !instance.is_writable() || !has_to_wait(server, session, Paused::Writes, spec, args, turn) {
-        return Verdict::Run;
+        return WriteVerdict::Run;
     }
     // The next turn notices the stall, and learns which clients have left.
     let Some(doubt) = session.doubt.filter(|_| turn.clock <= turn.stalls_at) else {
-        return Verdict::Wait;
+        return WriteVerdict::Wait;
     };
     match instance.tenure.judge(doubt, session.has_left, uptime_ms()) {
         // The check has found another holder. The worker closes the connection.
-        Verdict::Run if session.is_rw && !instance.routing.is_open() => Verdict::Wait,
-        Verdict::Run => {
+        WriteVerdict::Run if session.is_rw && !instance.routing.is_open() => WriteVerdict::Wait,
+        WriteVerdict::Run => {
             session.doubt = None;
-            Verdict::Run
+            WriteVerdict::Run
         }
-        Verdict::Wait => Verdict::Wait,
-        Verdict::Discard => {
+        WriteVerdict::Wait => WriteVerdict::Wait,
+        WriteVerdict::Discard => {
             tracing::warn!(
                 client = session.id,
                 has_left = session.has_left,
                 "write discarded: it may have waited while this instance was unreachable"
             );
-            Verdict::Discard
+            WriteVerdict::Discard
         }
     }
 }

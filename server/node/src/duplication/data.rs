@@ -20,7 +20,7 @@ use std::time::Duration;
 use tandem_link::duplication::{Flow, Pace};
 use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, Hello, WelcomeDatabase};
 use tandem_link::source::{Receiver, answer_database};
-use tandem_link::{Decision, FullMode, Message, Place, SourceSession, Verdict, Welcome};
+use tandem_link::{Decision, Frontier, FullMode, Message, SourceSession, Verdict, Welcome};
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::duplication::{FailMode, Phase};
 use tokio::io::DuplexStream;
@@ -152,8 +152,8 @@ fn answer(gateway: &Gateway, flow: &Flow, hello: &Hello) -> Result<WelcomeDataba
     let theirs = hello.databases.first().cloned();
     let mut theirs = theirs.context("the hello names no database")?;
     let mut answer = answer_database(store, hello, flow.database, &theirs, false)?;
-    let here = Place::new(&answer.vv, &answer.origins);
-    let there = Place::new(&theirs.vv, &theirs.origins);
+    let here = Frontier::new(&answer.vv, &answer.origins);
+    let there = Frontier::new(&theirs.vv, &theirs.origins);
     let wants_copy = gateway.with_sessions(flow.id, |all| {
         all.observe(&there);
         all.backlog.begin_session(&here, &there);

@@ -12,7 +12,7 @@ use tandem_link::duplication::{
     Backlog, Catalog, Command, CommandError, Facts, Flow, Holding, Holdings, Pace, Remote,
 };
 use tandem_link::source::Receiver;
-use tandem_link::{FullMode, Place};
+use tandem_link::{Frontier, FullMode};
 use tandem_proto::status::duplication::Traffic;
 use tandem_store::{Database, SYSTEM, StoreError};
 use tokio::sync::watch;
@@ -71,12 +71,12 @@ pub(super) struct Sessions {
     /// Full resync that the last incoming session has found necessary.
     pub(super) requested_resync: Option<FullMode>,
     /// Past frontiers of the database that the other cluster has not reached, each with the uptime of its sample.
-    pub(super) samples: VecDeque<(u64, Place)>,
+    pub(super) samples: VecDeque<(u64, Frontier)>,
 }
 
 impl Sessions {
     /// Samples the local frontier, and drops the samples that the other cluster has reached.
-    pub(super) fn sample(&mut self, here: &Place, there: &Place) {
+    pub(super) fn sample(&mut self, here: &Frontier, there: &Frontier) {
         if self.samples.len() >= SAMPLES_MAX {
             self.samples = self.samples.drain(..).step_by(2).collect();
         }
@@ -87,7 +87,7 @@ impl Sessions {
     }
 
     /// Records the frontier of the other cluster.
-    pub(super) fn observe(&mut self, there: &Place) {
+    pub(super) fn observe(&mut self, there: &Frontier) {
         self.traffic.skipped_records += self.backlog.observe(there);
     }
 
@@ -148,7 +148,7 @@ impl Gateway {
         let holding = |database: &Arc<Database>| {
             let holding = Holding {
                 durable: reservations.held_by_group(database, instance.is_writable(), now),
-                applied: Place::of(database),
+                applied: Frontier::of(database),
                 has_keys: database.cells.reported_counts().keys > 0,
             };
             (database.number, holding)

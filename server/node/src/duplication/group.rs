@@ -4,7 +4,7 @@
 use crate::base::machine::now;
 use crate::replication::shared::Shared;
 use std::sync::Arc;
-use tandem_link::Place;
+use tandem_link::Frontier;
 use tandem_link::duplication::{Catalog, GroupReport};
 use tandem_link::reservations::PRESENCE_MS;
 use tandem_link::source::Receiver;
@@ -54,7 +54,7 @@ pub(super) fn report(shared: &Shared, catalog: &Catalog) -> Result<GroupReport, 
     for number in promise.closed() {
         let frontier = report.closed_at.entry(number).or_default();
         if let Some(database) = store.get(number) {
-            *frontier = Place::of(database);
+            *frontier = Frontier::of(database);
             // The new writer waits for these records, so they must not be lost.
             database.sync()?;
         }

@@ -7,7 +7,7 @@ use crate::replication::Links;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tandem_link::Place;
+use tandem_link::Frontier;
 use tandem_link::duplication::Facts;
 use tandem_store::StoreError;
 use tokio::task::block_in_place;
@@ -105,7 +105,7 @@ fn sample_lag(gateway: &Gateway, plan: &Plan, facts: &Facts) {
             .remotes
             .get(&flow.remote)
             .and_then(|all| all.get(&flow.target));
-        let there = there.map_or(Place::nothing(), |there| &there.applied);
+        let there = there.map_or(Frontier::nothing(), |there| &there.applied);
         if let Some(here) = facts.own.get(&flow.database) {
             gateway.with_sessions(flow.id, |all| all.sample(&here.applied, there));
         }

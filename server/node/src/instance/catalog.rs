@@ -4,7 +4,7 @@
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tandem_link::Place;
+use tandem_link::Frontier;
 use tandem_link::duplication::Catalog;
 use tandem_merge::{Kind, Stamp, VersionVector};
 use tandem_store::{Database, Locked, SYSTEM, Store, StoreError};
@@ -102,7 +102,7 @@ impl StoredCatalog {
             let held = || {
                 store
                     .get(*number)
-                    .map(|one| Place::of(one))
+                    .map(|one| Frontier::of(one))
                     .unwrap_or_default()
             };
             catalog.is_closed(*number, |frontier| held().lacks(frontier) == 0)

@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use tandem_link::tenure::{Doubt, HANG_TIMEOUT_MS, Tenure, Verdict};
+use tandem_link::tenure::{Doubt, HANG_TIMEOUT_MS, Tenure, WriteVerdict};
 use tokio::sync::Notify;
 
 /// The evidence that this instance has not been replaced.
@@ -66,9 +66,9 @@ impl SharedTenure {
     }
 
     /// Judges a write in doubt, and asks for a check if it has to wait.
-    pub(crate) fn judge(&self, doubt: Doubt, has_left: bool, now_ms: u64) -> Verdict {
+    pub(crate) fn judge(&self, doubt: Doubt, has_left: bool, now_ms: u64) -> WriteVerdict {
         let verdict = self.tenure.lock().judge(doubt, has_left, now_ms);
-        if verdict == Verdict::Wait {
+        if verdict == WriteVerdict::Wait {
             self.check_wanted.notify_one();
         }
         verdict

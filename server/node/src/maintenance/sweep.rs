@@ -132,7 +132,7 @@ impl Sweeper {
     /// Records when each origin was first seen unsettled. A restart resets the wait.
     fn note_unsettled(&mut self, database: &Database, members: &[u32], now: Instant) {
         let commit = database.commit();
-        let origins = commit.history.unsettled_lives(commit.own(), members);
+        let origins = commit.history.unsettled_origins(commit.own(), members);
         let known = self.unsettled.entry(database.number).or_default();
         let with_time = |origin: Origin| {
             let found = known.iter().find(|(other, _)| *other == origin);

@@ -20,7 +20,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-use tandem_link::tenure::Verdict;
+use tandem_link::tenure::WriteVerdict;
 use tandem_proto::resp::Limits;
 
 /// Interval at which idle times and limits are checked.
@@ -455,7 +455,8 @@ impl Worker {
                 self.stalls.review(connection);
                 let (session, tenure) = (&connection.session, &self.server.instance.tenure);
                 let judge = |doubt| tenure.judge(doubt, session.has_left, self.stalls.now_ms());
-                if self.server.paused().is_some() || session.doubt.map(judge) == Some(Verdict::Wait)
+                if self.server.paused().is_some()
+                    || session.doubt.map(judge) == Some(WriteVerdict::Wait)
                 {
                     park(&mut self.parked, connection, slot);
                 } else {

@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_link::handshake::{Held, decide};
-use tandem_link::source::{Receiver, SourceSession, check_lives};
+use tandem_link::source::{Receiver, SourceSession, check_not_cloned};
 use tandem_link::{FullMode, Hello, Message, Refusal, RefuseCode, Verdict, Welcome};
 use tandem_proto::status::LinkKind;
 use tokio::io::AsyncRead;
@@ -139,7 +139,7 @@ fn answer(shared: &Shared, settings: &Settings, hello: &Hello) -> Result<HelloOu
     }
     let decision = decision?;
     conflicts::check(shared, hello)?;
-    check_lives(&instance.store, shared.own(), held)
+    check_not_cloned(&instance.store, shared.own(), held)
         .inspect_err(|refusal| shared.stop_cloned(&refusal.reason))?;
     let failed =
         |error: &dyn std::error::Error| Refusal::new(RefuseCode::Failed, error.to_string());

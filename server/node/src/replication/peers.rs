@@ -7,7 +7,7 @@ use crate::instance::identity::Peer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tandem_link::reservations::Removed;
-use tandem_link::{FullMode, Place};
+use tandem_link::{Frontier, FullMode};
 use tandem_merge::{Origins, VersionVector};
 use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
 use tandem_store::StoreError;
@@ -95,10 +95,10 @@ impl Links {
     async fn end_links_of(&self, server_id: u32) {
         let shared = &self.shared;
         let opened = shared.instance.store.opened();
-        let never = shared.own().map(|own| Place::behind(own, u64::MAX));
+        let never = shared.own().map(|own| Frontier::up_to(own, u64::MAX));
         let never = opened.filter_map(|one| {
             let mut frontier = never.clone()?;
-            frontier.join(&Place::of(one));
+            frontier.join(&Frontier::of(one));
             Some((one.number, frontier))
         });
         let reservations = &shared.endpoint.reservations;
@@ -119,13 +119,13 @@ impl Links {
     }
 
     /// Writes a heartbeat to each database. Returns the resulting frontiers.
-    fn write_heartbeats(&self) -> Result<BTreeMap<u32, Place>, StoreError> {
+    fn write_heartbeats(&self) -> Result<BTreeMap<u32, Frontier>, StoreError> {
         let instance = &self.shared.instance;
         let mut frontiers = BTreeMap::new();
         for database in instance.store.opened() {
             let receipt = database.append_heartbeat(instance.clock.now(), false, &[])?;
             database.flush(receipt.lsn)?;
-            frontiers.insert(database.number, Place::of(database));
+            frontiers.insert(database.number, Frontier::of(database));
         }
         instance.announce_log();
         Ok(frontiers)

@@ -24,7 +24,7 @@ use tandem_config::LINK_PORT_OFFSET;
 use tandem_link::handshake::check_welcome;
 use tandem_link::message::{FORMAT_FORMER, FRAME_BYTES_MAX, Lane};
 use tandem_link::receiver::{self, ACK_PERIOD_MS, Acks, ReceiveError};
-use tandem_link::source::check_lives;
+use tandem_link::source::check_not_cloned;
 use tandem_link::{FullMode, Message, ReceiverSession, Refusal, RefuseCode, Throttle, Verdict};
 use tandem_merge::history::Refused;
 use tandem_proto::status::{LinkKind, LinkState};
@@ -312,7 +312,7 @@ async fn exchange_hello(
         reservations.check_removed(welcome.server_id, held.clone())?;
     }
     let decision = check_welcome(&hello, &welcome, upstream.wanted.expected)?;
-    check_lives(&shared.instance.store, shared.own(), held).inspect_err(|refusal| {
+    check_not_cloned(&shared.instance.store, shared.own(), held).inspect_err(|refusal| {
         if source.is_trusted {
             shared.stop_cloned(&refusal.reason);
         }

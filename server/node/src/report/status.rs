@@ -12,7 +12,7 @@ use tandem_store::log::LogError;
 
 /// Returns the state of the instance, with one row for the old origins of each group.
 pub fn status(server: &Server, links: &Links) -> InstanceStatus {
-    status_with(server, links, History::folded_lives)
+    status_with(server, links, History::folded_origins)
 }
 
 /// Returns the state of the instance, with a row for every origin.

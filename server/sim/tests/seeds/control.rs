@@ -9,7 +9,7 @@ use crate::world::World;
 use std::collections::BTreeMap;
 use std::task::Poll;
 use tandem_link::routing::DRAIN_MS;
-use tandem_link::{FullMode, Place};
+use tandem_link::{Frontier, FullMode};
 use tandem_proto::status::{LinkState, Route};
 
 /// Time for which a command waits for records, or for a blocked worker.
@@ -268,7 +268,7 @@ fn refuse_from_now_on(
         database.sync()?;
         let receipt = database.append_heartbeat(instance.now(now_ms), false, &[])?;
         database.flush(receipt.lsn)?;
-        positions.insert(database.number, Place::of(database));
+        positions.insert(database.number, Frontier::of(database));
     }
     let reservations = &instance.endpoint.reservations;
     reservations.remove_member(server_id, positions);

@@ -6,7 +6,7 @@ use crate::sabotage::Sabotage;
 use crate::tampering;
 use tandem_link::handshake::decide;
 use tandem_link::receiver::ReceiveError;
-use tandem_link::source::{FeedError, answer_databases, check_lives, check_server_ids};
+use tandem_link::source::{FeedError, answer_databases, check_not_cloned, check_server_ids};
 use tandem_link::{Hello, Local, Refusal, Welcome};
 use tandem_store::StoreError;
 use tandem_store::log::ReadError;
@@ -98,7 +98,7 @@ pub(crate) fn answer(
     if let Err(refusal) = check_server_ids(store, local.server_id, hello) {
         return Ok(Err(refusal));
     }
-    check_lives(store, source.own(), held)
+    check_not_cloned(store, source.own(), held)
         .map_err(|refusal| LinkEnd::broken("cloned", &refusal))?;
     let databases = answer_databases(
         store,

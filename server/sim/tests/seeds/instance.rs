@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use tandem_link::{Endpoint, Host, Now, Place, ReservationTable};
+use tandem_link::{Endpoint, Frontier, Host, Now, ReservationTable};
 use tandem_merge::stamp::{ms_of, stamp_of_ms};
 use tandem_merge::steady::{Reading, SteadyClock};
 use tandem_merge::{Origin, Row, Stamp};
@@ -100,7 +100,7 @@ pub(crate) struct Instance {
     /// When it starts again, if it is down.
     pub(crate) starts_ms: u64,
     /// The highest positions that receivers ever reported. Only `Sabotage::ViewOutlivesRun` uses them.
-    pub(crate) believed: BTreeMap<(String, u32), Place>,
+    pub(crate) believed: BTreeMap<(String, u32), Frontier>,
 }
 
 const ROOT: &str = "data";

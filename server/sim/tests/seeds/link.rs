@@ -14,7 +14,7 @@ use std::sync::Arc;
 use tandem_link::handshake::{Held, check_welcome};
 use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, Lane, check_frame, frame_length};
 use tandem_link::receiver::{Switched, control, held_databases, reason_to_redial};
-use tandem_link::source::{Receiver, Scan, Scanned, SourceSettings, check_lives};
+use tandem_link::source::{Receiver, Scan, Scanned, SourceSettings, check_not_cloned};
 use tandem_link::{
     FullMode, Hello, Host, Message, ReceiverSession, Refusal, RefuseCode, SourceSession, Welcome,
 };
@@ -439,7 +439,7 @@ impl Link {
         let checked = reservations.check_removed(welcome.server_id, held.clone());
         checked.map_err(LinkEnd::Refused)?;
         check_welcome(&self.hello, &welcome, None).map_err(LinkEnd::Refused)?;
-        check_lives(running(receiver)?.store, receiver.own(), held)
+        check_not_cloned(running(receiver)?.store, receiver.own(), held)
             .map_err(|refusal| LinkEnd::broken("cloned", &refusal))?;
         let identity = &mut receiver.identity;
         if self.kind == LinkKind::Peer {

@@ -7,7 +7,7 @@ use crate::network::{Arrival, Connection, Packet, State};
 use crate::sabotage::Sabotage;
 use crate::world::World;
 use tandem_link::routing::Phase;
-use tandem_link::tenure::{Doubt, Verdict};
+use tandem_link::tenure::{Doubt, WriteVerdict};
 
 /// Longest wait of a new connection for a holder, and of a forwarded one for its last replies.
 const WAIT_MS_MAX: u64 = 5_000;
@@ -183,8 +183,8 @@ impl World {
         }
         if let Some((request, arrival)) = connection.input.filter(|_| is_served) {
             match self.judge(connection, is_open) {
-                Verdict::Wait => return Ok(()),
-                Verdict::Discard => {
+                WriteVerdict::Wait => return Ok(()),
+                WriteVerdict::Discard => {
                     self.report.discarded += 1;
                     connection
                         .replies
@@ -192,7 +192,7 @@ impl World {
                     self.close(connection);
                     return Ok(());
                 }
-                Verdict::Run => {}
+                WriteVerdict::Run => {}
             }
             let reply = self.run_request(at, request, arrival)?;
             (connection.input, connection.has_written) = (None, true);
@@ -223,21 +223,21 @@ impl World {
         connection.has_left = connection.has_closed;
     }
 
-    fn judge(&mut self, connection: &mut Connection, is_open: bool) -> Verdict {
+    fn judge(&mut self, connection: &mut Connection, is_open: bool) -> WriteVerdict {
         let uptime_ms = self.uptime_ms(connection.to);
         let instance = &mut self.instances[connection.to];
         let is_judged = instance.own().is_some() && self.sabotage != Sabotage::NoDoubt;
         let Some(doubt) = connection.doubt.filter(|_| is_judged) else {
-            return Verdict::Run;
+            return WriteVerdict::Run;
         };
         let front = &mut instance.front;
         let verdict = front.tenure.judge(doubt, connection.has_left, uptime_ms);
-        front.wants_check |= verdict == Verdict::Wait;
+        front.wants_check |= verdict == WriteVerdict::Wait;
         match verdict {
-            Verdict::Run if !is_open => Verdict::Wait,
-            Verdict::Run => {
+            WriteVerdict::Run if !is_open => WriteVerdict::Wait,
+            WriteVerdict::Run => {
                 connection.doubt = None;
-                Verdict::Run
+                WriteVerdict::Run
             }
             other => other,
         }

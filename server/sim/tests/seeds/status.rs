@@ -112,7 +112,7 @@ fn describe(database: &Database) -> DatabaseStatus {
             holes: row.holes.clone(),
         })
     };
-    let folded = history.folded_lives();
+    let folded = history.folded_origins();
     let summaries = folded.iter().filter_map(|lives| {
         let rows: Vec<VvRow> = lives.iter().copied().filter_map(row_of).collect();
         VvRow::summary(rows.iter())

@@ -4,7 +4,7 @@ use crate::instance::Instance;
 use crate::sabotage::Sabotage;
 use std::sync::Arc;
 use tandem_link::message::{PackedRecords, WelcomeDatabase};
-use tandem_link::{Endpoint, Hello, Message, Place, ReservationTable, Verdict};
+use tandem_link::{Endpoint, Frontier, Hello, Message, ReservationTable, Verdict};
 use tandem_merge::codec::put_prefixed;
 use tandem_sim::random::Random;
 
@@ -24,12 +24,12 @@ pub(crate) fn view(source: &mut Instance, hello: &Hello, sabotage: Sabotage) {
         let number = database.number;
         let history = &database.commit().history;
         let believed = match sabotage {
-            Sabotage::AlwaysPartial => Place::new(&history.base, &history.origins),
+            Sabotage::AlwaysPartial => Frontier::new(&history.base, &history.origins),
             Sabotage::ViewOutlivesRun => {
                 let key = (hello.instance_id.clone(), number);
                 let believed = source.believed.entry(key).or_default();
                 if let Some(held) = hello.databases.iter().find(|held| held.number == number) {
-                    believed.join(&Place::new(&held.vv, &held.origins));
+                    believed.join(&Frontier::new(&held.vv, &held.origins));
                 }
                 believed.clone()
             }

@@ -186,7 +186,7 @@ impl World {
             epoch: 1,
             incarnation: at as u64,
         };
-        own.data.join(&Frontier::behind(origin, self.now));
+        own.data.join(&Frontier::up_to(origin, self.now));
     }
 
     /// Runs the periodic work of a primary.

@@ -114,7 +114,7 @@ pub fn check_server_ids(store: &Store, server_id: u32, hello: &Hello) -> Result<
 
 /// Detects a cloned volume (rule 8): another instance holds more records of the local origin than this instance has
 /// written. The version vectors in `held` were sent before this check, so nothing else can put them ahead.
-pub fn check_lives<'a>(
+pub fn check_not_cloned<'a>(
     store: &Store,
     own: Option<Origin>,
     held: impl IntoIterator<Item = (u32, &'a Origins, &'a VersionVector)>,
