@@ -14,7 +14,7 @@ const NICEST: i32 = 19;
 
 /// Lowers the priority of the calling thread permanently, since an unprivileged process cannot raise it again. Errors
 /// are ignored.
-pub fn step_back() {
+pub fn lower_priority() {
     // On Linux, `None` refers to the calling thread.
     if let Ok(now) = rustix::process::getpriority_process(None) {
         rustix::process::setpriority_process(None, (now + NICER).min(NICEST)).ok();
@@ -23,11 +23,11 @@ pub fn step_back() {
 
 /// Runs `work` on a new low-priority thread and waits for it. For callers in a thread pool, whose priority must not
 /// change.
-pub fn behind_clients<T: Send>(work: &(impl Fn() -> T + Sync)) -> T {
+pub fn run_at_low_priority<T: Send>(work: &(impl Fn() -> T + Sync)) -> T {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("tandem-behind".to_owned());
         let started = thread.spawn_scoped(scope, || {
-            step_back();
+            lower_priority();
             work()
         });
         match started {
@@ -56,7 +56,7 @@ pub fn free(large: impl Send + 'static) {
     let thread = std::thread::Builder::new().name("tandem-free".to_owned());
     // If no thread can be started, the value is dropped here.
     drop(thread.spawn(move || {
-        step_back();
+        lower_priority();
         drop(large);
     }));
 }
@@ -70,7 +70,7 @@ mod tests {
         let nice = || rustix::process::getpriority_process(None).expect("own priority");
         let before = nice();
         let lowered = std::thread::spawn(move || {
-            step_back();
+            lower_priority();
             nice()
         });
         let lowered = lowered.join().expect("the thread ends");

@@ -236,12 +236,12 @@ impl Database {
     }
 
     /// Whether damage has destroyed most of the data, so that clients must not be served.
-    pub fn is_hollow(&self) -> bool {
+    pub fn lacks_most_data(&self) -> bool {
         self.hollow.load(Ordering::Acquire) && self.has_holes()
     }
 
     /// Starts accepting local writes under `origin`. The caller must have stored its incarnation durably.
-    pub fn begin_life(&self, origin: Origin) {
+    pub fn begin_origin(&self, origin: Origin) {
         let index = {
             let mut commit = self.commit.lock();
             let index = commit.history.origins.intern(origin);
@@ -260,7 +260,7 @@ impl Database {
     }
 
     /// Stops accepting local writes.
-    pub fn end_life(&self) {
+    pub fn end_origin(&self) {
         let mut commit = self.commit.lock();
         commit.own = None;
         commit.history.find_complete(None, None);
@@ -271,7 +271,7 @@ impl Database {
     }
 
     /// Marks the origins that have become complete, for which removals need no watermarks. Must be called periodically.
-    pub fn review_lives(&self, members: &[u32]) {
+    pub fn review_origins(&self, members: &[u32]) {
         let is_news = self.cells.counted() && {
             let mut commit = self.commit.lock();
             let own = commit.own;

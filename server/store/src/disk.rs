@@ -116,7 +116,7 @@ impl DiskFile for RealFile {
 
 impl RealDisk {
     /// Like [`Disk::replace`], but preserves mode and owner, so that a private configuration file stays private.
-    pub fn replace_as_it_was(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    pub fn replace_keeping_permissions(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let path = path.canonicalize()?;
         let before = fs::metadata(&path)?;
         replace_with(&path, bytes, |file| {

@@ -27,4 +27,4 @@ pub use reader::{LogReader, ReadError};
 pub use recover::{Corruption, Recovered, scan};
 pub use segment::{Position, SegmentHead, SegmentInfo};
 pub use timing::{BOUNDS_US, GROUPS, Timing};
-pub use writer::{Log, LogError, is_want_of_space};
+pub use writer::{Log, LogError, is_out_of_space};

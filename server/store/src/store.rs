@@ -128,7 +128,7 @@ impl Store {
         if slot.get().is_none() {
             let (database, _) = self.open_one(number)?;
             if let Some(origin) = *life {
-                database.begin_life(origin);
+                database.begin_origin(origin);
             }
             let closed = self.closed.lock();
             database.set_closed(closed.contains(&number));
@@ -162,11 +162,11 @@ impl Store {
     }
 
     /// Makes all databases accept local writes under `origin`, including those that are opened later.
-    pub fn begin_life(&self, origin: Origin) {
+    pub fn begin_origin(&self, origin: Origin) {
         let mut life = self.opening.lock();
         *life = Some(origin);
         for database in self.opened() {
-            database.begin_life(origin);
+            database.begin_origin(origin);
         }
     }
 
@@ -180,11 +180,11 @@ impl Store {
     }
 
     /// Makes all databases refuse local writes.
-    pub fn end_life(&self) {
+    pub fn end_origin(&self) {
         let mut life = self.opening.lock();
         *life = None;
         for database in self.opened() {
-            database.end_life();
+            database.end_origin();
         }
     }
 }

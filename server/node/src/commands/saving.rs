@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use tandem_proto::command::CommandId;
 use tandem_proto::reply::Reply;
 use tandem_store::StoreError;
-use tandem_store::background::behind_clients;
+use tandem_store::background::run_at_low_priority;
 
 pub(super) fn run(
     server: &Arc<Server>,
@@ -76,7 +76,7 @@ fn in_background(server: &Arc<Server>) {
 
 /// Creates a checkpoint of every database. A checkpoint is repeated if a flush has overtaken it.
 fn checkpoint(server: &Server) -> Result<(), StoreError> {
-    let tried = behind_clients(&|| {
+    let tried = run_at_low_priority(&|| {
         server.instance.store.opened().try_for_each(|database| {
             while !database.checkpoint()? {}
             Ok(())

@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tandem_config::BootRole;
 use tandem_proto::status::{InstanceStatus, LinkState};
-use tandem_store::log::is_want_of_space;
+use tandem_store::log::is_out_of_space;
 
 /// Timeout for status requests to other instances.
 const TIMEOUT: Duration = Duration::from_millis(500);
@@ -89,7 +89,7 @@ async fn resume(instance: &Arc<Instance>, is_new: bool) -> anyhow::Result<()> {
             Ok(())
         }
         // Without free space it serves reads until `resume_when_repaired` succeeds.
-        Err(RoleError::Persist(error)) if is_want_of_space(&error) => Ok(()),
+        Err(RoleError::Persist(error)) if is_out_of_space(&error) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }

@@ -9,7 +9,7 @@ use super::identity::{Meta, MetaFile, StoredRole};
 use siphasher::sip::SipHasher;
 use std::io;
 use tandem_config::deployment::{LINK_SECRET_VARIABLE, PASSWORD_VARIABLE, name};
-use tandem_store::log::is_want_of_space;
+use tandem_store::log::is_out_of_space;
 
 const FILE: &str = "deployment";
 /// Number of digits of the cluster id that a copy keeps. The other 16 are a hash of its deployment, so all
@@ -42,7 +42,7 @@ pub(crate) fn enter(file: &MetaFile) -> io::Result<()> {
     };
     match change() {
         // A full disk must not keep an upgraded instance from serving reads.
-        Err(error) if stored.is_empty() && is_want_of_space(&error) => Ok(()),
+        Err(error) if stored.is_empty() && is_out_of_space(&error) => Ok(()),
         changed => changed,
     }
 }

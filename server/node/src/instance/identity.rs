@@ -160,7 +160,7 @@ impl Meta {
     }
 
     /// Adds the last origin of this instance to the previous ones.
-    pub(crate) fn end_life(&mut self) {
+    pub(crate) fn end_origin(&mut self) {
         let origin = PastOrigin {
             server_id: self.server_id,
             epoch: self.writer_epoch,

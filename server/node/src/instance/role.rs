@@ -66,7 +66,7 @@ impl Instance {
             });
         }
         let mut next = meta.clone();
-        next.end_life();
+        next.end_origin();
         next.lives
             .retain(|origin| self.is_open(&Origin::from(*origin)));
         next.epoch = epoch;
@@ -83,7 +83,7 @@ impl Instance {
         );
         self.file.store(&next).map_err(RoleError::Persist)?;
         *meta = next;
-        self.store.begin_life(origin);
+        self.store.begin_origin(origin);
         self.tenure.with(Tenure::promoted);
         self.writable.store(true, Ordering::Release);
         drop(meta);
@@ -96,7 +96,7 @@ impl Instance {
         {
             let mut meta = self.meta.write();
             if !self.is_writable() {
-                meta.end_life();
+                meta.end_origin();
             }
             if meta.epoch <= epoch {
                 meta.epoch = epoch;
@@ -145,7 +145,7 @@ impl Instance {
     /// [`resume_writer`](Self::resume_writer) continues.
     pub fn suspend(&self) {
         self.writable.store(false, Ordering::Release);
-        self.store.end_life();
+        self.store.end_origin();
     }
 
     /// Joins another group, or changes the server id of the local group. A writer begins a new origin. `replicas` are
@@ -170,7 +170,7 @@ impl Instance {
         let known = self.store.opened().map(|one| known_epoch(one, server_id));
         let epoch = known.max().unwrap_or(0);
         self.stop_writing(|meta| {
-            meta.end_life();
+            meta.end_origin();
             for member in &mut meta.members {
                 if *member == meta.server_id {
                     *member = server_id;

@@ -127,7 +127,7 @@ impl Scheduler<'_> {
         server.upkeep.watch_clocks(instance);
         record_siblings(server);
         for database in instance.store.opened() {
-            database.review_lives(&instance.members_of(database.number));
+            database.review_origins(&instance.members_of(database.number));
         }
         let awaited = std::mem::take(&mut self.awaited).awaited;
         if let Some(links) = server.links()

@@ -215,7 +215,7 @@ impl ExpiryPass<'_> {
                 }
             }
             for key in stays {
-                self.database.put_away(key, self.now);
+                self.database.evict_expired(key, self.now);
             }
         }
         if self.is_writer && !self.is_passive {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tandem_merge::stamp::ms_of;
 use tandem_store::Database;
-use tandem_store::background::step_back;
+use tandem_store::background::lower_priority;
 use tandem_store::database::Retention;
 
 impl Upkeep {
@@ -47,7 +47,7 @@ pub fn checkpoint(database: &Arc<Database>) {
     let started = std::thread::Builder::new()
         .name("tandem-checkpoint".to_owned())
         .spawn(move || {
-            step_back();
+            lower_priority();
             write_checkpoint(&writing);
         });
     if started.is_err() {
@@ -79,7 +79,7 @@ impl Checkpoints {
             let next = move || queue.lock().pop_front();
             let thread = std::thread::Builder::new().name("tandem-checkpoint".to_owned());
             let started = thread.spawn(move || {
-                step_back();
+                lower_priority();
                 std::iter::from_fn(next).for_each(|database| write_checkpoint(&database));
             });
             if started.is_err() {

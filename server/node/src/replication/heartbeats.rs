@@ -65,7 +65,7 @@ pub(crate) fn write(
         } else {
             (Vec::new(), false)
         };
-        let is_awaited = database.take_owed_sign() || awaited.contains(&database.number);
+        let is_awaited = database.take_owed_heartbeat() || awaited.contains(&database.number);
         if !(asked || !closes.is_empty() || is_awaited) {
             continue;
         }

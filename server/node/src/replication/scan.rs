@@ -5,7 +5,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, s
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tandem_link::source::{Scan, Scanned};
-use tandem_store::background::step_back;
+use tandem_store::background::lower_priority;
 use tandem_store::resync::{Chunk, Source};
 use tandem_store::{ResyncError, StoreError};
 
@@ -37,7 +37,7 @@ pub(super) fn begin(
     let thread = std::thread::Builder::new()
         .name(format!("tandem-scan{database}"))
         .spawn(move || {
-            step_back();
+            lower_priority();
             scan(source, chunk_bytes, &give, &reused);
         })
         .map_err(ResyncError::StartScan)?;

@@ -277,7 +277,7 @@ impl Server {
     /// Returns the error for commands that [`is_stale`](Self::is_stale) rejects.
     #[cold]
     pub fn stale_reason(&self) -> &'static str {
-        if self.is_hollow() {
+        if self.lacks_most_data() {
             "LOADING files of this instance were damaged; it takes its data from another one"
         } else {
             "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'."
@@ -285,9 +285,9 @@ impl Server {
     }
 
     /// Whether most of a database is missing after damage.
-    fn is_hollow(&self) -> bool {
+    fn lacks_most_data(&self) -> bool {
         let mut opened = self.instance.store.opened();
-        opened.any(|database| database.is_hollow())
+        opened.any(|database| database.lacks_most_data())
     }
 
     /// Returns the number of replicas that satisfy `min-replicas-max-lag`.
@@ -316,7 +316,7 @@ impl Server {
                 && self.instance.meta().role == StoredRole::Replica
                 && !links.status().0.iter().any(is_up);
         }
-        stale |= self.is_hollow();
+        stale |= self.lacks_most_data();
         // A lag of 0 disables the check, as in Redis.
         let needed = if lag.is_zero() { 0 } else { needed };
         tuning.replicas_needed.store(needed, Ordering::Relaxed);
@@ -403,7 +403,7 @@ impl Server {
                 }
             })?;
         }
-        RealDisk.replace_as_it_was(path, &text)
+        RealDisk.replace_keeping_permissions(path, &text)
     }
 
     /// Updates the atomics from the configuration.

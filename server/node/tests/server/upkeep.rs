@@ -411,7 +411,7 @@ fn the_status_summarises_old_origins_and_still_counts_their_records() {
             epoch: 0,
             incarnation,
         };
-        database.begin_life(life);
+        database.begin_origin(life);
         let closes = std::mem::replace(&mut earlier, vec![life]);
         database.append_heartbeat(0, true, &closes).expect("writes");
     }

@@ -212,7 +212,7 @@ impl World {
         }
         self.report.promotions += u64::from(epoch > 1 && !is_own);
         let same = self.sabotage == Sabotage::SameOrigin;
-        self.instances[at].begin_life(epoch, &mut self.random, same);
+        self.instances[at].begin_origin(epoch, &mut self.random, same);
         Ok(())
     }
 

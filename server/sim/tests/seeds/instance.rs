@@ -281,7 +281,7 @@ impl Instance {
     }
 
     /// Becomes a writer under a new origin. `same` injects the bug of reusing the old one.
-    pub(crate) fn begin_life(&mut self, epoch: u64, random: &mut Random, same: bool) {
+    pub(crate) fn begin_origin(&mut self, epoch: u64, random: &mut Random, same: bool) {
         let identity = &mut self.identity;
         (identity.epoch, identity.writer_epoch) = (epoch, epoch);
         identity.role = Role::Writer;
@@ -293,7 +293,7 @@ impl Instance {
             });
         }
         if let Some((store, life)) = self.store.as_ref().zip(identity.lives.last()) {
-            store.begin_life(*life);
+            store.begin_origin(*life);
             self.is_writing.set(true);
             self.front.tenure.promoted();
         }
@@ -309,7 +309,7 @@ impl Instance {
     fn stop_writing(&self) {
         self.is_writing.set(false);
         if let Some(store) = &self.store {
-            store.end_life();
+            store.end_origin();
         }
     }
 

@@ -27,7 +27,7 @@ impl World {
         if instance.own().is_none() {
             return Ok(());
         }
-        let (mut due, mut is_awaited) = (Vec::new(), database.take_owed_sign());
+        let (mut due, mut is_awaited) = (Vec::new(), database.take_owed_heartbeat());
         {
             let (commit, group) = (database.commit(), identity.server_id);
             let is_alone = |life: Origin| life.server_id == group && identity.siblings.is_empty();

@@ -176,7 +176,7 @@ impl Database {
 
     /// Whether a record has removed contributions to counters since the last call. Its writer keeps them until a local
     /// record shows that the removal was seen.
-    pub fn take_owed_sign(&self) -> bool {
+    pub fn take_owed_heartbeat(&self) -> bool {
         self.owes_heartbeat.swap(false, Ordering::AcqRel)
     }
 }

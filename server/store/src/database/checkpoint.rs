@@ -174,7 +174,7 @@ impl Database {
             counted: self.cells.counted(),
             stamp,
             serve_from,
-            hollow: self.is_hollow(),
+            hollow: self.lacks_most_data(),
         };
         self.store_manifest(&manifest, &tree)?;
         self.cells.flushed();

@@ -240,10 +240,10 @@ impl Database {
     }
 
     /// Evicts an expired key that cannot be removed yet, if it is clean.
-    pub fn put_away(&self, key: &[u8], now: Stamp) {
+    pub fn evict_expired(&self, key: &[u8], now: Stamp) {
         let hash = hash_key(key);
         let mut shard = self.cells.lock_shard(shard_of(hash));
-        shard.put_away(hash, key, now + stamp_of_ms(RETRY_MS));
+        shard.evict_expired(hash, key, now + stamp_of_ms(RETRY_MS));
     }
 
     /// Makes all postponed keys due again, and returns their number.

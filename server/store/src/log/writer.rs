@@ -46,7 +46,7 @@ impl LogError {
     /// Classifies a transient write error; returns `None` for other errors.
     fn transient(error: &io::Error) -> Option<Self> {
         let errno = Errno::from_io_error(error);
-        if is_want_of_space(error) {
+        if is_out_of_space(error) {
             Some(Self::Full)
         } else if matches!(errno, Some(Errno::MFILE | Errno::NFILE)) {
             Some(Self::NoDescriptor)
@@ -62,7 +62,7 @@ impl LogError {
 }
 
 /// Whether an error means that the disk is full or a quota is exceeded.
-pub fn is_want_of_space(error: &io::Error) -> bool {
+pub fn is_out_of_space(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
@@ -418,7 +418,7 @@ impl Log {
                 "fsync failed, refusing writes until restart"
             );
             self.starved
-                .store(is_want_of_space(&error), Ordering::Release);
+                .store(is_out_of_space(&error), Ordering::Release);
             self.poisoned.store(true, Ordering::Release);
             self.poison()
         })

@@ -7,7 +7,7 @@ use super::large::LargeObjects;
 use super::packed::{PackedObjects, is_later};
 use super::side::Side;
 use super::source::Chunk;
-use crate::background::step_back;
+use crate::background::lower_priority;
 use crate::counts::{Counts, TreeContents};
 use crate::database::{Database, OriginMap};
 use crate::error::{ResyncError, StoreError};
@@ -54,7 +54,7 @@ impl Ingest {
         let thread = std::thread::Builder::new()
             .name(name)
             .spawn(move || {
-                step_back();
+                lower_priority();
                 run(&database, &tree, mode, &waiting)
             })
             .map_err(StoreError::io("start the resync thread"))?;

@@ -63,7 +63,7 @@ impl FullResync {
             counted: side.cells.counted(),
             stamp: database.commit().clock.last,
             serve_from: database.serve_from(),
-            hollow: database.is_hollow(),
+            hollow: database.lacks_most_data(),
         };
 
         // The manifest may name the new tree from here on, even if storing it fails.

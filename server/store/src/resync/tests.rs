@@ -130,7 +130,7 @@ fn replacing_discards_the_old_state_for_that_of_the_source() {
     for seed in 1..=SEEDS {
         let (mut a, mut b) = diverged(seed);
         let mut random = Rng::with_seed(seed);
-        b.database.end_life();
+        b.database.end_origin();
         let mut resync = Resync::begin(&a, &b, Mode::Replace);
         while resync.scan(&b, 1 + random.u64(..2_000) as usize) {
             if random.u64(..100) == 0 {
@@ -153,7 +153,7 @@ fn replacing_discards_the_old_state_for_that_of_the_source() {
         assert!(served > 0, "the discarded log is not served");
         assert_keys_counted(&b, seed);
         // The receiver can become a writer again, and the source receives its writes.
-        b.database.begin_life(tandem_merge::Origin {
+        b.database.begin_origin(tandem_merge::Origin {
             incarnation: 77,
             ..b.life
         });
@@ -206,7 +206,7 @@ fn a_crash_at_the_manifest_leaves_the_old_state_or_the_new_one() {
         let mode = if seed % 2 == 0 {
             Mode::Merge
         } else {
-            b.database.end_life();
+            b.database.end_origin();
             Mode::Replace
         };
         let mut resync = Resync::begin(&a, &b, mode);
@@ -320,7 +320,7 @@ fn a_counter_that_the_source_deleted_stays_deleted_while_the_receiver_adds_to_it
         to_a.apply(&a.database, u64::MAX);
         if mode == Mode::Replace {
             resync.records(&b, u64::MAX);
-            b.database.end_life();
+            b.database.end_origin();
         }
         resync.receiver.switch().expect("switches");
         assert_eq!(a.string("n").as_deref(), Some("1"), "{mode:?}");
@@ -333,7 +333,7 @@ fn a_scan_fails_when_its_source_discards_records_meanwhile() {
     let empty = Site::new(1, 1);
     let mut b = Site::new(2, 1).write_as_master();
     b.command(|draft| draft.set(b"k", b"v", NEVER));
-    b.database.end_life();
+    b.database.end_origin();
     let mut scan = Source::begin(&b.database).expect("begins");
     let mut overwrite = Resync::begin(&empty, &b, Mode::Replace);
     while overwrite.scan(&b, 1 << 16) {}

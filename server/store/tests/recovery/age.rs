@@ -29,7 +29,7 @@ fn with_segments(count: usize) -> (TempDir, Arc<Database>) {
         epoch: 1,
         incarnation: 7,
     };
-    database.begin_life(life);
+    database.begin_origin(life);
     while database.log.segments().len() < count {
         let mut locked = database.lock_one(b"key", stamp_of_ms(1_000)).unwrap();
         let set = locked.draft(|draft| draft.set(b"key", b"value", NEVER));

@@ -86,7 +86,7 @@ fn counters_of_an_earlier_origin_are_remembered_until_it_is_complete() {
     site.database
         .append_heartbeat(wall, true, &earlier)
         .unwrap();
-    site.database.review_lives(&[]);
+    site.database.review_origins(&[]);
     for n in 0..COUNTERS {
         let key = format!("c{n}");
         let dropped = site.database.drop_dead(key.as_bytes(), &[]).unwrap();

@@ -24,8 +24,8 @@ fn open(directory: &Path, repair: Repair) -> Opened {
     Database::open(0, directory, &disk, &Engine::new(1 << 20, 64), options)
 }
 
-fn begin_life(database: &Database, incarnation: u64) {
-    database.begin_life(Origin {
+fn begin_origin(database: &Database, incarnation: u64) {
+    database.begin_origin(Origin {
         server_id: 1,
         epoch: 1,
         incarnation,
@@ -58,7 +58,7 @@ fn digest(database: &Database) -> (u128, u64) {
 fn filled(is_purged: bool) -> (TempDir, (u128, u64)) {
     let directory = tempfile::tempdir().unwrap();
     let (database, _) = open(directory.path(), Repair::Refuse).unwrap();
-    begin_life(&database, 1);
+    begin_origin(&database, 1);
     for number in 0..100 {
         set(&database, number);
     }
@@ -137,7 +137,7 @@ fn lost_records_stay_a_hole_across_restarts_and_checkpoints() {
         fs::remove_file(&files(directory.path())[at]).unwrap();
         for _ in 0..2 {
             let (database, _) = open(directory.path(), Repair::Fill).unwrap();
-            assert!(database.has_holes() && database.is_hollow());
+            assert!(database.has_holes() && database.lacks_most_data());
             assert!(!holds(&database, 0) && holds(&database, 109));
             assert!(database.checkpoint().unwrap());
         }
@@ -167,7 +167,7 @@ fn accepting_damaged_data_abandons_lost_records_and_allows_writes() {
     let (database, report) = open(directory.path(), Repair::GiveUp).unwrap();
     assert!(report.given_up > 0 && !database.has_holes());
     assert!(!holds(&database, 0) && holds(&database, 109));
-    begin_life(&database, 2);
+    begin_origin(&database, 2);
     set(&database, 200);
     assert!(database.checkpoint().unwrap());
     database.seal().unwrap();
@@ -207,7 +207,7 @@ fn synced_records_missing_from_the_last_segment_are_a_hole() {
 fn missing_unsynced_records_are_a_torn_tail_and_not_a_hole() {
     let (directory, _) = filled(true);
     let (database, _) = open(directory.path(), Repair::Refuse).unwrap();
-    begin_life(&database, 2);
+    begin_origin(&database, 2);
     set(&database, 300);
     database.sync().unwrap();
     set(&database, 301);

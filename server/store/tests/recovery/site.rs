@@ -68,7 +68,7 @@ impl Site {
     }
 
     pub(crate) fn write_as(self, number: u64) -> Self {
-        self.database.begin_life(life(number));
+        self.database.begin_origin(life(number));
         self
     }
 

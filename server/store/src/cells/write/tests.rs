@@ -273,9 +273,9 @@ fn a_small_stream_is_read_back_from_the_tree() {
 }
 
 /// Lets a site write on under a new origin, as after a restart.
-fn begin_life(site: &mut Site, incarnation: u64) {
+fn begin_origin(site: &mut Site, incarnation: u64) {
     site.life.incarnation = incarnation;
-    site.database.begin_life(site.life);
+    site.database.begin_origin(site.life);
 }
 
 #[test]
@@ -284,7 +284,7 @@ fn a_list_keeps_its_order_in_a_replay_although_the_manifest_lacks_its_origins() 
     for seed in 0..20 {
         let (mut site, mut random) = (Site::new(1, seed), fastrand::Rng::with_seed(seed));
         for _ in 0..4 {
-            begin_life(&mut site, random.u64(..));
+            begin_origin(&mut site, random.u64(..));
             for _ in 0..6 {
                 site.command(|draft| {
                     let length = draft.element_count(key.as_bytes(), Kind::List);
@@ -314,7 +314,7 @@ fn scans_and_the_cleanup_of_a_counter_leave_the_leaves_on_disk() {
     let (mut site, key) = (site(), name(1));
     let key = key.as_bytes();
     site.command(|draft| assert!(draft.add(key, Kind::Hash, b"n", Number::Int(1)).is_ok()));
-    begin_life(&mut site, 7);
+    begin_origin(&mut site, 7);
     site.command(|draft| assert!(draft.put(key, Kind::Hash, b"n", b"v")));
     checkpoint(&site.database);
     let (_directory, again) = after_crash(&site);

@@ -145,7 +145,7 @@ impl Site {
     }
 
     pub(crate) fn write_as_master(self) -> Self {
-        self.database.begin_life(self.life);
+        self.database.begin_origin(self.life);
         self
     }
 
