@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tandem_api::instances::GatewayStatus;
-use tandem_plan::duplication::{Outcome, Planner, Step};
+use tandem_plan::duplication::{DuplicationStep, Outcome, Planner};
 use tandem_plan::fleet::Fleet;
 use tandem_plan::outcome::GroupPlan;
 use tandem_plan::{Address, Observed};
@@ -90,7 +90,7 @@ impl Duplicator {
 }
 
 /// Sends all steps, even if some of them are rejected.
-async fn send(address: Address, access: Access, steps: Vec<Step>) -> Vec<Outcome> {
+async fn send(address: Address, access: Access, steps: Vec<DuplicationStep>) -> Vec<Outcome> {
     let mut client = InstanceClient::connect_with_any(&address, &access, COMMAND_TIMEOUT).await;
     let mut outcomes = Vec::new();
     for step in steps {

@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tandem_api::{FleetStatus, InstanceName, ResourceName, ServiceName};
 use tandem_plan::events::{Event, Reason};
-use tandem_plan::failover_start::{FailoverStart, Kind};
+use tandem_plan::failover_start::{FailoverKind, FailoverStart};
 use tandem_plan::outcome::GroupPlan;
-use tandem_plan::report::{FailoverReport, Phase, phases_that_hold};
+use tandem_plan::report::{FailoverReport, Phase, completed_phases};
 use tandem_plan::suffix::SUFFIX_RW;
 
 use crate::instance_client::Promotion;
@@ -92,7 +92,7 @@ impl Journal {
 
     /// Opens the report for a new claim. `before` holds the targets of the services before the claim.
     pub fn open(&self, start: FailoverStart, before: &Services, now_ms: u64) {
-        if start.kind == Kind::First {
+        if start.kind == FailoverKind::First {
             return;
         }
         let rw = before
@@ -137,7 +137,7 @@ impl Journal {
         let now_ms = unix_ms();
         let resource = self.resource.clone();
         self.update(|report| {
-            let holds = phases_that_hold(&report.start, groups, &resource, services);
+            let holds = completed_phases(&report.start, groups, &resource, services);
             report.advance(&holds, now_ms)
         });
     }

@@ -33,7 +33,7 @@ pub async fn observe<R: Runtime>(runtime: &R, tracker: &Tracker) -> Result<Obser
         attempts: tracker.attempts(),
         requests: runtime.requests(),
         retained: runtime.retained(),
-        sent_to: runtime.sent_to(),
+        since_routed_ms: runtime.since_routed_ms(),
         obstacles: runtime.obstacles(),
     })
 }

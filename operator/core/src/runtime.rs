@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tandem_api::{GroupName, InstanceName, ServiceName};
 use tandem_plan::duplication::{Declared, Ingress, Report};
-use tandem_plan::observed::Retained;
+use tandem_plan::observed::VolumeIdentity;
 use tandem_plan::outcome::{ClaimStep, DesiredInstance, GroupPlan};
 use tandem_plan::{Address, Claim, Obstacle, Placement, Process, Reply, Request};
 use tokio::sync::Notify;
@@ -23,7 +23,7 @@ pub struct InstanceView {
     /// Identifies the current process of the instance. It changes with each start.
     pub start_id: u64,
     /// Whether the process was already running when this runtime first observed it.
-    pub ran_before: bool,
+    pub predates_operator: bool,
     /// Client address. The host is empty until one is assigned.
     pub address: Address,
     pub placement: Placement,
@@ -97,7 +97,7 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// Returns the instances to which nodes may still route writers, with the milliseconds since they were the target
     /// of a service (0 for a current target). Empty if services switch instantly.
-    fn sent_to(&self) -> BTreeMap<InstanceName, u64> {
+    fn since_routed_ms(&self) -> BTreeMap<InstanceName, u64> {
         BTreeMap::new()
     }
 
@@ -153,7 +153,7 @@ pub trait Runtime: Send + Sync + 'static {
     }
 
     /// Returns the identity of the data on each existing volume.
-    fn retained(&self) -> BTreeMap<InstanceName, Retained> {
+    fn retained(&self) -> BTreeMap<InstanceName, VolumeIdentity> {
         BTreeMap::new()
     }
 

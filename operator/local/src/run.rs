@@ -231,7 +231,7 @@ fn needs_restart(running: &Fleet, new: &Fleet) -> Option<String> {
     new.groups.iter().find_map(|group| {
         let name = &group.name;
         let old = running.groups.iter().find(|old| old.name == *name);
-        let is_stated = |old: &GroupSpec| !(old.is_drawn && group.is_drawn);
+        let is_stated = |old: &GroupSpec| !(old.is_id_generated && group.is_id_generated);
         if old.is_some_and(|old| is_stated(old) && old.server_id != group.server_id) {
             return Some(format!("the server id of {name} has changed"));
         }

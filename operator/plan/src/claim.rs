@@ -34,12 +34,12 @@ pub struct Claim {
     pub from: Option<InstanceName>,
     /// Recent holders whose promotion failed, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub passed: Vec<Passed>,
+    pub passed: Vec<FailedPromotion>,
 }
 
 /// A former holder of the claim that did not become the primary.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Passed {
+pub struct FailedPromotion {
     /// The former holder.
     pub instance: InstanceName,
     /// Highest epoch that was claimed for it.
@@ -50,7 +50,7 @@ pub struct Passed {
     pub times: u32,
 }
 
-impl Passed {
+impl FailedPromotion {
     /// Returns the milliseconds until an automatic switchover may choose the instance again; 0 if it may now.
     pub fn backoff_left_ms(&self, now_ms: u64, timing: &Timing) -> u64 {
         let until_ms = self
@@ -114,7 +114,7 @@ impl ClaimHistory<'_> {
             .iter()
             .position(|passed| passed.instance == claim.instance)
             .map(|index| next.passed.remove(index));
-        next.passed.push(Passed {
+        next.passed.push(FailedPromotion {
             instance: claim.instance.clone(),
             epoch: claim.epoch,
             at_ms: now_ms,
@@ -126,8 +126,8 @@ impl ClaimHistory<'_> {
 
 impl Claim {
     /// Returns the failed promotions that are still remembered.
-    pub fn recent_failed_promotions(&self, now_ms: u64, timing: &Timing) -> Vec<Passed> {
-        let is_recent = |passed: &&Passed| passed.is_recent(now_ms, timing);
+    pub fn recent_failed_promotions(&self, now_ms: u64, timing: &Timing) -> Vec<FailedPromotion> {
+        let is_recent = |passed: &&FailedPromotion| passed.is_recent(now_ms, timing);
         self.passed.iter().filter(is_recent).cloned().collect()
     }
 

@@ -216,7 +216,7 @@ pub fn judge(
     };
     let own = verdict_without_vote(seen, timing);
     match own {
-        Some(own) if seen.ran_before && !seen.has_answered() => {
+        Some(own) if seen.predates_operator && !seen.has_answered() => {
             let vote = verdict_by_vote(suspect, seen, observers, observed, timing);
             verdict_after_operator_start(own, vote, seen.silent_ms, timing)
         }

@@ -24,5 +24,5 @@ pub use declared::Declared;
 pub use invitation::{Invitation, SharedKey, check_cluster_name};
 pub use plan::{DuplicationPlan, Ingress, Planner};
 pub use status::Report;
-pub use step::{Command, Outcome, Step};
+pub use step::{Command, DuplicationStep, Outcome};
 pub use summary::add_summary;

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
 use tandem_proto::status::{InstanceStatus, VvRow};
 
-use crate::claim::Passed;
+use crate::claim::FailedPromotion;
 use crate::diagnosis::{why_absent, why_silent};
 use crate::observed::Observed;
 use crate::timing::Timing;
@@ -56,11 +56,6 @@ pub fn records_from(status: &InstanceStatus, server_id: u32) -> u64 {
 /// Returns the number of records that an instance holds from all groups.
 pub(crate) fn total_records(status: &InstanceStatus) -> u64 {
     rows(status).map(records_in).sum()
-}
-
-/// Returns [`records_from`] and the number of all records.
-pub fn held(status: &InstanceStatus, server_id: u32) -> (u64, u64) {
-    (records_from(status, server_id), total_records(status))
 }
 
 fn rows(status: &InstanceStatus) -> impl Iterator<Item = &VvRow> {
@@ -108,7 +103,7 @@ pub struct ElectionInput<'a> {
     /// The holder of the claim, which wins ties.
     pub holder: Option<&'a InstanceName>,
     /// Instances whose promotion failed recently. They rank last; the winner collects the writes that only they have.
-    pub passed: &'a [Passed],
+    pub passed: &'a [FailedPromotion],
 }
 
 /// Elects a primary.

@@ -9,7 +9,7 @@ use crate::election::Candidate;
 /// Why a claim is made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Kind {
+pub enum FailoverKind {
     /// The group's first primary.
     First,
     /// The primary was lost and another instance takes over.
@@ -38,7 +38,7 @@ pub struct FailoverStart {
     /// The group.
     pub group: GroupName,
     /// Why the claim is made.
-    pub kind: Kind,
+    pub kind: FailoverKind,
     /// The reason for replacing the old primary.
     pub cause: Option<Cause>,
     /// Votes on the old primary.

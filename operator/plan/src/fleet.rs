@@ -35,6 +35,6 @@ pub use plan::{FleetPlan, plan};
 pub(crate) use server_ids::assign;
 pub(crate) use settings::{Settings, check_count};
 pub use specification::{
-    ACKS_KEY, DUPLICATION_KEY, Edge, Fleet, GroupSpec, HUB_KEY, LOG_AGE_KEY, LOG_LIMIT_KEY,
-    ON_LOST_PLACE_KEY, Part, RW_PORT_KEY, Template,
+    ACKS_KEY, DUPLICATION_KEY, Edge, Fleet, GroupKind, GroupSpec, HUB_KEY, LOG_AGE_KEY,
+    LOG_LIMIT_KEY, ON_LOST_PLACE_KEY, RW_PORT_KEY, Template,
 };

@@ -39,7 +39,9 @@ mod violations;
 
 pub use claim::Claim;
 pub use kind::Kind;
-pub use observed::{Address, Answer, Attempt, InstanceObservation, Observed, Process, Retained};
+pub use observed::{
+    Address, Answer, Attempt, InstanceObservation, Observed, Process, VolumeIdentity,
+};
 pub use obstacle::{Obstacle, ObstacleKind};
 pub use outcome::Plan;
 pub use placement::{Placement, Trouble};

@@ -29,10 +29,10 @@ pub struct Observed {
     /// User requests in order of priority.
     pub requests: Vec<Request>,
     /// Identities recorded on existing volumes, whether or not their instances run.
-    pub retained: BTreeMap<InstanceName, Retained>,
+    pub retained: BTreeMap<InstanceName, VolumeIdentity>,
     /// Milliseconds since a Service for writes last routed to each instance; 0 if one still does. An entry lasts while
     /// nodes may still send clients there. Empty if the runtime switches Services instantly.
-    pub sent_to: BTreeMap<InstanceName, u64>,
+    pub since_routed_ms: BTreeMap<InstanceName, u64>,
     /// Problems with objects other than the instances.
     pub obstacles: Vec<Obstacle>,
 }
@@ -40,7 +40,7 @@ pub struct Observed {
 /// Identity of the data on a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Retained {
+pub struct VolumeIdentity {
     /// Server id of the group that wrote it.
     pub server_id: u32,
     /// Last epoch of that group that was recorded on the volume.
@@ -66,7 +66,7 @@ pub struct InstanceObservation {
     pub unsynced_ms: u64,
     /// Whether the process started before the operator did. If so, a missing answer does not mean that it is still
     /// starting.
-    pub ran_before: bool,
+    pub predates_operator: bool,
     /// Step that is running, or whose effect is not visible yet.
     pub busy: Option<StepKey>,
     /// State of its pod and node.
@@ -190,7 +190,7 @@ impl Observed {
     pub fn is_incomplete(&self, timing: &Timing) -> bool {
         let mut all = self.instances.values();
         all.any(|seen| {
-            seen.ran_before && seen.answer.is_none() && seen.silent_ms < 2 * timing.hang_ms
+            seen.predates_operator && seen.answer.is_none() && seen.silent_ms < 2 * timing.hang_ms
         })
     }
 

@@ -11,7 +11,7 @@ use tandem_api::instances::FailoverSummary;
 use tandem_api::{InstanceName, ResourceName, ServiceName};
 
 use crate::detection::Cause;
-use crate::failover_start::{FailoverStart, Kind, Loss};
+use crate::failover_start::{FailoverKind, FailoverStart, Loss};
 use crate::outcome::GroupPlan;
 use crate::state::State;
 use crate::suffix::SUFFIX_RW;
@@ -161,7 +161,7 @@ impl FailoverReport {
 
     /// Whether a primary was lost, as opposed to a switchover or a restart.
     pub fn is_failure(&self) -> bool {
-        self.start.kind == Kind::Failover
+        self.start.kind == FailoverKind::Failover
     }
 
     /// Whether clients are served again: the slot has a primary, and `-rw` a target.
@@ -192,18 +192,20 @@ impl FailoverReport {
             .as_ref()
             .map_or_else(|| "restarted".to_string(), Cause::to_string);
         let mut text = match start.kind {
-            Kind::First => format!("{new} is the first master of slot {slot}, epoch {epoch}."),
-            Kind::Failover => {
+            FailoverKind::First => {
+                format!("{new} is the first master of slot {slot}, epoch {epoch}.")
+            }
+            FailoverKind::Failover => {
                 format!(
                     "{new} replaces {old} as the master of slot {slot}, epoch {epoch}. Cause: {why}."
                 )
             }
-            Kind::Switchover => {
+            FailoverKind::Switchover => {
                 format!(
                     "Switchover of slot {slot} from {old} to {new}, epoch {epoch}. Cause: {why}."
                 )
             }
-            Kind::Resume => {
+            FailoverKind::Resume => {
                 format!("{new} is the master of slot {slot} again, epoch {epoch}. Cause: {why}.")
             }
         };
@@ -229,7 +231,7 @@ impl FailoverReport {
             unseen_ms,
         } = self.start.loss;
         let old = self.start.old.as_ref()?;
-        if self.start.kind != Kind::Failover || self.start.loss == Loss::default() {
+        if self.start.kind != FailoverKind::Failover || self.start.loss == Loss::default() {
             return None;
         }
         if self.reached(Phase::TailTaken).is_some() {
@@ -282,7 +284,7 @@ impl FailoverReport {
 }
 
 /// Returns the phases of a failover that are complete, according to a plan and the current Service targets.
-pub fn phases_that_hold(
+pub fn completed_phases(
     start: &FailoverStart,
     groups: &[GroupPlan],
     resource: &ResourceName,

@@ -298,7 +298,7 @@ impl Tracker {
                 missed_probes: tracked.missed,
                 allowance,
                 unsynced_ms: tracked.unsynced_since.map_or(0, millis),
-                ran_before: seen.ran_before,
+                predates_operator: seen.predates_operator,
                 busy: tracked.busy.as_ref().map(|busy| busy.key.clone()),
                 placement: seen.placement.clone(),
                 settings: seen.settings.clone(),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use serde::Serialize;
 use tandem_api::FleetStatus;
 use tandem_plan::Observed;
-use tandem_plan::election::held;
+use tandem_plan::election::records_from;
 use tandem_proto::status::InstanceStatus;
 
 const INTERVAL_MS: u64 = 1000;
@@ -55,7 +55,7 @@ impl Reading {
         for id in all.clone().map(|one| one.server_id) {
             written
                 .entry(id)
-                .or_insert_with(|| most(&|one| held(one, id).0));
+                .or_insert_with(|| most(&|one| records_from(one, id)));
         }
         Self {
             lag: status.lag_records,

@@ -21,7 +21,7 @@ use tandem_api::instances::{Auth, ImagePullPolicy, Metadata, Scheduling, Tls};
 use tandem_api::{GroupName, InstanceName, labels};
 use tandem_config::deployment::{self, LINK_SECRET_VARIABLE, PASSWORD_VARIABLE};
 use tandem_operator_core::instance_client::{AUTHORITIES_KEY, CERTIFICATE_KEY, PRIVATE_KEY_KEY};
-use tandem_plan::fleet::{HUB_KEY, Part, Template};
+use tandem_plan::fleet::{GroupKind, HUB_KEY, Template};
 use tandem_plan::outcome::DesiredInstance;
 
 use super::meta::meta_with;
@@ -309,7 +309,7 @@ fn arguments(desired: &Desired, instance: &DesiredInstance) -> Vec<String> {
     let open = desired.valid.secret_name.is_none();
     let open = open.then(|| ("protected-mode", "no".to_string()));
     let group = desired.valid.group_of(&instance.name);
-    let is_hub = group.is_some_and(|group| group.part == Part::Hub);
+    let is_hub = group.is_some_and(|group| group.kind == GroupKind::Hub);
     let hub = is_hub.then(|| (HUB_KEY, "yes".to_string()));
     let at_start = desired
         .at_start

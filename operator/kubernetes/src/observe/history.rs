@@ -17,7 +17,7 @@ struct ContainerRun {
     run_state: RunState,
     since: Instant,
     /// Whether it was already running when the operator first saw it.
-    ran_before: bool,
+    predates_operator: bool,
     settings: BTreeMap<String, String>,
 }
 
@@ -45,12 +45,12 @@ impl RunHistory {
             start_id,
             run_state: run_state.clone(),
             since: now,
-            ran_before: run_state != RunState::Pending,
+            predates_operator: run_state != RunState::Pending,
             settings: BTreeMap::new(),
         });
         if run.start_id != start_id {
             run.settings.clear();
-            run.ran_before = false;
+            run.predates_operator = false;
         }
         if run.start_id != start_id || run.run_state != run_state {
             run.start_id = start_id;
@@ -75,7 +75,7 @@ impl RunHistory {
         InstanceView {
             process,
             start_id,
-            ran_before: run.ran_before,
+            predates_operator: run.predates_operator,
             address,
             placement,
             settings: Some(run.settings.clone()),

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use tandem_api::instances::Storage;
 use tandem_api::{GroupName, InstanceName, labels};
 use tandem_plan::Obstacle;
-use tandem_plan::observed::Retained;
+use tandem_plan::observed::VolumeIdentity;
 
 use super::sizes;
 use crate::desired::Desired;
@@ -25,11 +25,11 @@ pub(crate) fn unused<'a>(volumes: Volumes, members: impl Iterator<Item = &'a str
 }
 
 /// Returns the server id and epoch in the annotations of each volume.
-pub(crate) fn retained(volumes: &Volumes) -> BTreeMap<InstanceName, Retained> {
+pub(crate) fn retained(volumes: &Volumes) -> BTreeMap<InstanceName, VolumeIdentity> {
     let noted = |(name, volume): (&String, &Arc<PersistentVolumeClaim>)| {
         let annotations = volume.metadata.annotations.as_ref()?;
         let number = |key: &str| annotations.get(key)?.parse::<u64>().ok();
-        let retained = Retained {
+        let retained = VolumeIdentity {
             server_id: number(labels::SERVER_ID)? as u32,
             epoch: number(labels::EPOCH).unwrap_or(0),
         };

@@ -11,7 +11,7 @@ use tandem_operator_core::instance_client::{Access, Identity};
 use tandem_operator_core::runtime::{Arrangement, Claimed, InstanceView, Runtime, RwPorts};
 use tandem_operator_core::view::Announcer;
 use tandem_plan::duplication::{Declared, Ingress, Report};
-use tandem_plan::observed::Retained;
+use tandem_plan::observed::VolumeIdentity;
 use tandem_plan::outcome::{ClaimStep, DesiredInstance};
 use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RO, SUFFIX_RW};
 use tandem_plan::{Claim, Obstacle, ObstacleKind, Request};
@@ -290,7 +290,7 @@ impl Runtime for KubernetesRuntime {
         Ok(())
     }
 
-    fn sent_to(&self) -> BTreeMap<InstanceName, u64> {
+    fn since_routed_ms(&self) -> BTreeMap<InstanceName, u64> {
         let desired = self.desired();
         let (own, valid) = (self.own(&desired), &desired.valid);
         let pointed = valid.service_suffixes();
@@ -389,7 +389,7 @@ impl Runtime for KubernetesRuntime {
         self.answered.open(&self.desired().requests)
     }
 
-    fn retained(&self) -> BTreeMap<InstanceName, Retained> {
+    fn retained(&self) -> BTreeMap<InstanceName, VolumeIdentity> {
         volumes::retained(&self.own(&self.desired()).volumes())
     }
 

@@ -192,7 +192,7 @@ impl Claims<'_> {
 #[cfg(test)]
 mod tests {
     use tandem_api::DoubleMaster;
-    use tandem_plan::claim::Passed;
+    use tandem_plan::claim::FailedPromotion;
 
     use super::*;
 
@@ -208,7 +208,7 @@ mod tests {
             at_ms: 1_795_261_439_123,
             by_silence: true,
             from: Some(InstanceName::parse("dm-a-0").unwrap()),
-            passed: vec![Passed {
+            passed: vec![FailedPromotion {
                 instance: InstanceName::parse("dm-a-2").unwrap(),
                 epoch: 7,
                 at_ms: 1_795_261_439_000,

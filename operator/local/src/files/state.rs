@@ -7,7 +7,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use tandem_api::{FleetStatus, GroupName, InstanceName, ResourceName, ServiceName};
 use tandem_operator_core::error::chain;
-use tandem_plan::observed::Retained;
+use tandem_plan::observed::VolumeIdentity;
 
 use super::atomic::{Durable, write_atomically};
 use super::layout::Layout;
@@ -78,7 +78,10 @@ pub(crate) fn with_directory(layout: &Layout, resource: &ResourceName) -> Vec<In
 }
 
 /// Reads the identity of the data of each instance.
-pub fn retained(layout: &Layout, resource: &ResourceName) -> BTreeMap<InstanceName, Retained> {
+pub fn retained(
+    layout: &Layout,
+    resource: &ResourceName,
+) -> BTreeMap<InstanceName, VolumeIdentity> {
     let instances = with_directory(layout, resource).into_iter();
     instances
         .filter_map(|name| {
@@ -91,7 +94,7 @@ pub fn retained(layout: &Layout, resource: &ResourceName) -> BTreeMap<InstanceNa
                 None
             });
             let Identity { server_id, epoch } = found?;
-            (server_id != 0).then_some((name, Retained { server_id, epoch }))
+            (server_id != 0).then_some((name, VolumeIdentity { server_id, epoch }))
         })
         .collect()
 }

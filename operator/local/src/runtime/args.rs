@@ -1,7 +1,7 @@
 //! The command line of an instance, and the configuration file for its password.
 
 use tandem_plan::Address;
-use tandem_plan::fleet::{Fleet, HUB_KEY, Part, RW_PORT_KEY};
+use tandem_plan::fleet::{Fleet, GroupKind, HUB_KEY, RW_PORT_KEY};
 use tandem_plan::outcome::DesiredInstance;
 
 use crate::error::Error;
@@ -39,7 +39,7 @@ pub(crate) fn arguments(
         ]);
     }
     let group = valid.group_of(&instance.name);
-    if group.is_some_and(|group| group.part == Part::Hub) {
+    if group.is_some_and(|group| group.kind == GroupKind::Hub) {
         arguments.extend([format!("--{HUB_KEY}"), "yes".into()]);
     }
     for (key, value) in &valid.derived_config {

@@ -14,7 +14,7 @@ use tandem_operator_core::runtime::{Claimed, InstanceView, Runtime, RwPorts};
 use tandem_operator_core::view::Announcer;
 use tandem_plan::duplication::{Declared, Ingress, Report};
 use tandem_plan::fleet::Fleet;
-use tandem_plan::observed::Retained;
+use tandem_plan::observed::VolumeIdentity;
 use tandem_plan::outcome::{ClaimStep, DesiredInstance};
 use tandem_plan::suffix::SUFFIX_RW;
 use tandem_plan::{Address, Claim, Placement};
@@ -122,7 +122,7 @@ impl ProcessRuntime {
         let retained = retained(&layout, &valid.name);
         let state = State::new(valid.name.as_str(), &ports, ProcessId::own(), manifest);
         let mut inventory = Inventory {
-            valid: valid.in_force(&retained).into_owned(),
+            valid: valid.with_volume_ids(&retained).into_owned(),
             ports,
             children: BTreeMap::new(),
             proxies,
@@ -193,7 +193,7 @@ impl ProcessRuntime {
             .proxies
             .retain(|name, _| services.contains_key(name));
         inventory.proxies.extend(proxies);
-        inventory.valid = valid.in_force(&retained).into_owned();
+        inventory.valid = valid.with_volume_ids(&retained).into_owned();
         (inventory.ports, inventory.retained) = (ports, retained);
         Ok(added)
     }
@@ -286,7 +286,7 @@ impl Runtime for ProcessRuntime {
                 (
                     name.clone(),
                     InstanceView {
-                        ran_before: false,
+                        predates_operator: false,
                         process,
                         start_id,
                         address: inventory.ports.instance(name),
@@ -364,7 +364,7 @@ impl Runtime for ProcessRuntime {
         self.record()
     }
 
-    fn retained(&self) -> BTreeMap<InstanceName, Retained> {
+    fn retained(&self) -> BTreeMap<InstanceName, VolumeIdentity> {
         self.inventory.read().retained.clone()
     }
 

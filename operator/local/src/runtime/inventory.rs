@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tandem_api::{GroupName, InstanceName, ServiceName};
 use tandem_plan::fleet::Fleet;
-use tandem_plan::observed::Retained;
+use tandem_plan::observed::VolumeIdentity;
 use tandem_plan::outcome::DesiredInstance;
 use tokio::sync::Notify;
 
@@ -34,7 +34,7 @@ pub(crate) struct Inventory {
     pub(crate) children: BTreeMap<InstanceName, Arc<Child>>,
     pub(crate) proxies: BTreeMap<ServiceName, Proxy>,
     /// Identities of the data that existed at startup, or at the last change of the groups.
-    pub(crate) retained: BTreeMap<InstanceName, Retained>,
+    pub(crate) retained: BTreeMap<InstanceName, VolumeIdentity>,
     /// Whether the runtime is shutting down. Steps that are still under way must not start a process then.
     pub(crate) is_closed: bool,
 }

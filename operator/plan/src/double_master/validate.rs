@@ -7,7 +7,9 @@ use tandem_api::{DoubleMaster, DoubleMasterSpec, GroupName};
 use tandem_proto::status::SERVER_ID_MAX;
 
 use super::links::edges;
-use crate::fleet::{Fleet, GroupSpec, InvalidSpec, Part, Settings, Template, assign, check_size};
+use crate::fleet::{
+    Fleet, GroupKind, GroupSpec, InvalidSpec, Settings, Template, assign, check_size,
+};
 
 /// Returns the fleet of a resource, or its first invalid field.
 pub(super) fn validate(object: &DoubleMaster) -> Result<Fleet, InvalidSpec> {
@@ -50,9 +52,9 @@ fn groups(spec: &DoubleMasterSpec, uid: &str) -> Result<Vec<GroupSpec>, InvalidS
     let group = |name, server_id: Option<u32>| GroupSpec {
         name,
         server_id: server_id.unwrap_or_default(),
-        is_drawn: server_id.is_none(),
+        is_id_generated: server_id.is_none(),
         replicas: spec.replicas_per_master,
-        part: Part::Member,
+        kind: GroupKind::Member,
         template: Arc::clone(&template),
     };
     let mut groups = vec![
@@ -86,7 +88,7 @@ mod tests {
 
     use super::*;
     use crate::claim::Claim;
-    use crate::observed::Retained;
+    use crate::observed::VolumeIdentity;
 
     fn object(spec: &str) -> DoubleMaster {
         let spec: DoubleMasterSpec = serde_json::from_str(spec).unwrap();
@@ -220,14 +222,14 @@ mod tests {
         let retained = volumes
             .iter()
             .map(|(name, server_id)| {
-                let volume = Retained {
+                let volume = VolumeIdentity {
                     server_id: *server_id,
                     epoch: 1,
                 };
                 (InstanceName::parse(name).unwrap(), volume)
             })
             .collect();
-        let valid = valid.in_force(&retained);
+        let valid = valid.with_volume_ids(&retained);
         [0, 1].map(|at: usize| valid.groups[at].server_id)
     }
 

@@ -4,7 +4,7 @@ use tandem_api::InstanceName;
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::status::duplication::{ClusterStatus, DuplicationStatus, RemoteStatus};
 
-use crate::fleet::{Fleet, Part};
+use crate::fleet::{Fleet, GroupKind};
 use crate::observed::Observed;
 
 /// Time that the gateway's group has for a failover, before another group takes over.
@@ -81,7 +81,7 @@ impl GatewayChoice {
         let is_hub = |name| {
             fleet
                 .group_of(name)
-                .is_some_and(|group| group.part == Part::Hub)
+                .is_some_and(|group| group.kind == GroupKind::Hub)
         };
         let masters = masters.iter().copied();
         let mut candidates: Vec<Gateway<'a>> = masters

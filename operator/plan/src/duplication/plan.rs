@@ -11,7 +11,7 @@ use super::gateway::{Gateway, GatewayChoice, RemoteView};
 use super::invitation::check_cluster_name;
 use super::removal::{Removal, was_member, writes_for_others};
 use super::status::{self, Report};
-use super::step::{Command, Outcome, Step};
+use super::step::{Command, DuplicationStep, Outcome};
 use super::wanted::{Wanted, collect};
 use super::{summary, writer};
 use crate::events::{Event, Reason};
@@ -36,7 +36,7 @@ pub struct DuplicationPlan {
     /// The instance that receives the steps.
     pub gateway: Option<InstanceName>,
     /// Commands, in order.
-    pub steps: Vec<Step>,
+    pub steps: Vec<DuplicationStep>,
     /// The Service for other clusters.
     pub ingress: Ingress,
     /// Status and events of each object.
@@ -49,10 +49,11 @@ pub struct DuplicationPlan {
 
 impl DuplicationPlan {
     fn add(&mut self, remote: &str, commands: impl IntoIterator<Item = Command>) {
-        self.steps.extend(commands.into_iter().map(|command| Step {
-            remote: remote.into(),
-            command,
-        }));
+        self.steps
+            .extend(commands.into_iter().map(|command| DuplicationStep {
+                remote: remote.into(),
+                command,
+            }));
     }
 
     fn describe(&mut self, remote: RemoteSummary) {
@@ -137,7 +138,7 @@ impl Planner {
     }
 
     /// Returns the error of the last attempt at one of these steps.
-    fn refusal(&self, steps: &[Step], remote: &str) -> Option<&str> {
+    fn refusal(&self, steps: &[DuplicationStep], remote: &str) -> Option<&str> {
         self.outcomes.iter().find_map(|(step, answer)| {
             let is_due = [remote, ""].contains(&step.remote.as_str()) && steps.contains(step);
             answer.as_ref().err().filter(|_| is_due).map(String::as_str)

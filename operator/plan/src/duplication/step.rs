@@ -40,7 +40,7 @@ pub enum Command {
 
 /// A command and the remote that it concerns.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Step {
+pub struct DuplicationStep {
     /// Name of the remote; empty if it concerns all.
     pub remote: String,
     /// The command.
@@ -48,9 +48,9 @@ pub struct Step {
 }
 
 /// A step and the answer of the gateway.
-pub type Outcome = (Step, Result<(), String>);
+pub type Outcome = (DuplicationStep, Result<(), String>);
 
-impl Step {
+impl DuplicationStep {
     /// Returns the arguments of `DUP`. They may contain keys, and must not be logged.
     pub fn arguments(&self) -> Vec<String> {
         let remote = &self.remote;

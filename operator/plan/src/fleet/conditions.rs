@@ -7,7 +7,7 @@ use tandem_api::InstanceName;
 use tandem_api::condition::{Condition, ConditionStatus, rfc3339};
 
 use super::phrases::{other, pair_or_more};
-use super::specification::Part;
+use super::specification::GroupKind;
 use super::state::GroupState;
 use super::status_input::StatusInput;
 use super::steps::{BrokenLink, foreign_volume};
@@ -266,9 +266,9 @@ fn paired(input: &StatusInput<'_>) -> Condition {
 }
 
 fn redundant(input: &StatusInput<'_>) -> Condition {
-    let wanted = |state: &GroupState<'_>| match state.spec.part {
-        Part::Member | Part::Hub => usize::from(state.spec.replicas),
-        Part::Leaving | Part::Removed => 0,
+    let wanted = |state: &GroupState<'_>| match state.spec.kind {
+        GroupKind::Member | GroupKind::Hub => usize::from(state.spec.replicas),
+        GroupKind::Leaving | GroupKind::Removed => 0,
     };
     let missing: Vec<String> = input
         .groups
@@ -354,7 +354,7 @@ fn progressing(input: &StatusInput<'_>) -> Condition {
         .groups
         .iter()
         .flat_map(|group| {
-            let is_left = matches!(group.spec.part, Part::Leaving | Part::Removed);
+            let is_left = matches!(group.spec.kind, GroupKind::Leaving | GroupKind::Removed);
             let members = group.participants.iter();
             members.filter(move |name| is_left || name.ordinal() > group.spec.replicas)
         })
@@ -362,7 +362,9 @@ fn progressing(input: &StatusInput<'_>) -> Condition {
         .collect();
     let is_starting = |name: &&InstanceName| {
         let seen = input.observed.instances.get(*name);
-        seen.is_none_or(|seen| !seen.has_answered() && !seen.ran_before && !seen.placement.fenced)
+        seen.is_none_or(|seen| {
+            !seen.has_answered() && !seen.predates_operator && !seen.placement.fenced
+        })
     };
     let starting: Vec<InstanceName> = input
         .groups

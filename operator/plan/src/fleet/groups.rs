@@ -5,7 +5,7 @@ use tandem_api::instances::GroupStatus;
 use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
 
 use super::links::link_between;
-use super::specification::Part;
+use super::specification::GroupKind;
 use super::status_input::StatusInput;
 use super::steps::BrokenLink;
 
@@ -89,7 +89,7 @@ fn sync_state(input: &StatusInput<'_>, index: usize, links: &[&LinkStatus]) -> (
     let Some(group) = input.groups.get(index) else {
         return (SyncState::Isolated, String::new());
     };
-    let is_leaving = matches!(group.spec.part, Part::Leaving | Part::Removed);
+    let is_leaving = matches!(group.spec.kind, GroupKind::Leaving | GroupKind::Removed);
     let waits = || group.decision.state.sentence();
     if is_leaving {
         return (
@@ -104,16 +104,16 @@ fn sync_state(input: &StatusInput<'_>, index: usize, links: &[&LinkStatus]) -> (
     let why = || missing.join(" ");
     let is_any = |state: LinkState| links.iter().any(|link| link.state == state);
     // A hub keeps relaying while some of its members are absent.
-    let is_cut = if group.spec.part == Part::Hub {
+    let is_cut = if group.spec.kind == GroupKind::Hub {
         !is_any(LinkState::Streaming)
     } else {
         !missing.is_empty()
     };
-    if group.spec.part == Part::Member && !group.takes_clients {
+    if group.spec.kind == GroupKind::Member && !group.takes_clients {
         (SyncState::Joining, why())
-    } else if group.spec.part != Part::Hub && is_any(LinkState::LostPlace) {
+    } else if group.spec.kind != GroupKind::Hub && is_any(LinkState::LostPlace) {
         (SyncState::LostPlace, why())
-    } else if group.spec.part != Part::Hub && is_any(LinkState::FullResync) {
+    } else if group.spec.kind != GroupKind::Hub && is_any(LinkState::FullResync) {
         (SyncState::Syncing, why())
     } else if is_cut {
         (SyncState::Isolated, why())

@@ -5,7 +5,7 @@ use tandem_api::InstanceName;
 
 use super::links::streams_from;
 use super::phrases;
-use super::specification::{Fleet, Part};
+use super::specification::{Fleet, GroupKind};
 use super::state::GroupState;
 use crate::diagnosis::why_silent;
 use crate::observed::Observed;
@@ -19,7 +19,7 @@ pub(super) fn health_problems(
 ) -> Vec<String> {
     let mut found = Vec::new();
     for (index, group) in groups.iter().enumerate() {
-        if group.spec.part == Part::Removed {
+        if group.spec.kind == GroupKind::Removed {
             continue;
         }
         let state = &group.decision.state;

@@ -93,7 +93,10 @@ fn why_needed(
 ) -> Option<&'static str> {
     let (group, seen) = (groups.get(index)?, observed.instances.get(name)?);
     // A new operator waits for a first answer before it considers an instance unreachable.
-    if seen.ran_before && seen.answer.is_none() && seen.silent_ms < fleet.timing.startup_grace_ms {
+    if seen.predates_operator
+        && seen.answer.is_none()
+        && seen.silent_ms < fleet.timing.startup_grace_ms
+    {
         return Some("it has not answered yet");
     }
     let is_deleted = |seen: &InstanceObservation| seen.placement.volume_deleted;

@@ -19,7 +19,7 @@ use super::steps::{FleetActions, GroupSteps, plan_group, resyncs_from_peer};
 use super::switchovers::{RequestOutcomes, answer_requests, plan_switchovers};
 use crate::detection::Cause;
 use crate::events::{Event, Reason};
-use crate::failover_start::Kind;
+use crate::failover_start::FailoverKind;
 use crate::group::Clock;
 use crate::group::explain;
 use crate::observed::Observed;
@@ -36,7 +36,7 @@ const IDLE_MS: u64 = 1000;
 
 /// Plans one reconcile. `previous` are the last published conditions; `now_ms` is Unix time.
 pub fn plan(fleet: &Fleet, observed: &Observed, previous: &[Condition], now_ms: u64) -> FleetPlan {
-    let fleet = fleet.in_force(&observed.retained);
+    let fleet = fleet.with_volume_ids(&observed.retained);
     let observed = mark_fenced(&fleet, observed);
     plan_fleet(&fleet, &observed, previous, now_ms)
 }
@@ -264,10 +264,10 @@ fn claim_event(
     };
     let reason = match start.kind {
         _ if matches!(start.cause, Some(Cause::NotOpened { .. })) => Reason::ClaimPassedOn,
-        Kind::First => Reason::FirstPrimary,
-        Kind::Failover => Reason::FailoverStarted,
-        Kind::Resume => Reason::PrimaryResumes,
-        Kind::Switchover => Reason::SwitchoverStarted,
+        FailoverKind::First => Reason::FirstPrimary,
+        FailoverKind::Failover => Reason::FailoverStarted,
+        FailoverKind::Resume => Reason::PrimaryResumes,
+        FailoverKind::Switchover => Reason::SwitchoverStarted,
     };
     let mut report = FailoverReport::open(start.clone(), false, now_ms);
     report.phases.clear();
@@ -277,10 +277,10 @@ fn claim_event(
         .values()
         .any(|targets| !targets.is_empty());
     let in_pika_hub = match start.kind {
-        Kind::First if is_member && has_clients => {
+        FailoverKind::First if is_member && has_clients => {
             " The member joins with the data of the hub (`copy` in pika_hub)."
         }
-        Kind::Failover | Kind::Switchover if is_member => {
+        FailoverKind::Failover | FailoverKind::Switchover if is_member => {
             " It takes over the member's server id at the hub (`transfer` in pika_hub)."
         }
         _ => "",

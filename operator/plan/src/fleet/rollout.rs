@@ -136,7 +136,7 @@ pub(super) fn plan_rollout(
 /// Whether a former primary still forwards clients, or left its Services so recently that more may arrive.
 fn is_still_routed(fleet: &Fleet, name: &InstanceName, observed: &Observed) -> bool {
     let status = observed.fresh_status(name, &fleet.timing);
-    let both = observed.sent_to.get(name).zip(status);
+    let both = observed.since_routed_ms.get(name).zip(status);
     both.is_some_and(|(left_ms, status)| {
         *left_ms < QUIET_MS || status.clients_gone_ms.is_some_and(|ms| ms < QUIET_MS)
     })

@@ -7,7 +7,7 @@ use tandem_api::{GroupName, InstanceName};
 use tandem_proto::status::SERVER_ID_MAX;
 
 use super::specification::{Fleet, GroupSpec};
-use crate::observed::Retained;
+use crate::observed::VolumeIdentity;
 
 /// Smallest generated id. Smaller ones are reserved for users.
 const GENERATED_MIN: u32 = 1 << 16;
@@ -17,10 +17,13 @@ const ATTEMPTS_MAX: u32 = 64;
 impl Fleet {
     /// Returns the fleet with the server ids that the existing volumes use. A generated id never replaces an id
     /// that is already part of the data.
-    pub fn in_force(&self, retained: &BTreeMap<InstanceName, Retained>) -> Cow<'_, Self> {
+    pub fn with_volume_ids(
+        &self,
+        retained: &BTreeMap<InstanceName, VolumeIdentity>,
+    ) -> Cow<'_, Self> {
         let mut on_volumes = BTreeMap::new();
         for (name, volume) in retained {
-            if let Some(group) = self.group_of(name).filter(|group| group.is_drawn) {
+            if let Some(group) = self.group_of(name).filter(|group| group.is_id_generated) {
                 on_volumes.entry(&group.name).or_insert(volume.server_id);
             }
         }
@@ -40,9 +43,9 @@ impl Fleet {
 
 /// Assigns an id to each group without a configured one: the id on its volumes, or a generated one.
 pub(crate) fn assign(uid: &str, groups: &mut [GroupSpec], on_volumes: &BTreeMap<&GroupName, u32>) {
-    let configured = groups.iter().filter(|group| !group.is_drawn);
+    let configured = groups.iter().filter(|group| !group.is_id_generated);
     let mut taken: Vec<u32> = configured.map(|group| group.server_id).collect();
-    for group in groups.iter_mut().filter(|group| group.is_drawn) {
+    for group in groups.iter_mut().filter(|group| group.is_id_generated) {
         let own = on_volumes.get(&group.name).copied();
         let own = own.filter(|id| !taken.contains(id));
         group.server_id = own.unwrap_or_else(|| {

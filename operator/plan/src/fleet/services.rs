@@ -101,14 +101,14 @@ fn has_no_answers(groups: &[GroupState<'_>], observed: &Observed) -> bool {
         .iter()
         .flat_map(|group| &group.participants)
         .filter_map(|name| observed.instances.get(name));
-    seen.clone().any(|one| one.ran_before) && seen.all(|one| one.answer.is_none())
+    seen.clone().any(|one| one.predates_operator) && seen.all(|one| one.answer.is_none())
 }
 
 /// Whether an instance that predates this operator may still answer its first probe. It keeps its clients for two hang
 /// timeouts, even if other instances have already answered.
 fn awaits_first_answer(name: &InstanceName, fleet: &Fleet, observed: &Observed) -> bool {
     observed.instances.get(name).is_some_and(|seen| {
-        seen.ran_before
+        seen.predates_operator
             && seen.answer.is_none()
             && !seen.is_gone()
             && seen.silent_ms < 2 * fleet.timing.hang_ms
@@ -318,7 +318,7 @@ pub(super) fn client_drain(
             None => ClientDrain::Done,
         };
     }
-    let left_ms = primary.and_then(|primary| observed.sent_to.get(primary));
+    let left_ms = primary.and_then(|primary| observed.since_routed_ms.get(primary));
     let (Some(seen), Some(left_ms)) = (seen, left_ms) else {
         return ClientDrain::Done;
     };

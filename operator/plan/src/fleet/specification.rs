@@ -64,7 +64,7 @@ pub struct Template {
 
 /// Purpose of a group in its resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Part {
+pub enum GroupKind {
     /// Clients write to it, and it has a Service.
     Member,
     /// It relays the writes of the members, and has no clients.
@@ -83,11 +83,11 @@ pub struct GroupSpec {
     /// Server id of all its instances.
     pub server_id: u32,
     /// Whether the id was generated. A configured id takes precedence over the id on the volumes.
-    pub is_drawn: bool,
+    pub is_id_generated: bool,
     /// Number of replicas of its primary.
     pub replicas: u8,
     /// Purpose of the group in its resource.
-    pub part: Part,
+    pub kind: GroupKind,
     /// Pod and volume settings.
     pub template: Arc<Template>,
 }
@@ -95,7 +95,7 @@ pub struct GroupSpec {
 impl GroupSpec {
     /// Whether clients write to it.
     pub fn takes_clients(&self) -> bool {
-        self.part == Part::Member
+        self.kind == GroupKind::Member
     }
 }
 
@@ -177,7 +177,7 @@ impl Fleet {
     /// Returns the desired instances of a group: the ordinals 0 to `replicas`, and the holder of the claim, which stays
     /// until it has switched over. A removed group has none.
     pub fn instances(&self, group: &GroupSpec, claim: Option<&Claim>) -> Vec<InstanceName> {
-        if group.part == Part::Removed {
+        if group.kind == GroupKind::Removed {
             return Vec::new();
         }
         let mut names: Vec<InstanceName> = (0..=group.replicas)
@@ -201,7 +201,9 @@ impl Fleet {
 
     /// Returns the group that relays writes, if there is one.
     pub fn hub(&self) -> Option<usize> {
-        self.groups.iter().position(|group| group.part == Part::Hub)
+        self.groups
+            .iter()
+            .position(|group| group.kind == GroupKind::Hub)
     }
 
     /// Returns the groups whose writes the primary of a group receives.
@@ -277,7 +279,7 @@ impl Fleet {
         let groups = self
             .groups
             .iter()
-            .filter(|group| group.part != Part::Removed);
+            .filter(|group| group.kind != GroupKind::Removed);
         let mut ids: Vec<u32> = groups.map(|group| group.server_id).collect();
         ids.sort_unstable();
         ids

@@ -3,7 +3,7 @@
 use tandem_api::InstanceName;
 use tandem_proto::status::InstanceStatus;
 
-use super::specification::{Fleet, GroupSpec, Part};
+use super::specification::{Fleet, GroupKind, GroupSpec};
 use crate::claim::Claim;
 use crate::detection::Cause;
 use crate::group::{Blocked, Clock, Decision, Group, decide, decide_demoted};
@@ -153,8 +153,8 @@ fn decide_group<'a>(
             |status: &InstanceStatus| !is_writer(status.role) && status.epoch >= claim.epoch;
         status.is_some_and(is_stopped) && is_being_removed(spec, observed)
     });
-    let decision = match (spec.part, demoted) {
-        (Part::Removed, _) => {
+    let decision = match (spec.kind, demoted) {
+        (GroupKind::Removed, _) => {
             let why = "it was removed from the specification".into();
             Decision::in_state(State::Lost { why })
         }
@@ -162,7 +162,7 @@ fn decide_group<'a>(
             let why = "The resource is hibernating".into();
             Decision::in_state(State::Lost { why })
         }
-        (Part::Leaving, Some(claim)) => decide_demoted(group, claim, observed, clock),
+        (GroupKind::Leaving, Some(claim)) => decide_demoted(group, claim, observed, clock),
         _ => decide(group, observed, clock),
     };
     GroupState {
@@ -205,7 +205,7 @@ fn may_exchange(fleet: &Fleet, spec: &GroupSpec, observed: &Observed) -> bool {
         fleet
             .groups
             .iter()
-            .filter(|group| group.part != Part::Removed)
+            .filter(|group| group.kind != GroupKind::Removed)
     };
     let mut others = groups().filter(|other| other.name != spec.name);
     let is_known = others.all(|other| {
@@ -216,9 +216,9 @@ fn may_exchange(fleet: &Fleet, spec: &GroupSpec, observed: &Observed) -> bool {
     // adopt that id.
     let data_set = |group: &GroupSpec| status(group).map(|status| &status.cluster_id);
     let of_hub = data_set(hub);
-    let mut members = groups().filter(|group| group.part != Part::Hub);
+    let mut members = groups().filter(|group| group.kind != GroupKind::Hub);
     let is_agreed = members.clone().any(|member| data_set(member) == of_hub);
     let first = members.find(|member| data_set(member).is_some());
     let is_first = first.is_some_and(|first| first.name == spec.name);
-    is_known && (of_hub.is_none() || is_agreed || is_first || spec.part == Part::Hub)
+    is_known && (of_hub.is_none() || is_agreed || is_first || spec.kind == GroupKind::Hub)
 }

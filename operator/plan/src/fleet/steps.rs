@@ -8,7 +8,7 @@ use super::links::{plan_link, plan_peers};
 use super::maintenance::plan_stops;
 use super::members::plan_members;
 use super::reservations::lost_reservations;
-use super::specification::{DUPLICATION_KEY, Fleet, Part};
+use super::specification::{DUPLICATION_KEY, Fleet, GroupKind};
 use super::state::GroupState;
 use crate::events::{Event, Reason};
 use crate::lifecycle;
@@ -67,7 +67,7 @@ pub(super) fn plan_group(
     let Some(group) = groups.get(index) else {
         return steps;
     };
-    if group.spec.part == Part::Removed {
+    if group.spec.kind == GroupKind::Removed {
         steps.steps.extend(next_stop(group, observed));
         steps
             .events
@@ -201,13 +201,13 @@ fn plan_removals(
     waits_for: &mut Vec<Waiting>,
 ) -> Vec<Step> {
     let hub = group.decision.state.serving();
-    let Some(hub) = hub.filter(|_| group.spec.part == Part::Hub) else {
+    let Some(hub) = hub.filter(|_| group.spec.kind == GroupKind::Hub) else {
         return Vec::new();
     };
     let mut steps = Vec::new();
     for group in groups
         .iter()
-        .filter(|group| group.spec.part == Part::Leaving)
+        .filter(|group| group.spec.kind == GroupKind::Leaving)
     {
         let state = &group.decision.state;
         let is_merged = |name: &&InstanceName| {

@@ -7,7 +7,7 @@ use super::withdraw::withdrawal;
 use crate::claim::{Claim, ClaimHistory};
 use crate::detection::{Cause, is_booting};
 use crate::election::{Candidate, ElectionInput, elect, records_from, total_records};
-use crate::failover_start::{FailoverStart, Kind, Loss};
+use crate::failover_start::{FailoverKind, FailoverStart, Loss};
 use crate::observed::{Observed, Process};
 use crate::outcome::ClaimStep;
 use crate::state::State;
@@ -160,9 +160,9 @@ pub(super) fn failover_start(
     observed: &Observed,
 ) -> FailoverStart {
     let kind = match claim {
-        None => Kind::First,
-        Some(_) if vacancy.old.as_ref() == Some(&new.instance) => Kind::Resume,
-        Some(_) => Kind::Failover,
+        None => FailoverKind::First,
+        Some(_) if vacancy.old.as_ref() == Some(&new.instance) => FailoverKind::Resume,
+        Some(_) => FailoverKind::Failover,
     };
     let old_seen = vacancy
         .old

@@ -8,7 +8,7 @@ use super::failover::{claim_history, failover_start, next_promotion_step};
 use crate::claim::Claim;
 use crate::detection::Cause;
 use crate::election::{Candidate, ElectionInput, elect};
-use crate::failover_start::{Kind, Loss};
+use crate::failover_start::{FailoverKind, Loss};
 use crate::observed::Observed;
 use crate::outcome::ClaimStep;
 use crate::state::State;
@@ -66,9 +66,9 @@ pub fn switch_over(
     let new =
         claim_history(group, Some(claim), observed).next_claim(chosen, clock.now_ms, clock.timing);
     let kind = if wanted.is_forced {
-        Kind::Failover
+        FailoverKind::Failover
     } else {
-        Kind::Switchover
+        FailoverKind::Switchover
     };
     let vacancy = Vacancy {
         cause: Some(wanted.cause),
@@ -89,7 +89,7 @@ pub fn switch_over(
         observed,
     );
     start.kind = kind;
-    if kind == Kind::Switchover {
+    if kind == FailoverKind::Switchover {
         // No write is lost: the old primary hands over everything that it accepts until it is fenced.
         start.loss = Loss::default();
         start.lost_ms_ago = 0;

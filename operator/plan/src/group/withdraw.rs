@@ -1,7 +1,7 @@
 //! Demotes former holders of a claim before the new holder accepts writes.
 
 use super::decision::{Clock, Group};
-use crate::claim::{Claim, Passed};
+use crate::claim::{Claim, FailedPromotion};
 use crate::observed::Observed;
 use crate::step::Step;
 
@@ -15,7 +15,7 @@ pub(super) fn withdrawal(
     observed: &Observed,
     clock: Clock<'_>,
 ) -> Option<Step> {
-    let may_complete_late = |passed: &&Passed| {
+    let may_complete_late = |passed: &&FailedPromotion| {
         let is_other = passed.instance != claim.instance;
         let status = observed.fresh_status(&passed.instance, clock.timing);
         is_other && status.is_some_and(|status| status.epoch <= passed.epoch)

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tandem_api::{GroupName, InstanceName};
 
 use super::links::edges;
-use crate::fleet::{Fleet, GroupSpec, Part, hub_members};
+use crate::fleet::{Fleet, GroupKind, GroupSpec, hub_members};
 use crate::observed::{InstanceObservation, Observed, is_writer};
 
 /// Returns the fleet with the members that are being removed.
@@ -65,12 +65,12 @@ fn leaving(
     Some(GroupSpec {
         name,
         server_id,
-        is_drawn: false,
+        is_id_generated: false,
         replicas: highest.unwrap_or(0),
-        part: if is_removed {
-            Part::Removed
+        kind: if is_removed {
+            GroupKind::Removed
         } else {
-            Part::Leaving
+            GroupKind::Leaving
         },
         template: fleet.groups.first()?.template.clone(),
     })

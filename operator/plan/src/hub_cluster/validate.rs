@@ -11,8 +11,8 @@ use tandem_proto::status::SERVER_ID_MAX;
 
 use super::links::edges;
 use crate::fleet::{
-    Fleet, GroupSpec, InvalidSpec, LOG_AGE_KEY, LOG_LIMIT_KEY, ON_LOST_PLACE_KEY, Part, Settings,
-    Template, assign, check_count, check_size,
+    Fleet, GroupKind, GroupSpec, InvalidSpec, LOG_AGE_KEY, LOG_LIMIT_KEY, ON_LOST_PLACE_KEY,
+    Settings, Template, assign, check_count, check_size,
 };
 use crate::suffix::{SUFFIX_DUPLICATION, SUFFIX_RO, SUFFIX_RW};
 
@@ -126,9 +126,9 @@ fn group_of_member(spec: &HubClusterSpec, member: &Member) -> Result<GroupSpec, 
     Ok(GroupSpec {
         name,
         server_id: member.server_id.unwrap_or_default(),
-        is_drawn: member.server_id.is_none(),
+        is_id_generated: member.server_id.is_none(),
         replicas: member.replicas,
-        part: Part::Member,
+        kind: GroupKind::Member,
         template: template(spec, member.scheduling.as_ref(), None),
     })
 }
@@ -142,9 +142,9 @@ fn group_of_hub(spec: &HubClusterSpec) -> Result<GroupSpec, InvalidSpec> {
     Ok(GroupSpec {
         name: GroupName::parse(HUB).map_err(InvalidSpec::MemberName)?,
         server_id: 0,
-        is_drawn: true,
+        is_id_generated: true,
         replicas: hub.instances.saturating_sub(1),
-        part: Part::Hub,
+        kind: GroupKind::Hub,
         template: template(spec, hub.scheduling.as_ref(), Some(hub)),
     })
 }
@@ -175,7 +175,7 @@ fn check_different(groups: &[GroupSpec]) -> Result<(), InvalidSpec> {
             let name = group.name.to_string();
             return Err(InvalidSpec::MemberNameTaken { name });
         }
-        if !group.is_drawn
+        if !group.is_id_generated
             && let Some(one) = ids.insert(group.server_id, &group.name)
         {
             return Err(InvalidSpec::EqualServerIds {

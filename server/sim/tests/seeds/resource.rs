@@ -7,9 +7,9 @@ use crate::tracker::Tracker;
 use std::collections::BTreeMap;
 use tandem_api::{DoubleMaster, DoubleMasterSpec, GroupName, HubCluster};
 use tandem_api::{InstanceName, ServiceName};
-use tandem_plan::fleet::{Edge, Fleet, FleetPlan, GroupSpec, Part};
+use tandem_plan::fleet::{Edge, Fleet, FleetPlan, GroupKind, GroupSpec};
 use tandem_plan::{Claim, InstanceObservation, Kind as _, Observed, Placement, Process};
-use tandem_plan::{Request, Retained};
+use tandem_plan::{Request, VolumeIdentity};
 use tandem_sim::disk::Crash;
 
 /// Time for which the operator assumes that nodes route clients to a former target.
@@ -68,9 +68,13 @@ impl Resource {
             let group = GroupSpec {
                 name: name.expect("it is a name"),
                 server_id: index as u32 + 1,
-                is_drawn: false,
+                is_id_generated: false,
                 replicas: *count as u8 - 1,
-                part: if is_hub { Part::Hub } else { Part::Member },
+                kind: if is_hub {
+                    GroupKind::Hub
+                } else {
+                    GroupKind::Member
+                },
                 ..fleet.groups[0].clone()
             };
             pods.extend((0..=group.replicas).map(|ordinal| Pod {
@@ -194,14 +198,14 @@ impl Resource {
             services: self.services.clone(),
             attempts: self.tracker.attempts(now_ms),
             requests: self.requests.clone(),
-            sent_to: routed
+            since_routed_ms: routed
                 .map(|(name, at_ms)| (name.clone(), now_ms - at_ms))
                 .collect(),
             ..Observed::default()
         };
         for (at, pod) in self.pods.iter().enumerate() {
             let (server_id, epoch) = (pod.server_id, 0);
-            let volume = Retained { server_id, epoch };
+            let volume = VolumeIdentity { server_id, epoch };
             observed.retained.insert(pod.name.clone(), volume);
             let seen = self.observation(at, now_ms);
             observed.instances.insert(pod.name.clone(), seen);
@@ -211,7 +215,7 @@ impl Resource {
 
     fn observation(&self, at: usize, now_ms: u64) -> InstanceObservation {
         let pod = &self.pods[at];
-        let (process, ran_before) = match pod.state {
+        let (process, predates_operator) = match pod.state {
             PodState::Absent => (Process::Absent, false),
             PodState::Running(since_ms) | PodState::Lost(since_ms) => {
                 let age_ms = now_ms - since_ms.max(self.tracker.since_ms);
@@ -233,7 +237,7 @@ impl Resource {
         InstanceObservation {
             process,
             address: address(at),
-            ran_before,
+            predates_operator,
             allowance: self
                 .tracker
                 .stalls

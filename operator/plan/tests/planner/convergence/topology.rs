@@ -2,7 +2,7 @@
 
 use tandem_api::{DoubleMaster, GroupName};
 use tandem_plan::Kind as _;
-use tandem_plan::fleet::{Fleet, GroupSpec, Part};
+use tandem_plan::fleet::{Fleet, GroupKind, GroupSpec};
 
 use super::world::World;
 
@@ -20,17 +20,17 @@ pub(crate) fn pair(spec: serde_json::Value) -> Fleet {
 /// Returns a hub and two members with the rest of the specification of a pair.
 pub(crate) fn star(spec: serde_json::Value) -> Fleet {
     let mut fleet = pair(spec);
-    let hub = group(&fleet, "hub", HUB_ID, Part::Hub);
+    let hub = group(&fleet, "hub", HUB_ID, GroupKind::Hub);
     fleet.groups.push(hub);
     fleet
 }
 
-fn group(fleet: &Fleet, name: &str, server_id: u32, part: Part) -> GroupSpec {
+fn group(fleet: &Fleet, name: &str, server_id: u32, kind: GroupKind) -> GroupSpec {
     GroupSpec {
         name: GroupName::parse(name).unwrap(),
         server_id,
-        is_drawn: false,
-        part,
+        is_id_generated: false,
+        kind,
         ..fleet.groups[0].clone()
     }
 }
@@ -46,7 +46,7 @@ pub(crate) fn change_members(world: &mut World) {
     } else if let Some(name) = NAMES.get(world.members_added) {
         world.members_added += 1;
         let id = HUB_ID + world.members_added as u32;
-        let member = group(fleet, name, id, Part::Member);
+        let member = group(fleet, name, id, GroupKind::Member);
         fleet.groups.push(member);
     }
 }

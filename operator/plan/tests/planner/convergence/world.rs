@@ -9,7 +9,7 @@ use tandem_plan::observed::is_writer;
 use tandem_plan::stalls::{Allowance, Stalls};
 use tandem_plan::{
     Address, Answer, Attempt, Claim, InstanceObservation, Observed, Placement, Process, Request,
-    Retained, StepKey, Trouble,
+    StepKey, Trouble, VolumeIdentity,
 };
 use tandem_proto::status::{
     DatabaseStatus, InstanceStatus, LinkKind, LinkState, LinkStatus, Role, VvRow,
@@ -307,7 +307,7 @@ impl World {
             let server_id = instance.server_id;
             (
                 name.clone(),
-                Retained {
+                VolumeIdentity {
                     server_id,
                     epoch: 0,
                 },
@@ -319,7 +319,7 @@ impl World {
             services: self.services.clone(),
             attempts,
             requests: self.requests.clone(),
-            sent_to: self.sent_to(),
+            since_routed_ms: self.since_routed_ms(),
             retained: self.instances.iter().map(volume).collect(),
             ..Observed::default()
         }
@@ -336,7 +336,7 @@ impl World {
         })
     }
 
-    fn sent_to(&self) -> BTreeMap<InstanceName, u64> {
+    fn since_routed_ms(&self) -> BTreeMap<InstanceName, u64> {
         if !self.lingers {
             return BTreeMap::new();
         }
@@ -380,7 +380,7 @@ impl World {
                     stalls.allowance(name, self.now, &self.fleet.timing)
                 }),
             unsynced_ms: 0,
-            ran_before: started_at < self.planner_since,
+            predates_operator: started_at < self.planner_since,
             busy: None,
             placement: self.placement(name, instance),
             settings: None,

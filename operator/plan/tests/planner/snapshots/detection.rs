@@ -235,14 +235,14 @@ instances:
 
 #[test]
 fn a_new_operator_trusts_the_other_witnesses() {
-    let state = |running: u64, ran_before: bool, contact: u64| {
+    let state = |running: u64, predates_operator: bool, contact: u64| {
         let plan = plan_of(&format!(
             "
 claims:
   a: {{epoch: 1, instance: dm-a-0}}
   b: {{epoch: 1, instance: dm-b-0}}
 instances:
-  dm-a-0: {{never_answered: true, running: {running}, missed: 5, ran_before: {ran_before}}}
+  dm-a-0: {{never_answered: true, running: {running}, missed: 5, predates_operator: {predates_operator}}}
   dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, contact: {contact}, holds: {{1: 4}}}}
   dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0, contact: {contact}}}
   dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0}}

@@ -1,7 +1,7 @@
 //! Voluntary disruptions and their order: switchovers, drains, rollouts and scaling.
 
 use tandem_plan::Step;
-use tandem_plan::failover_start::Kind;
+use tandem_plan::failover_start::FailoverKind;
 use tandem_plan::fleet::FleetPlan;
 
 use super::fixture::plan_of;
@@ -87,7 +87,7 @@ fn a_switchover_moves_rw_first_and_collects_from_the_old_primary() {
     );
     assert_eq!(
         plan.groups[0].failover.as_ref().map(|start| start.kind),
-        Some(Kind::Switchover)
+        Some(FailoverKind::Switchover)
     );
     assert!(plan.replies[0].done, "{plan}");
 }
@@ -100,7 +100,7 @@ fn leaving(left_ms: u64, a0: &str) -> FleetPlan {
     plan_of(&format!(
         "
 {ASKED}
-sent_to: {{dm-a-0: {left_ms}, dm-b-0: 0}}
+since_routed_ms: {{dm-a-0: {left_ms}, dm-b-0: 0}}
 claims: {{a: {{epoch: 1, instance: dm-a-0}}, b: {{epoch: 1, instance: dm-b-0}}}}
 services: {{dm-rw: [{services}], dm-ro: [dm-a-1, dm-b-1], dm-a: [{services}], dm-b: [dm-b-0]}}
 instances:
@@ -172,7 +172,7 @@ instances:
 
 #[test]
 fn a_switchover_does_not_wait_for_clients_that_no_other_master_can_take() {
-    let reached = "sent_to: {dm-a-0: 0}";
+    let reached = "since_routed_ms: {dm-a-0: 0}";
     // The other slot cannot take the clients, so waiting gains nothing.
     let both = world(reached, [LEAVING, HEALTHY, ", read_only: true", HEALTHY]);
     assert_eq!(

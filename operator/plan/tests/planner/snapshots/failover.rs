@@ -196,9 +196,9 @@ fn an_operator_without_answers_moves_no_service() {
         let plan = plan_of(&format!(
             "{HEALTHY_PAIR}
 instances:
-  dm-a-0: {{never_answered: true, running: 60000, ran_before: true, missed: 200}}
-  dm-a-1: {{never_answered: true, running: 60000, ran_before: true, missed: 200}}
-  dm-b-0: {{never_answered: true, running: 60000, ran_before: true, missed: 200}}
+  dm-a-0: {{never_answered: true, running: 60000, predates_operator: true, missed: 200}}
+  dm-a-1: {{never_answered: true, running: 60000, predates_operator: true, missed: 200}}
+  dm-b-0: {{never_answered: true, running: 60000, predates_operator: true, missed: 200}}
   dm-b-1: {{{more}}}
 "
         ));
@@ -207,13 +207,13 @@ instances:
         targets.collect::<Vec<_>>().join("; ")
     };
     assert_eq!(
-        services("never_answered: true, running: 60000, ran_before: true, missed: 200"),
+        services("never_answered: true, running: 60000, predates_operator: true, missed: 200"),
         "dm-a -> dm-a-0; dm-b -> dm-b-0; dm-ro -> dm-a-1; dm-rw -> dm-a-0"
     );
     let heard = services("role: replica, epoch: 1, follows: dm-b-0, contact: 60000");
     assert_ne!(
         heard,
-        services("never_answered: true, ran_before: true"),
+        services("never_answered: true, predates_operator: true"),
         "the first answer counts"
     );
 }
@@ -224,8 +224,8 @@ fn a_new_operator_keeps_the_services_of_instances_that_have_not_answered_yet() {
         let plan = plan_of(&format!(
             "{HEALTHY_PAIR}
 instances:
-  dm-a-0: {{never_answered: true, running: {running}, ran_before: true}}
-  dm-a-1: {{never_answered: true, running: {running}, ran_before: true}}
+  dm-a-0: {{never_answered: true, running: {running}, predates_operator: true}}
+  dm-a-1: {{never_answered: true, running: {running}, predates_operator: true}}
   dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0}}
   dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0}}
 "
@@ -254,7 +254,7 @@ fn a_new_operator_moves_rw_from_a_master_that_the_witnesses_have_lost() {
         let plan = plan_of(&format!(
             "{HEALTHY_PAIR}
 instances:
-  dm-a-0: {{never_answered: true, running: 50, ran_before: true}}
+  dm-a-0: {{never_answered: true, running: 50, predates_operator: true}}
   dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, contact: {contact}}}
   dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0, contact: {contact}{peer}}}
   dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0}}

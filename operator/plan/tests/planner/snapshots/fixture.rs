@@ -17,12 +17,12 @@ use tandem_api::{
     DoubleMaster, DoubleMasterSpec, FleetStatus, GroupName, HubCluster, HubClusterSpec,
     InstanceName, ServiceName,
 };
-use tandem_plan::claim::Passed;
+use tandem_plan::claim::FailedPromotion;
 use tandem_plan::fleet::{Fleet, FleetPlan};
 use tandem_plan::observed::is_writer;
 use tandem_plan::{
     Address, Answer, Attempt, Claim, InstanceObservation, Kind, Observed, Obstacle, Placement,
-    Process, Request, Retained, Step, StepKey,
+    Process, Request, Step, StepKey, VolumeIdentity,
 };
 use tandem_proto::status::{
     DatabaseStatus, InstanceStatus, LinkKind, LinkState, LinkStatus, ReservationStatus, Role,
@@ -55,9 +55,9 @@ struct Fixture<S> {
     #[serde(default)]
     requests: Vec<Request>,
     #[serde(default)]
-    retained: BTreeMap<InstanceName, Retained>,
+    retained: BTreeMap<InstanceName, VolumeIdentity>,
     #[serde(default)]
-    sent_to: BTreeMap<InstanceName, u64>,
+    since_routed_ms: BTreeMap<InstanceName, u64>,
     #[serde(default)]
     obstacles: Vec<Obstacle>,
 }
@@ -73,7 +73,7 @@ struct ClaimFixture {
     by_silence: bool,
     from: Option<InstanceName>,
     #[serde(default)]
-    passed: Vec<Passed>,
+    passed: Vec<FailedPromotion>,
 }
 
 fn minute() -> u64 {
@@ -99,7 +99,7 @@ struct InstanceFixture {
     age: u64,
     missed: u32,
     /// Whether it was running before the operator started.
-    ran_before: bool,
+    predates_operator: bool,
     busy: Option<String>,
     placement: Placement,
     settings: Option<BTreeMap<String, String>>,
@@ -144,7 +144,7 @@ impl Default for InstanceFixture {
             never_answered: false,
             age: 20,
             missed: 0,
-            ran_before: false,
+            predates_operator: false,
             busy: None,
             placement: Placement::default(),
             settings: None,
@@ -195,9 +195,12 @@ where
     K: Kind<Valid = Fleet, Status = FleetStatus>,
 {
     let mut valid = object.validate().expect("a valid specification");
-    let drawn = valid.groups.iter_mut().filter(|group| group.is_drawn);
+    let drawn = valid
+        .groups
+        .iter_mut()
+        .filter(|group| group.is_id_generated);
     for group in drawn {
-        (group.server_id, group.is_drawn) = (server_id(group.name.as_str()), false);
+        (group.server_id, group.is_id_generated) = (server_id(group.name.as_str()), false);
     }
     let observed = Observed {
         instances: fixture
@@ -234,7 +237,7 @@ where
             .collect(),
         requests: fixture.requests,
         retained: fixture.retained,
-        sent_to: fixture.sent_to,
+        since_routed_ms: fixture.since_routed_ms,
         obstacles: fixture.obstacles,
     };
     let plan = K::plan(&valid, &observed, &[], NOW_MS);
@@ -322,7 +325,7 @@ fn observation(name: &InstanceName, fixture: InstanceFixture) -> InstanceObserva
         missed_probes: fixture.missed,
         allowance: tandem_plan::stalls::Allowance::default(),
         unsynced_ms: fixture.unsynced,
-        ran_before: fixture.ran_before,
+        predates_operator: fixture.predates_operator,
         busy: fixture.busy.as_deref().map(key),
         placement: fixture.placement.clone(),
         settings: fixture.settings.clone(),

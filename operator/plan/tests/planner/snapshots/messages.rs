@@ -100,7 +100,7 @@ fn a_missing_replica_without_a_pod_problem_is_described_by_its_state() {
 /// Returns the message on missing writes after a failover from `dm-a-0`, which had `old` records and now has the fields
 /// `a0`.
 fn missing(old: u64, a0: &str) -> String {
-    use tandem_plan::report::{FailoverReport, phases_that_hold};
+    use tandem_plan::report::{FailoverReport, completed_phases};
     let before = plan_of(&format!(
         "{HEALTHY_PAIR}
 instances:
@@ -124,7 +124,7 @@ instances:
 "
     ));
     let name = tandem_api::ResourceName::parse("dm").expect("a name");
-    let holds = phases_that_hold(&report.start, &after.groups, &name, &after.services);
+    let holds = completed_phases(&report.start, &after.groups, &name, &after.services);
     report.advance(&holds, 1_009_000);
     report.missing().unwrap_or_default()
 }

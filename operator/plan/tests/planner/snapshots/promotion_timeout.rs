@@ -2,7 +2,7 @@
 
 use expect_test::expect;
 use tandem_plan::Step;
-use tandem_plan::failover_start::Kind;
+use tandem_plan::failover_start::FailoverKind;
 use tandem_plan::fleet::FleetPlan;
 
 use super::fixture::{plan_of, text_of};
@@ -75,7 +75,7 @@ fn after_a_promotion_timeout_the_claim_returns_to_a_running_old_primary() {
     let claim = &plan.groups[0].claim.as_ref().expect("a claim").claim;
     assert_eq!((claim.instance.as_str(), claim.epoch), ("dm-a-0", 4));
     let start = plan.groups[0].failover.as_ref().expect("a report");
-    assert_eq!(start.kind, Kind::Resume);
+    assert_eq!(start.kind, FailoverKind::Resume);
     assert_eq!(start.loss.known_missing_records, 0);
     let events: Vec<String> = plan.events.iter().map(ToString::to_string).collect();
     let wanted = "Warning ClaimPassedOn: dm-a-0 is the master of slot a again, epoch 4. Cause: dm-a-1 was \

@@ -5,7 +5,7 @@ use tandem_api::instances::{FleetStatus, GroupStatus, LinkSummary};
 use tandem_api::{GroupName, InstanceName};
 use tandem_plan::detection::{Cause, Testimony, Witness};
 use tandem_plan::election::Candidate;
-use tandem_plan::failover_start::{FailoverStart, Kind, Loss};
+use tandem_plan::failover_start::{FailoverKind, FailoverStart, Loss};
 use tandem_plan::report::Phase;
 
 use super::*;
@@ -74,7 +74,7 @@ fn snapshot() -> Snapshot {
 fn report() -> FailoverReport {
     let start = FailoverStart {
         group: GroupName::a(),
-        kind: Kind::Failover,
+        kind: FailoverKind::Failover,
         cause: Some(Cause::Hung { silent_ms: 812 }),
         witnesses: vec![Witness {
             observer: "demo-a-1".into(),
@@ -159,7 +159,7 @@ fn a_failover_shows_witnesses_candidates_and_phases() {
 #[test]
 fn a_failure_is_shown_beside_a_later_switchover() {
     let (mut snapshot, mut switchover, mut failure) = (snapshot(), report(), report());
-    switchover.start.kind = Kind::Switchover;
+    switchover.start.kind = FailoverKind::Switchover;
     failure.mark(Phase::RwSwitched, failure.lost_at_ms + 850);
     snapshot.last_failover_report = Some(switchover);
     snapshot.earlier_failure_report = Some(failure);
