@@ -81,7 +81,7 @@ impl Keyspace {
         let mut env = Env {
             now,
             wall_ms: WALL_MS,
-            life: 1,
+            writer: 1,
             random: &mut || 0,
         };
         let (mut encoded, mut effects) = (Vec::new(), EffectWriter::default());

@@ -13,7 +13,7 @@ pub struct Env<'e> {
     pub wall_ms: u64,
     /// Nonzero number derived from the origin of this instance if several masters write to the data, and otherwise 0.
     /// It keeps the stream ids of different masters apart.
-    pub life: u32,
+    pub writer: u32,
     /// Returns 64 random bits.
     pub random: &'e mut dyn FnMut() -> u64,
 }
@@ -22,7 +22,7 @@ impl Env<'_> {
     /// Whether several masters write to the data. In that case even a write that changes nothing produces a record, so
     /// that it wins over a concurrent removal.
     pub(crate) fn is_shared(&self) -> bool {
-        self.life != 0
+        self.writer != 0
     }
 
     pub(crate) fn present(&self) -> Present {
@@ -49,7 +49,7 @@ impl std::fmt::Debug for Env<'_> {
         f.debug_struct("Env")
             .field("now", &self.now)
             .field("wall_ms", &self.wall_ms)
-            .field("life", &self.life)
+            .field("writer", &self.writer)
             .finish_non_exhaustive()
     }
 }

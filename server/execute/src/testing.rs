@@ -121,7 +121,7 @@ impl Site {
         let mut env = Env {
             now: stamp,
             wall_ms: self.wall_ms,
-            life: self.is_shared.into(),
+            writer: self.is_shared.into(),
             random: &mut random,
         };
         let own = (self.sequence > 0).then_some(self.own);
@@ -167,7 +167,7 @@ impl Site {
         let mut env = Env {
             now: stamp,
             wall_ms: self.wall_ms,
-            life: self.is_shared.into(),
+            writer: self.is_shared.into(),
             random: &mut random,
         };
         let mut reply = Reply::new(&mut out, self.protocol);

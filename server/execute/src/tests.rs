@@ -208,7 +208,7 @@ fn the_table_and_the_dispatch_know_the_same_commands() {
         let mut env = Env {
             now: draft.now(),
             wall_ms: site.wall_ms,
-            life: 0,
+            writer: 0,
             random: &mut random,
         };
         let mut out = Vec::new();

@@ -124,7 +124,7 @@ pub(super) fn xadd(
     env: &Env<'_>,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let (key, writer) = (args[1], env.life);
+    let (key, writer) = (args[1], env.writer);
     let request = AddRequest::parse(&args[2..])?;
     let (exists, mut state, id, (trimmed, is_trimmed)) = {
         let stream = Stream::open(draft, key)?;
@@ -168,11 +168,14 @@ pub(crate) fn xadd_fast(
     let request = AddRequest::parse(args.get(2..)?)
         .ok()
         .filter(|request| request.trim.is_none())?;
-    let mut state = State::read(&Stream(target.elements(Kind::Stream)?), env.life);
+    let mut state = State::read(&Stream(target.elements(Kind::Stream)?), env.writer);
     if state.numbers.is_empty() {
         return None;
     }
-    let id = request.id.choose(state.last, env.wall_ms, env.life).ok()?;
+    let id = request
+        .id
+        .choose(state.last, env.wall_ms, env.writer)
+        .ok()?;
     append(
         &mut state,
         (env, id),
@@ -193,7 +196,7 @@ fn append(
     fields: Option<&[&[u8]]>,
     mut put: impl FnMut(&[u8], &[u8]),
 ) {
-    let (writer, number) = (env.life, state.add(id, env.now));
+    let (writer, number) = (env.writer, state.add(id, env.now));
     if let Some(fields) = fields {
         let number = if writer == 0 { 0 } else { number };
         put(&Name::entry(id), &encode(writer, number, fields));

@@ -101,13 +101,13 @@ impl Group {
         draft: &mut Draft<'_>,
     ) {
         let value = cursor.encode(self.generation);
-        if env.life == 0 {
+        if env.writer == 0 {
             draft.put(key, Kind::Stream, &Name::group(name), &value);
         } else {
-            draft.put(key, Kind::Stream, &Name::cursor(name, env.life), &value);
+            draft.put(key, Kind::Stream, &Name::cursor(name, env.writer), &value);
         }
         for (writer, other) in &self.cursors {
-            if let Some(writer) = writer.filter(|writer| *writer != env.life)
+            if let Some(writer) = writer.filter(|writer| *writer != env.writer)
                 && cursor.includes(other)
             {
                 draft.remove(key, Kind::Stream, &Name::cursor(name, writer));

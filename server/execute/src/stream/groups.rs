@@ -84,7 +84,7 @@ pub(super) fn xgroup(
     }
     match rest {
         [start, ..] if creates || sets_id => {
-            let state = State::read(&Stream::open(draft, key)?, env.life);
+            let state = State::read(&Stream::open(draft, key)?, env.writer);
             let last = match *start {
                 b"$" => state.last,
                 b"-" if sets_id => StreamId::MIN,

@@ -55,7 +55,7 @@ pub(super) fn xinfo(
     if !stream.exists() {
         return Err(Refusal::NoSuchKey);
     }
-    let state = State::read(&stream, env.life);
+    let state = State::read(&stream, env.writer);
     match rest {
         [group] if is(name, "consumers") => {
             if stream.group(group).is_none() {

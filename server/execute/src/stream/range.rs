@@ -86,7 +86,7 @@ pub(super) fn xdel(
         let names: Vec<Name> = indexes
             .flat_map(|indexes| names_at(&stream, indexes))
             .collect();
-        let state = State::read(&stream, env.life);
+        let state = State::read(&stream, env.writer);
         (ids, names, state)
     };
     remove_all(args[1], &names, draft);

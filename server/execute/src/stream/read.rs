@@ -152,7 +152,7 @@ impl GroupReader<'_> {
             let Some(group) = stream.group(name) else {
                 return Ok(());
             };
-            let state = State::read(&stream, env.life);
+            let state = State::read(&stream, env.writer);
             let new = unread(&stream, &state, &group, self.count);
             if new.ids.is_empty() {
                 return Ok(());

@@ -53,7 +53,7 @@ pub(super) fn xsetid(
                 ));
             }
         }
-        State::read(&stream, env.life)
+        State::read(&stream, env.writer)
     };
     state.set(last, added, removed);
     state.write(args[1], draft);

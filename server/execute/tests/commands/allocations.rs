@@ -45,7 +45,7 @@ fn taken(site: &Site, line: &str) -> usize {
     let mut env = Env {
         now: site.clock.last,
         wall_ms: site.wall_ms,
-        life: 0,
+        writer: 0,
         random: &mut random,
     };
     let (mut out, mut effects) = (Vec::with_capacity(1024), EffectWriter::default());

@@ -41,7 +41,7 @@ impl World {
             let mut env = Env {
                 now: stamp_of_ms(wall_ms),
                 wall_ms,
-                life: at as u32 + 1,
+                writer: at as u32 + 1,
                 random: &mut random,
             };
             let mut reply = Reply::new(&mut out, Protocol::Resp2);

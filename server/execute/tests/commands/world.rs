@@ -62,7 +62,7 @@ impl World {
                 &mut Env {
                     now,
                     wall_ms,
-                    life,
+                    writer: life,
                     random,
                 },
             );

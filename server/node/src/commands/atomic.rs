@@ -427,7 +427,7 @@ impl AtomicRun<'_, '_, '_, '_> {
         let mut env = Env {
             now: draft.now(),
             wall_ms: self.turn.wall_ms,
-            life: self.turn.writer_tag,
+            writer: self.turn.writer_tag,
             random: &mut draw,
         };
         execute(step.spec, step.args, draft, &mut env, reply);

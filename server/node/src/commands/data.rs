@@ -64,7 +64,7 @@ pub(super) fn run(
         let mut env = Env {
             now: view.now(),
             wall_ms: turn.wall_ms,
-            life: turn.writer_tag,
+            writer: turn.writer_tag,
             random: &mut draw,
         };
         let (own, origins, effects) = (view.own(), view.origins(), &mut turn.effects);
@@ -192,7 +192,7 @@ pub(super) fn run_on(
     let mut env = Env {
         now,
         wall_ms: turn.wall_ms,
-        life: turn.writer_tag,
+        writer: turn.writer_tag,
         random: &mut draw,
     };
     execute(spec, args, &mut draft, &mut env, reply);

@@ -93,7 +93,7 @@ impl<'s> Writer<'s> {
         let mut env = Env {
             now: present.now,
             wall_ms: present.wall_ms,
-            life: self.server.instance.writer_tag(),
+            writer: self.server.instance.writer_tag(),
             random: &mut || fastrand::u64(..),
         };
         locked.read(|view| {

@@ -271,7 +271,7 @@ fn attempt(
     let mut env = Env {
         now: view.now(),
         wall_ms: instance.clock.present().wall_ms,
-        life: instance.writer_tag(),
+        writer: instance.writer_tag(),
         random: &mut draw,
     };
     let (mut bytes, mut effects) = (Vec::new(), EffectWriter::default());

@@ -45,7 +45,7 @@ fn commit(
     let env = &mut Env {
         now: locked.now(),
         wall_ms: ms_of(now),
-        life: (life.incarnation as u32).max(1),
+        writer: (life.incarnation as u32).max(1),
         random: &mut || random.bits(),
     };
     locked.read(|view| {
