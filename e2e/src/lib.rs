@@ -13,4 +13,4 @@ pub mod process;
 pub mod scale;
 pub mod story;
 
-pub use tandem_testing::client;
+pub use tandem_support::client;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
-use tandem_testing::client::wait_for;
+use tandem_support::client::wait_for;
 
 /// Processes and directories to clean up on an early exit.
 struct Live {

@@ -34,4 +34,4 @@ pub use ledger::{Ledger, Writers};
 pub use local::Local;
 pub use proxy::Proxy;
 pub use server::Server;
-pub use tandem_testing::ports;
+pub use tandem_support::ports;

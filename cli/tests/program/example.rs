@@ -17,7 +17,7 @@ struct LocalRuntime(Child);
 impl LocalRuntime {
     /// Starts the runtime and waits until its `-rw` port accepts a write.
     fn start(directory: &Path, arguments: &[&str]) -> Self {
-        let port = tandem_testing::ports::free_base().unwrap();
+        let port = tandem_support::ports::free_base().unwrap();
         let mut command = tandem(directory, &["local", "--timeout-factor", "10"]);
         command.args(["--base-port", &port.to_string()]);
         command.args(arguments).stdout(Stdio::null());

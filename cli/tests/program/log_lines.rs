@@ -18,7 +18,7 @@ impl Drop for Server {
 }
 
 fn free_port() -> u16 {
-    tandem_testing::ports::free().unwrap()
+    tandem_support::ports::free().unwrap()
 }
 
 /// Connects and waits for a reply. A connection alone proves nothing: a child of another test inherits the

@@ -10,7 +10,7 @@ use tandem_plan::Address;
 async fn a_server_ignores_the_line_end_of_its_password_and_nothing_else() {
     let (directory, port) = (
         tempfile::tempdir().unwrap(),
-        tandem_testing::ports::free().unwrap(),
+        tandem_support::ports::free().unwrap(),
     );
     let password = r#" :"a\n" #b "#;
     let _server = tokio::process::Command::new(env!("CARGO_BIN_EXE_tandem"))

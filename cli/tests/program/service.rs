@@ -26,7 +26,7 @@ impl Drop for Process {
 }
 
 fn free_port() -> u16 {
-    tandem_testing::ports::free().unwrap()
+    tandem_support::ports::free().unwrap()
 }
 
 fn tandem(directory: &Path, command: &str, config: &str) -> Command {

@@ -127,7 +127,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ),
     (
         "tandem-e2e",
-        &["tandem-proto", "tandem-api", "tandem-testing"],
+        &["tandem-proto", "tandem-api", "tandem-support"],
     ),
     ("tandem-bench", &["tandem-proto", "tandem-e2e"]),
     (
@@ -144,7 +144,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     ("tandem-house", &[]),
-    ("tandem-testing", &["tandem-proto"]),
+    ("tandem-support", &["tandem-proto"]),
 ];
 
 /// Crates that take time, randomness and files as arguments.

@@ -23,7 +23,7 @@ impl Story {
     pub fn begin() -> Self {
         let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
         Self {
-            name: tandem_testing::child::test_name(),
+            name: tandem_support::child::test_name(),
             begun: Instant::now(),
             _turn: turn,
         }

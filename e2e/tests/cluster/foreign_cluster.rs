@@ -7,7 +7,7 @@ use std::sync::mpsc::{Sender, channel};
 use anyhow::{Result, ensure};
 use serde_json::json;
 use tandem_e2e::cluster::Stage;
-use tandem_testing::child;
+use tandem_support::child;
 
 /// Tries every way to change a node.
 fn change_nodes() -> Result<()> {

@@ -11,9 +11,9 @@ use tandem_execute::CopyRequest;
 use tandem_execute::testing::{self, Site, Step, shown, steps};
 use tandem_proto::Protocol;
 use tandem_proto::value::decode;
-use tandem_testing::reference::Redis;
-use tandem_testing::reference::generator::{Generator, PATTERNS};
-use tandem_testing::reference::replies::{agree_encoded, is_inexact, lookup_name, whole};
+use tandem_support::reference::Redis;
+use tandem_support::reference::generator::{Generator, PATTERNS};
+use tandem_support::reference::replies::{agree_encoded, is_inexact, lookup_name, whole};
 
 /// Random lines of one run.
 const LINES: usize = 6000;

@@ -37,7 +37,7 @@ pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
 
 /// A client port whose link port is free.
 pub(crate) fn free_port() -> u16 {
-    tandem_testing::ports::free().expect("a free port")
+    tandem_support::ports::free().expect("a free port")
 }
 
 /// The configuration of a test instance.

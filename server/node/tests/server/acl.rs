@@ -4,7 +4,7 @@ use super::support::{Client, Site, bulk, pair, primary_with_replica, until, wait
 use std::collections::BTreeSet;
 use tandem_proto::command::{Category, Named};
 use tandem_proto::value::Value;
-use tandem_testing::reference::Redis;
+use tandem_support::reference::Redis;
 
 const NO_KEY: &str = "NOPERM No permissions to access a key";
 

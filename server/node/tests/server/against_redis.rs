@@ -4,9 +4,9 @@
 use super::support::{Client, Site};
 use std::collections::VecDeque;
 use tandem_proto::value::Value;
-use tandem_testing::reference::Redis;
-use tandem_testing::reference::generator::{self, Generator};
-use tandem_testing::reference::replies::{agree, agree_encoded, is_inexact, whole};
+use tandem_support::reference::Redis;
+use tandem_support::reference::generator::{self, Generator};
+use tandem_support::reference::replies::{agree, agree_encoded, is_inexact, whole};
 
 /// Random lines of one run.
 const LINES: usize = 8000;

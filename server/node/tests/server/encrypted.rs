@@ -12,7 +12,7 @@ use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use tandem_config::LINK_PORT_OFFSET;
-use tandem_testing::client;
+use tandem_support::client;
 use tempfile::TempDir;
 
 /// A certificate authority, and the files of the certificates that it has signed.

@@ -6,8 +6,8 @@ use super::support::{Client, Site, bulk, converged, pair, primary_with_replica, 
 use std::collections::BTreeMap;
 use tandem_node::import::file;
 use tandem_proto::value::Value;
-use tandem_testing::reference::Redis;
-use tandem_testing::reference::generator::{Generator, PATTERNS};
+use tandem_support::reference::Redis;
+use tandem_support::reference::generator::{Generator, PATTERNS};
 use tempfile::TempDir;
 
 const LIBRARY: &str =

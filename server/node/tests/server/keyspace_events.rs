@@ -1,7 +1,7 @@
 //! Keyspace notifications: the events that Redis publishes, and those of other instances' writes.
 
 use super::support::{Client, Site, primary_with_replica};
-use tandem_testing::reference::Redis;
+use tandem_support::reference::Redis;
 
 const LINES: &[&str] = &[
     "SET a 1",

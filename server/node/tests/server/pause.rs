@@ -3,7 +3,7 @@
 use super::support::{Client, Site, until};
 use std::time::{Duration, Instant};
 use tandem_proto::value::Value;
-use tandem_testing::reference::Redis;
+use tandem_support::reference::Redis;
 
 const LINES: &[&str] = &[
     "CLIENT PAUSE x",

@@ -4,7 +4,7 @@ use super::support::{Client, Site, pair, until, wait_for_replica};
 use std::time::Duration;
 use tandem_proto::status::LinkState;
 use tandem_proto::value::Value;
-use tandem_testing::reference::Redis;
+use tandem_support::reference::Redis;
 
 /// One request per line, with the client that sends it. `? n`: n more messages arrive.
 const DIALOGUE: &str = "

@@ -7,7 +7,7 @@ use std::process::{Child, Stdio};
 use tandem_config::Config;
 use tandem_node::process::start::Running;
 use tandem_proto::status::Role;
-use tandem_testing::child;
+use tandem_support::child;
 
 /// Environment variable with the arguments of a child server, one per line.
 const ARGUMENTS: &str = "TANDEM_TEST_SERVER";

@@ -2,7 +2,7 @@
 
 use super::support::{Client, Site, bulk, pair, primary_with_replica, until};
 use tandem_proto::value::Value;
-use tandem_testing::reference::Redis;
+use tandem_support::reference::Redis;
 
 /// Scripts and what follows them, run on both servers in this order.
 const CASES: &[&[&str]] = &[

@@ -12,7 +12,7 @@ use tandem_node::process::start::Running;
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::value::{Value, encode_command};
 use tandem_store::Database;
-use tandem_testing::client;
+use tandem_support::client;
 use tempfile::TempDir;
 
 /// Timeout for every wait.
@@ -29,7 +29,7 @@ pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
 
 /// A client port whose link port is free, too.
 pub(crate) fn free_port() -> u16 {
-    tandem_testing::ports::free().expect("a free port")
+    tandem_support::ports::free().expect("a free port")
 }
 
 /// A server with a directory and a port of its own, which it keeps across restarts.

@@ -1,7 +1,7 @@
 //! Client-side caching: every kind of change invalidates, and no invalidation is lost.
 
 use super::support::{Client, Site, pair, primary_with_replica, until};
-use tandem_testing::reference::Redis;
+use tandem_support::reference::Redis;
 
 fn tracking(site: &Site, options: &str) -> Client {
     let mut client = site.client();

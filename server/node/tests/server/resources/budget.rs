@@ -4,7 +4,7 @@
 use super::counting::Account;
 use crate::support::{Client, Site, pair, until};
 use tandem_proto::value::{Value, encode_command};
-use tandem_testing::child::isolated;
+use tandem_support::child::isolated;
 
 const MIB: usize = 1 << 20;
 const MAXMEMORY: usize = 48 * MIB;

@@ -5,7 +5,7 @@ use super::counting::Account;
 use crate::support::{Client, Site, until};
 use std::io::Read as _;
 use tandem_proto::value::Value;
-use tandem_testing::child::isolated;
+use tandem_support::child::isolated;
 
 const MIB: usize = 1 << 20;
 

@@ -47,7 +47,7 @@ impl Account {
     /// Starts counting.
     pub(crate) fn open() -> Self {
         assert!(
-            tandem_testing::child::is_child(),
+            tandem_support::child::is_child(),
             "other tests would be counted"
         );
         let mut account = Self { before: 0 };

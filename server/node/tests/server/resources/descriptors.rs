@@ -4,7 +4,7 @@ use crate::support::{Site, bulk, until};
 use rustix::process::{Resource, Rlimit, setrlimit};
 use std::fs::File;
 use tandem_proto::value::Value;
-use tandem_testing::child::isolated;
+use tandem_support::child::isolated;
 
 fn set_soft_limit(count: u64) {
     let limit = Rlimit {

@@ -2,7 +2,7 @@
 
 use crate::support::{Client, Site, until, wait_for_link, wait_for_replica};
 use std::path::PathBuf;
-use tandem_testing::reference::Redis;
+use tandem_support::reference::Redis;
 
 /// Starts a site with a configuration file, and `replicaof` in the file or on the command line.
 fn replica_of(port: u16, is_in_file: bool) -> Site {
