@@ -43,7 +43,7 @@ enum Command {
     #[command(
         override_usage = "tandem server [FILE] [--config FILE] [--KEY VALUE]...",
         after_help = "Example: tandem server --port 7001 --dir data\n\n\
-                      `redis-cli CONFIG GET '*'` shows the keys; docs/configuration.md describes them."
+                      `redis-cli CONFIG GET '*'` shows the keys; docs/reference/configuration.md describes them."
     )]
     Server {
         /// Configuration file, and configuration keys with their values
@@ -53,7 +53,7 @@ enum Command {
     /// Run a node of a hub, which relays writes between masters
     #[command(
         override_usage = "tandem hub [FILE] [--KEY VALUE]...",
-        after_help = "docs/operations/hub.md describes the keys. Those of pika_hub.conf are understood."
+        after_help = "docs/standalone/hub.md describes the keys. Those of pika_hub.conf are understood."
     )]
     Hub {
         /// Configuration file, and configuration keys with their values

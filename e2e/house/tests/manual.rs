@@ -159,7 +159,6 @@ fn the_index_links_to_every_page() {
 
 /// Covers comments, messages, help texts, definitions and charts. A page may be named by the end of its path.
 #[test]
-#[ignore = "needs the new paths in the sources"]
 fn sources_name_pages_and_sections_that_exist() {
     let (pages, sources): (BTreeMap<_, _>, BTreeMap<_, _>) = texts()
         .into_iter()

@@ -27,7 +27,7 @@ fn masters_that_cannot_reach_each_other_both_write_and_are_equal_afterwards() {
             stage.heal(&a.name, &b.name)
         })
         .unwrap();
-        // The outcomes in docs/conflicts.md.
+        // The outcomes in docs/concepts/consistency.md.
         for endpoint in pair.instances().unwrap() {
             assert_eq!(
                 endpoint.ask::<i64>(&["GET", "c:count"]).unwrap(),

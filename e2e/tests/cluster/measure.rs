@@ -43,7 +43,7 @@ fn measure_outages() {
     });
 }
 
-/// A row of the table in docs/operations/outages.md.
+/// A row of the table in docs/reference/performance.md.
 fn row(kind: &str, outages: &[Outage]) -> String {
     let of = |part: fn(&Outage) -> Duration| {
         let mut all: Vec<u128> = outages.iter().map(|one| part(one).as_millis()).collect();

@@ -106,7 +106,7 @@ pub struct DoubleMasterSpec {
         validation = Rule::new(config::no_reserved_keys())
         .message("this key is set by the operator; remove it from spec.config"),
         validation = Rule::new(config::no_unknown_keys())
-        .message("unknown configuration key; docs/configuration.md lists the valid keys"),
+        .message("unknown configuration key; docs/reference/configuration.md lists the valid keys"),
     )]
     pub config: BTreeMap<String, String>,
 

@@ -153,7 +153,7 @@ impl Error {
             }
             Self::NotInstalled => "install the chart tandem-crds, then the chart tandem",
             Self::Forbidden { .. } => {
-                "docs/kubernetes/plugin.md has a Role for all commands of the plugin"
+                "docs/kubernetes/security.md has a Role for all commands of the plugin"
             }
             Self::NoOperator(_) => {
                 "start the operator: `kubectl get pods -A -l app.kubernetes.io/name=tandem`"
@@ -173,7 +173,7 @@ impl Error {
                  of them take the state of its source"
             }
             Self::Compare(_) => "`kubectl tandem dups` shows the state of the duplication",
-            Self::Duplications(_) => "docs/kubernetes/duplication.md explains the reasons",
+            Self::Duplications(_) => "docs/reference/duplication.md explains the reasons",
             Self::KeysDiffer => {
                 "keep the logs of both; write the correct value of each key again, which replaces it in both"
             }

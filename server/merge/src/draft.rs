@@ -1,4 +1,4 @@
-//! Turns commands into the net effects of one record (MODEL.md, rules 2, 9, 11 and 12).
+//! Turns commands into the net effects of one record (merge-model.md, rules 2, 9, 11 and 12).
 //!
 //! A [`Draft`] overlays the writes of one transaction on the stored objects, its *base*, without copying them.
 //! [`finish`](Draft::finish) emits one effect per cell, so a record never has to remove its own writes. The record's

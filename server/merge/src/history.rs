@@ -1,5 +1,5 @@
-//! The history of one database: version vector, contexts, closed origins and the base of the log (MODEL.md, rules 3 to
-//! 10). Decides whether a record is skipped, applied or refused.
+//! The history of one database: version vector, contexts, closed origins and the base of the log (merge-model.md, rules
+//! 3 to 10). Decides whether a record is skipped, applied or refused.
 //!
 //! A received record takes three steps: [`admit`](History::admit) it, apply its effects with
 //! [`context`](History::context), then [`note`](History::note) it.

@@ -1,5 +1,5 @@
-//! The merge model of docs/MODEL.md: dots, version vectors, cells, records, and how they merge. The crate is pure: it
-//! has no runtime, clock or files, and takes time and randomness as arguments.
+//! The merge model of docs/internals/merge-model.md: dots, version vectors, cells, records, and how they merge. The
+//! crate is pure: it has no runtime, clock or files, and takes time and randomness as arguments.
 //!
 //! Each layer uses only those below it:
 //!

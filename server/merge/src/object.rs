@@ -1,4 +1,4 @@
-//! All cells of one key at one instance (MODEL.md, rules 1, 2, 6, 9, 11 and 12).
+//! All cells of one key at one instance (merge-model.md, rules 1, 2, 6, 9, 11 and 12).
 //!
 //! An [`Object`] takes two words. A plain string or counter (`packed`) and a small collection (`small`) are each one
 //! allocation that holds key, dots and values. Any other object is a boxed `General`.

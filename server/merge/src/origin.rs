@@ -146,7 +146,7 @@ impl Origins {
 
     /// Whether no increment of this origin can arrive that is concurrent with a removal applied here, so that removals
     /// need no watermark for it. This holds for the local origin, which observes the local state, and for origins that
-    /// are over (MODEL.md, rules 9 and 10).
+    /// are over (merge-model.md, rules 9 and 10).
     #[inline]
     pub fn is_complete(&self, index: OriginIndex) -> bool {
         self.complete.get(index.at()).copied().unwrap_or(false)

@@ -1,4 +1,4 @@
-//! Changes to a part of a string (MODEL.md, rule 18).
+//! Changes to a part of a string (merge-model.md, rule 18).
 //!
 //! A patch of a long string is an element beside its value, so it is logged, replicated and merged like the field of a
 //! hash. A reader applies all patches to the value, in the order of their names.

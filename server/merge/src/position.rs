@@ -1,4 +1,4 @@
-//! Positions of list elements (MODEL.md, rule 16).
+//! Positions of list elements (merge-model.md, rule 16).
 //!
 //! A position is a path of steps. Each step identifies the insertion that made it by a number and a dot. A step with a
 //! negative number sorts before its parent, and one with a positive number after it:

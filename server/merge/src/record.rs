@@ -1,5 +1,5 @@
-//! The record: one command or transaction of one writer in one database, as it is logged and replicated (MODEL.md,
-//! rules 2 and 3).
+//! The record: one command or transaction of one writer in one database, as it is logged and replicated
+//! (merge-model.md, rules 2 and 3).
 //!
 //! ```text
 //! flags u8 | origin varint | sequence varint | stamp u64 LE | [gains] | [closes] | effects ...

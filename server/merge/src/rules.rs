@@ -1,5 +1,5 @@
-//! Switches that disable single rules of docs/MODEL.md, so that a test can show what goes wrong without each. Outside
-//! tests, every rule is always enabled and the checks compile to nothing.
+//! Switches that disable single rules of docs/internals/merge-model.md, so that a test can show what goes wrong without
+//! each. Outside tests, every rule is always enabled and the checks compile to nothing.
 
 /// A rule that tests can disable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Stamps and deadlines (MODEL.md, rules 11 and 15).
+//! Stamps and deadlines (merge-model.md, rules 11 and 15).
 //!
 //! A stamp is 48 bits of Unix milliseconds and 16 bits of counter. A deadline is the last stamp of its millisecond, so
 //! one comparison tells whether content was written up to the deadline.

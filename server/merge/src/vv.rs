@@ -1,4 +1,4 @@
-//! Version vectors with explicit holes (MODEL.md, rules 3 to 7).
+//! Version vectors with explicit holes (merge-model.md, rules 3 to 7).
 //!
 //! Rows are indexed by [`OriginIndex`], so two vectors can be compared or joined only if they use the same
 //! [`Origins`](crate::Origins) table. [`VersionVector::translate`] converts between tables.

@@ -137,7 +137,7 @@ fn check(cases: &'static [(&str, &str)]) {
     thread.join().expect("all cases hold");
 }
 
-/// The table in docs/scripts.md says how each advisory is closed.
+/// The table in docs/develop/scripts.md says how each advisory is closed.
 #[test]
 fn the_inputs_of_published_advisories_are_harmless() {
     check(&[

@@ -33,8 +33,8 @@ pub enum StoreError {
     /// A record must not be applied; the link stops.
     #[error(transparent)]
     Refused(#[from] Refused),
-    /// A record refers to a collection that may be different here (MODEL.md, rule 19). The link has to merge the state
-    /// of its source instead.
+    /// A record refers to a collection that may be different here (merge-model.md, rule 19). The link has to merge the
+    /// state of its source instead.
     #[error(
         "a large collection was renamed or copied concurrently with other writes; the link continues with a full resync"
     )]
@@ -98,7 +98,7 @@ pub enum ResyncError {
     /// The source replaced its own state during the scan.
     #[error("the source discarded its data during the scan, which has to start again")]
     SourceDiscarded,
-    /// A record refers to a collection whose scanned state may be newer (MODEL.md, rule 19).
+    /// A record refers to a collection whose scanned state may be newer (merge-model.md, rule 19).
     #[error("a large collection was renamed or copied during the full resync, which starts again")]
     CopiedDuringScan,
     /// The receiver could not replay its local log.

@@ -1,4 +1,4 @@
-//! Compares replies with those of Redis, and lists the deliberate differences (docs/compatibility.md).
+//! Compares replies with those of Redis, and lists the deliberate differences (docs/develop/compatibility.md).
 
 use tandem_proto::value::{Value, decode};
 use tandem_proto::{CommandId, CommandSpec, command};

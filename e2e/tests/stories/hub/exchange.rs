@@ -129,7 +129,7 @@ fn the_last_of_several_concurrent_writes_wins_everywhere() -> Result<()> {
     Ok(())
 }
 
-/// Formats a reply as in docs/conflicts.md.
+/// Formats a reply as in docs/concepts/consistency.md.
 fn shown(value: &Value) -> String {
     match value {
         Value::Integer(number) => number.to_string(),

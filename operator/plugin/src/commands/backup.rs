@@ -109,7 +109,7 @@ async fn create(
     let schedule = found.filter(is_own).ok_or_else(|| {
         Error::invalid(
             format!("`{resource}` has no store for backups"),
-            "set spec.backup; docs/backup.md has examples",
+            "set spec.backup; docs/operations/backup.md has examples",
         )
     })?;
     let owner_references = Some(schedule.owner_ref(&()).into_iter().collect());

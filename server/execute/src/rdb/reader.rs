@@ -16,7 +16,7 @@ pub enum RdbError {
     #[error("the RDB data has an invalid {0}; check it with `redis-check-rdb`")]
     Invalid(&'static str),
     /// The format is newer than the reader.
-    #[error("RDB version {0} is not supported; see docs/migration/redis.md")]
+    #[error("RDB version {0} is not supported; see docs/migrate/redis.md")]
     Version(u16),
     /// A value belongs to a module or to a newer Redis.
     #[error("RDB type {0} belongs to a module or a newer Redis; delete the key at the source")]

@@ -1,4 +1,4 @@
-//! The cases of `docs/conflicts.md`, run on two sites that exchange their logs or their states.
+//! The cases of `docs/concepts/consistency.md`, run on two sites that exchange their logs or their states.
 
 use tandem_execute::{Env, execute};
 use tandem_merge::site::Site;

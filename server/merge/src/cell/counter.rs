@@ -1,5 +1,5 @@
-//! Contributions to a counter (MODEL.md, rule 9). A contribution is the total that one origin has added to a cell, and
-//! the part of it that removals have taken. Two states of it merge by taking the later one; only readers add
+//! Contributions to a counter (merge-model.md, rule 9). A contribution is the total that one origin has added to a
+//! cell, and the part of it that removals have taken. Two states of it merge by taking the later one; only readers add
 //! contributions up.
 
 use crate::context::Context;

@@ -1,4 +1,4 @@
-//! The local origin's contribution to a counter, before its record is written (MODEL.md, rule 9).
+//! The local origin's contribution to a counter, before its record is written (merge-model.md, rule 9).
 
 use crate::cell::Cell;
 use crate::cell::counter::{Parts, Share};

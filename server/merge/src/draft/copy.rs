@@ -1,4 +1,4 @@
-//! RENAME and COPY. The record lists all elements, or refers to the source (MODEL.md, rule 19).
+//! RENAME and COPY. The record lists all elements, or refers to the source (merge-model.md, rule 19).
 
 use super::Draft;
 use super::pending::{Pending, Reference};

@@ -1,4 +1,4 @@
-//! Reading and changing a part of a string without copying the rest (MODEL.md, rule 18).
+//! Reading and changing a part of a string without copying the rest (merge-model.md, rule 18).
 
 use super::Draft;
 use super::pending::Pending;

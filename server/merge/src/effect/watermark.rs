@@ -1,4 +1,4 @@
-//! Watermarks: the contributions to counters that removals have observed (MODEL.md, rule 9).
+//! Watermarks: the contributions to counters that removals have observed (merge-model.md, rule 9).
 
 use super::names::{CellId, Number};
 use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};

@@ -1,4 +1,4 @@
-//! Origins that a settled record has closed (MODEL.md, rule 10).
+//! Origins that a settled record has closed (merge-model.md, rule 10).
 //!
 //! Records of a closed origin rarely arrive, but each such origin is remembered forever, because an old disk may still
 //! return. To keep that cheap, the vectors of a history share the rows that they have in common.

@@ -1,4 +1,5 @@
-//! Decides when a writer may delete an expired key (MODEL.md, rule 11). The server and the simulator share this code.
+//! Decides when a writer may delete an expired key (merge-model.md, rule 11). The server and the simulator share this
+//! code.
 //!
 //! A write that arrives after the deletion would bring the key back without its TTL, or extend the TTL of a deleted
 //! value. So every group, including the local one, has to rule out such a write:

@@ -1,4 +1,4 @@
-//! Garbage collection: origins that are over, and dead contributions to counters (MODEL.md, rules 9 and 10).
+//! Garbage collection: origins that are over, and dead contributions to counters (merge-model.md, rules 9 and 10).
 
 use super::{History, Last};
 use crate::origin::{Dot, Origin, OriginIndex};

@@ -1,5 +1,5 @@
 //! Merging the history of another instance, and tracking missing records: holes, losses and the base of the log
-//! (MODEL.md, rules 3, 6 and 7).
+//! (merge-model.md, rules 3, 6 and 7).
 
 use super::{History, Last, Refused};
 use crate::origin::{Dot, OriginIndex};

@@ -1,5 +1,5 @@
-//! The expiry of hash fields (MODEL.md, rule 20). It is kept in elements of [`Kind::FieldExpiry`], so a hash without
-//! any pays nothing.
+//! The expiry of hash fields (merge-model.md, rule 20). It is kept in elements of [`Kind::FieldExpiry`], so a hash
+//! without any pays nothing.
 //!
 //! ```text
 //! 0 deadline field                        the schedule: fields in the order of their deadlines

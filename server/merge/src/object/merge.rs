@@ -1,5 +1,5 @@
-//! Merges two states of one key without their logs (MODEL.md, rule 6). A write on both sides is kept. A write on one
-//! side is kept unless the other side's version vector covers it.
+//! Merges two states of one key without their logs (merge-model.md, rule 6). A write on both sides is kept. A write on
+//! one side is kept unless the other side's version vector covers it.
 
 use super::general::General;
 use super::table::{Table, TableBuilder};

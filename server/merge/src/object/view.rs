@@ -1,4 +1,4 @@
-//! A key as clients see it at a given time (MODEL.md, rules 1, 9, 11 and 12).
+//! A key as clients see it at a given time (merge-model.md, rules 1, 9, 11 and 12).
 
 use super::general::{General, TypeDot};
 use super::small::Small;

@@ -1,4 +1,4 @@
-//! RENAME and COPY of large collections (MODEL.md, rule 19).
+//! RENAME and COPY of large collections (merge-model.md, rule 19).
 //!
 //! A copy cannot be replayed over a source that is newer than the copy. So a run contains either all copies of a record
 //! or none:

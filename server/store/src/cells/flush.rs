@@ -1,5 +1,6 @@
 //! Applies `FLUSHDB`, which removes everything that its writer had observed. Counters to which other origins may still
-//! add leave tombstones. Other survivors only exist if the writer had not seen all records (MODEL.md, rules 9 and 13).
+//! add leave tombstones. Other survivors only exist if the writer had not seen all records (merge-model.md, rules 9 and
+//! 13).
 
 use super::{Cells, Guards};
 use crate::background::free;

@@ -1,6 +1,6 @@
-//! `FLUSHDB` of a database with counters of other origins. The flush must list and remember each of them (MODEL.md,
-//! rule 9), so it uses one record only if they are few, and otherwise works in steps. Neither way locks the database
-//! for long.
+//! `FLUSHDB` of a database with counters of other origins. The flush must list and remember each of them
+//! (merge-model.md, rule 9), so it uses one record only if they are few, and otherwise works in steps. Neither way
+//! locks the database for long.
 
 use super::survey::Survey;
 use super::{Database, Locked, Receipt};

@@ -1,5 +1,5 @@
-//! Finds garbage: expired keys, keys without content, and dead contributions to counters (MODEL.md, rules 9 to 11). The
-//! caller decides whether to remove it.
+//! Finds garbage: expired keys, keys without content, and dead contributions to counters (merge-model.md, rules 9 to
+//! 11). The caller decides whether to remove it.
 //!
 //! A key in memory is found through the agenda of its slice. A key that is only in the tree is found by an occasional
 //! walk through its slice.

@@ -1,5 +1,5 @@
 //! Removals whose watermarks would not fit in one record. The contributions to counters are removed first, in separate
-//! records, so that the rest is small (MODEL.md, rules 2 and 9).
+//! records, so that the rest is small (merge-model.md, rules 2 and 9).
 
 use super::{Database, Locked, Receipt};
 use crate::error::StoreError;

@@ -1,5 +1,5 @@
 //! Tracks the records sent to other groups. No group can have extended the TTL of a key that it never received, so
-//! such a key is removed as soon as it expires (MODEL.md, rule 11).
+//! such a key is removed as soon as it expires (merge-model.md, rule 11).
 
 use super::Database;
 use std::sync::Arc;

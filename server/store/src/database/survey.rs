@@ -1,4 +1,4 @@
-//! Finds the keys that a flush has to look at, before it locks the database (MODEL.md, rule 13).
+//! Finds the keys that a flush has to look at, before it locks the database (merge-model.md, rule 13).
 //!
 //! ```text
 //! unlocked   counters of other origins: memory, then the tree   only if there may be any

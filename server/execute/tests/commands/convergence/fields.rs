@@ -1,4 +1,4 @@
-//! Fields that expire converge, all commands agree on which exist, and sweeps free them (MODEL.md, rule 20).
+//! Fields that expire converge, all commands agree on which exist, and sweeps free them (merge-model.md, rule 20).
 
 use crate::world::{SITES, World, list};
 use tandem_merge::Object;

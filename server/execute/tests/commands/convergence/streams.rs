@@ -1,4 +1,4 @@
-//! Streams converge, a group skips no entry, and all views of the pending entries agree (MODEL.md, rule 17).
+//! Streams converge, a group skips no entry, and all views of the pending entries agree (merge-model.md, rule 17).
 
 use crate::world::{SITES, World, list};
 use std::collections::BTreeSet;

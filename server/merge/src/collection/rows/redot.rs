@@ -1,4 +1,4 @@
-//! New dots for all elements of a tree, in constant time (MODEL.md, rule 19).
+//! New dots for all elements of a tree, in constant time (merge-model.md, rule 19).
 //!
 //! The leaves keep their old dots. An element whose writes are all older than the copy is read as one write of the
 //! record that made the copy.

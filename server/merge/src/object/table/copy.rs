@@ -1,4 +1,4 @@
-//! Copies a collection to another key (MODEL.md, rule 19).
+//! Copies a collection to another key (merge-model.md, rule 19).
 
 use super::Table;
 use crate::collection::rows::Redot;

@@ -1,4 +1,4 @@
-//! Drops dead contributions (MODEL.md, rule 9). Only the first attempt after a load searches the collection.
+//! Drops dead contributions (merge-model.md, rule 9). Only the first attempt after a load searches the collection.
 
 use super::{CounterCounts, Stored, Table, change_side, name_only};
 use crate::cell::counter::Entry;

@@ -1,4 +1,4 @@
-//! A string with patches (MODEL.md, rule 18). The visible value is built on first use and updated from then on.
+//! A string with patches (merge-model.md, rule 18). The visible value is built on first use and updated from then on.
 
 use super::Table;
 use crate::cell::written::Written;
