@@ -153,14 +153,14 @@ fn write(
         keys.iter().try_for_each(|key| locked.load(key))?;
     }
     let written = writer.write(locked, |draft, env| {
-        let writer_tag = env.life;
+        let writer_tag = env.writer;
         commands.iter().try_for_each(|Command { spec, args }| {
             if let Some((member, score)) = incremented(spec.id, args, draft) {
                 draft.put(args[1], Kind::Zset, member, &score.to_le_bytes());
                 return Ok(());
             }
             // Redis moves the position of a group by id alone, which is right for the entries of a single writer.
-            env.life = if spec.group == Group::Stream {
+            env.writer = if spec.group == Group::Stream {
                 0
             } else {
                 writer_tag
