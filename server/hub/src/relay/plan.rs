@@ -9,7 +9,7 @@
 //! 6. A leaving member hands over its last writes.
 //!
 //! The registry of a node without a majority may be outdated. Such a relay links the members, but does not promote or
-//! remove any, and does not change their `member_lists` of members.
+//! remove any, and does not change their lists of members.
 
 mod masters;
 mod round;
