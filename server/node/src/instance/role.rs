@@ -168,13 +168,17 @@ impl Instance {
             return Ok(None);
         }
         let known = self.store.opened().map(|one| known_epoch(one, server_id));
-        let epoch = known.max().unwrap_or(0);
+        let mut epoch = known.max().unwrap_or(0);
         self.stop_writing(|meta| {
             meta.end_origin();
             for member in &mut meta.members {
                 if *member == meta.server_id {
                     *member = server_id;
                 }
+            }
+            // A link may have moved this replica into the group since the check above.
+            if meta.server_id == server_id {
+                epoch = epoch.max(meta.epoch);
             }
             meta.server_id = server_id;
             meta.epoch = epoch;
