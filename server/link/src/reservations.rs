@@ -145,7 +145,7 @@ pub struct ReviewInput<'a> {
 
 impl std::fmt::Debug for ReviewInput<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Moment")
+        f.debug_struct("ReviewInput")
             .field("now_ms", &self.now_ms)
             .finish_non_exhaustive()
     }

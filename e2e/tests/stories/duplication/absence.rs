@@ -62,6 +62,23 @@ fn a_paused_duplication_continues_from_the_log_of_a_promoted_replica() -> Result
 }
 
 #[test]
+fn info_does_not_offer_log_for_purging_that_a_duplication_needs() -> Result<()> {
+    let _story = Story::begin();
+    let [east, west] = Site::two(&SHORT_LOG)?;
+    east.duplicate(&west, "")?;
+    west.line.cut();
+    fill(&east, "k")?;
+    east.run("SAVE")?;
+    let info: String = ask(east.at(), "INFO replication")?;
+    let log = info.lines().find(|line| line.starts_with("db0:"));
+    ensure!(
+        log.is_some_and(|line| line.ends_with("safety_purge=none")),
+        "{info}"
+    );
+    Ok(())
+}
+
+#[test]
 fn beyond_the_limit_the_log_is_purged_and_the_data_is_merged() -> Result<()> {
     let story = Story::begin();
     let [east, west] = Site::two(&SHORT_LOG)?;

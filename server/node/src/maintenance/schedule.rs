@@ -148,9 +148,7 @@ impl Scheduler<'_> {
 
 /// Returns the LSN from which receivers need a database's log.
 pub(crate) fn horizon(server: &Server, database: &Database) -> u64 {
-    let reserved = server.links().and_then(|links| links.horizon(database));
-    let duplicated = server.gateway().and_then(|it| it.horizon(database));
-    let needed = reserved.into_iter().chain(duplicated).min();
+    let needed = server.log_needed_from(database);
     needed.unwrap_or_else(|| database.log.durable())
 }
 

@@ -460,6 +460,13 @@ impl Server {
         self.gateway.get()
     }
 
+    /// Returns the LSN from which other instances or clusters need the log of a database, or `None` if none does.
+    pub(crate) fn log_needed_from(&self, database: &tandem_store::Database) -> Option<u64> {
+        let reserved = self.links().and_then(|links| links.horizon(database));
+        let duplicated = self.gateway().and_then(|it| it.horizon(database));
+        reserved.into_iter().chain(duplicated).min()
+    }
+
     /// Takes the links, and starts the gateway on them. Called once, at start.
     pub(crate) fn set_links(&self, links: Arc<Links>) {
         self.gateway.get_or_init(|| duplication::start(&links));

@@ -171,7 +171,7 @@ fn about_reservations(server: &Server, out: &mut String) {
 /// purged.
 fn about_log(server: &Server, database: &Database, out: &mut String) {
     let position = database.commit().position();
-    let needed = server.links().and_then(|links| links.horizon(database));
+    let needed = server.log_needed_from(database);
     let replay_from = database.replay_from().min(needed.unwrap_or(u64::MAX));
     let segments = database.log.segments();
     let purgeable = segments
