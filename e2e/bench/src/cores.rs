@@ -42,10 +42,9 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs two cores"]
     fn sides_share_no_core() {
-        if GIVEN.len() < 2 {
-            return;
-        }
+        assert!(GIVEN.len() >= 2, "this process may use only one core");
         let cores_of = |side| {
             keep_to(side).unwrap();
             let set = sched_getaffinity(None).unwrap();

@@ -1,7 +1,7 @@
 //! Stories on Kubernetes.
 //!
 //! ```text
-//! TANDEM_CLUSTER=1 cargo test --test cluster -- --ignored smoke::
+//! TANDEM_CLUSTER=1 cargo test --workspace --test cluster -- --ignored smoke::
 //! ```
 
 #![expect(

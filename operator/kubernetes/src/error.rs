@@ -64,7 +64,7 @@ pub enum Error {
     #[error("spec.config or spec.extras is invalid; the condition ConfigApplied says why")]
     NoConfig,
     #[error(
-        "the node of `{name}` does not report, so its pod cannot be ended; the taint node.kubernetes.io/out-of-service gives it up"
+        "the node of `{name}` does not report, so its pod cannot be terminated; add the taint node.kubernetes.io/out-of-service to release it"
     )]
     NodeSilent { name: String },
     /// A new pod could not start, because its password is missing.

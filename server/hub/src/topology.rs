@@ -156,7 +156,9 @@ pub(crate) async fn copy(node: &Node, source: u32, id: u32, member: Member) -> O
     }
     let (target, found) = (&member.target, fetch_status(node, &member).await?);
     if found.server_id != id && (found.server_id != source || is_writer(&found)) {
-        return Err(format!("ERR {target} is no replica of server_id {source}"));
+        return Err(format!(
+            "ERR {target} is not a replica of server_id {source}"
+        ));
     }
     let own = own_status(node).await?;
     let missing = missing(&own, &found, source);

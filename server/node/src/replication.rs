@@ -1,5 +1,4 @@
-//! Links between instances: replica, peer and handover. The receiver dials the source's client port
-//! + 2000.
+//! Links between instances: replica, peer and handover. The receiver dials the source's client port plus 2000.
 //!
 //! ```text
 //! dialer ─▶ receive ─▶ apply    `ReceiverSession`: this instance pulls

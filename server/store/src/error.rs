@@ -73,7 +73,7 @@ pub enum ResyncError {
     SourceHasHoles,
     /// The receiver has holes, and merging this state would not fill them safely.
     #[error(
-        "refused: hole; a state is taken only from a source without holes that fills the own ones and holds all else"
+        "refused: hole; the source must have no holes, fill the local ones, and hold all other local records"
     )]
     HolesNotFilled,
     /// A database receives one full resync at a time.
@@ -102,7 +102,7 @@ pub enum ResyncError {
     #[error("a large collection was renamed or copied during the full resync, which starts again")]
     CopiedDuringScan,
     /// The receiver could not replay its local log.
-    #[error("failed to read the own log: {0}")]
+    #[error("failed to read the local log: {0}")]
     ReadLog(ReadError),
     /// The source could not start the thread that scans.
     #[error("failed to start the scan: {0}")]

@@ -166,7 +166,7 @@ pub(crate) const WARMED: usize = 128;
 /// Whether another group may know of an object, given the value of [`Shard::unsent`].
 #[inline]
 fn is_known(object: &Object, unsent: Option<(OriginIndex, u64)>) -> bool {
-    unsent.is_some_and(|(life, sequence)| !object.is_created_after(life, sequence))
+    unsent.is_some_and(|(origin, sequence)| !object.is_created_after(origin, sequence))
 }
 
 /// Size above which an object is evicted later, since reading and writing it takes long.

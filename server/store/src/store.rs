@@ -124,10 +124,10 @@ impl Store {
         if let Some(database) = slot.get() {
             return Ok(Some(database));
         }
-        let life = self.opening.lock();
+        let writer = self.opening.lock();
         if slot.get().is_none() {
             let (database, _) = self.open_one(number)?;
-            if let Some(origin) = *life {
+            if let Some(origin) = *writer {
                 database.begin_origin(origin);
             }
             let closed = self.closed.lock();
@@ -163,8 +163,8 @@ impl Store {
 
     /// Makes all databases accept local writes under `origin`, including those that are opened later.
     pub fn begin_origin(&self, origin: Origin) {
-        let mut life = self.opening.lock();
-        *life = Some(origin);
+        let mut writer = self.opening.lock();
+        *writer = Some(origin);
         for database in self.opened() {
             database.begin_origin(origin);
         }
@@ -181,8 +181,8 @@ impl Store {
 
     /// Makes all databases refuse local writes.
     pub fn end_origin(&self) {
-        let mut life = self.opening.lock();
-        *life = None;
+        let mut writer = self.opening.lock();
+        *writer = None;
         for database in self.opened() {
             database.end_origin();
         }

@@ -127,7 +127,7 @@ fn a_hub_primary_without_its_data_loses_nothing_that_members_have() {
     for replica in replicas() {
         send(replica.pid.unwrap(), Signal::STOP).unwrap();
     }
-    let writers = writers(&local, "h33");
+    let writers = writers(&local, "load");
     writers.wait_for_more(1000).unwrap();
     let ledger = writers.finish().unwrap();
     lose_disk(&local, hub);
@@ -145,7 +145,7 @@ fn a_restarted_primary_of_the_hub_resumes_without_an_operator() {
     let mut local = cluster();
     let before = local.report().unwrap();
     let masters = MEMBERS.map(|name| before.primary(name).unwrap().instance().unwrap());
-    let writers = Writers::start("h25", &masters, 1, Pace::default());
+    let writers = Writers::start("load", &masters, 1, Pace::default());
     writers.wait_for_more(500).unwrap();
     let pid = before.primary("hub").unwrap().pid.unwrap();
     let words = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap();
@@ -179,7 +179,7 @@ fn a_member_that_lost_its_primary_continues_from_the_log_after_a_hub_restart() {
     let story = Story::begin();
     let local = cluster();
     // Stop writing to the member first, because unreplicated writes are lost with the disk.
-    let first = Writers::start("h12", &[local.service("bj").unwrap()], 2, Pace::default());
+    let first = Writers::start("first", &[local.service("bj").unwrap()], 2, Pace::default());
     first.wait_for_more(1000).unwrap();
     let mut ledger = first.finish().unwrap();
     nothing_is_lost(&story, &local, &ledger);

@@ -25,7 +25,7 @@ fn a_new_member_has_all_data_before_it_has_clients() {
     let mut local = cluster();
     let load = Load::new("before", 0..20_000);
     load.write(local.service("rw").unwrap(), 2).unwrap();
-    let writers = writers(&local, "h14", &MEMBERS);
+    let writers = writers(&local, "load", &MEMBERS);
     writers.wait_for_more(500).unwrap();
 
     let directory = ScratchDirectory::new(None).unwrap();
@@ -57,7 +57,7 @@ fn a_new_member_has_all_data_before_it_has_clients() {
 fn a_removed_member_hands_its_writes_over() {
     let story = Story::begin();
     let mut local = cluster();
-    let writers = writers(&local, "h15", &["sh"]);
+    let writers = writers(&local, "load", &["sh"]);
     writers.wait_for_more(1000).unwrap();
     let before = local.report().unwrap();
     let id = before.group("sh").unwrap().server_id;

@@ -173,7 +173,7 @@ fn a_replica_becomes_a_member_of_its_own() -> Result<()> {
     let master = hub.member(1).port.to_string();
     let refusal = hub.admin[0].refusal(&["COPY", "1", "3", "127.0.0.1", &master])?;
     ensure!(
-        refusal.contains("is no replica of server_id 1"),
+        refusal.contains("is not a replica of server_id 1"),
         "{refusal}"
     );
     hub.admin[0].ask::<String>(&words("1", "3"))?;

@@ -25,7 +25,7 @@ fn a_member_that_can_only_dial_out_sends_and_receives() -> Result<()> {
     far.run("DUP ADD 0 shop")?;
     far.wait_for_log()?;
     let members = [star.member(0), star.member(1), far.at()];
-    let writers = Writers::start("h28", &members, 3, Pace::default());
+    let writers = Writers::start("load", &members, 3, Pace::default());
     writers.wait_for_more(500)?;
     star.hub.kill();
     star.hub.start_again()?;

@@ -60,8 +60,8 @@ impl History {
             .map(|((index, origin), last)| (index, origin, last))
     }
 
-    /// Recomputes which origins are [complete](crate::Origins::is_complete). None is while there are holes, and only
-    /// the local one is while the members are unknown. Returns whether the result has changed.
+    /// Recomputes which origins are [complete](crate::Origins::is_complete). While there are holes, no origin is
+    /// complete; while the members are unknown, only the local one. Returns whether the result has changed.
     pub fn find_complete(&mut self, own: Option<OriginIndex>, members: Option<&[u32]>) -> bool {
         let is_whole = !self.vv.has_holes();
         let complete: Vec<bool> = self

@@ -260,7 +260,7 @@ fn has_content(view: &LockedView<'_, '_>, key: &[u8], spec: &CommandSpec) -> boo
     )
 }
 
-/// Runs a blocked command. Returns `None` if there is no content.
+/// Runs a blocked command. Returns `None` if it has to keep waiting.
 fn attempt(
     instance: &Instance,
     view: &LockedView<'_, '_>,

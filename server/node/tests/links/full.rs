@@ -2,7 +2,7 @@
 
 mod interrupted;
 mod modes;
-mod words;
+mod violations;
 
 use crate::support::{Node, Setup, converged, until};
 use std::path::Path;

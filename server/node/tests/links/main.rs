@@ -5,6 +5,6 @@
 mod full;
 mod identity;
 mod partial;
-mod places;
-mod strangers;
+mod reservations;
 mod support;
+mod unauthenticated;

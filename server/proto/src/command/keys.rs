@@ -8,7 +8,7 @@
 //! counted(1)                ZUNION 2 key key WITHSCORES
 //! after_keyword(["STORE"])  GEORADIUS key 15 37 2 km STORE key
 //! indirect()                SORT key BY weight_*
-//! first_half("STREAMS", 1)   XREAD STREAMS key key id id
+//! first_half("STREAMS", 1)  XREAD STREAMS key key id id
 //! ```
 
 use crate::number::parse_i64;

@@ -102,7 +102,7 @@ impl FullResync {
                 return Err(ResyncError::Protocol("unannounced origins").into());
             }
             let known = floor.origins.len();
-            floor.check_not_closed(commit.own(), |life| theirs.ends.contains_key(life))?;
+            floor.check_not_closed(commit.own(), |origin| theirs.ends.contains_key(origin))?;
             let adopted = floor.adopt(theirs);
             if floor.origins.len() > known {
                 return Err(ResyncError::Protocol("a history with unannounced origins").into());

@@ -155,7 +155,7 @@ fn replacing_discards_the_old_state_for_that_of_the_source() {
         // The receiver can become a writer again, and the source receives its writes.
         b.database.begin_origin(tandem_merge::Origin {
             incarnation: 77,
-            ..b.life
+            ..b.origin
         });
         b.act_often(30);
         Link::new(&b.database, served).apply(&a.database, u64::MAX);

@@ -1,5 +1,5 @@
 //! Throttles writers while the objects exceed their memory budget, or while compactions fall
-//! behind, which would lead to the same.
+//! behind, which would soon exceed it too.
 
 use crate::base::log_limiter::LogLimiter;
 use parking_lot::{Condvar, Mutex};

@@ -151,8 +151,8 @@ fn references_have_the_same_result_as_listed_elements() {
                 }
                 8 => {
                     // Counters of an earlier origin need watermarks.
-                    site.life.incarnation += 100;
-                    site.database.begin_origin(site.life);
+                    site.origin.incarnation += 100;
+                    site.database.begin_origin(site.origin);
                 }
                 _ => {}
             }

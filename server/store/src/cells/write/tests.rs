@@ -274,8 +274,8 @@ fn a_small_stream_is_read_back_from_the_tree() {
 
 /// Lets a site write on under a new origin, as after a restart.
 fn begin_origin(site: &mut Site, incarnation: u64) {
-    site.life.incarnation = incarnation;
-    site.database.begin_origin(site.life);
+    site.origin.incarnation = incarnation;
+    site.database.begin_origin(site.origin);
 }
 
 #[test]

@@ -112,7 +112,7 @@ pub(crate) struct Site {
     pub(crate) images: Arc<Images>,
     pub(crate) random: Rng,
     pub(crate) clock: u64,
-    pub(crate) life: Origin,
+    pub(crate) origin: Origin,
     /// Number of keys that random commands use. Tests reduce it so that the other keys keep the result of a resync.
     pub(crate) keys: u64,
 }
@@ -128,7 +128,7 @@ impl Site {
         let images = Arc::new(Images::default());
         let disk: Arc<dyn Disk> = Arc::<Images>::clone(&images);
         let database = open_on(directory.path(), &disk).expect("opens");
-        let life = Origin {
+        let origin = Origin {
             server_id,
             epoch: 1,
             incarnation: u64::from(server_id) << 32 | seed,
@@ -139,13 +139,13 @@ impl Site {
             images,
             random: Rng::with_seed(seed << 8 | u64::from(server_id)),
             clock: BEGIN_MS + u64::from(server_id),
-            life,
+            origin,
             keys: KEYS,
         }
     }
 
     pub(crate) fn write_as_master(self) -> Self {
-        self.database.begin_origin(self.life);
+        self.database.begin_origin(self.origin);
         self
     }
 
@@ -176,7 +176,7 @@ impl Site {
         let key = name(random.u64(..self.keys));
         let (key, field) = (key.as_bytes(), format!("f{}", random.u64(..5)));
         let (draw, number) = (random.u64(..), random.u64(..1_000));
-        let value = format!("{}-{}", self.life.server_id, draw);
+        let value = format!("{}-{}", self.origin.server_id, draw);
         let now = stamp_of_ms(self.clock);
         match random.u64(..100) {
             0..6 => self.command(|draft| {
@@ -451,6 +451,6 @@ impl Resync {
     /// Whether the receiver may switch.
     pub(crate) fn is_ready(&mut self) -> bool {
         let Some(goal) = &self.goal else { return false };
-        self.receiver.holds(goal).expect("replays the own log")
+        self.receiver.holds(goal).expect("replays the local log")
     }
 }
