@@ -918,10 +918,10 @@ spec:
                 type: string
               maintenance:
                 default: {}
-                description: "Everyday operations: fencing, hibernation, restarts."
+                description: "Maintenance operations: fencing, hibernation, pausing failover, and rolling restarts."
                 properties:
                   fenced:
-                    description: Instances that are stopped and keep their volumes unchanged. A master hands over its role first.
+                    description: Names of instances to stop, keeping their volumes unchanged. A master switches over first.
                     items:
                       maxLength: 63
                       type: string
@@ -931,7 +931,9 @@ spec:
                     description: Stops all instances. Volumes, Services and Secrets are kept.
                     type: boolean
                   pauseFailover:
-                    description: A failed master is restarted, but no replica is promoted. `-rw` still moves to another master.
+                    description: |-
+                      Disables automatic failover: a failed master is restarted, but no replica is promoted. `-rw` still moves to
+                      another master.
                     type: boolean
                   restartedAt:
                     description: Any change of this text restarts the instances one at a time. Ignored by `tandem local`.
@@ -961,7 +963,7 @@ spec:
                       backupPorts:
                         default:
                         - 443
-                        description: Ports of the object store, for the backup Jobs.
+                        description: Ports of the object store that the backup Jobs may connect to.
                         items:
                           maximum: 65535.0
                           minimum: 1.0
@@ -971,7 +973,7 @@ spec:
                       duplicationPorts:
                         default:
                         - 9379
-                        description: Ports of other clusters, for the instances.
+                        description: Ports that the instances may connect to in other clusters.
                         items:
                           maximum: 65535.0
                           minimum: 1.0
@@ -981,7 +983,7 @@ spec:
                     type: object
                   enabled:
                     default: true
-                    description: Whether the operator creates it.
+                    description: Whether the operator creates the network policies.
                     type: boolean
                 type: object
               pause:
@@ -1001,7 +1003,7 @@ spec:
                     type: boolean
                   enabled:
                     default: true
-                    description: Whether the operator creates them.
+                    description: Whether the operator creates the disruption budgets.
                     type: boolean
                 type: object
               reclaimPolicy:
@@ -1548,7 +1550,7 @@ spec:
                     type: array
                 type: object
               securityContext:
-                description: User and groups of all pods. Without it, they are 65532, except on OpenShift, which assigns them.
+                description: User and groups of all pods. By default, all ids are 65532, except on OpenShift, which assigns them.
                 nullable: true
                 properties:
                   fsGroup:
@@ -1883,11 +1885,11 @@ spec:
               activeMembers:
                 default: ""
                 description: |-
-                  Number of groups that accept clients and exchange their writes with the others, of all that clients
-                  write to, for example `3/3`.
+                  Active members out of all members, for example `3/3`. An active member serves clients and replicates with the
+                  others.
                 type: string
               backup:
-                description: Outcome of the latest backups, with `spec.backup`.
+                description: Outcome of the latest backups, if `spec.backup` is set.
                 nullable: true
                 properties:
                   lastFailure:
@@ -1971,28 +1973,28 @@ spec:
                           description: Whether the gateways are connected.
                           type: boolean
                         fullResyncs:
-                          description: Full copies of a database since the gateway started.
+                          description: Number of full copies of a database since the gateway started.
                           minimum: 0.0
                           type: integer
                         lagRecords:
-                          description: Lag to and from it, in records.
+                          description: Replication lag to and from the other cluster, in records.
                           minimum: 0.0
                           type: integer
                         lagSeconds:
-                          description: Age of the oldest write that it lacks.
+                          description: Age of the oldest write that the other cluster lacks, in seconds.
                           minimum: 0.0
                           type: integer
                         member:
-                          description: Whether it is an external member.
+                          description: Whether the cluster is an external member of this hub.
                           type: boolean
                         name:
-                          description: Its name.
+                          description: Name of the other cluster.
                           type: string
                         reason:
-                          description: Why writes do not flow.
+                          description: Why writes are not being replicated.
                           type: string
                         state:
-                          description: One of the states of a group.
+                          description: Replication state, with the same values as `groups[].state`.
                           type: string
                         writer:
                           description: The cluster that accepts writes, or `Any`.
@@ -2013,7 +2015,7 @@ spec:
                 type: object
               epochs:
                 default: ""
-                description: Epochs of the groups, in their order, for example `2/1`.
+                description: Epoch of each group, in the order of `groups`, for example `2/1`. It grows with every promotion.
                 type: string
               groups:
                 default: []
@@ -2022,30 +2024,30 @@ spec:
                   description: State of one group.
                   properties:
                     epoch:
-                      description: Epoch of its master.
+                      description: Epoch of the primary. It grows with every promotion.
                       minimum: 0.0
                       type: integer
                     fullResyncs:
-                      description: Full resyncs of its master from other groups since the process started.
+                      description: Number of full resyncs of the primary from other groups since its process started.
                       minimum: 0.0
                       type: integer
                     lagRecords:
-                      description: Replication lag to and from the groups that it is linked with, in records.
+                      description: Largest replication lag to or from the linked groups, in records.
                       minimum: 0.0
                       type: integer
                     lagSeconds:
-                      description: The same in seconds.
+                      description: Largest replication lag to or from the linked groups, in seconds.
                       minimum: 0.0
                       type: integer
                     name:
                       description: "Name of the group: a slot of a `DoubleMaster`, or a member of a `HubCluster` or its `hub`."
                       type: string
                     primary:
-                      description: Its master.
+                      description: Instance that is the primary of the group. Absent while there is none.
                       nullable: true
                       type: string
                     reason:
-                      description: Why it is not `Active`.
+                      description: Why the group is not `Active`.
                       type: string
                     serverId:
                       description: Server id of its instances; 0 for an external member.
@@ -2053,9 +2055,9 @@ spec:
                       type: integer
                     state:
                       description: |-
-                        How far it takes part in the exchange of writes: `Joining` (clients do not reach it yet), `Syncing`
-                        (a full resync is running), `Active`, `Lagging`, `Isolated` (no master, or no connection to the
-                        others), `LostPlace` (it waits for a full resync) or `Leaving`.
+                        Replication state: `Joining` (not open to clients yet), `Syncing` (a full resync is running), `Active`,
+                        `Lagging`, `Isolated` (no primary, or no connection to the other groups), `LostPlace` (waiting for a full
+                        resync) or `Leaving`.
                       type: string
                   required:
                   - epoch
@@ -2228,7 +2230,7 @@ spec:
                             minimum: 0.0
                             type: integer
                           kind:
-                            description: "`replica`, `peer` or `handover`."
+                            description: "Kind of the link: `replica`, `peer` or `handover`."
                             type: string
                           lagRecords:
                             description: Replication lag in records.
@@ -2250,7 +2252,7 @@ spec:
                             description: Source instance, or its address if it does not belong to this resource.
                             type: string
                           state:
-                            description: "`connecting`, `full_resync`, `streaming`, `lost_place` or `refused`."
+                            description: "State of the link: `connecting`, `full_resync`, `streaming`, `lost_place` or `refused`."
                             type: string
                         required:
                         - fullResyncs
@@ -2289,8 +2291,8 @@ spec:
                       type: string
                     role:
                       description: |-
-                        `primary`, `double_master`, `replica` or `waiting`; `starting`, `hung`, `exited`, `absent`,
-                        `stopped` or `unknown` if the instance does not answer.
+                        Role of the instance: `primary`, `double_master`, `replica` or `waiting`. If it does not answer: `starting`,
+                        `hung`, `exited`, `absent`, `stopped` or `unknown`.
                       type: string
                     serverId:
                       description: Server id of the group.
@@ -2344,7 +2346,7 @@ spec:
                 type: string
               serverIds:
                 default: ""
-                description: Server ids of the groups, in their order.
+                description: Server id of each group, in the order of `groups`.
                 type: string
               services:
                 default: []
@@ -2381,13 +2383,13 @@ spec:
                 type: array
               waitsFor:
                 default: []
-                description: What the operator is waiting for, and why.
+                description: Events that the operator is waiting for, each with its reason.
                 items:
                   type: string
                 type: array
               writers:
                 default: ""
-                description: Instances that accept writes.
+                description: Instances that accept writes, separated by commas.
                 type: string
             type: object
         title: DoubleMaster

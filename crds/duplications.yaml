@@ -52,12 +52,12 @@ spec:
                   description: A database and its counterpart.
                   properties:
                     source:
-                      description: Its number in this cluster.
+                      description: Number of the database in this cluster.
                       maximum: 255.0
                       minimum: 0.0
                       type: integer
                     target:
-                      description: Its number in the other cluster.
+                      description: Number of the database in the other cluster.
                       maximum: 255.0
                       minimum: 0.0
                       type: integer
@@ -78,7 +78,7 @@ spec:
                   rule: self.all(d, self.exists_one(o, o.target == d.target))
               direction:
                 default: Both
-                description: Direction in which writes travel. It cannot change.
+                description: "Direction of replication: `Both`, `Out` (this cluster only sends) or `In` (it only receives). It cannot change."
                 enum:
                 - Both
                 - Out
@@ -86,7 +86,9 @@ spec:
                 type: string
               failMode:
                 default: Slow
-                description: What happens if sending fails ten times at the same record.
+                description: |-
+                  Policy for a record that fails to be sent ten times. `Slow` retries indefinitely. `Skip` drops the pending log
+                  and copies the current data instead.
                 enum:
                 - Slow
                 - Skip
@@ -99,17 +101,17 @@ spec:
                 type: boolean
               keep:
                 default: {}
-                description: How much log is kept for the other cluster. Beyond that, all data is copied again.
+                description: Limits of the log that is kept for the other cluster. If they are exceeded, all data is copied again.
                 properties:
                   maxAgeSeconds:
-                    description: Seconds without progress. Unlimited by default.
+                    description: Seconds for which the log is kept while the other cluster makes no progress. Unlimited by default.
                     maximum: 31536000.0
                     minimum: 1.0
                     nullable: true
                     type: integer
                   maxBytes:
                     description: |-
-                      Size of the log of each database, for example `100Gi`. By default, only the free space of the volume
+                      Maximum size of the log of each database, for example `100Gi`. By default, only the free space of the volume
                       limits it.
                     maxLength: 32
                     minLength: 1
@@ -119,7 +121,9 @@ spec:
                 type: object
               onExisting:
                 default: Refuse
-                description: What happens if both clusters already have data in a database.
+                description: |-
+                  Policy for a database that already has data in both clusters. `Refuse` does not start the duplication, unless
+                  the other cluster sets `Merge`. `Merge` merges the data like concurrent writes.
                 enum:
                 - Refuse
                 - Merge
@@ -129,13 +133,15 @@ spec:
                 properties:
                   dial:
                     default: Out
-                    description: Which cluster opens the connections. They carry writes in both directions.
+                    description: |-
+                      Which cluster opens the connections: this one (`Out`) or the other one (`In`). They carry writes in both
+                      directions.
                     enum:
                     - Out
                     - In
                     type: string
                   name:
-                    description: Its name, unique among all connected clusters. It cannot change.
+                    description: Name of the other cluster, unique among all connected clusters. It cannot change.
                     maxLength: 63
                     minLength: 1
                     pattern: ^[a-z0-9-]+$
@@ -154,13 +160,13 @@ spec:
                 description: The resource in this namespace whose databases are duplicated. It cannot change.
                 properties:
                   kind:
-                    description: Its kind.
+                    description: Kind of the resource.
                     enum:
                     - DoubleMaster
                     - HubCluster
                     type: string
                   name:
-                    description: Its name.
+                    description: Name of the resource.
                     maxLength: 40
                     minLength: 1
                     type: string
@@ -170,7 +176,7 @@ spec:
                 type: object
               state:
                 default: Log
-                description: Whether writes are sent.
+                description: "`Log` sends writes as they happen. `Paused` sends nothing and keeps the log."
                 enum:
                 - Log
                 - Paused
@@ -203,7 +209,7 @@ spec:
             properties:
               conditions:
                 default: []
-                description: "`Ready`, `SwitchingOver` and `WriterMoved`."
+                description: The conditions `Ready`, `SwitchingOver` and `WriterMoved`.
                 items:
                   description: One condition of a resource.
                   properties:
@@ -255,8 +261,8 @@ spec:
                   properties:
                     confirmed:
                       description: |-
-                        Number of records that are durable in the other cluster. It never falls, and is absent until the log
-                        is reserved on all instances.
+                        Number of records that are durable in the other cluster. It never decreases, and is absent until the log is
+                        reserved on all instances.
                       minimum: 0.0
                       nullable: true
                       type: integer
@@ -267,7 +273,7 @@ spec:
                       type: integer
                     lagSeconds:
                       default: 0
-                      description: Age of the oldest of them.
+                      description: Age of the oldest write that the other cluster lacks, in seconds.
                       minimum: 0.0
                       type: integer
                     observedForce:
@@ -285,16 +291,16 @@ spec:
                       type: integer
                     source:
                       default: 0
-                      description: Its number in this cluster.
+                      description: Number of the database in this cluster.
                       minimum: 0.0
                       type: integer
                     status:
                       default: ""
-                      description: Its phase.
+                      description: "Phase of the database: `DS_INIT`, `DS_PREPARE`, `DS_APP`, `DS_LOG` or `DS_PAUSE`."
                       type: string
                     target:
                       default: 0
-                      description: Its number in the other cluster.
+                      description: Number of the database in the other cluster.
                       minimum: 0.0
                       type: integer
                     writer:
@@ -305,7 +311,7 @@ spec:
                 type: array
               lagSeconds:
                 default: 0
-                description: Age of the oldest write that the other cluster lacks.
+                description: Age of the oldest write that the other cluster lacks, in seconds.
                 minimum: 0.0
                 type: integer
               observedGeneration:

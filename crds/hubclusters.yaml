@@ -873,19 +873,21 @@ spec:
                 properties:
                   instances:
                     default: 3
-                    description: Number of instances. One relays; the others can replace it.
+                    description: Number of hub instances. One relays, and the others are its replicas.
                     maximum: 5.0
                     minimum: 1.0
                     type: integer
                   onLostPlace:
                     default: Merge
-                    description: What happens when a member returns for which the log is no longer kept.
+                    description: |-
+                      Policy for a member that returns after its log was purged. `Merge` starts a full resync automatically. `Report`
+                      names the member in the condition `Connected`, and waits for `kubectl tandem resync`.
                     enum:
                     - Merge
                     - Report
                     type: string
                   resources:
-                    description: Resource requests and limits of each instance, in place of `spec.resources`.
+                    description: Resource requests and limits of each hub instance. Replaces `spec.resources`.
                     nullable: true
                     properties:
                       limits:
@@ -906,7 +908,7 @@ spec:
                         type: object
                     type: object
                   scheduling:
-                    description: Scheduling, labels and annotations of its pods, in place of `spec.scheduling`.
+                    description: Scheduling, labels and annotations of the hub's pods. Replaces `spec.scheduling`.
                     nullable: true
                     properties:
                       affinity:
@@ -1414,18 +1416,18 @@ spec:
                     type: object
                   spool:
                     default: {}
-                    description: How much log is kept for an absent member. A member that was away for longer needs a full resync.
+                    description: Limits of the log that is kept for an absent member. A member that exceeds them needs a full resync.
                     properties:
                       maxAgeSeconds:
                         description: |-
-                          Seconds since the member was last connected. Defaults to `member-absence-bound` of `spec.config`, which
-                          is one day.
+                          Seconds for which the log is kept after the member was last connected. Defaults to `member-absence-bound` of
+                          `spec.config`, which is one day.
                         maximum: 31536000.0
                         minimum: 1.0
                         nullable: true
                         type: integer
                       maxBytes:
-                        description: Size of the log, for example `50Gi`. By default, only the free space of the volume limits it.
+                        description: Maximum size of the log, for example `50Gi`. By default, only the free space of the volume limits it.
                         maxLength: 32
                         minLength: 1
                         nullable: true
@@ -1434,8 +1436,8 @@ spec:
                     type: object
                   storage:
                     description: |-
-                      Persistent volume of each instance, in place of `spec.storage`. It needs room for all data and for
-                      the log that is kept for absent members.
+                      Persistent volume of each hub instance. Replaces `spec.storage`. It needs room for all data and for the log that
+                      is kept for absent members.
                     nullable: true
                     properties:
                       className:
@@ -1504,10 +1506,10 @@ spec:
                 type: string
               maintenance:
                 default: {}
-                description: "Everyday operations: fencing, hibernation, restarts."
+                description: "Maintenance operations: fencing, hibernation, pausing failover, and rolling restarts."
                 properties:
                   fenced:
-                    description: Instances that are stopped and keep their volumes unchanged. A master hands over its role first.
+                    description: Names of instances to stop, keeping their volumes unchanged. A master switches over first.
                     items:
                       maxLength: 63
                       type: string
@@ -1517,7 +1519,9 @@ spec:
                     description: Stops all instances. Volumes, Services and Secrets are kept.
                     type: boolean
                   pauseFailover:
-                    description: A failed master is restarted, but no replica is promoted. `-rw` still moves to another master.
+                    description: |-
+                      Disables automatic failover: a failed master is restarted, but no replica is promoted. `-rw` still moves to
+                      another master.
                     type: boolean
                   restartedAt:
                     description: Any change of this text restarts the instances one at a time. Ignored by `tandem local`.
@@ -1540,8 +1544,8 @@ spec:
                   properties:
                     external:
                       description: |-
-                        Makes it a member that runs in another cluster, as a resource with a Duplication that connects to the
-                        hub. It has no pods and no Service here.
+                        Declares a member that runs in another cluster, as a resource with a Duplication that connects to the hub. It
+                        has no pods and no Service here.
                       nullable: true
                       properties:
                         secretName:
@@ -1568,7 +1572,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     scheduling:
-                      description: Scheduling, labels and annotations of its pods, in place of `spec.scheduling`.
+                      description: Scheduling, labels and annotations of the member's pods. Replaces `spec.scheduling`.
                       nullable: true
                       properties:
                         affinity:
@@ -2085,7 +2089,7 @@ spec:
                     service:
                       default:
                         type: ClusterIP
-                      description: Type, labels and annotations of its Service.
+                      description: Type, labels and annotations of the member's Service.
                       properties:
                         annotations:
                           additionalProperties:
@@ -2145,7 +2149,7 @@ spec:
                       backupPorts:
                         default:
                         - 443
-                        description: Ports of the object store, for the backup Jobs.
+                        description: Ports of the object store that the backup Jobs may connect to.
                         items:
                           maximum: 65535.0
                           minimum: 1.0
@@ -2155,7 +2159,7 @@ spec:
                       duplicationPorts:
                         default:
                         - 9379
-                        description: Ports of other clusters, for the instances.
+                        description: Ports that the instances may connect to in other clusters.
                         items:
                           maximum: 65535.0
                           minimum: 1.0
@@ -2165,7 +2169,7 @@ spec:
                     type: object
                   enabled:
                     default: true
-                    description: Whether the operator creates it.
+                    description: Whether the operator creates the network policies.
                     type: boolean
                 type: object
               pause:
@@ -2185,7 +2189,7 @@ spec:
                     type: boolean
                   enabled:
                     default: true
-                    description: Whether the operator creates them.
+                    description: Whether the operator creates the disruption budgets.
                     type: boolean
                 type: object
               reclaimPolicy:
@@ -2724,7 +2728,7 @@ spec:
                     type: array
                 type: object
               securityContext:
-                description: User and groups of all pods. Without it, they are 65532, except on OpenShift, which assigns them.
+                description: User and groups of all pods. By default, all ids are 65532, except on OpenShift, which assigns them.
                 nullable: true
                 properties:
                   fsGroup:
@@ -2766,7 +2770,7 @@ spec:
                     type: ClusterIP
                   rw:
                     type: ClusterIP
-                description: Type, labels and annotations of the Services that lead to all members.
+                description: Type, labels and annotations of the Services that all members share.
                 properties:
                   duplication:
                     default:
@@ -2977,11 +2981,11 @@ spec:
               activeMembers:
                 default: ""
                 description: |-
-                  Number of groups that accept clients and exchange their writes with the others, of all that clients
-                  write to, for example `3/3`.
+                  Active members out of all members, for example `3/3`. An active member serves clients and replicates with the
+                  others.
                 type: string
               backup:
-                description: Outcome of the latest backups, with `spec.backup`.
+                description: Outcome of the latest backups, if `spec.backup` is set.
                 nullable: true
                 properties:
                   lastFailure:
@@ -3065,28 +3069,28 @@ spec:
                           description: Whether the gateways are connected.
                           type: boolean
                         fullResyncs:
-                          description: Full copies of a database since the gateway started.
+                          description: Number of full copies of a database since the gateway started.
                           minimum: 0.0
                           type: integer
                         lagRecords:
-                          description: Lag to and from it, in records.
+                          description: Replication lag to and from the other cluster, in records.
                           minimum: 0.0
                           type: integer
                         lagSeconds:
-                          description: Age of the oldest write that it lacks.
+                          description: Age of the oldest write that the other cluster lacks, in seconds.
                           minimum: 0.0
                           type: integer
                         member:
-                          description: Whether it is an external member.
+                          description: Whether the cluster is an external member of this hub.
                           type: boolean
                         name:
-                          description: Its name.
+                          description: Name of the other cluster.
                           type: string
                         reason:
-                          description: Why writes do not flow.
+                          description: Why writes are not being replicated.
                           type: string
                         state:
-                          description: One of the states of a group.
+                          description: Replication state, with the same values as `groups[].state`.
                           type: string
                         writer:
                           description: The cluster that accepts writes, or `Any`.
@@ -3107,7 +3111,7 @@ spec:
                 type: object
               epochs:
                 default: ""
-                description: Epochs of the groups, in their order, for example `2/1`.
+                description: Epoch of each group, in the order of `groups`, for example `2/1`. It grows with every promotion.
                 type: string
               groups:
                 default: []
@@ -3116,30 +3120,30 @@ spec:
                   description: State of one group.
                   properties:
                     epoch:
-                      description: Epoch of its master.
+                      description: Epoch of the primary. It grows with every promotion.
                       minimum: 0.0
                       type: integer
                     fullResyncs:
-                      description: Full resyncs of its master from other groups since the process started.
+                      description: Number of full resyncs of the primary from other groups since its process started.
                       minimum: 0.0
                       type: integer
                     lagRecords:
-                      description: Replication lag to and from the groups that it is linked with, in records.
+                      description: Largest replication lag to or from the linked groups, in records.
                       minimum: 0.0
                       type: integer
                     lagSeconds:
-                      description: The same in seconds.
+                      description: Largest replication lag to or from the linked groups, in seconds.
                       minimum: 0.0
                       type: integer
                     name:
                       description: "Name of the group: a slot of a `DoubleMaster`, or a member of a `HubCluster` or its `hub`."
                       type: string
                     primary:
-                      description: Its master.
+                      description: Instance that is the primary of the group. Absent while there is none.
                       nullable: true
                       type: string
                     reason:
-                      description: Why it is not `Active`.
+                      description: Why the group is not `Active`.
                       type: string
                     serverId:
                       description: Server id of its instances; 0 for an external member.
@@ -3147,9 +3151,9 @@ spec:
                       type: integer
                     state:
                       description: |-
-                        How far it takes part in the exchange of writes: `Joining` (clients do not reach it yet), `Syncing`
-                        (a full resync is running), `Active`, `Lagging`, `Isolated` (no master, or no connection to the
-                        others), `LostPlace` (it waits for a full resync) or `Leaving`.
+                        Replication state: `Joining` (not open to clients yet), `Syncing` (a full resync is running), `Active`,
+                        `Lagging`, `Isolated` (no primary, or no connection to the other groups), `LostPlace` (waiting for a full
+                        resync) or `Leaving`.
                       type: string
                   required:
                   - epoch
@@ -3322,7 +3326,7 @@ spec:
                             minimum: 0.0
                             type: integer
                           kind:
-                            description: "`replica`, `peer` or `handover`."
+                            description: "Kind of the link: `replica`, `peer` or `handover`."
                             type: string
                           lagRecords:
                             description: Replication lag in records.
@@ -3344,7 +3348,7 @@ spec:
                             description: Source instance, or its address if it does not belong to this resource.
                             type: string
                           state:
-                            description: "`connecting`, `full_resync`, `streaming`, `lost_place` or `refused`."
+                            description: "State of the link: `connecting`, `full_resync`, `streaming`, `lost_place` or `refused`."
                             type: string
                         required:
                         - fullResyncs
@@ -3383,8 +3387,8 @@ spec:
                       type: string
                     role:
                       description: |-
-                        `primary`, `double_master`, `replica` or `waiting`; `starting`, `hung`, `exited`, `absent`,
-                        `stopped` or `unknown` if the instance does not answer.
+                        Role of the instance: `primary`, `double_master`, `replica` or `waiting`. If it does not answer: `starting`,
+                        `hung`, `exited`, `absent`, `stopped` or `unknown`.
                       type: string
                     serverId:
                       description: Server id of the group.
@@ -3438,7 +3442,7 @@ spec:
                 type: string
               serverIds:
                 default: ""
-                description: Server ids of the groups, in their order.
+                description: Server id of each group, in the order of `groups`.
                 type: string
               services:
                 default: []
@@ -3475,13 +3479,13 @@ spec:
                 type: array
               waitsFor:
                 default: []
-                description: What the operator is waiting for, and why.
+                description: Events that the operator is waiting for, each with its reason.
                 items:
                   type: string
                 type: array
               writers:
                 default: ""
-                description: Instances that accept writes.
+                description: Instances that accept writes, separated by commas.
                 type: string
             type: object
         required:
