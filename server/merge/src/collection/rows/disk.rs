@@ -104,7 +104,7 @@ impl Rows {
                 Some(length) => Some(reader.bytes(length as usize, "low name")?.into()),
                 None => None,
             };
-            let len = reader.varint("element count")? as usize;
+            let len = reader.varint32("element count")? as usize;
             let page = PageId::new(reader.varint("page")?);
             let page = page.ok_or(reader.error("page above zero"))?;
             leaves.push(Child {
