@@ -85,6 +85,11 @@ fn a_script_cannot_evade_being_stopped() {
 
 #[test]
 fn deep_nesting_fails_without_overflowing_the_stack() {
+    let thread = std::thread::Builder::new().stack_size(tandem_script::STACK_BYTES);
+    thread.spawn(nest_deeply).unwrap().join().unwrap();
+}
+
+fn nest_deeply() {
     let mut machine = machine(u32::MAX);
     for body in [
         "cjson.decode_max_depth(1000000) return cjson.decode(string.rep('[', 1000000))",
