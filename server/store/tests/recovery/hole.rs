@@ -162,7 +162,8 @@ fn damage_at_the_end_is_reported_and_lagging_receivers_need_a_full_resync() {
     site.spoil(1, "value-10-");
     site.spoil(1, "tail");
     let site = site.crash(Crash::Process);
-    assert_eq!(site.report.corruptions.len(), 1, "{:?}", site.report);
+    // Cutting off the torn record would remove that sync point too, so it is reported instead.
+    assert_eq!(site.report.corruptions.len(), 2, "{:?}", site.report);
     assert_eq!((site.row(1).high, site.row(1).holes.len()), (9, 0));
     let base = site.database.commit().history.base.clone();
     assert_eq!(base.high(OriginIndex(0)), 9, "damaged log is never sent");

@@ -11,10 +11,10 @@ use tandem_node::instance::identity::Target;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-/// Answers one hello with a full resync of database 0 in `mode`, and then sends `words`.
-async fn say(listener: &TcpListener, mode: FullMode, words: Vec<u8>) {
+/// Answers one hello with a full resync of database 0 in `mode`, and then sends `messages`.
+async fn answer_hello(listener: &TcpListener, mode: FullMode, messages: Vec<u8>) {
     let accepted = tokio::time::timeout(TIMEOUT, listener.accept());
-    let (mut socket, _) = accepted.await.expect("somebody dials").expect("accepts");
+    let (mut socket, _) = accepted.await.expect("the replica dials").expect("accepts");
     let_in(&mut socket).await;
     let body = read_message(&mut socket).await;
     let Ok(Message::Hello(hello)) = Message::decode(&body) else {
@@ -36,7 +36,7 @@ async fn say(listener: &TcpListener, mode: FullMode, words: Vec<u8>) {
     };
     let mut bytes = Vec::new();
     Message::Welcome(Box::new(welcome)).encode(&mut bytes);
-    bytes.extend_from_slice(&words);
+    bytes.extend_from_slice(&messages);
     socket.write_all(&bytes).await.expect("writes");
     // Drain the connection until the receiver closes it.
     let mut rest = Vec::new();
@@ -70,12 +70,12 @@ async fn replica_of(listener: &TcpListener, directory: &std::path::Path) -> Node
     node
 }
 
-async fn ends_with(words: Vec<u8>, text: &str) {
+async fn ends_with(messages: Vec<u8>, text: &str) {
     let directory = tempfile::tempdir().expect("a directory");
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
     let listener = listener.expect("a free port");
     let node = replica_of(&listener, directory.path()).await;
-    say(&listener, FullMode::Replace, words).await;
+    answer_hello(&listener, FullMode::Replace, messages).await;
     until(text, || node.link().reason.contains(text)).await;
     assert_eq!(
         node.get(0, "own").as_deref(),
@@ -87,23 +87,23 @@ async fn ends_with(words: Vec<u8>, text: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn another_mode_than_agreed_is_refused() {
-    ends_with(full_begin(FullMode::Merge), "another full resync").await;
+    ends_with(full_begin(FullMode::Merge), "differs from the agreed one").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_end_without_the_scan_is_refused() {
-    let mut words = full_begin(FullMode::Replace);
+    let mut messages = full_begin(FullMode::Replace);
     Message::FullEnd {
         database: 0,
         vv: SparseVector::default(),
     }
-    .encode(&mut words);
-    ends_with(words, "the scan ended early").await;
+    .encode(&mut messages);
+    ends_with(messages, "the scan ended early").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_slice_before_the_start_of_the_resync_is_refused() {
-    let mut words = Vec::new();
+    let mut messages = Vec::new();
     Message::FullSlice {
         database: 0,
         first: 0,
@@ -111,6 +111,6 @@ async fn a_slice_before_the_start_of_the_resync_is_refused() {
         vv: SparseVector::default(),
         packed: &[],
     }
-    .encode(&mut words);
-    ends_with(words, "did not begin").await;
+    .encode(&mut messages);
+    ends_with(messages, "before its beginning").await;
 }
