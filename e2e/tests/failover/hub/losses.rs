@@ -15,7 +15,7 @@ use crate::support::{
 fn killed_primaries_of_the_hub_and_of_a_member_are_replaced() {
     let story = Story::begin();
     let local = cluster();
-    let writers = writers(&local, "h3");
+    let writers = writers(&local, "load");
     writers.wait_for_more(1000).unwrap();
     let before = local.report().unwrap();
     let (hub, member) = (
@@ -50,7 +50,7 @@ fn killed_primaries_of_the_hub_and_of_a_member_are_replaced() {
 fn one_of_three_hub_instances_is_enough() {
     let story = Story::begin();
     let local = cluster();
-    let writers = writers(&local, "h5");
+    let writers = writers(&local, "load");
     writers.wait_for_more(500).unwrap();
     let before = local.report().unwrap();
     let hub = before.primary("hub").unwrap();
@@ -76,7 +76,7 @@ fn one_of_three_hub_instances_is_enough() {
 fn members_keep_writing_without_a_hub() {
     let story = Story::begin();
     let local = cluster();
-    let writers = writers(&local, "h6");
+    let writers = writers(&local, "load");
     writers.wait_for_more(500).unwrap();
     let before = local.report().unwrap();
     let hub = of_group(&before, "hub");
@@ -96,7 +96,7 @@ fn members_keep_writing_without_a_hub() {
 fn a_hub_instance_without_its_data_is_rebuilt_and_no_member_notices() {
     let story = Story::begin();
     let local = cluster();
-    let writers = writers(&local, "h7");
+    let writers = writers(&local, "load");
     writers.wait_for_more(1000).unwrap();
     let before = local.report().unwrap();
     let masters = MEMBERS.map(|name| before.primary(name).unwrap().instance().unwrap());
@@ -190,7 +190,7 @@ fn a_member_that_lost_its_primary_continues_from_the_log_after_a_hub_restart() {
         send(instance.pid.unwrap(), Signal::KILL).unwrap();
     }
     let endpoint = local.service("bj").unwrap();
-    let second = Writers::start("h12-later", &[endpoint], 2, Pace::default());
+    let second = Writers::start("second", &[endpoint], 2, Pace::default());
     second.wait_for_more(500).unwrap();
     ledger.merge(second.finish().unwrap());
     let after = local
