@@ -303,7 +303,7 @@ impl Reservations {
 
     /// Adopts the reservations that the source of this instance has announced. `own` represents
     /// this instance, and `ahead_ms` is how far its clock is ahead of the source's. To be called
-    /// before each [`review`](Self::tend), because owners that were linked here may have left since.
+    /// before each [`review`](Self::review), because owners that were linked here may have left since.
     pub fn adopt(&mut self, announced: &Self, own: &Owner, ahead_ms: i64) {
         self.removed.clone_from(&announced.removed);
         self.by_owner

@@ -37,7 +37,7 @@ impl Limits {
     }
 }
 
-/// Result of [`parse_command`].
+/// Result of [`parse_command`](super::parse_command).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Parsed {
     /// The buffer does not contain the whole request.
