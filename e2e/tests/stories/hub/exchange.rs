@@ -239,7 +239,7 @@ fn a_long_line_carries_many_small_records() -> Result<()> {
     ));
     star.check_that_nothing_travelled_twice()?;
     // The rate must clearly exceed what a window of 9,000 records would allow.
-    let least = 12_000.0 / round_trip.as_secs_f64();
+    let least = if full_size() { 500_000.0 } else { 50_000.0 };
     ensure!(rate >= least, "{rate} records a second");
     Ok(())
 }
