@@ -1,4 +1,4 @@
-//! What an instance reports about itself: `INFO`, `TANDEM STATUS`, metrics and probes.
+//! Reports on the state of an instance: `INFO`, `TANDEM STATUS`, metrics and probes.
 
 pub(crate) mod http;
 pub mod info;
