@@ -96,6 +96,19 @@ fn check_ports(
             "give metrics a port of their own, such as 9121",
         );
     }
+    let mut others = taken.into_iter().chain(config.rw_port);
+    let is_taken = config.sentinel_port == config.metrics_port
+        || others.any(|port| port == config.sentinel_port);
+    if config.sentinel_port != 0 && is_taken {
+        return refuse(
+            &["sentinel-port", "port"],
+            format!(
+                "`sentinel-port` is {}, which clients, links or metrics use",
+                config.sentinel_port
+            ),
+            "give Sentinel clients a port of their own, such as 26379",
+        );
+    }
     Ok(())
 }
 

@@ -47,6 +47,10 @@ pub struct Config {
     pub unixsocketperm: u32,
     /// Port for the clients of the Service `-rw`; `Some(0)` lets the system choose one.
     pub rw_port: Option<u16>,
+    /// Port for clients that speak the Sentinel protocol; 0 for none.
+    pub sentinel_port: u16,
+    /// Name under which those clients ask for the master.
+    pub sentinel_master_name: String,
     /// Port for metrics and probes over HTTP; 0 for none.
     pub metrics_port: u16,
     /// Addresses for metrics and probes; if empty, those of `bind`.
@@ -248,6 +252,8 @@ impl Default for Config {
             unixsocket: None,
             unixsocketperm: 0,
             rw_port: None,
+            sentinel_port: 0,
+            sentinel_master_name: "mymaster".to_owned(),
             metrics_port: 0,
             metrics_bind: Vec::new(),
             tcp_backlog: 511,

@@ -288,7 +288,7 @@ fn unusual() -> Config {
         write-throttling 1K*delay*5\nwrite-throttling-by-size 1K*delay*5\nread-throttling 1K*delay*5\n\
         aclfile u\nacllog-max-len 1\nacl-pubsub-default allchannels\ntracking-table-max-keys 0\n\
         unixsocket s\nunixsocketperm 770\ndaemonize yes\nsupervised auto\npidfile p\nmasteruser u\nsync-window-size 1\n\
-        rw-port auto\nmetrics-port 9121\nmetrics-bind 10.0.0.2\n\
+        rw-port auto\nsentinel-port 9123\nsentinel-master-name m\nmetrics-port 9121\nmetrics-bind 10.0.0.2\n\
         replica-priority 0\nreplica-serve-stale-data no\nreplica-read-only no\n\
         replica-announce-ip x.example\nreplica-announce-port 7003\nrepl-timeout 61\n\
         repl-ping-replica-period 11\nmin-replicas-to-write 1\nmin-replicas-max-lag 0\n\

@@ -48,6 +48,15 @@ pub(super) fn rw_port(text: &str) -> Result<Option<u16>, Expected> {
     Ok((port != 0).then_some(port))
 }
 
+/// Parses the name of a Sentinel master. Events separate it from addresses by spaces, and `INFO` by commas.
+pub(super) fn master_name(text: &str) -> Result<String, Expected> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    let is_valid = (1..=128).contains(&text.len()) && text.bytes().all(is_allowed);
+    is_valid
+        .then(|| text.to_owned())
+        .ok_or_else(|| "1 to 128 letters, digits, `.`, `_` or `-`".to_owned())
+}
+
 /// Parses a host; `None` if the value is empty.
 pub(super) fn host(text: &str) -> Result<Option<String>, Expected> {
     (!text.is_empty()).then(|| value::host(text)).transpose()
