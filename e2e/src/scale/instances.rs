@@ -283,6 +283,7 @@ impl Instances {
                 },
                 reason: String::new(),
                 last_contact_ms: is_up.then_some(self.begun.elapsed().as_millis() as u64 % PING_MS),
+                is_source_gone: false,
                 lag_records: 0,
                 lag_ms: 0,
                 full_resyncs: 0,

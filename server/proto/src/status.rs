@@ -298,6 +298,9 @@ pub struct LinkStatus {
     pub reason: String,
     /// Milliseconds since anything was received from the source; `None` before contact.
     pub last_contact_ms: Option<u64>,
+    /// Whether the source's host refused the latest attempt to connect, which means that no process listens there.
+    #[serde(default)]
+    pub is_source_gone: bool,
     /// Number of the source's records that are not applied here, according to its last report.
     pub lag_records: u64,
     /// Milliseconds since this instance was last known to be caught up with the source; 0 while it is.

@@ -6,6 +6,7 @@ use super::shared::Shared;
 use super::upstream::{LinkSpec, Upstream};
 use crate::base::random::random_u64;
 use crate::instance::identity::{Peer, StoredRole};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tandem_link::Backoff;
@@ -96,12 +97,14 @@ async fn keep_dialling(shared: Arc<Shared>, upstream: Weak<Upstream>, turn: u64)
             state,
             reason,
             worked,
-            is_gone: _,
+            is_gone,
         } = receive::run(&shared, &upstream).await;
         if !upstream.is_turn(turn) {
             return;
         }
-        if worked && begun.elapsed() >= STEADY {
+        upstream.is_source_gone.store(is_gone, Ordering::Relaxed);
+        let was_steady = worked && begun.elapsed() >= STEADY;
+        if was_steady {
             backoff.reset();
         }
         upstream.tell(state, &reason);
@@ -110,6 +113,8 @@ async fn keep_dialling(shared: Arc<Shared>, upstream: Weak<Upstream>, turn: u64)
             LinkState::LostPlace | LinkState::Refused => REFUSED_WAIT.min(Duration::from_millis(
                 backoff.next_ms(random_u64()).max(200),
             )),
+            // The next attempt shows whether the source has ended, which a failover waits for.
+            _ if was_steady => Duration::ZERO,
             _ => Duration::from_millis(backoff.next_ms(random_u64())),
         };
         drop(upstream);

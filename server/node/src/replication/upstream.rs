@@ -42,6 +42,8 @@ pub(crate) struct Upstream {
     pub(crate) counts: Arc<LinkCounts>,
     /// Uptime in milliseconds at the last message of the source; 0 for none.
     pub(crate) last_received_ms: AtomicU64,
+    /// Whether the latest attempt to connect was refused.
+    pub(crate) is_source_gone: AtomicBool,
     lag_records: AtomicU64,
     /// Uptime in milliseconds since which records may be missing; 0 if none are.
     behind_since_ms: AtomicU64,
@@ -97,6 +99,7 @@ impl Upstream {
             }),
             counts: older.map_or_else(Arc::default, |older| Arc::clone(&older.counts)),
             last_received_ms: last(|older| &older.last_received_ms, 0),
+            is_source_gone: AtomicBool::new(false),
             lag_records: last(|older| &older.lag_records, 0),
             behind_since_ms: last(|older| &older.behind_since_ms, uptime_ms().max(1)),
             received: Mutex::default(),
@@ -146,6 +149,7 @@ impl Upstream {
 
     /// Records the identity of the source.
     pub(crate) fn met(&self, welcome: &Welcome) {
+        self.is_source_gone.store(false, Ordering::Relaxed);
         let mut shown = self.shown.lock();
         shown.server_id = welcome.server_id;
         (shown.run, shown.epoch) = (welcome.run, welcome.epoch);
@@ -228,6 +232,7 @@ impl Upstream {
             state: shown.state,
             reason: shown.reason.clone(),
             last_contact_ms: (last_ms > 0).then(|| uptime_ms().saturating_sub(last_ms)),
+            is_source_gone: self.is_source_gone.load(Ordering::Relaxed),
             lag_records: self.lag_records.load(Ordering::Relaxed),
             lag_ms: behind_since.map_or(0, |since| uptime_ms().saturating_sub(since)),
             full_resyncs: self.counts.full_resyncs.load(Ordering::Relaxed),

@@ -87,6 +87,7 @@ impl World {
             state: dial.state,
             reason: dial.reason.clone(),
             last_contact_ms: dial.heard_ms.map(|heard_ms| now.since(heard_ms)),
+            is_source_gone: false,
             lag_records: link.map_or(0, Link::lag_records),
             lag_ms: 0,
             full_resyncs: 0,

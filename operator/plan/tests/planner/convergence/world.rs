@@ -444,6 +444,7 @@ impl World {
                 state: link.state,
                 reason: String::new(),
                 last_contact_ms: link.contact_at.map(|at| self.now - at),
+                is_source_gone: false,
                 lag_records: 0,
                 lag_ms: 0,
                 full_resyncs: 0,

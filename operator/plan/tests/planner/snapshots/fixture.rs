@@ -346,6 +346,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         state: fixture.link,
         reason: String::new(),
         last_contact_ms: Some(fixture.contact),
+        is_source_gone: false,
         lag_records: 0,
         lag_ms: 0,
         full_resyncs: 0,
