@@ -58,6 +58,8 @@ pub use crate::instances::FleetStatus as DoubleMasterStatus;
 #[x_kube(
     validation = Rule::new("self.sync.durableAcks <= self.replicasPerMaster")
         .message("sync.durableAcks is greater than replicasPerMaster: every write would be refused"),
+    validation = Rule::new("!has(self.sync.mode) || self.sync.mode != 'Quorum' || self.replicasPerMaster > 0")
+        .message("sync.mode Quorum needs a replica; raise replicasPerMaster, or set sync.mode to Async"),
     validation = Rule::new("!has(oldSelf.auth) || has(self.auth)")
         .message("auth cannot be removed; change auth.secretName, or create a new resource"),
     validation = Rule::new("has(self.tls) == has(oldSelf.tls)")

@@ -63,6 +63,9 @@ pub const HUB: &str = "hub";
 #[x_kube(
     validation = Rule::new("self.members.all(m, has(m.external) || self.sync.durableAcks <= m.replicas)")
         .message("sync.durableAcks is greater than the replicas of a member: every write to it would be refused"),
+    validation = Rule::new("!has(self.sync.mode) || self.sync.mode != 'Quorum' || \
+                            self.members.all(m, m.replicas > 0)")
+        .message("sync.mode Quorum needs a replica in every member; raise replicas, or set sync.mode to Async"),
     validation = Rule::new("self.members.all(m, !has(m.serverId) || \
                             self.members.exists_one(o, has(o.serverId) && o.serverId == m.serverId))")
         .message("two members have the same serverId; omit it to have one generated"),

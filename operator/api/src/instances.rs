@@ -21,7 +21,7 @@ pub use auth::{Auth, is_secured, link_secret_name, secret_name};
 pub use backup::{Backup, BackupStatus};
 pub use config::{LIVE_KEYS, LiveKey, OPERATOR_KEYS, START_KEYS, live_key, user_keys};
 pub use extras::{Extras, PodExtras};
-pub use failover::{Failover, Sync};
+pub use failover::{Failover, Sync, SyncMode};
 pub use image::ImagePullPolicy;
 pub use maintenance::Maintenance;
 pub use metadata::Metadata;

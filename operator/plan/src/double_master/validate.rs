@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tandem_api::instances::SyncMode;
 use tandem_api::{DoubleMaster, DoubleMasterSpec, GroupName};
 use tandem_proto::status::SERVER_ID_MAX;
 
@@ -54,6 +55,7 @@ fn groups(spec: &DoubleMasterSpec, uid: &str) -> Result<Vec<GroupSpec>, InvalidS
         server_id: server_id.unwrap_or_default(),
         is_id_generated: server_id.is_none(),
         replicas: spec.replicas_per_master,
+        is_quorum: spec.sync.mode == Some(SyncMode::Quorum),
         kind: GroupKind::Member,
         template: Arc::clone(&template),
     };
@@ -120,6 +122,10 @@ mod tests {
             (
                 r#"{"sync": {"durableAcks": 2}}"#,
                 "every write would be refused",
+            ),
+            (
+                r#"{"replicasPerMaster": 0, "sync": {"mode": "Quorum"}}"#,
+                "Quorum, but spec.replicasPerMaster is 0",
             ),
             (
                 r#"{"failover": {"linkTimeoutMs": 0}}"#,

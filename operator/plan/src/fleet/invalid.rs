@@ -83,6 +83,15 @@ pub enum InvalidSpec {
         /// Number of replicas.
         replicas: u8,
     },
+    /// A group in quorum mode has only one instance.
+    #[error(
+        "spec.sync.mode is Quorum, but {field} is 0: no other instance could hold a write; raise it to 2, or set \
+         the mode to Async"
+    )]
+    QuorumWithoutReplica {
+        /// Field with the number of replicas.
+        field: String,
+    },
     /// An interval is out of range.
     #[error("spec.failover.{field} is {found}; it must be between {least} and {most} ms")]
     Interval {

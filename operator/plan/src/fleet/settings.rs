@@ -70,6 +70,9 @@ impl Settings<'_> {
         for group in groups.iter().filter(|group| group.takes_clients()) {
             let (field, replicas) = (replicas_field(group), group.replicas);
             check_count(&field, replicas.into(), 0, REPLICAS_MAX.into())?;
+            if group.is_quorum && replicas == 0 {
+                return Err(InvalidSpec::QuorumWithoutReplica { field });
+            }
             if acks > replicas {
                 return Err(InvalidSpec::TooManyAcks {
                     acks,

@@ -86,6 +86,8 @@ pub struct GroupSpec {
     pub is_id_generated: bool,
     /// Number of replicas of its primary.
     pub replicas: u8,
+    /// Whether a write needs a majority of the group. Only for groups that take clients.
+    pub is_quorum: bool,
     /// Purpose of the group in its resource.
     pub kind: GroupKind,
     /// Pod and volume settings.

@@ -67,6 +67,7 @@ fn leaving(
         server_id,
         is_id_generated: false,
         replicas: highest.unwrap_or(0),
+        is_quorum: false,
         kind: if is_removed {
             GroupKind::Removed
         } else {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tandem_api::duplication::{Dial, DuplicationSpec, Keep, Remote, Source};
 use tandem_api::hub_cluster::{HUB, Hub, Member, OnLostPlace};
-use tandem_api::instances::{Scheduling, Service, bytes};
+use tandem_api::instances::{Scheduling, Service, SyncMode, bytes};
 use tandem_api::{GroupName, HubCluster, HubClusterSpec, Object as _};
 use tandem_proto::status::SERVER_ID_MAX;
 
@@ -128,6 +128,7 @@ fn group_of_member(spec: &HubClusterSpec, member: &Member) -> Result<GroupSpec, 
         server_id: member.server_id.unwrap_or_default(),
         is_id_generated: member.server_id.is_none(),
         replicas: member.replicas,
+        is_quorum: spec.sync.mode == Some(SyncMode::Quorum),
         kind: GroupKind::Member,
         template: template(spec, member.scheduling.as_ref(), None),
     })
@@ -144,6 +145,7 @@ fn group_of_hub(spec: &HubClusterSpec) -> Result<GroupSpec, InvalidSpec> {
         server_id: 0,
         is_id_generated: true,
         replicas: hub.instances.saturating_sub(1),
+        is_quorum: false,
         kind: GroupKind::Hub,
         template: template(spec, hub.scheduling.as_ref(), Some(hub)),
     })
@@ -277,6 +279,18 @@ mod tests {
             let error = validate(&format!("{{{spec}}}")).unwrap_err();
             assert!(error.contains(wanted), "{spec}: {error}");
         }
+    }
+
+    #[test]
+    fn quorum_mode_applies_to_the_members_and_not_to_the_hub() {
+        let modes = |sync: &str| -> Vec<bool> {
+            let spec =
+                format!(r#"{{"members": [{{"name": "a"}}, {{"name": "b"}}], "sync": {sync}}}"#);
+            let groups = validate(&spec).unwrap().groups;
+            groups.iter().map(|group| group.is_quorum).collect()
+        };
+        assert_eq!(modes(r#"{"mode": "Quorum"}"#), [true, true, false]);
+        assert_eq!(modes("{}"), [false; 3]);
     }
 
     #[test]
