@@ -1,4 +1,4 @@
-//! Keys that concern the process: how it is started, reached locally and logged.
+//! Keys that concern the process: how it is started, found by clients and logged.
 
 use super::Change::AtStart;
 use super::words::{LOG_LEVEL_WORDS, SUPERVISED_WORDS};
@@ -19,6 +19,20 @@ pub(super) static KEYS: &[Key] = &[
         One,
         |c, v| c.unixsocketperm = read::mode(v)?,
         |c| format!("{:o}", c.unixsocketperm)
+    ),
+    key!(
+        "sentinel-port",
+        AtStart,
+        One,
+        |c, v| c.sentinel_port = value::number(v, 0..=65_535)?,
+        |c| c.sentinel_port.to_string()
+    ),
+    key!(
+        "sentinel-master-name",
+        AtStart,
+        One,
+        |c, v| c.sentinel_master_name = read::master_name(v)?,
+        |c| c.sentinel_master_name.clone()
     ),
     key!(
         "daemonize",

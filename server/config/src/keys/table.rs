@@ -74,20 +74,6 @@ pub(super) static KEYS: &[Key] = &[
         |c| show::rw_port(c.rw_port)
     ),
     key!(
-        "sentinel-port",
-        AtStart,
-        One,
-        |c, v| c.sentinel_port = value::number(v, 0..=65_535)?,
-        |c| c.sentinel_port.to_string()
-    ),
-    key!(
-        "sentinel-master-name",
-        AtStart,
-        One,
-        |c, v| c.sentinel_master_name = read::master_name(v)?,
-        |c| c.sentinel_master_name.clone()
-    ),
-    key!(
         "metrics-port",
         AtStart,
         One,
