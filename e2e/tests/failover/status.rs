@@ -156,11 +156,10 @@ fn the_report_is_whole(report: &serde_json::Value, old: &str) {
         (&report["kind"], &report["old"]),
         (&"failover".into(), &old.into())
     );
+    let how = report["cause"]["exited"]["how"].as_str().unwrap();
     assert!(
-        report["cause"]["exited"]["how"]
-            .as_str()
-            .unwrap()
-            .contains("signal 9")
+        how.contains("signal 9") || how.contains("refuses connections"),
+        "{how}"
     );
     assert_eq!(report["witnesses"][0]["observer"], "operator");
     let candidates = report["candidates"].as_array().unwrap();

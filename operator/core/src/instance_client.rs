@@ -149,6 +149,11 @@ impl InstanceClient {
         Self::open(address, access, None, response_timeout).await
     }
 
+    /// Waits until the instance closes the connection.
+    pub async fn closed(&mut self) {
+        self.connection.closed().await;
+    }
+
     /// Sends `TANDEM STATUS`.
     pub async fn status(&mut self) -> Result<InstanceStatus, Error> {
         self.json(AdminCommand::Status).await

@@ -15,6 +15,9 @@
 //! The operator's vote is always required: if it reaches the suspect, clients can too. A broken replication link is
 //! repaired by repointing it, and writes to an isolated master are merged later.
 //!
+//! A crash needs the same votes, but no timeout: a witness has lost the suspect as soon as its connections are refused,
+//! which a stalled process or a reset link never causes. The operator and at least one instance must have been refused.
+//!
 //! After recent [stalls](crate::stalls), all timeouts include a grace period. An instance that has just been stalled
 //! itself does not vote, because it may not have read its links yet.
 //!
@@ -221,7 +224,83 @@ pub fn judge(
             verdict_after_operator_start(own, vote, seen.silent_ms, timing)
         }
         Some(own) => own,
-        None => verdict_by_vote(suspect, seen, observers, observed, timing),
+        None => {
+            let vote = verdict_by_vote(suspect, seen, observers, observed, timing);
+            verdict_by_refusals(seen, &vote.witnesses, observed, timing).unwrap_or(vote)
+        }
+    }
+}
+
+/// Repeats a vote, counting the witnesses whose connections are refused as having lost the suspect. Returns `None`
+/// unless that shows that its process has ended.
+fn verdict_by_refusals(
+    seen: &InstanceObservation,
+    witnesses: &[Witness],
+    observed: &Observed,
+    timing: &Timing,
+) -> Option<Judgement> {
+    if !seen.allowance.is_refusing {
+        return None;
+    }
+    let mut witnesses = witnesses.to_vec();
+    let (operator, instances) = witnesses.split_first_mut()?;
+    let mut is_confirmed = false;
+    for witness in instances {
+        let mut all = observed.instances.iter();
+        let (_, observer) = all.find(|(name, _)| name.as_str() == witness.observer)?;
+        if let Some(silent_ms) = refused_after_ms(observer, &seen.address, timing) {
+            witness.testimony = Testimony::Dead { silent_ms };
+            is_confirmed = true;
+        }
+    }
+    let silent_ms = seen.silent_ms;
+    operator.testimony = Testimony::Dead { silent_ms };
+    let tally = Tally::of(&witnesses);
+    let how = "it refuses connections".into();
+    (is_confirmed && tally.votes >= tally.needed()).then_some(Judgement {
+        verdict: Verdict::Dead(Cause::Exited { how }),
+        witnesses,
+    })
+}
+
+/// Returns the age of a witness's last contact with the suspect, if it had a link and its redial was refused.
+fn refused_after_ms(
+    observer: &InstanceObservation,
+    suspect: &Address,
+    timing: &Timing,
+) -> Option<u64> {
+    let answer = observer
+        .answer
+        .as_ref()
+        .filter(|_| !observer.is_late(timing))?;
+    let mut links = observer.fresh_status(timing)?.links.iter();
+    let link = links.find(|link| link.port == suspect.port && link.host == suspect.host)?;
+    let contact_ms = link.last_contact_ms.filter(|_| link.is_source_gone)?;
+    Some(contact_ms + answer.age_ms)
+}
+
+/// The count of a vote.
+#[derive(Debug, Clone, Copy)]
+struct Tally {
+    /// Witnesses that have lost the suspect.
+    votes: usize,
+    /// Witnesses that count.
+    watching: usize,
+}
+
+impl Tally {
+    fn of(witnesses: &[Witness]) -> Self {
+        let all = || witnesses.iter().map(|witness| &witness.testimony);
+        Self {
+            votes: all()
+                .filter(|it| matches!(it, Testimony::Dead { .. }))
+                .count(),
+            watching: all().filter(|it| **it != Testimony::NoLink).count(),
+        }
+    }
+
+    fn needed(self) -> usize {
+        self.watching / 2 + 1
     }
 }
 
@@ -372,15 +451,10 @@ fn verdict_by_vote(
             testimony,
         });
     }
-    let dead = |witness: &&Witness| matches!(witness.testimony, Testimony::Dead { .. });
-    let votes = witnesses.iter().filter(dead).count();
-    let watches = |witness: &&Witness| witness.testimony != Testimony::NoLink;
-    let watching = witnesses.iter().filter(watches).count();
-    let needed = watching / 2 + 1;
-    let in_data_plane = witnesses.len() > 1;
-    let data_plane_votes = witnesses.iter().skip(1).filter(dead).count();
-    let established =
-        operator_lost_it && votes >= needed && (!in_data_plane || data_plane_votes > 0);
+    let tally @ Tally { votes, watching } = Tally::of(&witnesses);
+    let needed = tally.needed();
+    // One vote is the operator's own, which suffices only if no instance is running.
+    let established = operator_lost_it && votes >= needed && (votes > 1 || witnesses.len() == 1);
     let verdict = if established {
         Verdict::Dead(Cause::Hung {
             silent_ms: seen.silent_ms,

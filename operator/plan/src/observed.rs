@@ -163,9 +163,10 @@ impl InstanceObservation {
         answer.is_none_or(|answer| answer.age_ms > timing.hang_ms)
     }
 
-    /// Returns the status, if the current process has answered within the hang timeout and its grace period.
+    /// Returns the status, if the current process has answered within the hang timeout and its grace period, and has
+    /// not refused a connection since.
     pub fn fresh_status(&self, timing: &Timing) -> Option<&InstanceStatus> {
-        if !self.has_answered() {
+        if !self.has_answered() || self.allowance.is_refusing {
             return None;
         }
         self.answer

@@ -91,6 +91,15 @@ impl Connection {
         self.stream.is_some()
     }
 
+    /// Waits until the server closes the connection, or breaks the protocol by sending something between two commands.
+    /// Cancelling this leaves the connection open.
+    pub async fn closed(&mut self) {
+        if let Some(stream) = &mut self.stream {
+            drop(stream.read(&mut [0]).await);
+        }
+        self.stream = None;
+    }
+
     /// Sends `AUTH`. Any error reply becomes [`Error::WrongPassword`].
     pub async fn authenticate(&mut self, password: &str, timeout: Duration) -> Result<(), Error> {
         match self.call(&["AUTH", password], timeout).await {

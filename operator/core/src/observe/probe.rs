@@ -2,6 +2,9 @@
 //!
 //! A probe that is unanswered when the next one is due counts as missed, but stays pending. A hang is therefore
 //! detected within the hang timeout instead of a sum of timeouts, and a stall of the operator itself adds no misses.
+//!
+//! A crash needs no timeout: it closes the connection. If that of a primary closes, it and its witnesses are probed in
+//! quick succession for a moment, which also shows each step of the failover as soon as it has an effect.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -13,7 +16,7 @@ use tandem_api::InstanceName;
 use tandem_plan::{Address, Process, Timing};
 use tandem_proto::status::InstanceStatus;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval, sleep_until};
 
 use super::tracker::Tracker;
 use crate::instance_client::{Access, Error, Failure, InstanceClient};
@@ -21,6 +24,8 @@ use crate::runtime::Runtime;
 
 /// Time after which a pending probe and its connection are abandoned.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Interval between probes while a primary may have crashed.
+const HURRIED_INTERVAL: Duration = Duration::from_millis(20);
 
 type ProbeResult = (Option<InstanceClient>, Result<InstanceStatus, Error>);
 type Pending = Pin<Box<dyn Future<Output = ProbeResult> + Send>>;
@@ -101,10 +106,18 @@ async fn probe<R: Runtime>(
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut client: Option<InstanceClient> = None;
     let mut in_flight: Option<InFlight> = None;
+    let mut probed_at = Instant::now();
     loop {
+        let is_hurried = in_flight.is_none() && tracker.is_hurried(&name);
         let is_tick = tokio::select! {
             _ = ticks.tick() => true,
             () = probe_now.notified() => false,
+            () = sleep_until((probed_at + HURRIED_INTERVAL).into()), if is_hurried => false,
+            () = closed(&mut client) => {
+                client = None;
+                tracker.disconnected(&name);
+                continue;
+            }
             (asked, start_id, (kept, answer)) = answer_to(&mut in_flight) => {
                 in_flight = None;
                 client = kept;
@@ -112,6 +125,7 @@ async fn probe<R: Runtime>(
                 continue;
             }
         };
+        probed_at = Instant::now();
         tracker.tick();
         let Some((start_id, address)) = running(runtime.as_ref(), &name) else {
             tracker.refused(&name);
@@ -160,6 +174,14 @@ async fn answer_to(in_flight: &mut Option<InFlight>) -> (Instant, u64, ProbeResu
     }
 }
 
+/// Waits until the instance closes the idle connection. Never completes if there is none.
+async fn closed(client: &mut Option<InstanceClient>) {
+    match client {
+        Some(client) => client.closed().await,
+        None => std::future::pending().await,
+    }
+}
+
 fn note(
     tracker: &Tracker,
     name: &InstanceName,
@@ -171,6 +193,7 @@ fn note(
         Ok(status) => tracker.answered(name, start_id, asked, status),
         Err(error) => {
             tracing::debug!(instance = %name, error = %crate::error::chain(&error), "probe failed");
+            tracker.disconnected(name);
             if is_refusal(&error) {
                 tracker.refused(name);
             }

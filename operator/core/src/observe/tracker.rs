@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use tandem_api::InstanceName;
 use tandem_api::instances::Failover;
+use tandem_plan::observed::is_writer;
 use tandem_plan::stalls::Stalls;
 use tandem_plan::{Answer, Attempt, InstanceObservation, Step, StepKey, Timing};
 use tandem_proto::status::InstanceStatus;
@@ -19,6 +20,9 @@ const EFFECT_WAIT: Duration = Duration::from_secs(1);
 
 /// Attempts of a step count as one series if they are at most this far apart.
 const ATTEMPT_MEMORY: Duration = Duration::from_secs(10);
+
+/// Time for which probes are hurried after a primary has closed its connection. It covers a usual failover.
+const HURRY: Duration = Duration::from_secs(1);
 
 /// The probe results and step attempts of one resource.
 #[derive(Debug)]
@@ -50,6 +54,7 @@ struct Tracked {
     busy: Option<Busy>,
     unsynced_since: Option<Instant>,
     probe_now: Arc<Notify>,
+    hurried_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -83,7 +88,16 @@ impl Tracked {
             busy: None,
             unsynced_since: None,
             probe_now: Arc::new(Notify::new()),
+            hurried_at: None,
         }
+    }
+
+    fn last_status(&self) -> Option<&InstanceStatus> {
+        self.answer.as_ref().map(|(status, _)| status)
+    }
+
+    fn is_hurried(&self) -> bool {
+        self.hurried_at.is_some_and(|at| at.elapsed() < HURRY)
     }
 
     fn observe_start(&mut self, start_id: u64) {
@@ -145,6 +159,33 @@ impl Tracker {
     /// Records that an instance refuses connections or has no process.
     pub fn refused(&self, name: &InstanceName) {
         self.with_stalls(|stalls, _, _| stalls.refused(name));
+    }
+
+    /// Records that the connection to an instance has ended. If it is a primary that has answered until now, this
+    /// hurries the probes of its group and of all instances that are linked to it.
+    pub fn disconnected(&self, name: &InstanceName) {
+        let mut inner = self.lock();
+        let answering = inner.instances.get(name).filter(|it| it.missed == 0);
+        let status = answering.and_then(|tracked| tracked.last_status());
+        let Some(primary) = status.filter(|status| is_writer(status.role)) else {
+            return;
+        };
+        let id = primary.instance_id.clone();
+        let is_linked =
+            |status: &InstanceStatus| status.links.iter().any(|it| it.instance_id == id);
+        for (other, tracked) in &mut inner.instances {
+            if other.group() == name.group() || tracked.last_status().is_some_and(is_linked) {
+                if !tracked.is_hurried() {
+                    tracked.probe_now.notify_one();
+                }
+                tracked.hurried_at = Some(Instant::now());
+            }
+        }
+    }
+
+    /// Whether an instance should be probed in quick succession.
+    pub fn is_hurried(&self, name: &InstanceName) -> bool {
+        self.with(name, |tracked| tracked.is_hurried())
     }
 
     /// Whether answers are outdated only because the operator was stalled.
@@ -432,6 +473,29 @@ mod tests {
         // An idle link receives a ping once a second, so the age of its last contact varies constantly.
         assert!(!wakes(status(2, 990, "streaming")));
         assert!(wakes(status(1, 10, "connecting")), "another state");
+    }
+
+    #[test]
+    fn only_a_primary_that_has_just_disconnected_hurries_its_witnesses() {
+        let tracker = Tracker::new(Arc::new(Notify::new()));
+        let names =
+            ["dm-a-0", "dm-a-1", "dm-b-0", "dm-b-1"].map(|it| InstanceName::parse(it).unwrap());
+        for (at, source) in [2, 0, 0, 2].into_iter().enumerate() {
+            let mut status = status(1, 10, "streaming");
+            status.instance_id = names[at].to_string();
+            status.links[0].instance_id = names[source].to_string();
+            if at % 2 == 0 {
+                status.role = tandem_proto::status::Role::DoubleMaster;
+            }
+            tracker.answered(&names[at], 1, Instant::now(), status);
+        }
+        let hurried = || names.each_ref().map(|name| tracker.is_hurried(name));
+        tracker.disconnected(&names[1]);
+        tracker.missed(&names[2], 1);
+        tracker.disconnected(&names[2]);
+        assert_eq!(hurried(), [false; 4]);
+        tracker.disconnected(&names[0]);
+        assert_eq!(hurried(), [true, true, true, false]);
     }
 
     /// A pod that is being created is not an instance yet, so it cannot be marked busy.

@@ -1,8 +1,8 @@
 //! Chooses the targets of the Services: one master for `-rw`, the replicas for `-ro`, and its primary for the Service
 //! of each group.
 //!
-//! A new target has just reported that it can serve, so switching needs no claim. `-rw` moves only when it must, and
-//! does not fail back.
+//! A new target has just reported that it can serve, or guards its port until it can, so switching needs no claim.
+//! `-rw` moves only when it must, and does not fail back.
 
 use std::collections::BTreeMap;
 
@@ -39,6 +39,7 @@ pub(super) fn plan_services(
     };
     let moved = writer.map(|writer| rw::plan_move(fleet, &writer, observed));
     let (writer, steps) = moved.unwrap_or_default();
+    let writer = writer.or_else(|| early_rw_target(fleet, groups, current?, observed));
     let mut services = BTreeMap::new();
     services.insert(fleet.name.service(SUFFIX_RW), single_target(writer));
     services.insert(
@@ -70,6 +71,29 @@ pub(super) fn plan_services(
         services.insert(name, single_target(target.cloned()));
     }
     (services, steps)
+}
+
+/// Returns the replica that is being promoted in place of a holder that has ended, as the target of `-rw` while no
+/// master can serve it. Nodes apply one change at once and the next up to a second later, so the first must be the one
+/// that clients wait for. The replica serves no client on its port until it is the holder.
+fn early_rw_target(
+    fleet: &Fleet,
+    groups: &[GroupState<'_>],
+    holder: &InstanceName,
+    observed: &Observed,
+) -> Option<InstanceName> {
+    let seen = observed.instances.get(holder)?;
+    let has_ended = seen.is_gone() || seen.allowance.is_refusing;
+    let has_port = awaited_successor(holder, fleet, groups, observed)?
+        .rw
+        .is_some();
+    let group = groups.iter().find(|it| it.participants.contains(holder))?;
+    match &group.decision.state {
+        State::Opening { primary, .. } if has_ended && has_port && group.takes_clients => {
+            Some(primary.clone())
+        }
+        _ => None,
+    }
 }
 
 /// Returns the target for a member of a hub that has no primary: the next member that has its writes. If all of them

@@ -84,7 +84,11 @@ async fn relay(
 ) -> io::Result<()> {
     let mut client = TcpStream::from_std(client)?;
     let connecting = TcpStream::connect((holder.host.as_str(), holder.port));
-    let mut holder = timeout(HOLDER_TIMEOUT, connecting).await??;
+    let mut holder = tokio::select! {
+        connected = timeout(HOLDER_TIMEOUT, connecting) => connected??,
+        // The address of a deleted pod does not answer at all.
+        _ = destination.changed() => return Ok(()),
+    };
     client.set_nodelay(true)?;
     holder.set_nodelay(true)?;
     let (mut from_client, mut to_client) = client.split();

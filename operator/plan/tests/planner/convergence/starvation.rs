@@ -155,7 +155,7 @@ fn a_master_that_refuses_connections_gets_no_grace_period() {
     // The kubelet has not reported the exit yet.
     let [master, _] = world.group(0);
     world.stalls.as_mut().unwrap().refused(&master);
-    assert_eq!(world.time_to_replace_hung(0), calm_ms);
+    assert!(world.time_to_replace_hung(0) <= calm_ms);
 }
 
 #[test]

@@ -7,9 +7,13 @@ use tandem_plan::state::State;
 
 use super::fixture::{HEALTHY_PAIR, plan_of, text_of};
 
-/// Returns the state of slot `a` when its primary is silent. Each letter is a witness, the peer first: `d` has lost
-/// contact, `a` has contact, `n` has no link, `s` is silent itself, and `x` has exited.
-fn verdict(replicas: u8, observers: &str) -> String {
+/// A primary that does not answer the operator, and one that has just refused its connection.
+const SILENT: &str = "age: 700, missed: 3";
+const REFUSING: &str = "age: 30, missed: 1, refusing: true";
+
+/// Returns the state of slot `a`. Each letter is a witness, the peer first: `d` has lost contact, `a` has contact, `n`
+/// has no link, `r` has just been refused, `l` was refused but is silent now, `s` is silent, and `x` has exited.
+fn verdict(primary: &str, replicas: u8, observers: &str) -> String {
     let mut yaml = format!(
         "
 spec: {{replicasPerMaster: {replicas}}}
@@ -17,7 +21,7 @@ claims:
   a: {{epoch: 1, instance: dm-a-0}}
   b: {{epoch: 1, instance: dm-b-0}}
 instances:
-  dm-a-0: {{role: double_master, epoch: 1, age: 700, missed: 3, holds: {{1: 9}}}}
+  dm-a-0: {{role: double_master, epoch: 1, {primary}, holds: {{1: 9}}}}
 "
     );
     for (index, word) in observers.chars().enumerate() {
@@ -34,6 +38,8 @@ instances:
         let rest = match word {
             'd' | 'n' => "contact: 700",
             'a' => "contact: 30",
+            'r' => "link: connecting, source_gone: true",
+            'l' => "link: connecting, source_gone: true, age: 700, missed: 3",
             's' => "age: 700, missed: 3",
             _ => "exited: 5000",
         };
@@ -94,11 +100,40 @@ fn the_table_of_votes_is_as_documented() {
     ];
     for (replicas, observers, wanted) in cases {
         assert_eq!(
-            verdict(replicas, observers),
+            verdict(SILENT, replicas, observers),
             wanted,
             "{replicas} replicas, {observers}"
         );
     }
+}
+
+#[test]
+fn refused_connections_need_the_same_votes_but_no_timeout() {
+    let cases = [
+        (0, "r", "dead"),
+        (1, "ar", "failover"),
+        (1, "ra", "failover"),
+        (2, "arr", "failover"),
+        (2, "adr", "failover"),
+        (2, "xar", "failover"),
+        (2, "aar", "suspect"),
+        (2, "alr", "suspect"),
+        // A firewall may reject the operator alone.
+        (1, "aa", "suspect"),
+        (1, "dd", "suspect"),
+        (1, "nn", "suspect"),
+        (0, "x", "suspect"),
+    ];
+    for (replicas, observers, wanted) in cases {
+        let found = verdict(REFUSING, replicas, observers);
+        assert_eq!(found, wanted, "{replicas} replicas, {observers}");
+    }
+}
+
+#[test]
+fn refused_links_prove_nothing_unless_the_operator_is_refused_too() {
+    assert_eq!(verdict("age: 30", 1, "rr"), "serving dm-a-0 epoch 1");
+    assert_eq!(verdict(SILENT, 1, "rr"), "suspect");
 }
 
 #[test]

@@ -20,6 +20,7 @@ use tandem_api::{
 use tandem_plan::claim::FailedPromotion;
 use tandem_plan::fleet::{Fleet, FleetPlan};
 use tandem_plan::observed::is_writer;
+use tandem_plan::stalls::Allowance;
 use tandem_plan::{
     Address, Answer, Attempt, Claim, InstanceObservation, Kind, Observed, Obstacle, Placement,
     Process, Request, Step, StepKey, VolumeIdentity,
@@ -98,6 +99,8 @@ struct InstanceFixture {
     /// Milliseconds since its last answer.
     age: u64,
     missed: u32,
+    /// Whether it refuses the operator's connections.
+    refusing: bool,
     /// Whether it was running before the operator started.
     predates_operator: bool,
     busy: Option<String>,
@@ -118,6 +121,8 @@ struct InstanceFixture {
     link: LinkState,
     /// Milliseconds since its last contact over that link.
     contact: u64,
+    /// Whether the source of that link refuses its connections.
+    source_gone: bool,
     not_eligible: Option<String>,
     priority: u32,
     read_only: bool,
@@ -144,6 +149,7 @@ impl Default for InstanceFixture {
             never_answered: false,
             age: 20,
             missed: 0,
+            refusing: false,
             predates_operator: false,
             busy: None,
             placement: Placement::default(),
@@ -158,6 +164,7 @@ impl Default for InstanceFixture {
             data_set: "c".into(),
             link: LinkState::Streaming,
             contact: 30,
+            source_gone: false,
             not_eligible: None,
             priority: 100,
             read_only: false,
@@ -323,7 +330,10 @@ fn observation(name: &InstanceName, fixture: InstanceFixture) -> InstanceObserva
             age_ms
         },
         missed_probes: fixture.missed,
-        allowance: tandem_plan::stalls::Allowance::default(),
+        allowance: Allowance {
+            is_refusing: fixture.refusing,
+            ..Allowance::default()
+        },
         unsynced_ms: fixture.unsynced,
         predates_operator: fixture.predates_operator,
         busy: fixture.busy.as_deref().map(key),
@@ -346,7 +356,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         state: fixture.link,
         reason: String::new(),
         last_contact_ms: Some(fixture.contact),
-        is_source_gone: false,
+        is_source_gone: fixture.source_gone,
         lag_records: 0,
         lag_ms: 0,
         full_resyncs: 0,

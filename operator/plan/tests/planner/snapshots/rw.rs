@@ -8,6 +8,8 @@ const FORWARDS: &str = ", rw: {port: 5379, is_open: false, route: {term: 4, hold
 const HAS_TAKEN: &str = ", rw: {port: 5379, is_open: true, route: {term: 5, holder: dm-b-0}}";
 const LEAVING: &str = ", placement: {leaving: node n1 is cordoned}";
 const SILENT: &str = ", age: 5000, missed: 20";
+const REFUSING: &str = ", missed: 1, refusing: true";
+const REFUSED: &str = ", link: connecting, source_gone: true";
 
 #[test]
 fn nothing_happens_while_all_know_the_holder() {
@@ -45,6 +47,45 @@ fn a_master_that_is_silent_is_not_waited_for() {
     let peer = [FORWARDS, ", contact: 5000"].concat();
     let plan = world("", [&master, &replica, &peer, FORWARDS]);
     assert_eq!(steps(&plan), ["take -rw: dm-b-0"]);
+}
+
+#[test]
+fn a_master_that_has_just_crashed_is_neither_collected_from_nor_asked_to_hand_over() {
+    let (master, witness) = ([HOLDS, REFUSING].concat(), [FORWARDS, REFUSED].concat());
+    let plan = world("", [&master, &witness, &witness, FORWARDS]);
+    assert_eq!(steps(&plan), ["promote dm-a-1 epoch 2", "take -rw: dm-b-0"]);
+}
+
+#[test]
+fn without_another_master_the_service_moves_with_the_claim_if_the_holder_has_ended() {
+    let target_after = |fault: &str, replica: &str| {
+        let gone = ", exited: 5000";
+        let plan = world("", [&[HOLDS, fault].concat(), replica, gone, gone]);
+        assert_eq!(plan.groups[0].state.to_string(), "opening dm-a-1 epoch 2");
+        target(&plan, "dm-rw")
+    };
+    assert_eq!(
+        target_after(REFUSING, &[FORWARDS, REFUSED].concat()),
+        "dm-a-1"
+    );
+    // Without the port, the replica would serve stale reads.
+    assert_eq!(target_after(REFUSING, REFUSED), "");
+    // It would forward its clients to the hung holder.
+    assert_eq!(
+        target_after(SILENT, &[FORWARDS, ", contact: 5000"].concat()),
+        ""
+    );
+}
+
+#[test]
+fn a_replica_that_restarts_changes_no_role() {
+    let plan = world(
+        "",
+        [HOLDS, &[FORWARDS, REFUSING].concat(), FORWARDS, FORWARDS],
+    );
+    assert_eq!(plan.groups[0].state.to_string(), "serving dm-a-0 epoch 1");
+    assert_eq!(steps(&plan), [""; 0]);
+    assert_eq!(target(&plan, "dm-ro"), "dm-b-1");
 }
 
 #[test]
