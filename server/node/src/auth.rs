@@ -3,5 +3,6 @@
 pub mod account;
 pub mod denials;
 pub mod failed_logins;
+pub(crate) mod login;
 pub(crate) mod unauthenticated;
 pub mod users;

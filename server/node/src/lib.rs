@@ -13,6 +13,7 @@
 //! report        INFO, TANDEM STATUS, metrics and probes
 //! commands      admission and execution of commands
 //! net           listeners, connections and the event loop
+//! sentinel      the port for clients that speak Sentinel
 //! maintenance   checkpoints, expiry, eviction
 //! process       start and shutdown
 //! ```
@@ -35,5 +36,6 @@ pub mod notify;
 pub mod process;
 pub mod replication;
 pub mod report;
+mod sentinel;
 pub mod state;
 pub mod stats;

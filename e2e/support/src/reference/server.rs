@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use tandem_proto::Protocol;
 
@@ -28,27 +29,28 @@ impl Redis {
 
     /// Like [`Self::start`], with more options.
     pub fn start_with(options: &[&str]) -> Self {
+        let fixed = ["--save", "", "--appendonly", "no", "--dir", "/tmp"];
+        Self::launch(&[&fixed, options].concat(), "Ready to accept")
+    }
+
+    /// Starts a Sentinel with a configuration file.
+    pub fn start_sentinel(file: &Path) -> Self {
+        Self::launch(&[&file.to_string_lossy(), "--sentinel"], "+monitor")
+    }
+
+    /// Runs the program, and waits for a line of its log.
+    fn launch(arguments: &[&str], ready: &str) -> Self {
         let program = std::env::var_os("TANDEM_REDIS_SERVER").unwrap_or_else(|| PROGRAM.into());
         let port = ports::free().expect("a free port");
         let mut child = Command::new(program)
-            .args([
-                "--bind",
-                "127.0.0.1",
-                "--save",
-                "",
-                "--appendonly",
-                "no",
-                "--dir",
-                "/tmp",
-            ])
-            .args(["--port", &port.to_string()])
-            .args(options)
+            .args(arguments)
+            .args(["--bind", "127.0.0.1", "--port", &port.to_string()])
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()
             .expect("failed to run redis-server: install it, or set TANDEM_REDIS_SERVER");
         let mut log = BufReader::new(child.stdout.take().expect("its log")).lines();
-        let is_ready = log.any(|line| line.is_ok_and(|line| line.contains("Ready to accept")));
+        let is_ready = log.any(|line| line.is_ok_and(|line| line.contains(ready)));
         assert!(is_ready, "redis-server ended before it was ready");
         // Later log output is read and dropped, so that it never waits for a reader.
         std::thread::spawn(move || log.for_each(drop));

@@ -1,8 +1,10 @@
-//! Opens TCP listeners. They are nonblocking.
+//! Opens TCP listeners, which are nonblocking, and sets up their connections.
 
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::os::fd::AsFd;
+use std::time::Duration;
 
 /// Backlog of the ports that are not for clients.
 const BACKLOG: i32 = 1024;
@@ -30,4 +32,15 @@ pub fn bind_among(
     all: impl IntoIterator<Item = IpAddr>,
 ) -> io::Result<TcpListener> {
     bind(address, BACKLOG, all.into_iter().any(|ip| ip.is_ipv4()))
+}
+
+/// Enables TCP keepalive with the timing of Redis: the first probe after `idle`, then three at
+/// intervals of a third of that.
+pub(crate) fn keep_alive(socket: &impl AsFd, idle: Option<Duration>) -> io::Result<()> {
+    let Some(idle) = idle else { return Ok(()) };
+    let probes = TcpKeepalive::new()
+        .with_time(idle)
+        .with_interval((idle / 3).max(Duration::from_secs(1)))
+        .with_retries(3);
+    SockRef::from(socket).set_tcp_keepalive(&probes)
 }

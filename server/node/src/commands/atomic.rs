@@ -383,7 +383,7 @@ impl AtomicRun<'_, '_, '_, '_> {
                 let flow = super::connection::run(server, self.session, id, step.args, reply);
                 // The reply to a wrong password cannot be delayed here.
                 if matches!(flow, Flow::Spawn(_)) {
-                    reply.error(super::connection::WRONG_PASSWORD);
+                    reply.error(crate::auth::login::WRONG_PASSWORD);
                 }
             }
             _ if memory::is_about_server(id, step.args) => memory::run(server, step.args, reply),

@@ -1,6 +1,7 @@
 //! `CLIENT` and its subcommands.
 
 use super::caching;
+use crate::auth::login::check_text;
 use crate::notify::tracking::Tracking;
 use crate::state::clients::Client;
 use crate::state::pause::Paused;
@@ -104,16 +105,6 @@ fn unblock(server: &Server, id: &[u8], reason: &[&[u8]], reply: &mut Reply<'_>) 
         request.answer(answer, None);
     }
     reply.integer(request.is_some().into());
-}
-
-/// Rejects characters that separate fields and lines of `CLIENT LIST`.
-pub(super) fn check_text(text: &[u8], what: &str) -> Result<(), String> {
-    if text.iter().all(|byte| (b'!'..=b'~').contains(byte)) {
-        return Ok(());
-    }
-    Err(format!(
-        "ERR {what} cannot contain spaces, newlines or special characters."
-    ))
 }
 
 pub(super) fn set_name(server: &Server, session: &mut Session, name: &[u8]) {

@@ -2,8 +2,8 @@
 
 use super::flow::Flow;
 use super::{client, pubsub};
-use crate::auth::account::Account;
 use crate::auth::denials::Attempt;
+use crate::auth::login::{Hello, NO_PASSWORD, WRONG_PASSWORD, authenticate};
 use crate::base::version::REDIS_VERSION;
 use crate::state::server::Server;
 use crate::state::session::{Login, Session};
@@ -73,19 +73,6 @@ pub(super) fn chosen_database(word: &[u8], count: u32) -> Result<u32, String> {
     }
 }
 
-/// Returns the user if the password is valid.
-fn authenticate(server: &Server, user: &[u8], password: &[u8]) -> Option<Arc<Account>> {
-    let account = server.frontend.users.find(user)?;
-    let is_valid = match server.instance.config.read().takes_password(password) {
-        Some(is_valid) if account.name == DEFAULT_USER => is_valid,
-        _ => account.user.accepts(password),
-    };
-    is_valid.then_some(account)
-}
-
-pub(super) const WRONG_PASSWORD: &str =
-    "WRONGPASS invalid username-password pair or user is disabled.";
-
 /// Rejects a password, with a delay that grows with the number of failures from the address.
 /// Clients with all permissions get no delay, because they have nothing to gain.
 fn refuse_password(server: &Server, session: &Session, user: &[u8], reply: &mut Reply<'_>) -> Flow {
@@ -111,10 +98,7 @@ fn refuse_password(server: &Server, session: &Session, user: &[u8], reply: &mut 
 fn auth(server: &Server, session: &mut Session, words: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
     let (user, password) = match words {
         [_] if server.frontend.users.default_account().user.is_open() => {
-            reply.error(
-                "ERR AUTH <password> called without any password configured for the default user. \
-                 Are you sure your configuration is correct?",
-            );
+            reply.error(NO_PASSWORD);
             return Flow::Next;
         }
         [password] => (DEFAULT_USER.as_bytes(), *password),
@@ -124,7 +108,8 @@ fn auth(server: &Server, session: &mut Session, words: &[&[u8]], reply: &mut Rep
             return Flow::Next;
         }
     };
-    let Some(account) = authenticate(server, user, password) else {
+    let Some(account) = authenticate(&server.frontend.users, &server.instance, user, password)
+    else {
         return refuse_password(server, session, user, reply);
     };
     session.set_account(server, account, true);
@@ -132,47 +117,13 @@ fn auth(server: &Server, session: &mut Session, words: &[&[u8]], reply: &mut Rep
     Flow::Next
 }
 
-/// Arguments of `HELLO`.
-#[derive(Default)]
-struct Hello<'a> {
-    protocol: Option<Protocol>,
-    /// User and password.
-    credentials: Option<(&'a [u8], &'a [u8])>,
-    name: Option<&'a [u8]>,
-}
-
-impl<'a> Hello<'a> {
-    fn parse(args: &[&'a [u8]]) -> Result<Self, String> {
-        let mut hello = Self::default();
-        let mut words = args[1..].iter().copied();
-        if let Some(version) = words.next() {
-            hello.protocol = Some(match parse_i64(version) {
-                Some(2) => Protocol::Resp2,
-                Some(3) => Protocol::Resp3,
-                Some(_) => return Err("NOPROTO unsupported protocol version".into()),
-                None => return Err("ERR Protocol version is not an integer or out of range".into()),
-            });
-        }
-        while let Some(word) = words.next() {
-            let option = String::from_utf8_lossy(word);
-            let refusal = || format!("ERR Syntax error in HELLO option '{option}'");
-            let mut value = || words.next().ok_or_else(refusal);
-            match word.to_ascii_lowercase().as_slice() {
-                b"auth" => hello.credentials = Some((value()?, value()?)),
-                b"setname" => client::check_text(hello.name.insert(value()?), "Client names")?,
-                _ => return Err(refusal()),
-            }
-        }
-        Ok(hello)
-    }
-}
-
 fn hello(server: &Server, session: &mut Session, args: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
     let Ok(hello) = Hello::parse(args).inspect_err(|refusal| reply.error(refusal)) else {
         return Flow::Next;
     };
     if let Some((user, password)) = hello.credentials {
-        let Some(account) = authenticate(server, user, password) else {
+        let Some(account) = authenticate(&server.frontend.users, &server.instance, user, password)
+        else {
             return refuse_password(server, session, user, reply);
         };
         session.set_account(server, account, true);

@@ -112,6 +112,14 @@ impl Caller {
             .and_then(|json| serde_json::from_slice(json).ok()))
     }
 
+    /// Waits until the other instance closes the connection. Never completes without an open one.
+    pub(crate) async fn closed(&mut self) {
+        match self.connection.as_mut().filter(|one| one.is_open()) {
+            Some(connection) => connection.closed().await,
+            None => std::future::pending().await,
+        }
+    }
+
     async fn send(
         &mut self,
         instance: &Instance,

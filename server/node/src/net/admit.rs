@@ -3,17 +3,15 @@
 use super::connection::Connection;
 use super::socket::ClientSocket;
 use crate::base::inbox::{Inbox, ListenerKind};
+use crate::base::listener::keep_alive;
 use crate::state::clients::Address;
 use crate::state::server::Server;
 use crate::state::session::{Session, refuse_denied, refuse_full};
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
-use socket2::{SockRef, TcpKeepalive};
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Address of all clients of the Unix socket, which are on this machine.
 const UNIX_PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -70,15 +68,4 @@ pub(super) fn admit(
         return None;
     };
     Some(Connection::new(socket, session))
-}
-
-/// Enables TCP keepalive with the timing of Redis: the first probe after `idle`, then three at
-/// intervals of a third of that.
-fn keep_alive(socket: &std::net::TcpStream, idle: Option<Duration>) -> io::Result<()> {
-    let Some(idle) = idle else { return Ok(()) };
-    let probes = TcpKeepalive::new()
-        .with_time(idle)
-        .with_interval((idle / 3).max(Duration::from_secs(1)))
-        .with_retries(3);
-    SockRef::from(socket).set_tcp_keepalive(&probes)
 }

@@ -14,6 +14,7 @@ use crate::net::{Acceptor, ListenAddress, Worker, forward};
 use crate::notify::Frontend;
 use crate::replication::Links;
 use crate::report::http::HttpServer;
+use crate::sentinel;
 use crate::state::server::Server;
 use anyhow::Context as _;
 use std::net::SocketAddr;
@@ -86,7 +87,9 @@ impl Running {
             memory::disable_huge_pages();
         }
         let descriptors = Descriptors::raise();
-        let possible = descriptors.clients_max(config.databases);
+        // The Sentinel port admits as many clients again.
+        let ports = 1 + u32::from(config.sentinel_port != 0);
+        let possible = descriptors.clients_max(config.databases).div_ceil(ports);
         if let Some(wanted) = config.fit_clients(possible) {
             tracing::warn!(
                 wanted,
@@ -286,6 +289,7 @@ fn serve(
     }
     server.spawn(watch_primary(Arc::clone(&server)));
     server.spawn(role_check::run(Arc::clone(&server)));
+    sentinel::start(&server)?;
     let stop_accepting = Box::new(acceptor.stopper());
     let mut serving = Vec::new();
     for (poll, inbox) in inbox_polls {

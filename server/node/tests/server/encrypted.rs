@@ -173,6 +173,19 @@ fn clients_use_tls_and_present_a_certificate_when_required() {
 }
 
 #[test]
+fn the_sentinel_port_uses_tls_if_clients_have_no_other_port() {
+    let authority = Authority::new();
+    authority.sign("server");
+    let sentinel = free_port();
+    let words = ["--port", "0", "--sentinel-port", &sentinel.to_string()];
+    let (_site, port) = start(&authority, &words);
+    let question: [&[u8]; 3] = [b"SENTINEL", b"get-master-addr-by-name", b"mymaster"];
+    let reply = authority.connect(sentinel, Some("server")).call(&question);
+    assert!(reply.unwrap().ends_with(format!("\n{port}\r\n").as_bytes()));
+    assert!(authority.connect(sentinel, None).call(&question).is_err());
+}
+
+#[test]
 fn certificates_are_replaced_while_the_server_runs() {
     let authority = Authority::new();
     authority.sign("server");

@@ -29,6 +29,7 @@ mod resources;
 mod restart;
 mod rw;
 mod scripts;
+mod sentinel;
 mod stalls;
 mod support;
 mod tracking;

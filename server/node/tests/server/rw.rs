@@ -7,17 +7,17 @@ use std::time::Duration;
 
 const WITH_PORT: [&str; 2] = ["--rw-port", "auto"];
 
-fn rw_port(site: &Site) -> u16 {
+pub(super) fn rw_port(site: &Site) -> u16 {
     site.status().rw.expect("an rw-port").port
 }
 
 /// Returns `TANDEM RW` with a route that names `holder`.
-fn route(verb: &str, term: u64, holder: &Site) -> String {
+pub(super) fn route(verb: &str, term: u64, holder: &Site) -> String {
     let (id, port) = (holder.status().instance_id, rw_port(holder));
     format!("TANDEM RW {verb} {term} {id} 127.0.0.1 {port}")
 }
 
-fn open(site: &Site, term: u64) {
+pub(super) fn open(site: &Site, term: u64) {
     let (set, open) = (route("SET", term, site), format!("TANDEM RW OPEN {term}"));
     site.client().expect(&[(&set, "OK"), (&open, "OK")]);
 }

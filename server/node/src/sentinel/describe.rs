@@ -1,0 +1,128 @@
+//! Describes a view in the formats of Redis Sentinel. Fields about a Sentinel's own pings and elections are left out.
+
+use super::view::{Member, Replica, View};
+use crate::base::version::REDIS_VERSION;
+use std::net::IpAddr;
+use tandem_proto::{Address, Reply};
+
+/// Writes descriptions for one client.
+#[derive(Debug)]
+pub(super) struct Describer {
+    pub(super) master_name: String,
+    /// The address at which the client has reached this instance.
+    pub(super) local: IpAddr,
+}
+
+impl Describer {
+    fn host(&self, address: &Address) -> String {
+        match address.host.as_str() {
+            "" => self.local.to_canonical().to_string(),
+            host => host.to_owned(),
+        }
+    }
+
+    /// Returns `host port`, the form in events.
+    pub(super) fn words(&self, address: &Address) -> String {
+        format!("{} {}", self.host(address), address.port)
+    }
+
+    /// Returns a replica as the subject of an event.
+    pub(super) fn subject(&self, replica: &Address, master: &Address) -> String {
+        let (name, master) = (&self.master_name, self.words(master));
+        format!(
+            "slave {} {} @ {name} {master}",
+            self.name(replica),
+            self.words(replica)
+        )
+    }
+
+    fn name(&self, address: &Address) -> String {
+        let (host, port) = (self.host(address), address.port);
+        format!("{:#}", Address { host, port })
+    }
+
+    pub(super) fn address(&self, master: &Member, reply: &mut Reply<'_>) {
+        reply.array(2);
+        reply.bulk(self.host(&master.address).as_bytes());
+        reply.bulk_integer(master.address.port.into());
+    }
+
+    pub(super) fn master(&self, master: &Member, view: &View, reply: &mut Reply<'_>) {
+        let replicas = view.replicas.len().to_string();
+        let fields = [
+            ("flags", "master"),
+            ("role-reported", "master"),
+            ("config-epoch", &master.epoch.to_string()),
+            ("num-slaves", &replicas),
+            // Every instance is a Sentinel.
+            ("num-other-sentinels", &replicas),
+        ];
+        self.member(&self.master_name, master, &fields, reply);
+    }
+
+    pub(super) fn replica(&self, replica: &Replica, reply: &mut Reply<'_>) {
+        // Clients choose replicas by their flags alone, and one without a link may have old or partial data.
+        let (flags, link) = if replica.is_streaming {
+            ("slave", "ok")
+        } else {
+            ("slave,disconnected", "err")
+        };
+        let fields = [
+            ("flags", flags),
+            ("role-reported", "slave"),
+            ("master-link-status", link),
+            ("master-host", &replica.source.host),
+            ("master-port", &replica.source.port.to_string()),
+            ("slave-priority", &replica.priority.to_string()),
+        ];
+        self.member(
+            &self.name(&replica.member.address),
+            &replica.member,
+            &fields,
+            reply,
+        );
+    }
+
+    fn member(&self, name: &str, member: &Member, more: &[(&str, &str)], reply: &mut Reply<'_>) {
+        let (host, port) = (self.host(&member.address), member.address.port.to_string());
+        let fields = [
+            ("name", name),
+            ("ip", &host),
+            ("port", &port),
+            ("runid", &member.instance_id),
+        ];
+        reply.map(fields.len() + more.len());
+        for (field, value) in fields.iter().chain(more) {
+            reply.bulk(field.as_bytes());
+            reply.bulk(value.as_bytes());
+        }
+    }
+
+    /// Writes `INFO` with these sections.
+    pub(super) fn info(&self, sections: &[&[u8]], view: &View, reply: &mut Reply<'_>) {
+        let has = |name: &str| {
+            sections
+                .iter()
+                .any(|it| it.eq_ignore_ascii_case(name.as_bytes()))
+        };
+        let is_all = sections.is_empty() || ["all", "default", "everything"].into_iter().any(has);
+        let mut parts = Vec::new();
+        if is_all || has("server") {
+            parts.push(format!(
+                "# Server\r\nredis_version:{REDIS_VERSION}\r\nredis_mode:sentinel\r\n"
+            ));
+        }
+        if is_all || has("sentinel") {
+            let (name, replicas) = (&self.master_name, view.replicas.len());
+            let state = view.master.as_ref().map_or("sdown".to_owned(), |master| {
+                format!("ok,address={}", self.name(&master.address))
+            });
+            parts.push(format!(
+                "# Sentinel\r\nsentinel_masters:1\r\nsentinel_tilt:0\r\n\
+                 master0:name={name},status={state},slaves={replicas},sentinels={}\r\n",
+                replicas + 1
+            ));
+        }
+        reply.verbatim(*b"txt", parts.join("\r\n").as_bytes());
+    }
+}

@@ -1,0 +1,274 @@
+//! Asks the other instances for their status, and keeps the view up to date.
+//!
+//! Each address has a task, so that one that does not answer delays no other. A task asks again at once when its
+//! connection closes or the local role or route changes, and in quick succession while a master has just been lost.
+
+use super::view::{self, Answer, View};
+use crate::base::log_limiter::LogLimiter;
+use crate::base::machine::uptime_ms;
+use crate::instance::Instance;
+use crate::instance::caller::Caller;
+use crate::instance::identity::Meta;
+use crate::report::status::status;
+use crate::state::server::Server;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tandem_proto::Address;
+use tandem_proto::status::{InstanceStatus, LinkKind};
+use tokio::sync::{mpsc, watch};
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, sleep, sleep_until};
+
+/// Interval between two questions to an instance.
+const PERIOD: Duration = Duration::from_millis(500);
+/// The same during the first [`HURRY`] without a master. No two questions are closer than this.
+const HURRIED_PERIOD: Duration = Duration::from_millis(20);
+const HURRY: Duration = Duration::from_secs(2);
+/// Timeout of a question, in hang timeouts. Clients learn of a failover without it, so it can be generous.
+const TIMEOUT_FACTOR: u64 = 2;
+/// Largest number of addresses that are asked.
+const TARGETS_MAX: usize = 256;
+
+static REFUSALS: LogLimiter = LogLimiter::new();
+
+/// The result of a question.
+struct Outcome {
+    status: Option<InstanceStatus>,
+    /// When the question was sent, or when it failed.
+    at: Instant,
+}
+
+/// An address that is being asked.
+struct Target {
+    task: AbortHandle,
+    latest: Option<Outcome>,
+}
+
+impl Drop for Target {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+struct Survey {
+    server: Arc<Server>,
+    targets: BTreeMap<Address, Target>,
+    outcomes: mpsc::Sender<(Address, Outcome)>,
+    /// Every change makes all tasks ask again.
+    rounds: watch::Sender<()>,
+    /// Address of the latest master, even if it is lost.
+    latest_master: Option<Address>,
+    replaced: Option<(Address, u64)>,
+}
+
+/// Publishes views until the server stops.
+pub(super) async fn run(server: Arc<Server>, views: watch::Sender<View>) {
+    let instance = Arc::clone(&server.instance);
+    let (outcomes, mut arrived) = mpsc::channel(TARGETS_MAX);
+    let mut survey = Survey {
+        server,
+        targets: BTreeMap::new(),
+        outcomes,
+        rounds: watch::Sender::new(()),
+        latest_master: None,
+        replaced: None,
+    };
+    let (mut round_at, mut lost_at) = (Instant::now(), None);
+    let mut generation = instance.generation();
+    loop {
+        let view = survey.review();
+        lost_at = view
+            .master
+            .is_none()
+            .then(|| lost_at.unwrap_or_else(Instant::now));
+        views.send_if_modified(|current| {
+            // Thousands of idle clients are not woken for nothing.
+            let is_news = view.is_news_after(current);
+            *current = view;
+            is_news
+        });
+        let is_hurried = lost_at.is_some_and(|at| at.elapsed() < HURRY);
+        let period = if is_hurried { HURRIED_PERIOD } else { PERIOD };
+        tokio::select! {
+            Some((address, outcome)) = arrived.recv() => {
+                if let Some(target) = survey.targets.get_mut(&address) {
+                    target.latest = Some(outcome);
+                }
+                continue;
+            }
+            () = instance.changed(generation) => generation = instance.generation(),
+            () = sleep_until(round_at + period) => {}
+        }
+        round_at = Instant::now();
+        survey.rounds.send_replace(());
+    }
+}
+
+impl Survey {
+    /// Derives the view from the recent answers, and adjusts the targets to what they mention.
+    fn review(&mut self) -> View {
+        let Some(links) = self.server.links() else {
+            return View::default();
+        };
+        let instance = &self.server.instance;
+        let (own, meta) = (status(&self.server, links), instance.meta());
+        let own_address = own_address(instance);
+        let mut answers = vec![Answer {
+            address: &own_address,
+            status: &own,
+        }];
+        let mut is_pending = false;
+        let age_max = timeout(instance) + 2 * PERIOD;
+        for (address, target) in &self.targets {
+            let recent = target
+                .latest
+                .as_ref()
+                .filter(|it| it.at.elapsed() < age_max);
+            is_pending |= recent.is_none();
+            // The address of a pod can belong to another data set by now.
+            let status = recent.and_then(|outcome| outcome.status.as_ref());
+            let status = status.filter(|status| status.cluster_id == own.cluster_id);
+            answers.extend(status.map(|status| Answer { address, status }));
+        }
+        let wanted = addresses_to_ask(&own, &meta, &answers);
+        is_pending |= wanted.iter().any(|it| !self.targets.contains_key(it));
+        let mut ids = BTreeSet::new();
+        // The port of a former holder answers with the status of the instance that it forwards to.
+        answers.retain(|it| *it.address == own_address || wanted.contains(it.address));
+        answers.retain(|answer| ids.insert(&answer.status.instance_id));
+        // A minority may have missed a failover, unless the operator reaches it, or there is none and all were asked.
+        let is_minority = 2 * answers.len() <= 1 + meta.siblings.len() + meta.peers.len();
+        let is_unsure = instance.tenure.has_lapsed(uptime_ms())
+            || (is_pending && !instance.tenure.is_managed());
+        let master = view::master(&own, &answers).filter(|_| !(is_minority && is_unsure));
+        let replicas = view::replicas(&answers);
+        if let Some(master) = &master
+            && let Some(former) = self.latest_master.replace(master.address.clone())
+            && former != master.address
+        {
+            self.replaced = Some((former, uptime_ms()));
+        }
+        self.ask(wanted);
+        View {
+            master,
+            replicas,
+            replaced: self.replaced.clone(),
+            at_ms: uptime_ms(),
+        }
+    }
+
+    /// Starts and ends tasks, so that exactly these addresses are asked.
+    fn ask(&mut self, wanted: BTreeSet<Address>) {
+        self.targets.retain(|address, _| wanted.contains(address));
+        for address in wanted {
+            self.targets.entry(address).or_insert_with_key(|address| {
+                let asking = keep_asking(
+                    Arc::clone(&self.server.instance),
+                    address.clone(),
+                    self.rounds.subscribe(),
+                    self.outcomes.clone(),
+                );
+                Target {
+                    task: tokio::spawn(asking).abort_handle(),
+                    latest: None,
+                }
+            });
+        }
+    }
+}
+
+/// Returns the addresses of the local group, of the peers and of the holder. The instances of the group that answer
+/// name the rest of it.
+fn addresses_to_ask(
+    own: &InstanceStatus,
+    meta: &Meta,
+    answers: &[Answer<'_>],
+) -> BTreeSet<Address> {
+    let siblings = meta.siblings.iter().filter_map(|one| one.target.clone());
+    let peers = meta.peers.iter().map(|peer| peer.target.clone());
+    let group = answers
+        .iter()
+        .filter(|it| it.status.server_id == own.server_id);
+    let linked = group.flat_map(|Answer { status, .. }| {
+        let sources = status
+            .links
+            .iter()
+            .map(|it| (it.kind, &it.instance_id, &it.host, it.port));
+        let receivers = status
+            .receivers
+            .iter()
+            .map(|it| (it.kind, &it.instance_id, &it.host, it.port));
+        sources.chain(receivers)
+    });
+    let linked = linked
+        .filter(|(kind, id, ..)| *kind == LinkKind::Replica && **id != own.instance_id)
+        .map(|(.., host, port)| Address {
+            host: host.clone(),
+            port,
+        });
+    // A holder in the local group is asked at its client port.
+    let is_foreign = |id: &str| id != own.instance_id && !own.siblings.iter().any(|it| it == id);
+    let route = view::latest_route(answers).filter(|route| is_foreign(&route.holder));
+    let holder = route.and_then(|route| route.address.clone());
+    let all = holder
+        .into_iter()
+        .chain(siblings)
+        .chain(peers)
+        .chain(linked);
+    all.take(TARGETS_MAX).collect()
+}
+
+fn own_address(instance: &Instance) -> Address {
+    let config = instance.config.read();
+    Address {
+        host: config.replica_announce_ip.clone().unwrap_or_default(),
+        port: config.replica_announce_port.unwrap_or(config.client_port()),
+    }
+}
+
+fn timeout(instance: &Instance) -> Duration {
+    Duration::from_millis(instance.tenure.timeout_ms().saturating_mul(TIMEOUT_FACTOR))
+}
+
+/// Asks an instance in every round, and when it closes the connection.
+async fn keep_asking(
+    instance: Arc<Instance>,
+    address: Address,
+    mut rounds: watch::Receiver<()>,
+    outcomes: mpsc::Sender<(Address, Outcome)>,
+) {
+    let mut caller = Caller::new(address.clone(), None);
+    loop {
+        let asked = Instant::now();
+        let outcome = match caller.status(&instance, timeout(&instance)).await {
+            Ok(status) => Outcome { status, at: asked },
+            Err(error) => {
+                if error.refusal().is_some()
+                    && let Some(omitted) = REFUSALS.admit()
+                {
+                    let error = &error as &dyn std::error::Error;
+                    tracing::warn!(
+                        error,
+                        omitted,
+                        "Sentinel clients are not told of an instance; check `masterauth`"
+                    );
+                }
+                // A new connection logs in again.
+                caller = Caller::new(address.clone(), None);
+                Outcome {
+                    status: None,
+                    at: Instant::now(),
+                }
+            }
+        };
+        if outcomes.send((address.clone(), outcome)).await.is_err() {
+            return;
+        }
+        sleep(HURRIED_PERIOD).await;
+        tokio::select! {
+            _ = rounds.changed() => {}
+            () = caller.closed() => {}
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Derives the master and its replicas from the statuses of the instances.
+//!
+//! An instance names a master only if that master has just answered it, and no answer knows of a successor. What it has
+//! stored or was told may be older than a failover, so one that is cut off or has just started names none.
+
+use crate::instance::boot::known_epoch;
+use tandem_proto::Address;
+use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, Role, Route};
+
+/// Age from which a view is not shown. A running process derives one twice a second.
+const AGE_MS_MAX: u64 = 1000;
+
+/// A recent status of an instance.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Answer<'a> {
+    /// Where it was asked. The host of the local instance is empty, unless it is configured.
+    pub(super) address: &'a Address,
+    pub(super) status: &'a InstanceStatus,
+}
+
+/// An instance, as clients get to know it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Member {
+    /// An empty host stands for the address at which the client has reached the local instance.
+    pub(super) address: Address,
+    pub(super) instance_id: String,
+    pub(super) epoch: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Replica {
+    pub(super) member: Member,
+    /// The primary that it follows.
+    pub(super) source: Address,
+    pub(super) is_streaming: bool,
+    pub(super) priority: u32,
+}
+
+/// What clients are told.
+#[derive(Debug, Clone, Default)]
+pub(super) struct View {
+    pub(super) master: Option<Member>,
+    pub(super) replicas: Vec<Replica>,
+    /// Address of the previous master, and the uptime in milliseconds at which it was replaced.
+    pub(super) replaced: Option<(Address, u64)>,
+    /// Uptime in milliseconds at which the view was derived.
+    pub(super) at_ms: u64,
+}
+
+impl View {
+    /// Whether the view is so old that the process must have been stalled.
+    pub(super) fn is_outdated(&self, now_ms: u64) -> bool {
+        now_ms > self.at_ms + AGE_MS_MAX
+    }
+
+    /// Whether waiting clients have to look at this view, which follows `before`.
+    pub(super) fn is_news_after(&self, before: &Self) -> bool {
+        self.master != before.master
+            || self.replicas != before.replicas
+            || before.is_outdated(self.at_ms)
+    }
+}
+
+fn route_of(status: &InstanceStatus) -> Option<&Route> {
+    status.rw.as_ref()?.route.as_ref()
+}
+
+/// Returns the latest route that any of the instances knows, with an address if one of them has it.
+pub(super) fn latest_route<'a>(answers: &[Answer<'a>]) -> Option<&'a Route> {
+    let routes = answers.iter().filter_map(|answer| route_of(answer.status));
+    routes.max()
+}
+
+/// Returns the master: the holder of the `rw-port`, or without such a port the primary of the local group.
+pub(super) fn master(own: &InstanceStatus, answers: &[Answer<'_>]) -> Option<Member> {
+    let is_current = |status: &InstanceStatus| {
+        let is_later =
+            |other: &Answer<'_>| known_epoch(other.status, status.server_id) > status.epoch;
+        matches!(status.role, Role::Primary | Role::DoubleMaster) && !answers.iter().any(is_later)
+    };
+    let mut primaries = answers.iter().filter(|answer| is_current(answer.status));
+    if own.rw.is_none() {
+        let primary = primaries.find(|answer| answer.status.server_id == own.server_id)?;
+        return Some(member(primary.address.clone(), primary.status));
+    }
+    let route = latest_route(answers)?;
+    let holder = primaries.find(|answer| answer.status.instance_id == route.holder)?;
+    // A holder of an earlier release has no such port.
+    let rw = holder.status.rw.as_ref();
+    if rw.is_some_and(|rw| !rw.is_open) {
+        return None;
+    }
+    // The address in the route is that of the holder's previous pod until the operator has told all instances.
+    let address = Address {
+        host: holder.address.host.clone(),
+        port: rw.map_or(holder.address.port, |rw| rw.port),
+    };
+    Some(member(address, holder.status))
+}
+
+/// Returns the replicas, in the order of their ids.
+pub(super) fn replicas(answers: &[Answer<'_>]) -> Vec<Replica> {
+    let replica = |&Answer { address, status }: &Answer<'_>| {
+        let link = status
+            .links
+            .iter()
+            .find(|it| it.kind == LinkKind::Replica)?;
+        Some(Replica {
+            member: member(address.clone(), status),
+            source: Address {
+                host: link.host.clone(),
+                port: link.port,
+            },
+            is_streaming: link.state == LinkState::Streaming,
+            priority: status.priority,
+        })
+    };
+    let mut replicas: Vec<Replica> = answers.iter().filter_map(replica).collect();
+    replicas.sort_by(|a, b| a.member.instance_id.cmp(&b.member.instance_id));
+    replicas
+}
+
+fn member(address: Address, status: &InstanceStatus) -> Member {
+    Member {
+        address,
+        instance_id: status.instance_id.clone(),
+        epoch: status.epoch,
+    }
+}

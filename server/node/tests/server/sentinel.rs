@@ -1,0 +1,263 @@
+//! The port for Sentinel clients.
+
+use super::rw::{open, route, rw_port};
+use super::support::{Client, Site, free_port, until, wait_for_replica};
+use std::collections::BTreeMap;
+use tandem_proto::value::Value;
+use tandem_support::reference::Redis;
+
+const QUESTION: &str = "SENTINEL get-master-addr-by-name mymaster";
+
+/// A server and its Sentinel port.
+struct Watched {
+    site: Site,
+    port: u16,
+}
+
+impl Watched {
+    fn start(words: &[&str]) -> Self {
+        let port = free_port();
+        let own = ["--server-id", "1", "--sentinel-port", &port.to_string()];
+        let site = Site::start(&[&own, words].concat());
+        Self { site, port }
+    }
+
+    fn client(&self) -> Client {
+        Client::connect(self.port)
+    }
+
+    fn follow(&self, primary: &Self) {
+        let port = primary.site.port_text();
+        self.site.client().ok(&["REPLICAOF", "127.0.0.1", &port]);
+        wait_for_replica(&primary.site, &self.site);
+    }
+
+    fn wait_until_it_names(&self, port: Option<u16>) {
+        let expected = port.map_or("nil".to_owned(), |port| format!("[127.0.0.1 {port}]"));
+        until(&format!("the master is {expected}"), || {
+            self.client().line(QUESTION) == expected
+        });
+    }
+
+    fn subscriber(&self) -> Client {
+        let mut client = self.client();
+        client.expect(&[("SUBSCRIBE +switch-master", "[subscribe +switch-master 1]")]);
+        client
+    }
+}
+
+/// Starts a primary and its replicas, and waits until the primary has stored their addresses.
+fn group<const N: usize>(words: &[&str]) -> [Watched; N] {
+    let all = [(); N].map(|()| Watched::start(words));
+    for replica in &all[1..] {
+        replica.follow(&all[0]);
+    }
+    until("the primary knows its replicas", || {
+        all[0].site.status().siblings.len() == N - 1
+    });
+    all
+}
+
+fn switch(from: u16, to: u16) -> String {
+    format!("[message +switch-master mymaster 127.0.0.1 {from} 127.0.0.1 {to}]")
+}
+
+/// Returns the fields of each entry of a list in RESP2.
+fn entries(client: &mut Client, question: &str) -> Vec<BTreeMap<String, String>> {
+    let text = |value: &Value| value.as_str().expect("a text").to_owned();
+    let fields = |entry: &Value| {
+        let pairs = entry.as_elements().expect("fields").chunks(2);
+        pairs.map(|pair| (text(&pair[0]), text(&pair[1]))).collect()
+    };
+    let list = client.call(&question.split(' ').collect::<Vec<_>>());
+    let list = list.as_elements().expect("a list");
+    list.iter().map(fields).collect()
+}
+
+#[test]
+fn every_instance_names_the_primary_and_all_replicas() {
+    let all = group::<3>(&["--replica-priority", "7"]);
+    for instance in &all {
+        instance.wait_until_it_names(Some(all[0].site.port));
+        let mut client = instance.client();
+        until("both replicas are listed", || {
+            let listed = entries(&mut client, "SENTINEL replicas mymaster");
+            all[1..].iter().all(|replica| {
+                let port = replica.site.port_text();
+                let mut own = listed.iter().filter(|it| it["port"] == port);
+                own.any(|it| it["flags"] == "slave" && it["slave-priority"] == "7")
+            })
+        });
+        let masters = entries(&mut client, "SENTINEL masters");
+        assert_eq!(masters[0]["num-slaves"], "2");
+    }
+}
+
+#[test]
+fn a_dead_primary_is_not_named_and_its_successor_is_announced() {
+    let [mut old, new] = group(&[]);
+    new.wait_until_it_names(Some(old.site.port));
+    let mut subscriber = new.subscriber();
+    old.site.end();
+    new.wait_until_it_names(None);
+    let mut asking = new.client();
+    asking.expect(&[("SENTINEL masters", "[]")]);
+    assert_eq!(asking.next_reply(), None, "the client looks elsewhere");
+    assert_eq!(subscriber.next_reply(), None, "so does the subscriber");
+
+    let mut subscriber = new.subscriber();
+    new.site.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    let port = new.site.port;
+    assert_eq!(subscriber.next_line(), switch(old.site.port, port));
+    let mut late = new.client();
+    late.expect(&[("PSUBSCRIBE *", "[psubscribe * 1]")]);
+    let reset = format!("[pmessage * +reset-master master mymaster 127.0.0.1 {port}]");
+    assert_eq!(late.next_line(), reset);
+
+    old.site.begin();
+    let first = old.client().line(QUESTION);
+    assert!(!first.contains(&old.site.port_text()), "{first}");
+    old.wait_until_it_names(Some(port));
+}
+
+#[test]
+fn a_deposed_primary_that_was_not_told_names_its_successor() {
+    let [old, new] = group(&[]);
+    old.wait_until_it_names(Some(old.site.port));
+    let mut subscriber = old.subscriber();
+    new.site.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    assert_eq!(subscriber.next_line(), switch(old.site.port, new.site.port));
+}
+
+#[test]
+fn with_an_operator_the_master_is_the_open_port_of_the_holder() {
+    let [primary, mut replica] = group(&["--rw-port", "auto"]);
+    let port = rw_port(&primary.site);
+    let set = route("SET", 1, &primary.site);
+    primary.site.client().expect(&[(&set, "OK")]);
+    replica.client().expect(&[(QUESTION, "nil")]);
+    open(&primary.site, 1);
+    replica.wait_until_it_names(Some(port));
+    primary.wait_until_it_names(Some(port));
+
+    // Cut off from all others, it may have been replaced, unless the operator reaches it.
+    replica.site.end();
+    primary.wait_until_it_names(None);
+    until("a probed primary names itself", || {
+        primary
+            .site
+            .client()
+            .text(&["TANDEM", "STATUS", "PROBE", "5000"]);
+        primary.client().line(QUESTION) != "nil"
+    });
+}
+
+#[test]
+fn a_password_is_optional_but_checked() {
+    let instance = Watched::start(&["--requirepass", "secret", "--sentinel-master-name", "shop"]);
+    let wrong = "WRONGPASS invalid username-password pair or user is disabled.";
+    let address = format!("[127.0.0.1 {}]", instance.site.port);
+    instance.client().expect(&[
+        ("SENTINEL get-master-addr-by-name shop", &address),
+        (QUESTION, "nil"),
+        ("AUTH guess", wrong),
+        ("HELLO 3 AUTH default guess", wrong),
+        ("AUTH secret", "OK"),
+        (
+            "GET k",
+            "ERR unknown command 'GET', with args beginning with: 'k' ",
+        ),
+    ]);
+}
+
+#[test]
+fn clients_have_the_limits_of_unauthenticated_ones() {
+    let instance = Watched::start(&["--maxclients", "8"]);
+    for (request, what) in [("*11\r\n", "multibulk"), ("*1\r\n$16385\r\n", "bulk")] {
+        let mut client = instance.client();
+        client.send(request.as_bytes());
+        let expected = format!("ERR Protocol error: unauthenticated {what} length");
+        assert_eq!((client.next_line(), client.next_reply()), (expected, None));
+    }
+    let mut oldest = instance.client();
+    let replies: Vec<String> = (0..65)
+        .map(|n| oldest.line(&format!("SUBSCRIBE c{n}")))
+        .collect();
+    assert_eq!(replies[63], "[subscribe c63 64]");
+    assert!(
+        replies[64].contains("allows 64 subscriptions"),
+        "{replies:?}"
+    );
+    let [_second, mut third] = [instance.subscriber(), instance.client()];
+    third.expect(&[("PING", "PONG")]);
+    assert_eq!(oldest.next_reply(), None);
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn replies_are_those_of_a_real_sentinel() {
+    let [primary, _replica] = group(&[]);
+    let file = primary.site.directory().with_file_name("sentinel.conf");
+    let monitor = format!(
+        "sentinel monitor mymaster 127.0.0.1 {} 1\n",
+        primary.site.port
+    );
+    std::fs::write(&file, monitor).unwrap();
+    let sentinel = Redis::start_sentinel(&file);
+    let (mut real, mut own) = (Client::connect(sentinel.port), primary.client());
+    for question in [
+        "SENTINEL replicas mymaster",
+        "SENTINEL slaves mymaster",
+        "SENTINEL masters",
+    ] {
+        until(&format!("equal fields in {question}"), || {
+            let (real, own) = (entries(&mut real, question), entries(&mut own, question));
+            let differing = ["runid", "config-epoch", "num-other-sentinels"];
+            let is_shared = |name: &str| !differing.contains(&name);
+            let mut fields = own.iter().flatten().filter(|(name, _)| is_shared(name));
+            (real.len(), own.len()) == (1, 1)
+                && fields.all(|(name, value)| real[0].get(name) == Some(value))
+        });
+    }
+    let lines = [
+        QUESTION,
+        "SENTINEL get-master-addr-by-name other",
+        "SENTINEL sentinels mymaster",
+        "SENTINEL master other",
+        "SENTINEL replicas other",
+        "SENTINEL master",
+        "SENTINEL",
+        "ROLE",
+        "PING a",
+        "PING a b",
+        "AUTH x",
+        "AUTH default x",
+        "AUTH nobody x",
+        "HELLO 4",
+        "CLIENT SETNAME n",
+        "CLIENT GETNAME",
+        "SET k v",
+        "UNSUBSCRIBE",
+        "SUBSCRIBE a",
+        "PSUBSCRIBE b*",
+        "PING",
+        "ROLE",
+        "PUNSUBSCRIBE",
+        "UNSUBSCRIBE a",
+    ];
+    for protocol in ["2", "3"] {
+        let greetings = [&mut real, &mut own].map(|it| it.line(&format!("HELLO {protocol}")));
+        assert!(
+            greetings
+                .iter()
+                .all(|it| it.ends_with("mode sentinel modules []]")),
+            "{greetings:?}"
+        );
+        for line in lines {
+            let words: Vec<&str> = line.split(' ').collect();
+            let [real, own] =
+                [&mut real, &mut own].map(|it| it.call_bytes(&words).escape_ascii().to_string());
+            assert_eq!(own, real, "{line} in RESP{protocol}");
+        }
+    }
+}
