@@ -11,6 +11,7 @@
 //! drain     cordons, drains and uncordons nodes
 //! operator  two operators from the chart, in the story's namespace
 //! deployed  a resource of any kind: its status, its pods and Services, and the check at the end
+//! single    a `SingleMaster`
 //! pair      a `DoubleMaster`: its writer, and how it heals after a failover
 //! hub       a `HubCluster`: clients of its members, and how long a write takes from one to another
 //! encryption certificates of a story, and clients that speak TLS
@@ -34,6 +35,7 @@ pub mod operator;
 pub mod pair;
 mod plugin;
 mod program;
+pub mod single;
 mod stage;
 mod timeout_factor;
 mod wait;
@@ -45,6 +47,7 @@ pub use deployed::Deployed;
 pub use hub::Hub;
 pub use operator::Operator;
 pub use pair::Pair;
+pub use single::Single;
 pub use stage::{Stage, pod_address};
 pub use timeout_factor::timeout_factor;
 pub use wait::wait_until;

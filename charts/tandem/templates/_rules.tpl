@@ -3,17 +3,17 @@ What the operator does with objects of the namespaces it serves. A test holds th
 */ -}}
 {{- define "tandem.rules" -}}
 - apiGroups: [tandem.dev]
-  resources: [doublemasters, hubclusters]
+  resources: [doublemasters, hubclusters, singlemasters]
   verbs: [get, list, watch, patch]
 - apiGroups: [tandem.dev]
   resources: [duplications]
   verbs: [list, watch]
 - apiGroups: [tandem.dev]
-  resources: [doublemasters/status, duplications/status, hubclusters/status]
+  resources: [doublemasters/status, duplications/status, hubclusters/status, singlemasters/status]
   verbs: [patch]
 # Needed for owner references with the OwnerReferencesPermissionEnforcement admission plugin.
 - apiGroups: [tandem.dev]
-  resources: [doublemasters/finalizers, hubclusters/finalizers]
+  resources: [doublemasters/finalizers, hubclusters/finalizers, singlemasters/finalizers]
   verbs: [update]
 - apiGroups: [""]
   resources: [pods]

@@ -347,9 +347,14 @@ pub fn member<'a>(status: &'a FleetStatus, name: &str) -> Result<&'a MemberStatu
 
 /// Returns the primary of a group.
 pub fn master<'a>(status: &'a FleetStatus, group: &str) -> Result<&'a MemberStatus> {
-    let found = status
-        .members
-        .iter()
-        .find(|member| member.slot == group && member.writable && member.role == "double_master");
+    // Where there are several groups, a primary counts only once it is linked with the others.
+    let role = if status.groups.len() == 1 {
+        "primary"
+    } else {
+        "double_master"
+    };
+    let mut members = status.members.iter();
+    let found =
+        members.find(|member| member.slot == group && member.writable && member.role == role);
     found.with_context(|| format!("group {group} has no master"))
 }

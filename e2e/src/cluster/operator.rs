@@ -22,7 +22,12 @@ use super::wait::wait_until;
 pub const RELEASE: &str = "tandem";
 /// Container of its pods.
 pub const CONTAINER: &str = "operator";
-const DEFINITIONS: [&str; 3] = ["doublemasters", "duplications", "hubclusters"];
+const DEFINITIONS: [&str; 4] = [
+    "doublemasters",
+    "duplications",
+    "hubclusters",
+    "singlemasters",
+];
 
 const RENDER_LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for building helm, which happens once per machine.

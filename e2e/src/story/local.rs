@@ -62,7 +62,7 @@ impl Member {
         Ok(Instance::at(port.parse()?))
     }
 
-    /// Whether it is a master that clients write to.
+    /// Whether it is one of several masters that clients write to.
     pub fn is_master(&self) -> bool {
         self.writable && self.role == "double_master" && self.slot != "hub"
     }
@@ -146,11 +146,17 @@ impl Report {
             .with_context(|| format!("no member `{name}`"))
     }
 
+    /// Whether clients write to a member. The only master of a resource has no peer.
+    fn is_master(&self, member: &Member) -> bool {
+        member.is_master()
+            || (self.groups.len() == 1 && member.writable && member.role == "primary")
+    }
+
     /// Returns the primary of a slot.
     pub fn master(&self, slot: &str) -> Result<&Member> {
         self.members
             .iter()
-            .find(|member| member.slot == slot && member.is_master())
+            .find(|member| member.slot == slot && self.is_master(member))
             .with_context(|| format!("slot {slot} has no master: {:?}", self.members))
     }
 
@@ -311,11 +317,20 @@ impl Local {
     pub fn wait_until_ready(&self) -> Result<Report> {
         self.wait_until("a ready resource", READY_TIMEOUT, |report| {
             let streams = |member: &Member| member.links.iter().all(|l| l.state == "streaming");
-            // `-rw`, `-ro`, and one for each master that clients write to.
-            let masters = report.services.len().saturating_sub(2);
+            let is_of_group = |service: &&Service| {
+                let mut groups = report.groups.iter();
+                groups.any(|group| service.name.ends_with(&format!("-{}", group.name)))
+            };
+            // Each master that clients write to has a Service, unless it is the only one.
+            let masters = report.services.iter().filter(is_of_group).count().max(1);
             report.running
                 && report.is("Ready")
-                && report.members.iter().filter(|m| m.is_master()).count() == masters
+                && report
+                    .members
+                    .iter()
+                    .filter(|m| report.is_master(m))
+                    .count()
+                    == masters
                 && report.members.iter().all(streams)
         })
     }

@@ -8,11 +8,14 @@ use super::helm::helm;
 /// Permissions in each managed namespace.
 fn stated() -> Value {
     json!([
-        {"apiGroups": ["tandem.dev"], "resources": ["doublemasters", "hubclusters"], "verbs": ["get", "list", "watch", "patch"]},
+        {"apiGroups": ["tandem.dev"], "resources": ["doublemasters", "hubclusters", "singlemasters"],
+         "verbs": ["get", "list", "watch", "patch"]},
         {"apiGroups": ["tandem.dev"], "resources": ["duplications"], "verbs": ["list", "watch"]},
-        {"apiGroups": ["tandem.dev"], "resources": ["doublemasters/status", "duplications/status", "hubclusters/status"],
+        {"apiGroups": ["tandem.dev"],
+         "resources": ["doublemasters/status", "duplications/status", "hubclusters/status", "singlemasters/status"],
          "verbs": ["patch"]},
-        {"apiGroups": ["tandem.dev"], "resources": ["doublemasters/finalizers", "hubclusters/finalizers"],
+        {"apiGroups": ["tandem.dev"],
+         "resources": ["doublemasters/finalizers", "hubclusters/finalizers", "singlemasters/finalizers"],
          "verbs": ["update"]},
         {"apiGroups": [""], "resources": ["pods"], "verbs": ["get", "list", "watch", "create", "patch", "delete"]},
         {"apiGroups": [""], "resources": ["pods/resize"], "verbs": ["patch"]},

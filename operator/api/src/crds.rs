@@ -51,13 +51,14 @@ fn drop_unknown_formats(value: &mut Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{DoubleMaster, Duplication, HubCluster};
+    use crate::{DoubleMaster, Duplication, HubCluster, SingleMaster};
 
     #[test]
     fn definitions_are_structural_and_small() {
         check::<DoubleMaster>("doublemasters.yaml");
         check::<Duplication>("duplications.yaml");
         check::<HubCluster>("hubclusters.yaml");
+        check::<SingleMaster>("singlemasters.yaml");
     }
 
     fn check<K: CustomResourceExt>(name: &str) {

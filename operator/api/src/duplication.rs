@@ -29,7 +29,7 @@ pub const ANY: &str = "Any";
     namespaced,
     status = "DuplicationStatus",
     derive = "PartialEq",
-    doc = "Databases that a DoubleMaster or HubCluster shares with another cluster.",
+    doc = "Databases that a SingleMaster, DoubleMaster or HubCluster shares with another cluster.",
     printcolumn(
         name = "Ready",
         type_ = "string",
@@ -138,7 +138,7 @@ impl DuplicationSpec {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Source {
     /// Kind of the resource.
-    #[schemars(extend("enum" = ["DoubleMaster", "HubCluster"]))]
+    #[schemars(extend("enum" = ["DoubleMaster", "HubCluster", "SingleMaster"]))]
     pub kind: String,
     /// Name of the resource.
     #[schemars(length(min = 1, max = 40))]

@@ -2,6 +2,7 @@
 
 mod auth;
 mod backup;
+mod common;
 pub mod config;
 mod extras;
 mod failover;
@@ -12,6 +13,7 @@ mod policies;
 mod resources;
 mod scheduling;
 mod security_context;
+mod sentinel;
 mod services;
 mod status;
 mod storage;
@@ -19,6 +21,7 @@ mod tls;
 
 pub use auth::{Auth, is_secured, link_secret_name, secret_name};
 pub use backup::{Backup, BackupStatus};
+pub use common::Common;
 pub use config::{LIVE_KEYS, LiveKey, OPERATOR_KEYS, START_KEYS, live_key, user_keys};
 pub use extras::{Extras, PodExtras};
 pub use failover::{Failover, Sync, SyncMode};
@@ -29,7 +32,8 @@ pub use policies::{Budgets, Egress, NetworkPolicy};
 pub use resources::Resources;
 pub use scheduling::Scheduling;
 pub use security_context::SecurityContext;
-pub use services::{Service, ServiceType, Services};
+pub use sentinel::Sentinel;
+pub use services::{Service, ServiceType, Services, SharedServices};
 pub use status::{
     FailoverSummary, FleetStatus, GatewayStatus, GroupStatus, LinkSummary, MemberStatus,
     RemoteSummary, ServiceStatus,

@@ -12,6 +12,8 @@ pub mod instances;
 pub mod labels;
 pub mod names;
 pub mod object;
+pub mod single_master;
+mod spec;
 
 pub use condition::{Condition, ConditionStatus};
 pub use double_master::{DoubleMaster, DoubleMasterSpec, DoubleMasterStatus};
@@ -20,3 +22,4 @@ pub use hub_cluster::{HubCluster, HubClusterSpec, HubClusterStatus};
 pub use instances::FleetStatus;
 pub use names::{GroupName, InstanceName, NameError, ResourceName, ServiceName};
 pub use object::{Object, Status};
+pub use single_master::{SingleMaster, SingleMasterSpec};

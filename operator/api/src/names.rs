@@ -130,7 +130,7 @@ name_type! {
     ResourceName
 }
 name_type! {
-    /// Name of a group inside its resource: `a` and `b` in a `DoubleMaster`.
+    /// Name of a group inside its resource: `a` in a `SingleMaster`, `a` and `b` in a `DoubleMaster`.
     GroupName
 }
 name_type! {
@@ -169,7 +169,7 @@ impl GroupName {
         Ok(Self(text.into()))
     }
 
-    /// Slot `a` of a `DoubleMaster`.
+    /// The only group of a `SingleMaster`, or slot `a` of a `DoubleMaster`.
     pub fn a() -> Self {
         Self("a".into())
     }

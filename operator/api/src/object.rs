@@ -9,7 +9,7 @@ use kube::{CustomResourceExt, Resource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::instances::{Extras, FleetStatus};
+use crate::instances::{Common, Extras, FleetStatus};
 
 /// A custom resource that runs Tandem servers.
 pub trait Object:
@@ -26,6 +26,9 @@ pub trait Object:
 {
     /// Name of the kind, as in a manifest.
     const KIND: &'static str;
+
+    /// Returns the fields that all kinds have.
+    fn common(&self) -> Common<'_>;
 
     /// Returns the server configuration of the specification.
     fn config_mut(&mut self) -> &mut BTreeMap<String, String>;

@@ -138,6 +138,7 @@ impl Journal {
         let resource = self.resource.clone();
         self.update(|report| {
             let holds = completed_phases(&report.start, groups, &resource, services);
+            report.is_single = groups.len() == 1;
             report.advance(&holds, now_ms)
         });
     }

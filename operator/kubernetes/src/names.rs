@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use kube::api::PostParams;
 use tandem_api::labels;
 use tandem_api::{GroupName, InstanceName, ResourceName, ServiceName};
+use tandem_plan::fleet::Fleet;
 use tandem_proto::status::duplication::DUPLICATION_PORT_OFFSET;
 
 /// Field manager of everything that the operator applies.
@@ -28,6 +29,8 @@ pub const TARGET_PORT: &str = "/ports/0/targetPort";
 pub const PORT_LINK: u16 = 8379;
 /// Port for other clusters. Only the gateway listens on it.
 pub const PORT_DUPLICATION: u16 = PORT_REDIS + DUPLICATION_PORT_OFFSET;
+/// Port for clients that speak the Sentinel protocol.
+pub const PORT_SENTINEL: u16 = 26379;
 /// Port for metrics and probes.
 pub const PORT_METRICS: u16 = 9121;
 
@@ -95,6 +98,11 @@ pub fn backup_policy(resource: &ResourceName) -> String {
 /// Returns the name of the disruption budget for the pods with a role, or for all pods.
 pub fn budget(resource: &ResourceName, role: Option<&str>) -> String {
     format!("{resource}-{}", role.unwrap_or("instances"))
+}
+
+/// Returns the name of the disruption budget for the replicas of one group.
+pub fn group_budget(resource: &ResourceName, group: &GroupName) -> String {
+    format!("{resource}-{group}-{ROLE_REPLICA}")
 }
 
 /// Returns the labels of all objects of a resource.
@@ -174,6 +182,11 @@ pub fn failovers(resource: &ResourceName) -> String {
 }
 
 /// Returns the address of a Service inside the cluster.
-pub fn service_address(service: &ServiceName, namespace: &str) -> String {
-    format!("{service}.{namespace}.svc:{PORT_REDIS}")
+pub fn service_address(fleet: &Fleet, service: &ServiceName, namespace: &str) -> String {
+    let port = if fleet.is_sentinel_service(service.suffix()) {
+        PORT_SENTINEL
+    } else {
+        PORT_REDIS
+    };
+    format!("{service}.{namespace}.svc:{port}")
 }

@@ -182,7 +182,7 @@ fn title(object: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use tandem_api::HubCluster;
+    use tandem_api::{HubCluster, SingleMaster};
     use tandem_plan::Kind as _;
 
     use super::*;
@@ -303,9 +303,11 @@ mod tests {
         let mut seen = 0;
         for entry in std::fs::read_dir(root).unwrap() {
             let path = entry.unwrap().path();
-            let manifest = Manifest::read(&path, &["DoubleMaster", "HubCluster"]).unwrap();
+            let manifest =
+                Manifest::read(&path, &["DoubleMaster", "HubCluster", "SingleMaster"]).unwrap();
             let valid = match manifest.kind.as_str() {
                 "HubCluster" => manifest.object::<HubCluster>().unwrap().validate(),
+                "SingleMaster" => manifest.object::<SingleMaster>().unwrap().validate(),
                 _ => manifest.object::<DoubleMaster>().unwrap().validate(),
             };
             assert!(valid.is_ok(), "{}: {valid:?}", path.display());

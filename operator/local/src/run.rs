@@ -265,7 +265,8 @@ async fn reload<K: Kind>(
             Ok(manifest) => {
                 let outcome = apply::<K>(&manifest, desired, runtime, announcer).await;
                 if outcome.is_ok() {
-                    announcer.say("the manifest has changed: members, replicas, fencing, hibernation, pause, Duplications and Secrets apply now, the rest at the next start");
+                    announcer.say("the manifest has changed: members, replicas, sync.mode, fencing, hibernation, \
+                        pause, Duplications and Secrets apply now, the rest at the next start");
                     applied = manifest;
                 }
                 outcome.err().map(|error| chain(&error))
@@ -323,8 +324,13 @@ fn announce_start(
         format!("{} with {} replica{plural}", group.name, group.replicas)
     });
     announcer.say(format!(
-        "{}: masters {}; data in {}",
+        "{}: {} {}; data in {}",
         valid.name,
+        if valid.is_single() {
+            "master"
+        } else {
+            "masters"
+        },
         groups.collect::<Vec<_>>().join(", "),
         runtime.layout().root().display()
     ));

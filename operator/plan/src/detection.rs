@@ -124,7 +124,7 @@ impl std::fmt::Display for Cause {
             Self::Requested => f.write_str("requested"),
             Self::Leaving { why } => f.write_str(why),
             Self::Outdated { what } => write!(f, "to be replaced, changed: {what}"),
-            Self::Surplus => f.write_str("spec.replicasPerMaster was lowered"),
+            Self::Surplus => f.write_str("the number of replicas was lowered"),
             Self::Together { node } => write!(f, "both masters are on node {node}"),
         }
     }

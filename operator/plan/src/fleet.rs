@@ -33,7 +33,7 @@ pub use invalid::InvalidSpec;
 pub(crate) use members::hub_members;
 pub use plan::{FleetPlan, plan};
 pub(crate) use server_ids::assign;
-pub(crate) use settings::{Settings, check_count};
+pub(crate) use settings::{Topology, check_count};
 pub use specification::{
     ACKS_KEY, DUPLICATION_KEY, Edge, Fleet, GroupKind, GroupSpec, HUB_KEY, LOG_AGE_KEY,
     LOG_LIMIT_KEY, ON_LOST_PLACE_KEY, RW_PORT_KEY, Template,

@@ -30,6 +30,7 @@ pub mod outcome;
 pub mod placement;
 pub mod report;
 pub mod request;
+mod single_master;
 pub mod stalls;
 pub mod state;
 pub mod step;

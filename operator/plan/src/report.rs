@@ -89,6 +89,9 @@ pub struct FailoverReport {
     pub rw_outage_ms: Option<u64>,
     /// Number of records that the new primary collected from other instances.
     pub collected_records: Option<u64>,
+    /// Whether the resource has only one group, so that there is no Service of a slot and no other master.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_single: bool,
     /// Whether all phases are complete.
     pub closed: bool,
 }
@@ -106,6 +109,7 @@ impl FailoverReport {
             rw_switch_ms: None,
             rw_outage_ms: None,
             collected_records: None,
+            is_single: false,
             closed: false,
         };
         report.mark(Phase::Detected, now_ms);
@@ -114,7 +118,7 @@ impl FailoverReport {
 
     /// Records that `phase` is complete. Returns `false` if that was already known.
     pub fn mark(&mut self, phase: Phase, now_ms: u64) -> bool {
-        if self.reached(phase).is_some() {
+        if self.is_past(phase) {
             return false;
         }
         let ms = now_ms.saturating_sub(self.lost_at_ms);
@@ -141,7 +145,7 @@ impl FailoverReport {
         let is_back = [Phase::TailTaken, Phase::TailLost]
             .iter()
             .any(|phase| self.reached(*phase).is_some());
-        let restored = is_back && all.iter().all(|phase| self.reached(*phase).is_some());
+        let restored = is_back && all.iter().all(|phase| self.is_past(*phase));
         if restored && !self.closed {
             self.closed = true;
             has_changed = true;
@@ -168,7 +172,13 @@ impl FailoverReport {
     pub fn is_served(&self) -> bool {
         [Phase::Promoted, Phase::SlotSwitched, Phase::RwSwitched]
             .iter()
-            .all(|phase| self.reached(*phase).is_some())
+            .all(|phase| self.is_past(*phase))
+    }
+
+    /// Whether a phase is complete, or does not exist in this resource.
+    fn is_past(&self, phase: Phase) -> bool {
+        self.reached(phase).is_some()
+            || (self.is_single && matches!(phase, Phase::SlotSwitched | Phase::Paired))
     }
 
     /// Returns the milliseconds from the failure to the completion of `phase`.

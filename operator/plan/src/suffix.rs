@@ -6,3 +6,5 @@ pub const SUFFIX_RW: &str = "rw";
 pub const SUFFIX_RO: &str = "ro";
 /// Suffix of the Service that other clusters connect to.
 pub const SUFFIX_DUPLICATION: &str = "duplication";
+/// Suffix of the Service for clients that speak the Sentinel protocol.
+pub const SUFFIX_SENTINEL: &str = "sentinel";

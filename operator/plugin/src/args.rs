@@ -58,7 +58,7 @@ pub enum Verb {
         /// Name of the resource
         name: String,
     },
-    /// Move the master role of a slot to a replica, without losing writes
+    /// Move the master role to a replica, without losing writes
     Switchover(RoleChange),
     /// Promote a replica without waiting for the old master
     Failover(RoleChange),
@@ -264,7 +264,8 @@ pub struct Invite {
     #[arg(long, value_name = "NAME")]
     pub remote_resource: Option<String>,
     /// Kind of the resource in the other cluster
-    #[arg(long, value_name = "KIND", default_value = "DoubleMaster", value_parser = ["DoubleMaster", "HubCluster"])]
+    #[arg(long, value_name = "KIND", default_value = "DoubleMaster")]
+    #[arg(value_parser = ["DoubleMaster", "HubCluster", "SingleMaster"])]
     pub remote_kind: String,
     /// The only cluster that accepts writes [default: both]
     #[arg(long, value_name = "CLUSTER", value_parser = cluster_name)]
@@ -306,9 +307,9 @@ pub struct Dups {
 pub struct RoleChange {
     /// Name of the resource
     pub name: String,
-    /// Slot of the master
+    /// Slot of the master [default: the only one]
     #[arg(value_parser = GroupName::parse)]
-    pub slot: GroupName,
+    pub slot: Option<GroupName>,
     /// Instance to promote [default: the most up-to-date replica]
     #[arg(long, value_name = "INSTANCE")]
     pub to: Option<String>,
@@ -381,7 +382,7 @@ mod tests {
         };
         assert_eq!(
             (asked.name.as_str(), asked.slot, asked.to.as_deref()),
-            ("demo", GroupName::b(), Some("demo-b-2"))
+            ("demo", Some(GroupName::b()), Some("demo-b-2"))
         );
         assert_eq!(asked.timeout, Duration::from_mins(2));
         assert_eq!(arguments.target.namespace.as_deref(), Some("prod"));

@@ -230,7 +230,7 @@ mod tests {
         };
         assert_eq!(
             missing.to_string(),
-            "there is no DoubleMaster or HubCluster `demo` in namespace `prod`"
+            "there is no DoubleMaster or HubCluster or SingleMaster `demo` in namespace `prod`"
         );
         assert!(missing.remedy().unwrap().contains("-n"));
         assert!(

@@ -85,14 +85,8 @@ async fn carry_out(arguments: Arguments) -> Result<(), Error> {
     match arguments.verb {
         Verb::Status { name, output } => status::run(&cluster, &name, output).await,
         Verb::Explain { name } => explain::run(&cluster, &name).await,
-        Verb::Switchover(asked) => {
-            let action = Action::Switchover(asked.slot, asked.to);
-            request::run(&cluster, &asked.name, &action, asked.timeout).await
-        }
-        Verb::Failover(asked) => {
-            let action = Action::Failover(asked.slot, asked.to);
-            request::run(&cluster, &asked.name, &action, asked.timeout).await
-        }
+        Verb::Switchover(asked) => request::change_role(&cluster, asked, Action::Switchover).await,
+        Verb::Failover(asked) => request::change_role(&cluster, asked, Action::Failover).await,
         Verb::Resync {
             name,
             instance,

@@ -4,7 +4,7 @@
 /// Reserved keys, with their aliases: the operator sets them, they name a file, or they would lock the operator out.
 /// Together with [`LIVE_KEYS`] and [`START_KEYS`], these are all keys of the server; a test of the operator checks
 /// that.
-pub const OPERATOR_KEYS: [&str; 56] = [
+pub const OPERATOR_KEYS: [&str; 58] = [
     "port",
     "bind",
     "dir",
@@ -44,6 +44,8 @@ pub const OPERATOR_KEYS: [&str; 56] = [
     "on-lost-place",
     "duplication-port",
     "duplication-enabled",
+    "sentinel-port",
+    "sentinel-master-name",
     "tls-port",
     "tls-cert-file",
     "tls-key-file",

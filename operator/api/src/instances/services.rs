@@ -51,6 +51,31 @@ impl Services {
     }
 }
 
+/// Settings of the Services that every kind has.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct SharedServices {
+    /// `<resource>-rw`, which routes to one master at a time.
+    pub rw: Service,
+    /// `<resource>-ro`, which routes to the replicas, or to the masters if no replica is available.
+    pub ro: Service,
+    /// `<resource>-duplication`, which exists while other clusters connect to this one.
+    pub duplication: Service,
+}
+
+impl SharedServices {
+    /// Returns the settings of each Service by the suffix of its name.
+    pub fn by_suffix(&self) -> BTreeMap<String, Service> {
+        [
+            ("rw", &self.rw),
+            ("ro", &self.ro),
+            ("duplication", &self.duplication),
+        ]
+        .map(|(suffix, service)| (suffix.to_string(), service.clone()))
+        .into()
+    }
+}
+
 /// Settings of one Service.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]

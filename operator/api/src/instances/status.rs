@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::backup::BackupStatus;
+use super::failover::SyncMode;
 use crate::condition::{Condition, ConditionStatus};
 
 /// Status of a resource.
@@ -26,8 +27,8 @@ pub struct FleetStatus {
     /// `namespace/name` of the leader election Lease, which the leading operator renews every two seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operator_lease: Option<String>,
-    /// `Ready`, `Writable`, `Paired` (`Connected` in a `HubCluster`), `Redundant`, `Progressing` and
-    /// `FailoverBlocked`; others are present only while there is a problem.
+    /// `Ready`, `Writable`, `Redundant`, `Progressing`, `FailoverBlocked`, and `Paired` in a `DoubleMaster` or
+    /// `Connected` in a `HubCluster`; others are present only while there is a problem.
     #[serde(default)]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
     pub conditions: Vec<Condition>,
@@ -40,10 +41,16 @@ pub struct FleetStatus {
     /// Server id of each group, in the order of `groups`.
     #[serde(default)]
     pub server_ids: String,
+    /// Number of replicas that follow their master.
+    #[serde(default)]
+    pub replicas: u32,
+    /// `spec.sync.mode`, or its default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sync_mode: Option<SyncMode>,
     /// Largest replication lag of all links, in records.
     #[serde(default)]
     pub lag_records: u64,
-    /// Active members out of all members, for example `3/3`. An active member serves clients and replicates with the
+    /// Active masters out of all masters, for example `3/3`. An active master serves clients and replicates with any
     /// others.
     #[serde(default)]
     pub active_members: String,
@@ -132,7 +139,8 @@ impl FleetStatus {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct GroupStatus {
-    /// Name of the group: a slot of a `DoubleMaster`, or a member of a `HubCluster` or its `hub`.
+    /// Name of the group: `a` in a `SingleMaster`, a slot of a `DoubleMaster`, or a member of a `HubCluster` or its
+    /// `hub`.
     pub name: String,
     /// Server id of its instances; 0 for an external member.
     pub server_id: u32,

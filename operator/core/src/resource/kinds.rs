@@ -1,7 +1,7 @@
 //! Registry of the kinds of resources that run instances.
 
 use kube::core::ApiResource;
-use tandem_api::{DoubleMaster, HubCluster};
+use tandem_api::{DoubleMaster, HubCluster, SingleMaster};
 use tandem_plan::Kind;
 
 /// A value that exists once per kind, such as a table of functions that are generic over [`Kind`].
@@ -12,7 +12,12 @@ pub trait PerKind {
 
 /// Returns one `T` for each supported kind. Register a new kind here.
 pub fn all<T: PerKind>() -> impl Iterator<Item = T> {
-    [T::of::<DoubleMaster>(), T::of::<HubCluster>()].into_iter()
+    [
+        T::of::<DoubleMaster>(),
+        T::of::<HubCluster>(),
+        T::of::<SingleMaster>(),
+    ]
+    .into_iter()
 }
 
 impl PerKind for ApiResource {

@@ -46,9 +46,11 @@ pub(super) struct Publisher<S> {
 impl<S: Status> Publish<S> for Publisher<S> {
     fn publish(&self, status: &mut S) {
         let fleet_status = status.as_mut();
+        let desired = self.runtime.desired();
         for service in &mut fleet_status.services {
             if let Ok(name) = tandem_api::ServiceName::parse(&service.name) {
-                service.address = names::service_address(&name, &self.key.namespace);
+                service.address =
+                    names::service_address(&desired.valid, &name, &self.key.namespace);
             }
         }
         let members = fleet_status
@@ -60,7 +62,7 @@ impl<S: Status> Publish<S> for Publisher<S> {
         self.runtime
             .report_backups(self.status.borrow().as_ref(), fleet_status);
         // A resource that was stopped on purpose must not raise alerts.
-        if self.runtime.desired().valid.maintenance.hibernate {
+        if desired.valid.maintenance.hibernate {
             self.metrics.forget(&self.key);
         } else {
             self.metrics.status(&self.key, fleet_status);

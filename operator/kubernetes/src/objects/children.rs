@@ -12,8 +12,9 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::DynamicObject;
 use serde::Serialize;
 use serde_json::{Map, Value};
-use tandem_api::{ResourceName, labels};
-use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RW};
+use tandem_api::{GroupName, labels};
+use tandem_plan::fleet::Fleet;
+use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RW, SUFFIX_SENTINEL};
 
 use super::admission::{WRITTEN, is_as_written, only_adds, written};
 use super::meta::meta;
@@ -157,10 +158,11 @@ pub fn for_remotes(desired: &Desired) -> Vec<Child> {
     service.into_iter().chain(policy).collect()
 }
 
-/// Returns the names of the objects that only some specifications have: network policies, budgets, the `CronJob`
-/// and the Service for other clusters.
-pub fn optional_names(resource: &ResourceName) -> [String; 7] {
-    [
+/// Returns the names of the objects that only some specifications have: network policies, budgets, the `CronJob`,
+/// and the Services for other clusters and for Sentinel clients.
+pub fn optional_names(fleet: &Fleet) -> Vec<String> {
+    let resource = &fleet.name;
+    let mut all = vec![
         resource.to_string(),
         names::backup_policy(resource),
         names::budget(resource, Some(ROLE_PRIMARY)),
@@ -168,7 +170,11 @@ pub fn optional_names(resource: &ResourceName) -> [String; 7] {
         names::budget(resource, None),
         names::backup(resource.as_str()),
         resource.service(SUFFIX_DUPLICATION).to_string(),
-    ]
+        resource.service(SUFFIX_SENTINEL).to_string(),
+    ];
+    let groups = fleet.groups.iter();
+    all.extend(groups.map(|group| names::group_budget(resource, &group.name)));
+    all
 }
 
 fn account(desired: &Desired) -> ServiceAccount {
@@ -218,7 +224,7 @@ fn config(desired: &Desired) -> ConfigMap {
 /// no replica to switch to, one primary may be evicted while the others serve.
 ///
 /// As many replicas may be evicted as there are groups: two can share a node, and an evicted one may be unschedulable
-/// elsewhere.
+/// elsewhere. In quorum mode those could be the majority of one group, so each group has its own budget.
 fn budgets(desired: &Desired) -> Vec<PodDisruptionBudget> {
     let groups = &desired.valid.groups;
     if desired.valid.budgets.allow_consolidation {
@@ -227,25 +233,40 @@ fn budgets(desired: &Desired) -> Vec<PodDisruptionBudget> {
             .iter()
             .map(|group| i32::from(group.replicas) + 1)
             .sum();
-        return vec![budget(desired, None, instances - 1)];
+        return vec![budget(desired, None, None, instances - 1)];
     }
     let has_no_replica = groups.iter().any(|group| group.replicas == 0);
     let primaries = groups.len() as i32 - i32::from(has_no_replica);
-    let replicas = groups.iter().map(|group| i32::from(group.replicas));
-    let others: i32 = replicas.map(|count| (count - 1).max(0)).sum();
-    let mut budgets = vec![budget(desired, Some(ROLE_PRIMARY), primaries)];
-    if others > 0 {
-        budgets.push(budget(desired, Some(ROLE_REPLICA), others));
+    let mut budgets = vec![budget(desired, Some(ROLE_PRIMARY), None, primaries)];
+    let staying = groups.iter().filter(|group| group.replicas > 1);
+    let staying = staying.map(|group| (&group.name, i32::from(group.replicas) - 1));
+    let of_replicas = |group, count| budget(desired, Some(ROLE_REPLICA), group, count);
+    if groups.iter().any(|group| group.is_quorum) {
+        budgets.extend(staying.map(|(group, count)| of_replicas(Some(group), count)));
+    } else {
+        let count: i32 = staying.map(|(_, count)| count).sum();
+        budgets.extend((count > 0).then(|| of_replicas(None, count)));
     }
     budgets
 }
 
-/// Builds the budget of the pods with a role, or of all pods.
-fn budget(desired: &Desired, role: Option<&str>, min_available: i32) -> PodDisruptionBudget {
-    let mut selected = selector(&desired.valid.name);
+/// Builds the budget of all pods, of those with a role, or of the replicas of one group.
+fn budget(
+    desired: &Desired,
+    role: Option<&str>,
+    group: Option<&GroupName>,
+    min_available: i32,
+) -> PodDisruptionBudget {
+    let resource = &desired.valid.name;
+    let mut selected = selector(resource);
     selected.extend(role.map(|role| (labels::ROLE.into(), role.into())));
+    selected.extend(group.map(|group| (labels::SLOT.into(), group.to_string())));
+    let name = match group {
+        Some(group) => names::group_budget(resource, group),
+        None => names::budget(resource, role),
+    };
     PodDisruptionBudget {
-        metadata: meta(desired, &names::budget(&desired.valid.name, role)),
+        metadata: meta(desired, &name),
         spec: Some(PodDisruptionBudgetSpec {
             min_available: Some(IntOrString::Int(min_available)),
             selector: Some(LabelSelector {

@@ -4,11 +4,11 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tandem_operator_core::instance_client::AUTHORITIES_KEY;
-use tandem_plan::suffix::SUFFIX_RW;
+use tandem_plan::suffix::{SUFFIX_RW, SUFFIX_SENTINEL};
 
 use super::meta::meta;
 use crate::desired::Desired;
-use crate::names::{self, PORT_REDIS};
+use crate::names::{self, PORT_REDIS, PORT_SENTINEL};
 
 /// Builds the Secret. `authorities` are the certificates that clients trust, if the resource uses TLS.
 pub(crate) fn connection(
@@ -17,7 +17,8 @@ pub(crate) fn connection(
     authorities: Option<&ByteString>,
 ) -> Secret {
     let name = &desired.valid.name;
-    let host = format!("{}.{}.svc", name.service(SUFFIX_RW), desired.key.namespace);
+    let host_of = |suffix| format!("{}.{}.svc", name.service(suffix), desired.key.namespace);
+    let host = host_of(SUFFIX_RW);
     let scheme = authorities.map_or("redis", |_| "rediss");
     let login = password.map(|password| {
         format!(
@@ -39,11 +40,21 @@ pub(crate) fn connection(
         ("username", "default".into()),
         ("password", password.unwrap_or_default().into()),
     ];
+    let sentinel = desired.valid.sentinel.iter().flat_map(|master| {
+        [
+            ("sentinel.master", master.clone()),
+            (
+                "sentinel.nodes",
+                format!("{}:{PORT_SENTINEL}", host_of(SUFFIX_SENTINEL)),
+            ),
+        ]
+    });
+    let texts = texts.into_iter().chain(sentinel);
     let texts = texts.map(|(key, text)| (key.to_string(), ByteString(text.into_bytes())));
     let authorities = authorities.map(|bytes| (AUTHORITIES_KEY.to_string(), bytes.clone()));
     Secret {
         metadata: meta(desired, &names::connection(name)),
-        data: Some(texts.into_iter().chain(authorities).collect()),
+        data: Some(texts.chain(authorities).collect()),
         ..Secret::default()
     }
 }

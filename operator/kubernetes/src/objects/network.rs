@@ -12,7 +12,8 @@ use tandem_plan::suffix::SUFFIX_DUPLICATION;
 use super::meta::meta;
 use crate::desired::Desired;
 use crate::names::{
-    PORT_DUPLICATION, PORT_LINK, PORT_REDIS, PORT_RW, backup_policy, backup_selector, selector,
+    PORT_DUPLICATION, PORT_LINK, PORT_REDIS, PORT_RW, PORT_SENTINEL, backup_policy,
+    backup_selector, selector,
 };
 
 /// Ports of DNS servers. Policies see the port of the pod, which is 5353 on `OpenShift`.
@@ -105,6 +106,13 @@ pub(super) fn policy(desired: &Desired) -> NetworkPolicy {
     let declared = sidecars.flat_map(|sidecar| sidecar.ports.iter().flatten());
     let mut open = ports(&["redis", "metrics"]);
     open.push(numbered(PORT_RW));
+    open.extend(
+        desired
+            .valid
+            .sentinel
+            .as_ref()
+            .map(|_| numbered(PORT_SENTINEL)),
+    );
     open.extend(declared.map(|port| NetworkPolicyPort {
         port: Some(IntOrString::Int(port.container_port)),
         protocol: port.protocol.clone().or(Some("TCP".into())),

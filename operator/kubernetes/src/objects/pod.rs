@@ -29,8 +29,8 @@ use super::resources::resources;
 use super::security::{container_security, pod_security};
 use crate::desired::Desired;
 use crate::names::{
-    self, CONTAINER, POD, PORT_LINK, PORT_METRICS, PORT_REDIS, PORT_RW, REVISION, REVISION_PARTS,
-    ROLE_REPLICA, selector, slot_labels,
+    self, CONTAINER, POD, PORT_LINK, PORT_METRICS, PORT_REDIS, PORT_RW, PORT_SENTINEL, REVISION,
+    REVISION_PARTS, ROLE_REPLICA, selector, slot_labels,
 };
 
 /// Without it, the Cluster Autoscaler keeps the node of a pod whose controller it does not know.
@@ -78,6 +78,7 @@ pub fn revision_parts(desired: &Desired, template: &Template) -> BTreeMap<&'stat
         ("secretKey", value(&key)),
         ("users", value(&desired.valid.users_secret)),
         ("tls", value(&desired.valid.tls)),
+        ("sentinel", value(&desired.valid.sentinel)),
         ("scheduling", value(&template.scheduling)),
         ("securityContext", value(&security)),
         ("env", value(&extras.env)),
@@ -325,6 +326,7 @@ fn arguments(desired: &Desired, instance: &DesiredInstance) -> Vec<String> {
     let users = desired.valid.users_secret.as_ref();
     let users = users.map(|_| ("aclfile", format!("{USERS}/{USERS_KEY}")));
     let given = given.chain(hub).chain(open).chain(users);
+    let given = given.chain(desired.valid.sentinel_config(PORT_SENTINEL));
     let all = given.chain(silence).chain(at_start);
     for (key, value) in all {
         arguments.extend([format!("--{key}"), value]);

@@ -8,7 +8,8 @@ use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RO};
 use super::meta::{meta, meta_with};
 use crate::desired::Desired;
 use crate::names::{
-    PORT_DUPLICATION, PORT_LINK, PORT_METRICS, PORT_REDIS, READER, pod_selector, selector,
+    PORT_DUPLICATION, PORT_LINK, PORT_METRICS, PORT_REDIS, PORT_SENTINEL, READER, pod_selector,
+    selector,
 };
 
 fn port(name: &str, number: u16) -> ServicePort {
@@ -21,10 +22,13 @@ fn port(name: &str, number: u16) -> ServicePort {
     }
 }
 
-/// Builds the Service with this suffix. `-ro` selects ready pods by a label that the operator sets. The others
-/// select one pod, initially none, and do not wait for its readiness probe.
+/// Builds the Service with this suffix. `-sentinel` selects all ready pods, and `-ro` those with a label that the
+/// operator sets. The others select one pod, initially none, and do not wait for its readiness probe.
 pub(super) fn pointed(desired: &Desired, suffix: &str) -> Service {
-    let selected = if suffix == SUFFIX_RO {
+    let is_sentinel = desired.valid.is_sentinel_service(suffix);
+    let selected = if is_sentinel {
+        selector(&desired.valid.name)
+    } else if suffix == SUFFIX_RO {
         let mut selected = selector(&desired.valid.name);
         selected.insert(READER.into(), "true".into());
         selected
@@ -38,12 +42,14 @@ pub(super) fn pointed(desired: &Desired, suffix: &str) -> Service {
         annotations: offered.annotations,
     };
     let metadata = meta_with(desired, desired.valid.name.service(suffix).as_str(), &own);
+    // Pods do not declare the ports that only some resources use, so that a duplication does not replace them.
+    let undeclared = |number: u16| ServicePort {
+        target_port: Some(IntOrString::Int(number.into())),
+        ..port(suffix, number)
+    };
     let port = match suffix {
-        // Pods do not declare this port, so that a duplication does not replace them.
-        SUFFIX_DUPLICATION => ServicePort {
-            target_port: Some(IntOrString::Int(PORT_DUPLICATION.into())),
-            ..port(suffix, PORT_DUPLICATION)
-        },
+        SUFFIX_DUPLICATION => undeclared(PORT_DUPLICATION),
+        _ if is_sentinel => undeclared(PORT_SENTINEL),
         _ => port("redis", PORT_REDIS),
     };
     Service {
@@ -51,7 +57,7 @@ pub(super) fn pointed(desired: &Desired, suffix: &str) -> Service {
         spec: Some(ServiceSpec {
             selector: Some(selected),
             ports: Some(vec![port]),
-            publish_not_ready_addresses: Some(suffix != SUFFIX_RO),
+            publish_not_ready_addresses: Some(!desired.valid.is_balanced(suffix)),
             type_: Some(offered.kind.as_str().into()),
             // Any other value could keep clients from a writer on another node, or tie them to a former writer.
             internal_traffic_policy: Some("Cluster".into()),

@@ -13,7 +13,7 @@ use tandem_api::{GroupName, InstanceName, ServiceName, labels};
 use tandem_operator_core::runtime::RwPorts;
 use tandem_plan::Request;
 use tandem_plan::outcome::GroupPlan;
-use tandem_plan::suffix::{SUFFIX_RO, SUFFIX_RW};
+use tandem_plan::suffix::SUFFIX_RW;
 
 use super::specification::Specification;
 use crate::cache::slim;
@@ -68,7 +68,7 @@ impl Repair {
     }
 }
 
-/// Returns patches for Services with a wrong selector. `-ro` is skipped, because it selects by a label. The port of
+/// Returns patches for Services with a wrong selector. Those with several targets select by labels. The port of
 /// `-rw` changes in the same patch, because a pod of an earlier release has only the ordinary one.
 pub(crate) fn services(
     desired: &Desired,
@@ -100,7 +100,7 @@ pub(crate) fn services(
     };
     let pointed = targets
         .iter()
-        .filter(|(service, _)| service.suffix() != SUFFIX_RO);
+        .filter(|(service, _)| !desired.valid.is_balanced(service.suffix()));
     pointed.filter_map(repair).collect()
 }
 

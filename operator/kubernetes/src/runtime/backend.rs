@@ -295,7 +295,7 @@ impl Runtime for KubernetesRuntime {
         let (own, valid) = (self.own(&desired), &desired.valid);
         let pointed = valid.service_suffixes();
         let targets = pointed
-            .filter(|suffix| *suffix != SUFFIX_RO)
+            .filter(|suffix| !valid.is_balanced(suffix))
             .filter_map(|suffix| own.selected(&valid.name.service(suffix)));
         self.routes.note(targets)
     }

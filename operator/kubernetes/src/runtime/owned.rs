@@ -84,6 +84,9 @@ impl Owned<'_> {
             labels.is_some_and(|labels| labels.contains_key(READER))
         };
         let targets = |service: &ServiceName| -> Vec<InstanceName> {
+            if self.desired.valid.is_sentinel_service(service.suffix()) {
+                return self.pods().into_keys().collect();
+            }
             if service.suffix() != SUFFIX_RO {
                 return self.selected(service).into_iter().collect();
             }

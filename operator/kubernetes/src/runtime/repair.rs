@@ -196,7 +196,7 @@ impl Repairer {
     fn is_deletable(&self, kind: &str, live: &ObjectMeta, desired: &Desired) -> bool {
         let name = live.name.as_deref().unwrap_or_default();
         let has_own_name = || {
-            optional_names(&desired.valid.name).iter().any(|known| known == name)
+            optional_names(&desired.valid).iter().any(|known| known == name)
                 // The Service of a group has the name of its Lease, which outlives the group.
                 || self.runtime.world().leases.get(&desired.key, name).is_some()
         };

@@ -16,7 +16,7 @@ const PLURALS: [&str; 8] = [
     "services",
 ];
 
-fn objects(server: &Server) -> Vec<(&'static str, String, Value)> {
+pub(crate) fn objects(server: &Server) -> Vec<(&'static str, String, Value)> {
     let of_kind = |plural| {
         let names = server.names(plural).into_iter();
         names.filter_map(move |name| Some((plural, name.clone(), server.get(plural, &name)?)))

@@ -18,6 +18,7 @@ mod repair;
 mod reports;
 mod secrets;
 mod server;
+mod single_master;
 mod validation;
 mod watches;
 

@@ -359,6 +359,9 @@ fn the_optional_names_are_those_of_the_objects_that_a_specification_can_drop() {
     let required = objects(json!({"pdb": {"enabled": false}, "networkPolicy": {"enabled": false}}));
     let mut all = objects(json!({"pdb": {"allowConsolidation": true}}));
     all.extend(objects(json!({"replicasPerMaster": 2, "backup": {"url": "s3://b"}, "networkPolicy": {"egress": {}}})));
+    all.extend(objects(
+        json!({"replicasPerMaster": 2, "sync": {"mode": "Quorum"}, "sentinel": {"enabled": true}}),
+    ));
     let plain = desired(&json!({}));
     let for_remotes = children::for_remotes(&plain).into_iter();
     all.extend(for_remotes.map(|child| (child.kind, child.name().to_string())));
@@ -366,7 +369,10 @@ fn the_optional_names_are_those_of_the_objects_that_a_specification_can_drop() {
         .difference(&required)
         .map(|(_, name)| name.clone())
         .collect();
-    assert_eq!(optional, children::optional_names(&plain.valid.name).into());
+    assert_eq!(
+        optional,
+        BTreeSet::from_iter(children::optional_names(&plain.valid))
+    );
 }
 
 #[test]

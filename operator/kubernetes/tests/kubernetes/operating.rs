@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use tandem_api::{DoubleMaster, InstanceName, labels};
+use tandem_api::{DoubleMaster, InstanceName, SingleMaster, labels};
 use tandem_kubernetes::controller::{
     Candidate, Dispatch, Metrics, Shared, dispatch, manage, watch_duplications,
 };
@@ -26,7 +26,8 @@ pub(crate) async fn with_operator<T>(server: &Server, story: impl AsyncFnOnce(&M
     let metrics = Arc::new(Metrics::new());
     let shared = Shared::new(world, "image".into(), Arc::clone(&metrics), None);
     let candidate = Candidate::new(server.client(), "ns", "leader".into(), None, None);
-    let kinds: [Dispatch; 2] = [
+    let kinds: [Dispatch; 3] = [
+        |shared, scope| Box::pin(dispatch::<SingleMaster>(shared, scope)),
         |shared, scope| Box::pin(dispatch::<DoubleMaster>(shared, scope)),
         |shared, scope| Box::pin(watch_duplications(shared, scope)),
     ];

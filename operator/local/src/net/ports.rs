@@ -2,8 +2,10 @@
 //!
 //! ```text
 //! base + 0  -rw    base + 1  -ro    base + 2 + g   service of group g
-//! base + 11 + 10 g + n              instance n of group g, in a pair
+//! base + 11 + 10 g + n              instance n of group g, without a hub
 //! base + 101 + 10 g + n             the same with a hub
+//! base + 9, or + 99 with a hub      -sentinel
+//! + 20, or + 1000 with a hub        Sentinel port of each instance
 //! base + 10, or + 100 with a hub    the live page
 //! + 2000                            link port of each instance
 //! + 3000                            port for other clusters: of the gateway, and of the service at base + 3000
@@ -28,16 +30,19 @@ pub const BASE_DEFAULT: u16 = 7000;
 const LINK_OFFSET: u16 = 2000;
 /// Offset of the first Service of a group.
 const SERVICES_OF_GROUPS: u16 = 2;
-/// Offset of the first instance if there are two groups.
+/// Offset of the first instance if there are at most two groups.
 const INSTANCES_OF_PAIR: u16 = 11;
 /// Offset of the first instance if there are more groups, whose Services need more ports.
 const INSTANCES_OF_MORE: u16 = 101;
 const GROUP_STRIDE: u16 = 10;
+/// Distance of Sentinel ports from client ports if there are more than two groups, whose number can grow.
+const SENTINEL_OFFSET_OF_MORE: u16 = 1000;
 
 /// Ports of one resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ports {
     base: u16,
+    has_sentinel: bool,
     groups: Vec<GroupName>,
     services: BTreeMap<ServiceName, Address>,
 }
@@ -54,6 +59,7 @@ impl Ports {
         }
         let mut ports = Self {
             base,
+            has_sentinel: fleet.sentinel.is_some(),
             groups,
             services: BTreeMap::new(),
         };
@@ -66,6 +72,7 @@ impl Ports {
             let offset = match suffix {
                 SUFFIX_RW => 0,
                 SUFFIX_RO => 1,
+                _ if fleet.is_sentinel_service(suffix) => ports.first_instance() - 2,
                 group => SERVICES_OF_GROUPS + ports.number(group),
             };
             let name = fleet.name.service(suffix);
@@ -111,6 +118,15 @@ impl Ports {
         loopback(self.base + self.first_instance() + group + ordinal)
     }
 
+    /// Port on which an instance answers Sentinel clients, if it does.
+    pub fn sentinel(&self, name: &InstanceName) -> Option<u16> {
+        let offset = match self.first_instance() {
+            INSTANCES_OF_PAIR => 2 * GROUP_STRIDE,
+            _ => SENTINEL_OFFSET_OF_MORE,
+        };
+        self.has_sentinel.then(|| self.instance(name).port + offset)
+    }
+
     /// Addresses of the services.
     pub fn services(&self) -> BTreeMap<ServiceName, Address> {
         self.services.clone()
@@ -151,16 +167,18 @@ mod tests {
 
     #[test]
     fn all_ports_are_distinct() {
-        for (count, first) in [(2, 7011), (3, 7101), (12, 7101)] {
-            let fleet = fleet(count);
+        for (count, first) in [(1, 7011), (2, 7011), (3, 7101), (12, 7101)] {
+            let mut fleet = fleet(count);
+            fleet.sentinel = Some("mymaster".into());
             let ports = Ports::new(7000, &fleet, &[]).unwrap();
             let services = ports.services();
             let mut seen: Vec<u16> = services.values().map(|address| address.port).collect();
+            seen.push(ports.page());
             for group in &fleet.groups {
                 for ordinal in 0..=5 {
                     let name = fleet.name.instance(&group.name, ordinal);
                     let port = ports.instance(&name).port;
-                    seen.extend([port, port + LINK_OFFSET]);
+                    seen.extend([port, port + LINK_OFFSET, ports.sentinel(&name).unwrap()]);
                 }
             }
             let all = seen.len();

@@ -1,20 +1,21 @@
 //! The command line of an instance, and the configuration file for its password.
 
-use tandem_plan::Address;
 use tandem_plan::fleet::{Fleet, GroupKind, HUB_KEY, RW_PORT_KEY};
 use tandem_plan::outcome::DesiredInstance;
 
 use crate::error::Error;
 use crate::files::layout::Layout;
 use crate::files::secret::write_private;
+use crate::net::ports::Ports;
 
 /// Returns the arguments of an instance. It starts without a role, and the controller assigns one.
 pub(crate) fn arguments(
     valid: &Fleet,
     layout: &Layout,
     instance: &DesiredInstance,
-    address: &Address,
+    ports: &Ports,
 ) -> Vec<String> {
+    let address = ports.instance(&instance.name);
     let mut arguments = vec!["server".to_string()];
     if valid.secret_name.is_some() {
         let path = layout.instance_config(&instance.name);
@@ -22,14 +23,16 @@ pub(crate) fn arguments(
     }
     let fixed = [
         ("port", address.port.to_string()),
-        ("bind", address.host.clone()),
+        ("bind", address.host),
         ("dir", layout.data(&instance.name).display().to_string()),
         ("server-id", instance.server_id.to_string()),
         ("boot-role", "waiting".to_string()),
     ];
     // A fixed offset would collide with the ports of another resource on this machine.
     let rw = (!valid.config.contains_key(RW_PORT_KEY)).then(|| (RW_PORT_KEY, "auto".to_string()));
-    for (key, value) in fixed.into_iter().chain(rw) {
+    let sentinel = ports.sentinel(&instance.name).into_iter();
+    let sentinel = sentinel.flat_map(|port| valid.sentinel_config(port));
+    for (key, value) in fixed.into_iter().chain(rw).chain(sentinel) {
         arguments.extend([format!("--{key}"), value]);
     }
     if let Some(name) = &valid.users_secret {

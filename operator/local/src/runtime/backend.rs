@@ -39,12 +39,14 @@ use crate::process::table::ProcessId;
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Fields of a specification that apply without a restart. They are stored for `tandem status`.
-const LIVE_FIELDS: [&str; 5] = [
+const LIVE_FIELDS: [&str; 7] = [
     "maintenance",
     "pause",
     "members",
     "hub",
+    "replicas",
     "replicasPerMaster",
+    "sync",
 ];
 
 /// Options for opening a runtime.
@@ -165,7 +167,7 @@ impl ProcessRuntime {
             .flat_map(|group| valid.instances(group, None));
         let new: Vec<InstanceName> = desired.filter(|name| self.child(name).is_err()).collect();
         for name in &new {
-            check_ports(name, &ports.instance(name)).await?;
+            check_ports(name, &ports).await?;
         }
         let (services, mut added) = (ports.services(), ports.services());
         added.retain(|name, _| !before.services().contains_key(name));
@@ -252,8 +254,7 @@ impl ProcessRuntime {
         let data = self.layout.data(&instance.name);
         std::fs::create_dir_all(&data).map_err(Error::write(&data))?;
         write_config(&self.layout, instance, self.password.as_deref())?;
-        let address = inventory.ports.instance(&instance.name);
-        let arguments = arguments(&inventory.valid, &self.layout, instance, &address);
+        let arguments = arguments(&inventory.valid, &self.layout, instance, &inventory.ports);
         let log = self.layout.instance_log(&instance.name);
         child.start(&arguments, self.layout.root(), &log)?;
         drop(inventory);
@@ -330,7 +331,9 @@ impl Runtime for ProcessRuntime {
         for (name, proxy) in &inventory.proxies {
             let instances = services.get(name).into_iter().flatten();
             if name.suffix() != SUFFIX_RW {
-                proxy.switch(instances.map(|name| target(name, None)).collect());
+                let is_sentinel = inventory.valid.is_sentinel_service(name.suffix());
+                let port = |name| inventory.ports.sentinel(name).filter(|_| is_sentinel);
+                proxy.switch(instances.map(|name| target(name, port(name))).collect());
                 continue;
             }
             let targets = instances.filter_map(|name| match rw_ports.get(name) {

@@ -52,7 +52,7 @@ impl Inventory {
         let mut opened = Opened::default();
         for instance in self.possible_instances(layout) {
             let address = self.ports.instance(&instance.name);
-            let arguments = arguments(&self.valid, layout, &instance, &address);
+            let arguments = arguments(&self.valid, layout, &instance, &self.ports);
             let expected = Expected {
                 name: &instance.name,
                 arguments: &arguments,
@@ -67,7 +67,7 @@ impl Inventory {
                 child.adopt(id)?;
                 opened.adopted.push(instance.name.clone());
             } else if self.is_desired(&instance.name) {
-                check_ports(&instance.name, &address).await?;
+                check_ports(&instance.name, &self.ports).await?;
             }
             self.children.insert(instance.name, child);
         }

@@ -4,52 +4,30 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tandem_api::instances::SyncMode;
-use tandem_api::{DoubleMaster, DoubleMasterSpec, GroupName};
+use tandem_api::{DoubleMaster, GroupName, Object as _};
 use tandem_proto::status::SERVER_ID_MAX;
 
 use super::links::edges;
-use crate::fleet::{
-    Fleet, GroupKind, GroupSpec, InvalidSpec, Settings, Template, assign, check_size,
-};
+use crate::fleet::{Fleet, GroupKind, GroupSpec, InvalidSpec, Template, Topology, assign};
 
 /// Returns the fleet of a resource, or its first invalid field.
 pub(super) fn validate(object: &DoubleMaster) -> Result<Fleet, InvalidSpec> {
-    let spec = &object.spec;
-    check_size("spec.storage.size", &spec.storage.size)?;
-    let groups = groups(spec, object.metadata.uid.as_deref().unwrap_or_default())?;
-    let edges = edges(&groups);
-    let settings = Settings {
-        config: &spec.config,
-        derived_config: BTreeMap::new(),
-        auth: spec.auth.as_ref(),
-        tls: spec.tls.as_ref(),
-        backup: spec.backup.as_ref(),
-        sync: spec.sync,
-        failover: &spec.failover,
-        services: spec.services.by_suffix(),
-        pdb: spec.pdb,
-        network_policy: &spec.network_policy,
-        common_metadata: &spec.common_metadata,
-        security_context: spec.security_context.as_ref(),
-        reclaim_policy: spec.reclaim_policy,
-        extras: &spec.extras,
-        maintenance: &spec.maintenance,
-        pause: spec.pause,
+    let groups = groups(object)?;
+    let topology = Topology {
+        edges: edges(&groups),
+        groups,
+        services: object.spec.services.by_suffix(),
+        ..Topology::default()
     };
-    settings.fleet(object, groups, edges, |_| "spec.replicasPerMaster".into())
+    topology.fleet(object, |_| "spec.replicasPerMaster".into())
 }
 
 /// Returns the two groups with their configured or generated server ids.
-fn groups(spec: &DoubleMasterSpec, uid: &str) -> Result<Vec<GroupSpec>, InvalidSpec> {
+fn groups(object: &DoubleMaster) -> Result<Vec<GroupSpec>, InvalidSpec> {
+    let spec = &object.spec;
+    let uid = object.metadata.uid.as_deref().unwrap_or_default();
     let configured = spec.server_ids;
-    let template = Arc::new(Template {
-        image: spec.image.clone(),
-        image_pull_policy: spec.image_pull_policy,
-        resources: spec.resources.clone(),
-        storage: spec.storage.clone(),
-        scheduling: spec.scheduling.clone(),
-        termination_grace_seconds: spec.termination_grace_period_seconds,
-    });
+    let template = Arc::new(Template::from(object.common()));
     let group = |name, server_id: Option<u32>| GroupSpec {
         name,
         server_id: server_id.unwrap_or_default(),
@@ -86,7 +64,7 @@ fn groups(spec: &DoubleMasterSpec, uid: &str) -> Result<Vec<GroupSpec>, InvalidS
 
 #[cfg(test)]
 mod tests {
-    use tandem_api::InstanceName;
+    use tandem_api::{DoubleMasterSpec, InstanceName};
 
     use super::*;
     use crate::claim::Claim;

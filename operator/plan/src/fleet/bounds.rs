@@ -106,6 +106,15 @@ pub(super) fn check_secret(
     }
 }
 
+/// Checks the name under which Sentinel clients ask for the master.
+pub(super) fn check_master_name(name: &str) -> Result<(), InvalidSpec> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    if (1..=128).contains(&name.len()) && name.bytes().all(is_allowed) {
+        return Ok(());
+    }
+    Err(InvalidSpec::MasterName(name.into()))
+}
+
 /// Checks the server configuration, as far as that is possible without a server.
 ///
 /// # Errors

@@ -19,7 +19,7 @@ use crate::suffix::SUFFIX_RW;
 
 pub(super) fn conditions(input: &StatusInput<'_>, previous: &[Condition]) -> Vec<Condition> {
     let writable = writable(input);
-    let paired = paired(input);
+    let paired = (!input.fleet.is_single()).then(|| paired(input));
     let redundant = redundant(input);
     let foreign = foreign_volumes(input);
     let full = full_volumes(input);
@@ -28,12 +28,18 @@ pub(super) fn conditions(input: &StatusInput<'_>, previous: &[Condition]) -> Vec
         .iter()
         .chain(&full)
         .chain(&joining)
-        .chain([&writable, &paired, &redundant])
+        .chain([&writable])
+        .chain(&paired)
+        .chain([&redundant])
         .find(|part| part.status != ConditionStatus::True);
     let ready = match missing {
         None => {
-            let masters = pair_or_more(input.fleet, "Both", "All");
-            let message = format!("{masters} masters accept writes, and all replicas are in sync.");
+            let masters = if input.fleet.is_single() {
+                "The master accepts"
+            } else {
+                pair_or_more(input.fleet, "Both masters accept", "All masters accept")
+            };
+            let message = format!("{masters} writes, and all replicas are in sync.");
             condition(input, "Ready", ConditionStatus::True, "AllServing", message)
         }
         Some(part) => {
@@ -56,8 +62,10 @@ pub(super) fn conditions(input: &StatusInput<'_>, previous: &[Condition]) -> Vec
     };
     let progressing = progressing(input);
     let blocked = failover_blocked(input);
-    [ready, writable, paired, redundant, progressing, blocked]
+    [ready, writable]
         .into_iter()
+        .chain(paired)
+        .chain([redundant, progressing, blocked])
         .map(|condition| condition.keep_transition(previous))
         .collect()
 }
@@ -120,6 +128,7 @@ fn writable(input: &StatusInput<'_>) -> Condition {
         .collect();
     let yes = ConditionStatus::True;
     match without.as_slice() {
+        [] if input.fleet.is_single() => condition(input, "Writable", yes, "MasterWrites", ""),
         [] => {
             let reason = pair_or_more(input.fleet, "BothMastersWrite", "AllMastersWrite");
             condition(input, "Writable", yes, reason, "")
@@ -278,7 +287,11 @@ fn redundant(input: &StatusInput<'_>) -> Condition {
             let (slot, count) = (&state.spec.name, state.decision.followers.len());
             let why = not_following(input, state);
             let wanted = wanted(state);
-            format!("Slot {slot} has {count} of {wanted} replicas. {why}")
+            if input.fleet.is_single() {
+                format!("{count} of {wanted} replicas are in sync. {why}")
+            } else {
+                format!("Slot {slot} has {count} of {wanted} replicas. {why}")
+            }
         })
         .collect();
     let status = ConditionStatus::of(missing.is_empty());

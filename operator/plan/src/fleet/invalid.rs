@@ -123,6 +123,9 @@ pub enum InvalidSpec {
         /// The invalid name.
         found: String,
     },
+    /// The name for Sentinel clients is invalid.
+    #[error("spec.sentinel.masterName is `{0}`; use 1 to 128 letters, digits, `.`, `_` and `-`")]
+    MasterName(String),
     /// The hang timeout is shorter than two probe intervals.
     #[error(
         "spec.failover.hangTimeoutMs is {hang_ms}; it must be at least twice spec.failover.probeIntervalMs \

@@ -89,7 +89,7 @@ fn plan_fleet(
                 .filter_map(|state| claim_event(fleet, state, observed, now_ms)),
         );
         events.extend(answers.events);
-        events.extend(service_events(&services, observed));
+        events.extend(service_events(fleet, &services, observed));
         events.extend(steps.iter().flat_map(|group| group.events.iter().cloned()));
         waits_for.extend(unknown_fences(fleet, &groups));
         waits_for.extend(rollout.waits_for.iter().cloned());

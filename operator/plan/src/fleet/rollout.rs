@@ -6,7 +6,7 @@
 //! only resources differ      ─▶ health check ─▶ resized in place, in any role
 //! outdated replica           ─▶ health check ─▶ replaced
 //! outdated primary           ─▶ health check ─▶ switchover, then replaced as a replica
-//! the same, without replicas ─▶ health check ─▶ -rw moves to another group ─▶ replaced
+//! the same, without replicas ─▶ health check ─▶ -rw moves to another group, if there is one ─▶ replaced
 //! its volume was deleted     ─▶ as above, but only a replica whose writes the primary has is replaced
 //! ```
 
@@ -116,6 +116,8 @@ pub(super) fn plan_rollout(
         }
     } else if has_replicas {
         rollout.switch_over = Some((index, Cause::Outdated { what: what.into() }));
+    } else if fleet.is_single() {
+        rollout.replace = Some(replace(name, what));
     } else {
         rollout.vacate = Some(index);
         let rw = observed.services.get(&fleet.name.service(SUFFIX_RW));

@@ -1,5 +1,5 @@
-//! Chooses the targets of the Services: one master for `-rw`, the replicas for `-ro`, and its primary for the Service
-//! of each group.
+//! Chooses the targets of the Services: one master for `-rw`, the replicas for `-ro`, its primary for the Service of
+//! each group, and all instances that answer for `-sentinel`.
 //!
 //! A new target has just reported that it can serve, or guards its port until it can, so switching needs no claim.
 //! `-rw` moves only when it must, and does not fail back.
@@ -18,7 +18,7 @@ use crate::group::Decision;
 use crate::observed::{Observed, accepts_writes};
 use crate::state::State;
 use crate::step::Step;
-use crate::suffix::{SUFFIX_RO, SUFFIX_RW};
+use crate::suffix::{SUFFIX_RO, SUFFIX_RW, SUFFIX_SENTINEL};
 
 /// Returns the targets of all services, and the steps that move the clients of `-rw`.
 pub(super) fn plan_services(
@@ -46,8 +46,16 @@ pub(super) fn plan_services(
         fleet.name.service(SUFFIX_RO),
         choose_ro_targets(fleet, groups, observed),
     );
+    if fleet.sentinel.is_some() {
+        let all = groups.iter().flat_map(|state| &state.participants);
+        let answering = all.filter(|name| observed.fresh_status(name, &fleet.timing).is_some());
+        services.insert(
+            fleet.name.service(SUFFIX_SENTINEL),
+            answering.cloned().collect(),
+        );
+    }
     for (index, state) in groups.iter().enumerate() {
-        if !state.spec.takes_clients() {
+        if !fleet.has_service(state.spec) {
             continue;
         }
         let name = fleet.name.service(state.spec.name.as_str());
@@ -400,6 +408,7 @@ fn choose_ro_targets(
 
 /// Returns events for the services whose targets change.
 pub(super) fn service_events(
+    fleet: &Fleet,
     planned: &BTreeMap<ServiceName, Vec<InstanceName>>,
     observed: &Observed,
 ) -> Vec<Event> {
@@ -410,7 +419,7 @@ pub(super) fn service_events(
             .get(service)
             .and_then(|targets| targets.first());
         let after = targets.first();
-        if before == after || service.suffix() == SUFFIX_RO {
+        if before == after || fleet.is_balanced(service.suffix()) {
             continue;
         }
         let is_rw = service.suffix() == SUFFIX_RW;

@@ -2,67 +2,64 @@
 
 use std::collections::BTreeMap;
 
-use tandem_api::instances::{
-    Auth, Backup, Budgets, Extras, Failover, Maintenance, Metadata, NetworkPolicy, ReclaimPolicy,
-    SecurityContext, Service, Sync, Tls, link_secret_name, secret_name,
-};
+use tandem_api::instances::{Common, Service, link_secret_name, secret_name};
 use tandem_api::{Object, ResourceName};
 
-use super::bounds::{check_config, check_intervals, check_secret};
+use super::bounds::{check_config, check_intervals, check_master_name, check_secret, check_size};
 use super::invalid::{InvalidSpec, REPLICAS_MAX};
-use super::specification::{ACKS_KEY, Edge, Fleet, GroupSpec};
+use super::specification::{ACKS_KEY, Edge, Fleet, GroupSpec, Template};
 use crate::timing::Timing;
 
-/// Fields that all kinds have, under the same names.
-#[derive(Debug)]
-pub(crate) struct Settings<'a> {
-    pub(crate) config: &'a BTreeMap<String, String>,
-    /// Server configuration from fields that only this kind has.
-    pub(crate) derived_config: BTreeMap<&'static str, String>,
-    pub(crate) auth: Option<&'a Auth>,
-    pub(crate) tls: Option<&'a Tls>,
-    pub(crate) backup: Option<&'a Backup>,
-    pub(crate) sync: Sync,
-    pub(crate) failover: &'a Failover,
-    pub(crate) services: BTreeMap<String, Service>,
-    pub(crate) pdb: Budgets,
-    pub(crate) network_policy: &'a NetworkPolicy,
-    pub(crate) common_metadata: &'a Metadata,
-    pub(crate) security_context: Option<&'a SecurityContext>,
-    pub(crate) reclaim_policy: ReclaimPolicy,
-    pub(crate) extras: &'a Extras,
-    pub(crate) maintenance: &'a Maintenance,
-    pub(crate) pause: bool,
+impl From<Common<'_>> for Template {
+    fn from(spec: Common<'_>) -> Self {
+        Self {
+            image: spec.image.cloned(),
+            image_pull_policy: spec.image_pull_policy,
+            resources: spec.resources.cloned(),
+            storage: spec.storage.clone(),
+            scheduling: spec.scheduling.clone(),
+            termination_grace_seconds: spec.termination_grace_period_seconds,
+        }
+    }
 }
 
-impl Settings<'_> {
-    /// Checks the settings and adds the groups and their links. `replicas_field` names the field with the
-    /// number of replicas of a group.
+/// What a kind derives from its own fields.
+#[derive(Debug, Default)]
+pub(crate) struct Topology {
+    pub(crate) groups: Vec<GroupSpec>,
+    pub(crate) edges: Vec<Edge>,
+    pub(crate) services: BTreeMap<String, Service>,
+    /// Server configuration from fields that only this kind has.
+    pub(crate) derived_config: BTreeMap<&'static str, String>,
+    /// Default of `spec.sentinel.enabled`.
+    pub(crate) has_sentinel: bool,
+}
+
+impl Topology {
+    /// Checks and adds the fields that all kinds have. `replicas_field` names the field with the number of replicas
+    /// of a group.
     pub(crate) fn fleet<K: Object>(
         self,
         object: &K,
-        groups: Vec<GroupSpec>,
-        edges: Vec<Edge>,
         replicas_field: impl Fn(&GroupSpec) -> String,
     ) -> Result<Fleet, InvalidSpec> {
         let Self {
-            config,
+            groups,
+            edges,
+            services,
             mut derived_config,
+            has_sentinel,
+        } = self;
+        let spec = object.common();
+        let Common {
+            config,
             auth,
             tls,
-            backup,
             sync,
-            failover,
-            services,
-            pdb,
-            network_policy,
-            common_metadata,
-            security_context,
-            reclaim_policy,
-            extras,
-            maintenance,
-            pause,
-        } = self;
+            sentinel,
+            ..
+        } = spec;
+        check_size("spec.storage.size", &spec.storage.size)?;
         let meta = object.meta();
         let name = meta.name.as_deref().unwrap_or_default();
         let name = ResourceName::parse(name).map_err(InvalidSpec::Name)?;
@@ -85,13 +82,15 @@ impl Settings<'_> {
         if acks > 0 {
             derived_config.insert(ACKS_KEY, acks.to_string());
         }
-        let timing = Timing::from(failover);
+        let timing = Timing::from(spec.failover);
         check_intervals(&timing)?;
         let password = auth.and_then(|auth| auth.secret_name.as_ref());
         check_secret("spec.auth.secretName", password)?;
         let users = auth.and_then(|auth| auth.users_secret_name.as_ref());
         check_secret("spec.auth.usersSecretName", users)?;
         check_secret("spec.tls.secretName", tls.map(|tls| &tls.secret_name))?;
+        check_master_name(&sentinel.master_name)?;
+        let has_sentinel = sentinel.enabled.unwrap_or(has_sentinel);
         Ok(Fleet {
             name,
             generation: meta.generation.unwrap_or(1),
@@ -106,17 +105,18 @@ impl Settings<'_> {
             link_secret: link_secret_name(meta),
             users_secret: users.cloned(),
             tls: tls.cloned(),
-            backup: backup.cloned(),
+            backup: spec.backup.cloned(),
+            sentinel: has_sentinel.then(|| sentinel.master_name.clone()),
             timing,
             services,
-            budgets: pdb,
-            network_policy: network_policy.clone(),
-            common_metadata: common_metadata.clone(),
-            security_context: security_context.cloned(),
-            reclaim_policy,
-            extras: extras.parse().map_err(InvalidSpec::Extras)?,
-            maintenance: maintenance.clone(),
-            pause,
+            budgets: spec.pdb,
+            network_policy: spec.network_policy.clone(),
+            common_metadata: spec.common_metadata.clone(),
+            security_context: spec.security_context.cloned(),
+            reclaim_policy: spec.reclaim_policy,
+            extras: spec.extras.parse().map_err(InvalidSpec::Extras)?,
+            maintenance: spec.maintenance.clone(),
+            pause: spec.pause,
         })
     }
 }

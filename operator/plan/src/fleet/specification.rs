@@ -13,7 +13,7 @@ use tandem_api::instances::{
 use tandem_api::{GroupName, InstanceName, ResourceName};
 
 use crate::claim::Claim;
-use crate::suffix::{SUFFIX_RO, SUFFIX_RW};
+use crate::suffix::{SUFFIX_RO, SUFFIX_RW, SUFFIX_SENTINEL};
 use crate::timing::Timing;
 
 /// Server configuration key for durable acknowledgements.
@@ -139,6 +139,8 @@ pub struct Fleet {
     pub tls: Option<Tls>,
     /// Store and schedule of backups.
     pub backup: Option<Backup>,
+    /// Name under which Sentinel clients ask for the master, or `None` if the instances do not answer them.
+    pub sentinel: Option<String>,
     /// Server configuration from other fields of the specification. It applies live.
     pub derived_config: BTreeMap<&'static str, String>,
     /// Intervals and timeouts.
@@ -226,12 +228,44 @@ impl Fleet {
         })
     }
 
-    /// Returns the suffixes of the Services: `-rw`, `-ro`, and one per group that clients connect to.
+    /// Whether there is only one group, as in a `SingleMaster`.
+    pub fn is_single(&self) -> bool {
+        self.groups.len() == 1
+    }
+
+    /// Whether a group has its own Service. The only group needs none, because `-rw` routes to it.
+    pub fn has_service(&self, group: &GroupSpec) -> bool {
+        group.takes_clients() && !self.is_single()
+    }
+
+    /// Returns the suffixes of the Services: `-rw`, `-ro`, those of the groups, and `-sentinel`.
     pub fn service_suffixes(&self) -> impl Iterator<Item = &str> {
-        let groups = self.groups.iter().filter(|group| group.takes_clients());
+        let groups = self.groups.iter().filter(|group| self.has_service(group));
         [SUFFIX_RW, SUFFIX_RO]
             .into_iter()
             .chain(groups.map(|group| group.name.as_str()))
+            .chain(self.sentinel.as_ref().map(|_| SUFFIX_SENTINEL))
+    }
+
+    /// Whether a suffix is that of the Service for Sentinel clients. Without it, a member can have that name.
+    pub fn is_sentinel_service(&self, suffix: &str) -> bool {
+        self.sentinel.is_some() && suffix == SUFFIX_SENTINEL
+    }
+
+    /// Whether the Service with this suffix routes to several instances at once.
+    pub fn is_balanced(&self, suffix: &str) -> bool {
+        suffix == SUFFIX_RO || self.is_sentinel_service(suffix)
+    }
+
+    /// Returns the server configuration with which an instance answers Sentinel clients on `port`, if it does.
+    pub fn sentinel_config(&self, port: u16) -> Vec<(&'static str, String)> {
+        let Some(name) = self.sentinel.clone() else {
+            return Vec::new();
+        };
+        vec![
+            ("sentinel-port", port.to_string()),
+            ("sentinel-master-name", name),
+        ]
     }
 
     /// Returns the distinct volume settings of the groups.

@@ -3,7 +3,7 @@
 use tandem_api::FleetStatus;
 use tandem_api::InstanceName;
 use tandem_api::condition::{Condition, rfc3339};
-use tandem_api::instances::{LinkSummary, MemberStatus, ServiceStatus};
+use tandem_api::instances::{LinkSummary, MemberStatus, ServiceStatus, SyncMode};
 use tandem_proto::status::{InstanceStatus, LinkStatus};
 
 use super::conditions::conditions;
@@ -64,6 +64,11 @@ pub(super) fn build(
         .iter()
         .map(|state| state.spec.server_id.to_string())
         .collect();
+    let followers = input
+        .groups
+        .iter()
+        .flat_map(|state| &state.decision.followers);
+    let is_quorum = input.groups.iter().any(|state| state.spec.is_quorum);
     let groups = groups(input);
     FleetStatus {
         observed_generation: input.fleet.generation,
@@ -80,6 +85,12 @@ pub(super) fn build(
             .map(|member| member.lag_records)
             .max()
             .unwrap_or(0),
+        replicas: followers.count() as u32,
+        sync_mode: Some(if is_quorum {
+            SyncMode::Quorum
+        } else {
+            SyncMode::Async
+        }),
         active_members: active_members(input, &groups),
         groups,
         members,

@@ -12,9 +12,9 @@ use tandem_proto::status::SERVER_ID_MAX;
 use super::links::edges;
 use crate::fleet::{
     Fleet, GroupKind, GroupSpec, InvalidSpec, LOG_AGE_KEY, LOG_LIMIT_KEY, ON_LOST_PLACE_KEY,
-    Settings, Template, assign, check_count, check_size,
+    Template, Topology, assign, check_count, check_size,
 };
-use crate::suffix::{SUFFIX_DUPLICATION, SUFFIX_RO, SUFFIX_RW};
+use crate::suffix::{SUFFIX_DUPLICATION, SUFFIX_RO, SUFFIX_RW, SUFFIX_SENTINEL};
 
 const MEMBERS_MIN: usize = 2;
 const MEMBERS_MAX: usize = 20;
@@ -24,7 +24,7 @@ const ABSENCE_SECONDS_DEFAULT: u32 = 86_400;
 /// Returns the fleet of a resource, or its first invalid field.
 pub(super) fn validate(object: &HubCluster) -> Result<Fleet, InvalidSpec> {
     let spec = &object.spec;
-    check_size("spec.storage.size", &spec.storage.size)?;
+    let shared = Template::from(object.common());
     check_count(
         "the number of spec.members",
         spec.members.len(),
@@ -33,9 +33,9 @@ pub(super) fn validate(object: &HubCluster) -> Result<Fleet, InvalidSpec> {
     )?;
     let mut groups = Vec::new();
     for member in &spec.members {
-        groups.push(group_of_member(spec, member)?);
+        groups.push(group_of_member(spec, member, &shared)?);
     }
-    check_different(&groups)?;
+    check_different(spec, &groups)?;
     let mut members = spec.members.iter();
     groups.retain(|_| {
         members
@@ -48,32 +48,20 @@ pub(super) fn validate(object: &HubCluster) -> Result<Fleet, InvalidSpec> {
         1,
         MEMBERS_MAX,
     )?;
-    groups.push(group_of_hub(spec)?);
+    groups.push(group_of_hub(&spec.hub, &shared)?);
     assign(
         object.metadata.uid.as_deref().unwrap_or_default(),
         &mut groups,
         &BTreeMap::new(),
     );
-    let edges = edges(&groups);
-    let settings = Settings {
-        config: &spec.config,
-        derived_config: config(&spec.hub)?,
-        auth: spec.auth.as_ref(),
-        tls: spec.tls.as_ref(),
-        backup: spec.backup.as_ref(),
-        sync: spec.sync,
-        failover: &spec.failover,
+    let topology = Topology {
+        edges: edges(&groups),
+        groups,
         services: services(spec),
-        pdb: spec.pdb,
-        network_policy: &spec.network_policy,
-        common_metadata: &spec.common_metadata,
-        security_context: spec.security_context.as_ref(),
-        reclaim_policy: spec.reclaim_policy,
-        extras: &spec.extras,
-        maintenance: &spec.maintenance,
-        pause: spec.pause,
+        derived_config: config(&spec.hub)?,
+        has_sentinel: false,
     };
-    let mut fleet = settings.fleet(object, groups, edges, |group| {
+    let mut fleet = topology.fleet(object, |group| {
         format!("the number of replicas of member {}", group.name)
     })?;
     let members = spec.members.iter();
@@ -107,7 +95,11 @@ fn duplication(fleet: &Fleet, hub: &Hub, member: &Member) -> Option<DuplicationS
     })
 }
 
-fn group_of_member(spec: &HubClusterSpec, member: &Member) -> Result<GroupSpec, InvalidSpec> {
+fn group_of_member(
+    spec: &HubClusterSpec,
+    member: &Member,
+    shared: &Template,
+) -> Result<GroupSpec, InvalidSpec> {
     let name = GroupName::parse(&member.name).map_err(InvalidSpec::MemberName)?;
     let has_settings = member.replicas != 1
         || member.server_id.is_some()
@@ -130,12 +122,11 @@ fn group_of_member(spec: &HubClusterSpec, member: &Member) -> Result<GroupSpec, 
         replicas: member.replicas,
         is_quorum: spec.sync.mode == Some(SyncMode::Quorum),
         kind: GroupKind::Member,
-        template: template(spec, member.scheduling.as_ref(), None),
+        template: template(shared, member.scheduling.as_ref(), None),
     })
 }
 
-fn group_of_hub(spec: &HubClusterSpec) -> Result<GroupSpec, InvalidSpec> {
-    let hub = &spec.hub;
+fn group_of_hub(hub: &Hub, shared: &Template) -> Result<GroupSpec, InvalidSpec> {
     check_count("spec.hub.instances", hub.instances.into(), 1, INSTANCES_MAX)?;
     if let Some(storage) = &hub.storage {
         check_size("spec.hub.storage.size", &storage.size)?;
@@ -147,30 +138,29 @@ fn group_of_hub(spec: &HubClusterSpec) -> Result<GroupSpec, InvalidSpec> {
         replicas: hub.instances.saturating_sub(1),
         is_quorum: false,
         kind: GroupKind::Hub,
-        template: template(spec, hub.scheduling.as_ref(), Some(hub)),
+        template: template(shared, hub.scheduling.as_ref(), Some(hub)),
     })
 }
 
 fn template(
-    spec: &HubClusterSpec,
+    shared: &Template,
     scheduling: Option<&Scheduling>,
     hub: Option<&Hub>,
 ) -> Arc<Template> {
     let storage = hub.and_then(|hub| hub.storage.as_ref());
     let resources = hub.and_then(|hub| hub.resources.as_ref());
     Arc::new(Template {
-        image: spec.image.clone(),
-        image_pull_policy: spec.image_pull_policy,
-        resources: resources.or(spec.resources.as_ref()).cloned(),
-        storage: storage.unwrap_or(&spec.storage).clone(),
-        scheduling: scheduling.unwrap_or(&spec.scheduling).clone(),
-        termination_grace_seconds: spec.termination_grace_period_seconds,
+        resources: resources.or(shared.resources.as_ref()).cloned(),
+        storage: storage.unwrap_or(&shared.storage).clone(),
+        scheduling: scheduling.unwrap_or(&shared.scheduling).clone(),
+        ..shared.clone()
     })
 }
 
 /// Checks that names and configured server ids are unique, and that no name is reserved for the hub or a Service.
-fn check_different(groups: &[GroupSpec]) -> Result<(), InvalidSpec> {
+fn check_different(spec: &HubClusterSpec, groups: &[GroupSpec]) -> Result<(), InvalidSpec> {
     let mut names = BTreeSet::from([HUB, SUFFIX_DUPLICATION, SUFFIX_RO, SUFFIX_RW]);
+    names.extend((spec.sentinel.enabled == Some(true)).then_some(SUFFIX_SENTINEL));
     let mut ids = BTreeMap::new();
     for group in groups {
         if !names.insert(group.name.as_str()) {
@@ -212,13 +202,7 @@ fn config(hub: &Hub) -> Result<BTreeMap<&'static str, String>, InvalidSpec> {
 fn services(spec: &HubClusterSpec) -> BTreeMap<String, Service> {
     let members = spec.members.iter();
     let members = members.map(|member| (member.name.clone(), member.service.clone()));
-    let shared = [
-        (SUFFIX_RW, &spec.services.rw),
-        (SUFFIX_RO, &spec.services.ro),
-        (SUFFIX_DUPLICATION, &spec.services.duplication),
-    ];
-    let shared = shared.map(|(suffix, service)| (suffix.to_string(), service.clone()));
-    members.chain(shared).collect()
+    members.chain(spec.services.by_suffix()).collect()
 }
 
 #[cfg(test)]
@@ -245,6 +229,10 @@ mod tests {
             (
                 r#""members": [{"name": "a"}, {"name": "hub"}]"#,
                 "`hub`, which is already in use",
+            ),
+            (
+                r#""members": [{"name": "a"}, {"name": "sentinel"}], "sentinel": {"enabled": true}"#,
+                "`sentinel`, which is already in use",
             ),
             (
                 r#""members": [{"name": "a"}, {"name": "a-b"}]"#,

@@ -19,3 +19,4 @@ mod promotion_timeout;
 mod repair;
 mod resync;
 mod rw;
+mod single;

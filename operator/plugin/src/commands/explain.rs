@@ -151,6 +151,10 @@ fn outlook(text: &mut String, snapshot: &Snapshot, slot: &str) {
                 member.name, member.lag_records
             );
         }
+        None if snapshot.status.groups.len() == 1 => text.push_str(
+            "  if the master failed now: no replica could be promoted; clients would wait for its \
+             instance or volume\n",
+        ),
         None => text.push_str(
             "  if the master failed now: no replica could be promoted; -rw would route to another slot, \
              and this one would wait for its instance or volume\n",

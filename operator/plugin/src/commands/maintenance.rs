@@ -4,7 +4,8 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::{Value, json};
 use tandem_api::FleetStatus;
 use tandem_api::condition::rfc3339;
-use tandem_api::instances::{Resources, bytes};
+use tandem_api::hub_cluster::HUB;
+use tandem_api::instances::{Resources, SyncMode, bytes};
 use tandem_operator_core::system::clock::unix_ms;
 use tandem_operator_core::view;
 use tokio::time::{Instant, sleep};
@@ -136,9 +137,16 @@ fn others_fenced<'o>(object: &'o Resource, name: &str) -> Vec<&'o str> {
 }
 
 fn warn_of_missing_acks(object: &Resource, slot: &str, fenced: &[&str]) {
-    let members = object.status.iter().flat_map(|status| &status.members);
-    let left = members.filter(|one| one.slot == slot && !fenced.contains(&one.name.as_str()));
-    if left.count() <= object.spec.sync.durable_acks.into() {
+    let Some(status) = &object.status else {
+        return;
+    };
+    let members = || status.members.iter().filter(|one| one.slot == slot);
+    let left = members()
+        .filter(|one| !fenced.contains(&one.name.as_str()))
+        .count();
+    let is_quorum = status.sync_mode == Some(SyncMode::Quorum) && slot != HUB;
+    if left <= object.spec.sync.durable_acks.into() || (is_quorum && 2 * left <= members().count())
+    {
         view::complain(&format!(
             "warning: slot {slot} has too few instances left to accept writes\n"
         ));

@@ -15,8 +15,10 @@ use tandem_operator_core::error::chain;
 use tandem_operator_core::view;
 use tandem_plan::events::Reason;
 use tandem_plan::request::{Request, RequestKind};
+use tandem_plan::suffix::SUFFIX_RW;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
+use crate::args::RoleChange;
 use crate::cluster::api::{Cluster, Resource, Specification, status_of};
 use crate::cluster::snapshot::Snapshot;
 use crate::error::Error;
@@ -89,6 +91,30 @@ impl Stage {
 struct Before {
     epoch: u64,
     full_resyncs: u64,
+}
+
+/// Runs a switchover or a failover.
+pub(crate) async fn change_role(
+    cluster: &Cluster,
+    asked: RoleChange,
+    action: fn(GroupName, Option<String>) -> Action,
+) -> Result<(), Error> {
+    let slot = match asked.slot {
+        Some(slot) => slot,
+        None => only_slot(&cluster.resource(&asked.name).await?)?,
+    };
+    run(cluster, &asked.name, &action(slot, asked.to), asked.timeout).await
+}
+
+/// Returns the slot of a resource that has only one.
+fn only_slot(object: &Resource) -> Result<GroupName, Error> {
+    let slots = status_of(object)?.group_names();
+    let only = slots.first().filter(|_| slots.len() == 1);
+    only.and_then(|slot| GroupName::parse(slot).ok())
+        .ok_or_else(|| {
+            let remedy = format!("name one after the resource: {}", slots.join(", "));
+            Error::invalid("the resource has several slots", remedy)
+        })
 }
 
 /// Submits the request, and follows it until it completes or times out.
@@ -323,17 +349,22 @@ fn judge(action: &Action, before: &Before, pending: bool, snapshot: &Snapshot) -
     };
     let member = status.member(&claim.instance);
     let mut services = status.services.iter();
-    let serves = match services.find(|service| service.name == format!("{}-{slot}", snapshot.name))
-    {
-        Some(service) => {
-            let writes = member.is_some_and(|member| member.writable);
-            writes && service.targets.first() == Some(&claim.instance)
-        }
-        // A hub takes no clients.
-        None => {
-            member.is_some_and(|member| member.epoch == claim.epoch && member.role != "replica")
-        }
+    let suffix = if status.groups.len() == 1 {
+        SUFFIX_RW
+    } else {
+        slot
     };
+    let serves =
+        match services.find(|service| service.name == format!("{}-{suffix}", snapshot.name)) {
+            Some(service) => {
+                let writes = member.is_some_and(|member| member.writable);
+                writes && service.targets.first() == Some(&claim.instance)
+            }
+            // A hub takes no clients.
+            None => {
+                member.is_some_and(|member| member.epoch == claim.epoch && member.role != "replica")
+            }
+        };
     if claim.epoch <= before.epoch || !serves {
         return unserved;
     }

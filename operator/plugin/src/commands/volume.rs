@@ -35,7 +35,7 @@ fn check(object: &Resource, volume: &str) -> Result<(), Error> {
         return Ok(());
     }
     let remedy = if status.unused_volumes.is_empty() {
-        "there is no unused volume; lower spec.replicasPerMaster first".into()
+        "there is no unused volume; lower the number of replicas first".into()
     } else {
         format!("unused volumes: {}", status.unused_volumes.join(", "))
     };

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use tandem_api::double_master::ServerIds;
 use tandem_api::{
     DoubleMaster, DoubleMasterSpec, FleetStatus, GroupName, HubCluster, HubClusterSpec,
-    InstanceName, ServiceName,
+    InstanceName, ServiceName, SingleMaster, SingleMasterSpec,
 };
 use tandem_plan::claim::FailedPromotion;
 use tandem_plan::fleet::{Fleet, FleetPlan};
@@ -195,6 +195,13 @@ pub(crate) fn hub_text_of(yaml: &str) -> String {
     let mut fixture: Fixture<HubClusterSpec> = serde_saphyr::from_str(yaml).expect("a fixture");
     let spec = fixture.spec.take().expect("members");
     plan_for(&HubCluster::new("shop", spec), fixture).to_string()
+}
+
+/// Returns the plan for a fixture of a `SingleMaster`.
+pub(crate) fn single_plan_of(yaml: &str) -> FleetPlan {
+    let mut fixture: Fixture<SingleMasterSpec> = serde_saphyr::from_str(yaml).expect("a fixture");
+    let spec = fixture.spec.take().expect("a specification");
+    plan_for(&SingleMaster::new("sm", spec), fixture)
 }
 
 fn plan_for<K, S>(object: &K, fixture: Fixture<S>) -> FleetPlan

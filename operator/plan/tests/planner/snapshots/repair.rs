@@ -182,7 +182,7 @@ fn a_scale_down_stops_replicas_and_switches_over_from_a_surplus_primary() {
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1
         service dm-rw -> dm-b-0
-        event Normal SwitchoverStarted: Switchover of slot a from dm-a-1 to dm-a-0, epoch 3. Cause: spec.replicasPerMaster was lowered.
+        event Normal SwitchoverStarted: Switchover of slot a from dm-a-1 to dm-a-0, epoch 3. Cause: the number of replicas was lowered.
         event Normal SlotSwitched: dm-a now routes to dm-b-0 instead of dm-a-1
         event Normal InstanceStopped: dm-b-1 is removed; its volume is kept
         requeue after 1000 ms

@@ -69,6 +69,15 @@ fn a_target_in_another_slot_is_rejected_with_the_valid_ones() {
 }
 
 #[test]
+fn the_slot_can_be_omitted_only_if_there_is_one() {
+    let mut object = object();
+    let remedy = only_slot(&object).unwrap_err().remedy().unwrap();
+    assert!(remedy.ends_with("a, b"), "{remedy}");
+    object.status.as_mut().unwrap().members.pop();
+    assert_eq!(only_slot(&object).unwrap(), GroupName::a());
+}
+
+#[test]
 fn a_request_to_a_paused_or_busy_resource_is_rejected() {
     let mut paused = object();
     paused.spec.pause = true;

@@ -1,0 +1,198 @@
+//! The fields, rules and columns that all kinds with instances share.
+//!
+//! They are declared by a macro, because `#[serde(flatten)]` hides the path of an invalid value and the names of
+//! unknown fields, which error messages need.
+
+/// Declares the specification of a kind with its own fields and the shared ones, and implements
+/// [`Object`](crate::Object). The caller imports `instances` and `BTreeMap`.
+macro_rules! resource {
+    ($kind:ident, $(#[$($attribute:tt)*])* pub struct $spec:ident { $($fields:tt)* }) => {
+        #[derive(kube::CustomResource, Debug, Clone, Default, PartialEq)]
+        #[derive(serde::Serialize, serde::Deserialize, kube::KubeSchema)]
+        #[kube(
+            group = "tandem.dev",
+            version = "v1alpha1",
+            category = "tandem",
+            namespaced,
+            status = "instances::FleetStatus",
+            derive = "PartialEq",
+            validation = Rule::new("size(self.metadata.name) <= 40")
+                .message("the name can have at most 40 characters, because suffixes are added to it"),
+            validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
+                .message("the name must consist of lower-case letters, digits and `-`, and start with a letter"),
+            validation = Rule::new("!self.metadata.name.matches('-(a|b|ro|rw)$') || oldSelf.hasValue()")
+                .message("the name must not end in -a, -b, -ro or -rw: Services of another resource have such names")
+                .optional_old_self(true),
+            printcolumn(name = "Ready", type_ = "string",
+                json_path = r#".status.conditions[?(@.type=="Ready")].status"#)
+        )]
+        $(#[$($attribute)*])*
+        #[kube(
+            printcolumn(name = "Observed", type_ = "date", json_path = ".status.observedAt"),
+            printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+            printcolumn(name = "Reason", type_ = "string", priority = 1,
+                json_path = r#".status.conditions[?(@.type=="Ready")].reason"#),
+            printcolumn(name = "Status", type_ = "string",
+                json_path = r#".status.conditions[?(@.type=="Ready")].message"#)
+        )]
+        #[serde(rename_all = "camelCase")]
+        #[x_kube(
+            validation = Rule::new("!has(oldSelf.auth) || has(self.auth)")
+                .message("auth cannot be removed; change auth.secretName, or create a new resource"),
+            validation = Rule::new("has(self.tls) == has(oldSelf.tls)")
+                .message("tls can only be set when the resource is created: encrypted and unencrypted instances \
+                          cannot replicate to each other; restore the previous value"),
+        )]
+        pub struct $spec {
+            $($fields)*
+
+            /// Server image. Defaults to the operator's image, for new pods only. Ignored by `tandem local`.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            #[schemars(length(min = 1, max = 512))]
+            pub image: Option<String>,
+
+            /// Image pull policy of the pods. Defaults to the Kubernetes default for the image tag.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            pub image_pull_policy: Option<instances::ImagePullPolicy>,
+
+            /// Persistent volume of each instance.
+            #[serde(default)]
+            pub storage: instances::Storage,
+
+            /// Resource requests and limits of each instance.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            pub resources: Option<instances::Resources>,
+
+            /// Server configuration, with the keys of the configuration file. Changes to live keys apply at once;
+            /// changes to other keys restart the instances one at a time.
+            #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+            #[schemars(extend("maxProperties" = 64, "additionalProperties" = {
+                "type": "string", "maxLength": 1024, "pattern": r"^[^\x00-\x1f\x7f]*$"
+            }))]
+            #[x_kube(
+                validation = Rule::new(instances::config::no_reserved_keys())
+                .message("this key is set by the operator; remove it from spec.config"),
+                validation = Rule::new(instances::config::no_unknown_keys())
+                .message("unknown configuration key; docs/reference/configuration.md lists the valid keys"),
+            )]
+            pub config: BTreeMap<String, String>,
+
+            /// Client password. Defaults to a generated password in the Secret `<resource>-auth`. `tandem local`, which
+            /// listens on the loopback interface only, uses no password by default.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            pub auth: Option<instances::Auth>,
+
+            /// Encryption of client connections and replication. It can only be set when the resource is created.
+            /// Ignored by `tandem local`, which listens on the loopback interface only.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            pub tls: Option<instances::Tls>,
+
+            /// Backups to an object store or a volume. With `tandem local`, run `tandem backup` instead.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            pub backup: Option<instances::Backup>,
+
+            /// Write safety: when a write is accepted, and when it is acknowledged.
+            #[serde(default)]
+            pub sync: instances::Sync,
+
+            /// Answers for clients that speak the Sentinel protocol.
+            #[serde(default)]
+            pub sentinel: instances::Sentinel,
+
+            /// Failure detection and failover timing.
+            #[serde(default)]
+            #[x_kube(validation = Rule::new("self.hangTimeoutMs >= 2 * self.probeIntervalMs")
+                .message("hangTimeoutMs must be at least twice probeIntervalMs"),
+                validation = Rule::new("!has(self.promotionTimeoutMs) || \
+                                        self.promotionTimeoutMs >= self.collectMs + self.hangTimeoutMs")
+                .message("promotionTimeoutMs must be at least collectMs + hangTimeoutMs"))]
+            pub failover: instances::Failover,
+
+            /// Scheduling, labels and annotations of the pods.
+            #[serde(default)]
+            pub scheduling: instances::Scheduling,
+
+            /// Labels and annotations of all objects that the operator creates. A change restarts nothing.
+            #[serde(default, skip_serializing_if = "instances::Metadata::is_empty")]
+            pub common_metadata: instances::Metadata,
+
+            /// User and groups of all pods. By default, all ids are 65532, except on OpenShift, which assigns them.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            pub security_context: Option<instances::SecurityContext>,
+
+            /// PodDisruptionBudgets, which delay the eviction of a master until its role has moved.
+            #[serde(default)]
+            pub pdb: instances::Budgets,
+
+            /// NetworkPolicy that restricts the replication port to the pods of this resource. The client port stays
+            /// open.
+            #[serde(default)]
+            pub network_policy: instances::NetworkPolicy,
+
+            /// Seconds that an instance has to shut down cleanly.
+            #[serde(default = "crate::spec::default_grace")]
+            #[schemars(range(min = 5, max = 3600))]
+            pub termination_grace_period_seconds: u32,
+
+            /// Whether the volumes are kept or deleted together with this resource.
+            #[serde(default)]
+            pub reclaim_policy: instances::ReclaimPolicy,
+
+            /// Environment variables, sidecars and volumes to add to the pods. Ignored by `tandem local`.
+            #[serde(default)]
+            pub extras: instances::Extras,
+
+            /// Maintenance operations: fencing, hibernation, pausing failover, and rolling restarts.
+            #[serde(default)]
+            pub maintenance: instances::Maintenance,
+
+            /// Suspends reconciliation: the operator updates the status, but changes nothing, not even on a failure.
+            #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+            pub pause: bool,
+        }
+
+        impl crate::object::Object for $kind {
+            const KIND: &'static str = stringify!($kind);
+
+            fn common(&self) -> instances::Common<'_> {
+                instances::Common {
+                    image: self.spec.image.as_ref(),
+                    image_pull_policy: self.spec.image_pull_policy,
+                    storage: &self.spec.storage,
+                    resources: self.spec.resources.as_ref(),
+                    config: &self.spec.config,
+                    auth: self.spec.auth.as_ref(),
+                    tls: self.spec.tls.as_ref(),
+                    backup: self.spec.backup.as_ref(),
+                    sync: self.spec.sync,
+                    sentinel: &self.spec.sentinel,
+                    failover: &self.spec.failover,
+                    scheduling: &self.spec.scheduling,
+                    common_metadata: &self.spec.common_metadata,
+                    security_context: self.spec.security_context.as_ref(),
+                    pdb: self.spec.pdb,
+                    network_policy: &self.spec.network_policy,
+                    termination_grace_period_seconds: self.spec.termination_grace_period_seconds,
+                    reclaim_policy: self.spec.reclaim_policy,
+                    extras: &self.spec.extras,
+                    maintenance: &self.spec.maintenance,
+                    pause: self.spec.pause,
+                }
+            }
+
+            fn config_mut(&mut self) -> &mut BTreeMap<String, String> {
+                &mut self.spec.config
+            }
+
+            fn extras_mut(&mut self) -> &mut instances::Extras {
+                &mut self.spec.extras
+            }
+        }
+    };
+}
+
+pub(crate) use resource;
+
+pub(crate) fn default_grace() -> u32 {
+    60
+}

@@ -1,0 +1,55 @@
+//! A `SingleMaster`: one group, without links to others.
+//!
+//! The group is called `a`, so that a `DoubleMaster` of the same name can take its instances over as its first slot.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tandem_api::instances::SyncMode;
+use tandem_api::{Condition, FleetStatus, GroupName, Object as _, SingleMaster};
+
+use crate::fleet::{self, Fleet, GroupKind, GroupSpec, InvalidSpec, Template, Topology, assign};
+use crate::kind::Kind;
+use crate::observed::Observed;
+use crate::outcome::Plan;
+
+/// Fewest replicas with which a group keeps its majority while one instance is down.
+const QUORUM_REPLICAS_MIN: u8 = 2;
+
+impl Kind for SingleMaster {
+    type Valid = Fleet;
+
+    fn validate(&self) -> Result<Fleet, InvalidSpec> {
+        let spec = &self.spec;
+        let mut groups = vec![GroupSpec {
+            name: GroupName::a(),
+            server_id: 0,
+            is_id_generated: true,
+            replicas: spec.replicas,
+            is_quorum: match spec.sync.mode {
+                Some(mode) => mode == SyncMode::Quorum,
+                None => spec.replicas >= QUORUM_REPLICAS_MIN,
+            },
+            kind: GroupKind::Member,
+            template: Arc::new(Template::from(self.common())),
+        }];
+        let uid = self.metadata.uid.as_deref().unwrap_or_default();
+        assign(uid, &mut groups, &BTreeMap::new());
+        let topology = Topology {
+            groups,
+            services: spec.services.by_suffix(),
+            has_sentinel: true,
+            ..Topology::default()
+        };
+        topology.fleet(self, |_| "spec.replicas".into())
+    }
+
+    fn plan(
+        fleet: &Fleet,
+        observed: &Observed,
+        previous: &[Condition],
+        now_ms: u64,
+    ) -> Plan<FleetStatus> {
+        fleet::plan(fleet, observed, previous, now_ms)
+    }
+}
