@@ -178,6 +178,13 @@ fn the_reference_lists_every_field_that_a_hub_cluster_adds_and_no_other() {
 }
 
 #[test]
+fn the_reference_lists_every_field_that_a_single_master_adds_and_no_other() {
+    let shared = listed_in(&read(DOUBLE_MASTER));
+    let known = fields_of("singlemasters");
+    assert_lists("docs/reference/singlemaster.md", &known, &shared);
+}
+
+#[test]
 fn the_reference_lists_every_field_of_a_duplication_and_no_other() {
     let mut known = fields_of("duplications");
     known.retain(|name| !name.starts_with("status.conditions[]."));

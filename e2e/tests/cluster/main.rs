@@ -21,6 +21,7 @@ mod duplication;
 mod encryption;
 mod foreign_cluster;
 mod full;
+mod grow;
 mod hub;
 mod image;
 mod late;

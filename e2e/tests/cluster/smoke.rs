@@ -3,3 +3,4 @@
 mod hub;
 mod pair;
 mod pod;
+mod single;

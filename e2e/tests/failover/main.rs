@@ -15,6 +15,7 @@ mod outage;
 mod repair;
 mod runtime;
 mod rw;
+mod single;
 mod stalls;
 mod status;
 mod support;

@@ -85,3 +85,22 @@ fn one_edit_moves_the_writer_and_force_does_not_wait_for_the_previous_one() {
     assert_read_only(&bj);
     assert_eq!(tj.copies(), copies);
 }
+
+#[test]
+fn the_writer_moves_between_two_single_masters() {
+    let story = Story::begin();
+    let (bj, tj) = (
+        Site::start("SingleMaster", "{}"),
+        Site::start("SingleMaster", "{}"),
+    );
+    let (line, at_bj) = (bj.line(), bj.writers("bj"));
+    at_bj.wait_for_more(300).unwrap();
+    bj.invite(&tj, &line, "--writer bj --remote-kind SingleMaster");
+    tj.wait_for("Streaming");
+    wait_for_writer([&bj, &tj], "bj");
+    tj.edit(|text| text.replace("writer: bj", "writer: tj"));
+    wait_for_writer([&bj, &tj], "tj");
+    let at_tj = tj.writers("tj");
+    at_tj.wait_for_more(300).unwrap();
+    nothing_is_lost(&story, &[&bj, &tj], [at_bj, at_tj]);
+}

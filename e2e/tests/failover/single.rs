@@ -1,0 +1,86 @@
+//! A `SingleMaster`: a failover, scaling, and the way to two masters.
+
+use rustix::process::Signal;
+use tandem_e2e::client::wait_for;
+use tandem_e2e::process::ScratchDirectory;
+use tandem_e2e::story::ledger::Pace;
+use tandem_e2e::story::local::Report;
+use tandem_e2e::story::{Local, Story, Writers};
+
+use super::support::{
+    HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, nothing_is_lost, wait_until_restored,
+};
+
+#[test]
+fn the_example_survives_a_kill_and_tells_sentinel_clients_where_the_master_is() {
+    let story = Story::begin();
+    let local = Local::start("single-master.yaml", TIMEOUT_FACTOR).unwrap();
+    let writers = light_load(&local, &["rw"]);
+    let old = local.report().unwrap().master("a").unwrap().clone();
+    local.signal(&old.name, Signal::KILL).unwrap();
+    let report = wait_until_restored(&local, "a", old.epoch);
+    writers.wait_for_more(200).unwrap();
+    nothing_is_lost(&story, &local, &writers.finish().unwrap());
+
+    let new = report.master("a").unwrap().instance().unwrap();
+    let port = new.status().unwrap().rw.unwrap().port.to_string();
+    let sentinel = local.service("sentinel").unwrap();
+    let is_named = || {
+        let address: Vec<String> =
+            sentinel.ask(&["SENTINEL", "get-master-addr-by-name", "mymaster"])?;
+        Ok((address == ["127.0.0.1", port.as_str()]).then_some(()))
+    };
+    wait_for("the new master's address", HEAL_TIMEOUT, is_named).unwrap();
+}
+
+#[test]
+fn one_instance_grows_to_a_group_and_then_to_two_masters_under_load() {
+    let story = Story::begin();
+    let directory = ScratchDirectory::new(None).unwrap();
+    let file = directory.path().join("demo.yaml");
+    let write = |kind: &str, spec: &str| {
+        let head = "apiVersion: tandem.dev/v1alpha1\nmetadata: {name: demo}";
+        std::fs::write(&file, format!("{head}\nkind: {kind}\nspec: {{{spec}}}\n")).unwrap();
+    };
+    let wait_for_instances = |local: &Local, count: usize| {
+        let is_complete = |report: &Report| report.members.len() == count && report.is("Ready");
+        local
+            .wait_until("all instances", HEAL_TIMEOUT, is_complete)
+            .unwrap()
+    };
+    write("SingleMaster", "replicas: 0");
+    let mut local = Local::start_file(&file, TIMEOUT_FACTOR).unwrap();
+    let writers = light_load(&local, &["rw"]);
+    write("SingleMaster", "replicas: 2");
+    let before = wait_for_instances(&local, 3);
+    writers.wait_for_more(200).unwrap();
+
+    // As on Kubernetes, the instances keep running while one resource replaces the other.
+    local.kill_runtime();
+    write(
+        "DoubleMaster",
+        "replicasPerMaster: 2, sync: {mode: Quorum}, sentinel: {enabled: true}",
+    );
+    local.start_runtime(false).unwrap();
+    let after = wait_for_instances(&local, 6);
+    for old in &before.members {
+        assert_eq!(
+            after.member(&old.name).unwrap().pid,
+            old.pid,
+            "{}",
+            old.name
+        );
+    }
+    assert_eq!(
+        after.group("a").unwrap().primary,
+        before.group("a").unwrap().primary
+    );
+
+    writers.wait_for_more(200).unwrap();
+    let mut ledger = writers.finish().unwrap();
+    story.says(format_args!("longest gap: {:?}", ledger.longest_gap()));
+    let at_b = Writers::start("b", &[local.service("b").unwrap()], 1, Pace::default());
+    at_b.wait_for_more(200).unwrap();
+    ledger.merge(at_b.finish().unwrap());
+    nothing_is_lost(&story, &local, &ledger);
+}
