@@ -41,7 +41,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Databases that a DoubleMaster or HubCluster shares with another cluster.
+        description: Databases that a SingleMaster, DoubleMaster or HubCluster shares with another cluster.
         properties:
           spec:
             description: Databases that a resource shares with another cluster.
@@ -164,6 +164,7 @@ spec:
                     enum:
                     - DoubleMaster
                     - HubCluster
+                    - SingleMaster
                     type: string
                   name:
                     description: Name of the resource.

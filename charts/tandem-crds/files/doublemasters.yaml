@@ -68,6 +68,8 @@ spec:
               reclaimPolicy: Retain
               replicasPerMaster: 1
               scheduling: {}
+              sentinel:
+                masterName: mymaster
               services:
                 a:
                   type: ClusterIP
@@ -89,8 +91,8 @@ spec:
             properties:
               auth:
                 description: |-
-                  Client password. Defaults to a generated password in the Secret `<resource>-auth`. `tandem local`,
-                  which listens on the loopback interface only, uses no password by default.
+                  Client password. Defaults to a generated password in the Secret `<resource>-auth`. `tandem local`, which
+                  listens on the loopback interface only, uses no password by default.
                 nullable: true
                 properties:
                   enabled:
@@ -744,9 +746,9 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: this key is set by the operator; remove it from spec.config
-                  rule: self.all(k, !(k in ['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user']))
+                  rule: self.all(k, !(k in ['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user']))
                 - message: unknown configuration key; docs/reference/configuration.md lists the valid keys
-                  rule: self.all(k, k in ['acl-pubsub-default','acllog-max-len','appendfsync','binlog-size-max','binlog-space-percent','busy-reply-threshold','lua-time-limit','client-output-buffer-limit','expire-logs-days','expire-logs-nums','hz','latency-monitor-threshold','max-clock-skew','maxclients','maxmemory','min-replicas-max-lag','min-slaves-max-lag','notify-keyspace-events','read-throttling','repl-ping-replica-period','repl-ping-slave-period','repl-timeout','replica-priority','slave-priority','replica-read-only','slave-read-only','replica-serve-stale-data','slave-serve-stale-data','slowlog-log-slower-than','commandlog-execution-slower-than','slowlog-max-len','commandlog-slow-execution-max-len','sync-window-bytes','sync-window-size','throttle-bytes-per-second','timeout','tracking-table-max-keys','write-throttling','write-throttling-by-size','rw-port','tcp-backlog','tcp-keepalive','io-threads','server-threads','proto-max-bulk-len','client-query-buffer-limit','databases','binlog-file-size','max-rsync-parallel-num','member-absence-bound','disable-thp','loglevel','link-allow-cleartext','port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user'])
+                  rule: self.all(k, k in ['acl-pubsub-default','acllog-max-len','appendfsync','binlog-size-max','binlog-space-percent','busy-reply-threshold','lua-time-limit','client-output-buffer-limit','expire-logs-days','expire-logs-nums','hz','latency-monitor-threshold','max-clock-skew','maxclients','maxmemory','min-replicas-max-lag','min-slaves-max-lag','notify-keyspace-events','read-throttling','repl-ping-replica-period','repl-ping-slave-period','repl-timeout','replica-priority','slave-priority','replica-read-only','slave-read-only','replica-serve-stale-data','slave-serve-stale-data','slowlog-log-slower-than','commandlog-execution-slower-than','slowlog-max-len','commandlog-slow-execution-max-len','sync-window-bytes','sync-window-size','throttle-bytes-per-second','timeout','tracking-table-max-keys','write-throttling','write-throttling-by-size','rw-port','tcp-backlog','tcp-keepalive','io-threads','server-threads','proto-max-bulk-len','client-query-buffer-limit','databases','binlog-file-size','max-rsync-parallel-num','member-absence-bound','disable-thp','loglevel','link-allow-cleartext','port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user'])
               extras:
                 default: {}
                 description: Environment variables, sidecars and volumes to add to the pods. Ignored by `tandem local`.
@@ -951,8 +953,8 @@ spec:
                 default:
                   enabled: true
                 description: |-
-                  NetworkPolicy that restricts the replication port to the pods of this resource. The client port
-                  stays open.
+                  NetworkPolicy that restricts the replication port to the pods of this resource. The client port stays
+                  open.
                 properties:
                   egress:
                     description: |-
@@ -1584,6 +1586,25 @@ spec:
                     maxItems: 16
                     type: array
                 type: object
+              sentinel:
+                default:
+                  masterName: mymaster
+                description: Answers for clients that speak the Sentinel protocol.
+                properties:
+                  enabled:
+                    description: |-
+                      Whether the instances answer as Sentinels, behind the Service `<resource>-sentinel` on port 26379. A change
+                      restarts them one at a time. Defaults to true for a `SingleMaster`, otherwise to false.
+                    nullable: true
+                    type: boolean
+                  masterName:
+                    default: mymaster
+                    description: Name under which clients ask for the master.
+                    maxLength: 128
+                    minLength: 1
+                    pattern: ^[A-Za-z0-9._-]+$
+                    type: string
+                type: object
               serverIds:
                 description: |-
                   Server ids of the two slots. They are part of the data, must be unique among all linked resources,
@@ -1826,16 +1847,24 @@ spec:
               sync:
                 default:
                   durableAcks: 0
-                description: "Write safety: how many replicas must be in sync for a write to be accepted."
+                description: "Write safety: when a write is accepted, and when it is acknowledged."
                 properties:
                   durableAcks:
                     default: 0
                     description: |-
                       Minimum number of in-sync replicas. A master with fewer refuses writes with NOREPLICAS. 0 disables
-                      the check.
+                      the check. A write does not wait for these replicas, so acknowledged writes can still be lost; `mode: Quorum`
+                      prevents that.
                     maximum: 5.0
                     minimum: 0.0
                     type: integer
+                  mode:
+                    description: When a write is acknowledged.
+                    enum:
+                    - Async
+                    - Quorum
+                    nullable: true
+                    type: string
                 type: object
               terminationGracePeriodSeconds:
                 default: 60
@@ -1872,12 +1901,14 @@ spec:
             x-kubernetes-validations:
             - message: "sync.durableAcks is greater than replicasPerMaster: every write would be refused"
               rule: self.sync.durableAcks <= self.replicasPerMaster
+            - message: sync.mode Quorum needs a replica; raise replicasPerMaster, or set sync.mode to Async
+              rule: "!has(self.sync.mode) || self.sync.mode != 'Quorum' || self.replicasPerMaster > 0"
+            - message: serverIds can only be set when the resource is created; restore the previous value (status.serverIds shows it)
+              rule: has(self.serverIds) == has(oldSelf.serverIds)
             - message: auth cannot be removed; change auth.secretName, or create a new resource
               rule: "!has(oldSelf.auth) || has(self.auth)"
             - message: "tls can only be set when the resource is created: encrypted and unencrypted instances cannot replicate to each other; restore the previous value"
               rule: has(self.tls) == has(oldSelf.tls)
-            - message: serverIds can only be set when the resource is created; restore the previous value (status.serverIds shows it)
-              rule: has(self.serverIds) == has(oldSelf.serverIds)
           status:
             description: Status of a resource.
             nullable: true
@@ -1885,7 +1916,7 @@ spec:
               activeMembers:
                 default: ""
                 description: |-
-                  Active members out of all members, for example `3/3`. An active member serves clients and replicates with the
+                  Active masters out of all masters, for example `3/3`. An active master serves clients and replicates with any
                   others.
                 type: string
               backup:
@@ -1907,8 +1938,8 @@ spec:
               conditions:
                 default: []
                 description: |-
-                  `Ready`, `Writable`, `Paired` (`Connected` in a `HubCluster`), `Redundant`, `Progressing` and
-                  `FailoverBlocked`; others are present only while there is a problem.
+                  `Ready`, `Writable`, `Redundant`, `Progressing`, `FailoverBlocked`, and `Paired` in a `DoubleMaster` or
+                  `Connected` in a `HubCluster`; others are present only while there is a problem.
                 items:
                   description: One condition of a resource.
                   properties:
@@ -2040,7 +2071,9 @@ spec:
                       minimum: 0.0
                       type: integer
                     name:
-                      description: "Name of the group: a slot of a `DoubleMaster`, or a member of a `HubCluster` or its `hub`."
+                      description: |-
+                        Name of the group: `a` in a `SingleMaster`, a slot of a `DoubleMaster`, or a member of a `HubCluster` or its
+                        `hub`.
                       type: string
                     primary:
                       description: Instance that is the primary of the group. Absent while there is none.
@@ -2344,6 +2377,11 @@ spec:
                 description: "`namespace/name` of the leader election Lease, which the leading operator renews every two seconds."
                 nullable: true
                 type: string
+              replicas:
+                default: 0
+                description: Number of replicas that follow their master.
+                minimum: 0.0
+                type: integer
               serverIds:
                 default: ""
                 description: Server id of each group, in the order of `groups`.
@@ -2374,6 +2412,13 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              syncMode:
+                description: When a write is acknowledged.
+                enum:
+                - Async
+                - Quorum
+                nullable: true
+                type: string
               unusedVolumes:
                 description: |-
                   Volume claims that no instance uses any more, for example after a scale-down. They are kept until

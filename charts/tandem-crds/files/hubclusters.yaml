@@ -51,8 +51,8 @@ spec:
             properties:
               auth:
                 description: |-
-                  Client password. Defaults to a generated password in the Secret `<resource>-auth`. `tandem local`,
-                  which listens on the loopback interface only, uses no password by default.
+                  Client password. Defaults to a generated password in the Secret `<resource>-auth`. `tandem local`, which
+                  listens on the loopback interface only, uses no password by default.
                 nullable: true
                 properties:
                   enabled:
@@ -706,9 +706,9 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: this key is set by the operator; remove it from spec.config
-                  rule: self.all(k, !(k in ['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user']))
+                  rule: self.all(k, !(k in ['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user']))
                 - message: unknown configuration key; docs/reference/configuration.md lists the valid keys
-                  rule: self.all(k, k in ['acl-pubsub-default','acllog-max-len','appendfsync','binlog-size-max','binlog-space-percent','busy-reply-threshold','lua-time-limit','client-output-buffer-limit','expire-logs-days','expire-logs-nums','hz','latency-monitor-threshold','max-clock-skew','maxclients','maxmemory','min-replicas-max-lag','min-slaves-max-lag','notify-keyspace-events','read-throttling','repl-ping-replica-period','repl-ping-slave-period','repl-timeout','replica-priority','slave-priority','replica-read-only','slave-read-only','replica-serve-stale-data','slave-serve-stale-data','slowlog-log-slower-than','commandlog-execution-slower-than','slowlog-max-len','commandlog-slow-execution-max-len','sync-window-bytes','sync-window-size','throttle-bytes-per-second','timeout','tracking-table-max-keys','write-throttling','write-throttling-by-size','rw-port','tcp-backlog','tcp-keepalive','io-threads','server-threads','proto-max-bulk-len','client-query-buffer-limit','databases','binlog-file-size','max-rsync-parallel-num','member-absence-bound','disable-thp','loglevel','link-allow-cleartext','port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user'])
+                  rule: self.all(k, k in ['acl-pubsub-default','acllog-max-len','appendfsync','binlog-size-max','binlog-space-percent','busy-reply-threshold','lua-time-limit','client-output-buffer-limit','expire-logs-days','expire-logs-nums','hz','latency-monitor-threshold','max-clock-skew','maxclients','maxmemory','min-replicas-max-lag','min-slaves-max-lag','notify-keyspace-events','read-throttling','repl-ping-replica-period','repl-ping-slave-period','repl-timeout','replica-priority','slave-priority','replica-read-only','slave-read-only','replica-serve-stale-data','slave-serve-stale-data','slowlog-log-slower-than','commandlog-execution-slower-than','slowlog-max-len','commandlog-slow-execution-max-len','sync-window-bytes','sync-window-size','throttle-bytes-per-second','timeout','tracking-table-max-keys','write-throttling','write-throttling-by-size','rw-port','tcp-backlog','tcp-keepalive','io-threads','server-threads','proto-max-bulk-len','client-query-buffer-limit','databases','binlog-file-size','max-rsync-parallel-num','member-absence-bound','disable-thp','loglevel','link-allow-cleartext','port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user'])
               extras:
                 default: {}
                 description: Environment variables, sidecars and volumes to add to the pods. Ignored by `tandem local`.
@@ -2137,8 +2137,8 @@ spec:
                 default:
                   enabled: true
                 description: |-
-                  NetworkPolicy that restricts the replication port to the pods of this resource. The client port
-                  stays open.
+                  NetworkPolicy that restricts the replication port to the pods of this resource. The client port stays
+                  open.
                 properties:
                   egress:
                     description: |-
@@ -2762,6 +2762,25 @@ spec:
                     maxItems: 16
                     type: array
                 type: object
+              sentinel:
+                default:
+                  masterName: mymaster
+                description: Answers for clients that speak the Sentinel protocol.
+                properties:
+                  enabled:
+                    description: |-
+                      Whether the instances answer as Sentinels, behind the Service `<resource>-sentinel` on port 26379. A change
+                      restarts them one at a time. Defaults to true for a `SingleMaster`, otherwise to false.
+                    nullable: true
+                    type: boolean
+                  masterName:
+                    default: mymaster
+                    description: Name under which clients ask for the master.
+                    maxLength: 128
+                    minLength: 1
+                    pattern: ^[A-Za-z0-9._-]+$
+                    type: string
+                type: object
               services:
                 default:
                   duplication:
@@ -2833,7 +2852,7 @@ spec:
                   rw:
                     default:
                       type: ClusterIP
-                    description: "`<resource>-rw`, which routes to the master of the first member that accepts writes."
+                    description: "`<resource>-rw`, which routes to one master at a time."
                     properties:
                       annotations:
                         additionalProperties:
@@ -2918,16 +2937,24 @@ spec:
               sync:
                 default:
                   durableAcks: 0
-                description: "Write safety: how many replicas must be in sync for a write to be accepted."
+                description: "Write safety: when a write is accepted, and when it is acknowledged."
                 properties:
                   durableAcks:
                     default: 0
                     description: |-
                       Minimum number of in-sync replicas. A master with fewer refuses writes with NOREPLICAS. 0 disables
-                      the check.
+                      the check. A write does not wait for these replicas, so acknowledged writes can still be lost; `mode: Quorum`
+                      prevents that.
                     maximum: 5.0
                     minimum: 0.0
                     type: integer
+                  mode:
+                    description: When a write is acknowledged.
+                    enum:
+                    - Async
+                    - Quorum
+                    nullable: true
+                    type: string
                 type: object
               terminationGracePeriodSeconds:
                 default: 60
@@ -2966,10 +2993,14 @@ spec:
             x-kubernetes-validations:
             - message: "sync.durableAcks is greater than the replicas of a member: every write to it would be refused"
               rule: self.members.all(m, has(m.external) || self.sync.durableAcks <= m.replicas)
+            - message: sync.mode Quorum needs a replica in every member; raise replicas, or set sync.mode to Async
+              rule: "!has(self.sync.mode) || self.sync.mode != 'Quorum' || self.members.all(m, m.replicas > 0)"
             - message: two members have the same serverId; omit it to have one generated
               rule: self.members.all(m, !has(m.serverId) || self.members.exists_one(o, has(o.serverId) && o.serverId == m.serverId))
             - message: all members are external; add one that runs here
               rule: self.members.exists(m, !has(m.external))
+            - message: the Service of the member sentinel has the name that sentinel.enabled needs; rename the member
+              rule: "!has(self.sentinel.enabled) || !self.sentinel.enabled || self.members.all(m, m.name != 'sentinel')"
             - message: auth cannot be removed; change auth.secretName, or create a new resource
               rule: "!has(oldSelf.auth) || has(self.auth)"
             - message: "tls can only be set when the resource is created: encrypted and unencrypted instances cannot replicate to each other; restore the previous value"
@@ -2981,7 +3012,7 @@ spec:
               activeMembers:
                 default: ""
                 description: |-
-                  Active members out of all members, for example `3/3`. An active member serves clients and replicates with the
+                  Active masters out of all masters, for example `3/3`. An active master serves clients and replicates with any
                   others.
                 type: string
               backup:
@@ -3003,8 +3034,8 @@ spec:
               conditions:
                 default: []
                 description: |-
-                  `Ready`, `Writable`, `Paired` (`Connected` in a `HubCluster`), `Redundant`, `Progressing` and
-                  `FailoverBlocked`; others are present only while there is a problem.
+                  `Ready`, `Writable`, `Redundant`, `Progressing`, `FailoverBlocked`, and `Paired` in a `DoubleMaster` or
+                  `Connected` in a `HubCluster`; others are present only while there is a problem.
                 items:
                   description: One condition of a resource.
                   properties:
@@ -3136,7 +3167,9 @@ spec:
                       minimum: 0.0
                       type: integer
                     name:
-                      description: "Name of the group: a slot of a `DoubleMaster`, or a member of a `HubCluster` or its `hub`."
+                      description: |-
+                        Name of the group: `a` in a `SingleMaster`, a slot of a `DoubleMaster`, or a member of a `HubCluster` or its
+                        `hub`.
                       type: string
                     primary:
                       description: Instance that is the primary of the group. Absent while there is none.
@@ -3440,6 +3473,11 @@ spec:
                 description: "`namespace/name` of the leader election Lease, which the leading operator renews every two seconds."
                 nullable: true
                 type: string
+              replicas:
+                default: 0
+                description: Number of replicas that follow their master.
+                minimum: 0.0
+                type: integer
               serverIds:
                 default: ""
                 description: Server id of each group, in the order of `groups`.
@@ -3470,6 +3508,13 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              syncMode:
+                description: When a write is acknowledged.
+                enum:
+                - Async
+                - Quorum
+                nullable: true
+                type: string
               unusedVolumes:
                 description: |-
                   Volume claims that no instance uses any more, for example after a scale-down. They are kept until
