@@ -32,6 +32,8 @@ pub fn render(status: &FleetStatus) -> String {
         text.push('\n');
     }
     text.extend(status.duplication.as_ref().map(remotes));
+    let names = status.services.iter().map(|service| service.name.len());
+    let width = names.fold(12, usize::max);
     for service in &status.services {
         let targets = if service.targets.is_empty() {
             "none".into()
@@ -40,7 +42,7 @@ pub fn render(status: &FleetStatus) -> String {
         };
         let _ = writeln!(
             text,
-            "{:<12} {:<16} -> {targets}",
+            "{:<width$} {:<16} -> {targets}",
             service.name, service.address
         );
     }
