@@ -43,7 +43,9 @@ fn one_instance_grows_to_a_group_and_then_to_two_masters_under_load() {
         std::fs::write(&file, format!("{head}\nkind: {kind}\nspec: {{{spec}}}\n")).unwrap();
     };
     let wait_for_instances = |local: &Local, count: usize| {
-        let is_complete = |report: &Report| report.members.len() == count && report.is("Ready");
+        let is_complete = |report: &Report| {
+            report.members.len() == count && report.is("Redundant") && report.is("Ready")
+        };
         local
             .wait_until("all instances", HEAL_TIMEOUT, is_complete)
             .unwrap()
