@@ -2,7 +2,6 @@
 
 mod auth;
 mod backup;
-mod common;
 pub mod config;
 mod extras;
 mod failover;
@@ -15,13 +14,13 @@ mod scheduling;
 mod security_context;
 mod sentinel;
 mod services;
+mod shared_fields;
 mod status;
 mod storage;
 mod tls;
 
 pub use auth::{Auth, is_secured, link_secret_name, secret_name};
 pub use backup::{Backup, BackupStatus};
-pub use common::Common;
 pub use config::{LIVE_KEYS, LiveKey, OPERATOR_KEYS, START_KEYS, live_key, user_keys};
 pub use extras::{Extras, PodExtras};
 pub use failover::{Failover, Sync, SyncMode};
@@ -34,6 +33,7 @@ pub use scheduling::Scheduling;
 pub use security_context::SecurityContext;
 pub use sentinel::Sentinel;
 pub use services::{Service, ServiceType, Services, SharedServices};
+pub use shared_fields::SharedFields;
 pub use status::{
     FailoverSummary, FleetStatus, GatewayStatus, GroupStatus, LinkSummary, MemberStatus,
     RemoteSummary, ServiceStatus,

@@ -9,7 +9,7 @@ use kube::{CustomResourceExt, Resource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::instances::{Common, Extras, FleetStatus};
+use crate::instances::{Extras, FleetStatus, SharedFields};
 
 /// A custom resource that runs Tandem servers.
 pub trait Object:
@@ -28,7 +28,7 @@ pub trait Object:
     const KIND: &'static str;
 
     /// Returns the fields that all kinds have.
-    fn common(&self) -> Common<'_>;
+    fn shared_fields(&self) -> SharedFields<'_>;
 
     /// Returns the server configuration of the specification.
     fn config_mut(&mut self) -> &mut BTreeMap<String, String>;

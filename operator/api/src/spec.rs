@@ -154,8 +154,8 @@ macro_rules! resource {
         impl crate::object::Object for $kind {
             const KIND: &'static str = stringify!($kind);
 
-            fn common(&self) -> instances::Common<'_> {
-                instances::Common {
+            fn shared_fields(&self) -> instances::SharedFields<'_> {
+                instances::SharedFields {
                     image: self.spec.image.as_ref(),
                     image_pull_policy: self.spec.image_pull_policy,
                     storage: &self.spec.storage,

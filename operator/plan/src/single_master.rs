@@ -31,7 +31,7 @@ impl Kind for SingleMaster {
                 None => spec.replicas >= QUORUM_REPLICAS_MIN,
             },
             kind: GroupKind::Member,
-            template: Arc::new(Template::from(self.common())),
+            template: Arc::new(Template::from(self.shared_fields())),
         }];
         let uid = self.metadata.uid.as_deref().unwrap_or_default();
         assign(uid, &mut groups, &BTreeMap::new());

@@ -7,9 +7,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Sync {
-    /// When a write is acknowledged. `Async`: once the primary has it, so a failover can lose it. `Quorum`: once a
-    /// majority of its group has it. `Quorum` needs at least one replica; with exactly one, writes stop while either
-    /// instance is down. Defaults to `Quorum` for a `SingleMaster` with at least two replicas, otherwise to `Async`.
+    /// When a write is acknowledged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<SyncMode>,
     /// Minimum number of in-sync replicas. A master with fewer refuses writes with NOREPLICAS. 0 disables
@@ -20,7 +18,9 @@ pub struct Sync {
     pub durable_acks: u8,
 }
 
-/// When a write is acknowledged.
+/// When a write is acknowledged. `Async`: once the primary has it, so a failover can lose it. `Quorum`: once a majority
+/// of its group has it. `Quorum` needs at least one replica; with exactly one, writes stop while either instance is
+/// down. Defaults to `Quorum` for a `SingleMaster` with at least two replicas, otherwise to `Async`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum SyncMode {
     /// Once the primary has it.

@@ -27,7 +27,7 @@ fn groups(object: &DoubleMaster) -> Result<Vec<GroupSpec>, InvalidSpec> {
     let spec = &object.spec;
     let uid = object.metadata.uid.as_deref().unwrap_or_default();
     let configured = spec.server_ids;
-    let template = Arc::new(Template::from(object.common()));
+    let template = Arc::new(Template::from(object.shared_fields()));
     let group = |name, server_id: Option<u32>| GroupSpec {
         name,
         server_id: server_id.unwrap_or_default(),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tandem_api::instances::{Common, Service, link_secret_name, secret_name};
+use tandem_api::instances::{Service, SharedFields, link_secret_name, secret_name};
 use tandem_api::{Object, ResourceName};
 
 use super::bounds::{check_config, check_intervals, check_master_name, check_secret, check_size};
@@ -10,8 +10,8 @@ use super::invalid::{InvalidSpec, REPLICAS_MAX};
 use super::specification::{ACKS_KEY, Edge, Fleet, GroupSpec, Template};
 use crate::timing::Timing;
 
-impl From<Common<'_>> for Template {
-    fn from(spec: Common<'_>) -> Self {
+impl From<SharedFields<'_>> for Template {
+    fn from(spec: SharedFields<'_>) -> Self {
         Self {
             image: spec.image.cloned(),
             image_pull_policy: spec.image_pull_policy,
@@ -50,8 +50,8 @@ impl Topology {
             mut derived_config,
             has_sentinel,
         } = self;
-        let spec = object.common();
-        let Common {
+        let spec = object.shared_fields();
+        let SharedFields {
             config,
             auth,
             tls,

@@ -24,7 +24,7 @@ const ABSENCE_SECONDS_DEFAULT: u32 = 86_400;
 /// Returns the fleet of a resource, or its first invalid field.
 pub(super) fn validate(object: &HubCluster) -> Result<Fleet, InvalidSpec> {
     let spec = &object.spec;
-    let shared = Template::from(object.common());
+    let shared = Template::from(object.shared_fields());
     check_count(
         "the number of spec.members",
         spec.members.len(),

@@ -20,7 +20,7 @@ use super::tls::Tls;
 /// The fields that all kinds have, under the same names.
 #[derive(Debug, Clone, Copy)]
 #[expect(missing_docs, reason = "each specification describes its fields")]
-pub struct Common<'a> {
+pub struct SharedFields<'a> {
     pub image: Option<&'a String>,
     pub image_pull_policy: Option<ImagePullPolicy>,
     pub storage: &'a Storage,
