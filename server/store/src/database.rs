@@ -7,6 +7,7 @@ mod apply;
 mod begin;
 mod checkpoint;
 mod closed;
+mod committed;
 mod empty;
 mod forget;
 mod key;
@@ -15,7 +16,9 @@ mod locked;
 mod open;
 mod purge;
 mod remove_in_batches;
+mod rewind;
 mod sending;
+mod set_aside;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -45,10 +48,12 @@ use crate::record_info::RecordInfo;
 use crate::sync_point::{SyncFile, SyncPoint};
 use crate::tree::{Engine, Tree};
 use crate::unsaved::Unsaved;
+use committed::CommitPoint;
 use parking_lot::{Mutex, MutexGuard};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 use tandem_merge::record::{RECORD_BYTES_MAX, encode_plain};
 use tandem_merge::{Clock, Context, Dot, History, Origin, OriginIndex, RecordHeader, Stamp};
 
@@ -65,6 +70,8 @@ pub struct Options {
     pub large_bytes: usize,
     /// Handling of missing or damaged files.
     pub repair: Repair,
+    /// Longest wait of a checkpoint for a majority to have its records.
+    pub commit_wait: Duration,
 }
 
 impl Default for Options {
@@ -75,6 +82,7 @@ impl Default for Options {
             side_bytes: 64 << 20,
             large_bytes: 64 << 10,
             repair: Repair::Refuse,
+            commit_wait: Duration::ZERO,
         }
     }
 }
@@ -152,6 +160,7 @@ pub struct Database {
     /// The log of all writes.
     pub log: Arc<Log>,
     commit: Mutex<Commit>,
+    pub(crate) point: CommitPoint,
     pub(crate) directory: PathBuf,
     pub(crate) disk: Arc<dyn Disk>,
     engine: Engine,
@@ -418,6 +427,7 @@ impl Database {
         let lsn = commit
             .frame
             .append([&commit.header, effects], &history.origins, &history.vv);
+        self.point.last_record.store(lsn, Ordering::Release);
         commit
             .history
             .note_own(own, sequence, stamp, settled, closes);

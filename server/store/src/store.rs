@@ -8,6 +8,7 @@ use crate::tree::Engine;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_merge::Origin;
 
@@ -27,6 +28,8 @@ pub struct Store {
     /// Numbers of the databases that refuse local writes.
     closed: Mutex<BTreeSet<u32>>,
     listener: Mutex<Option<Arc<dyn Listener>>>,
+    /// Whether the databases have a commit point. Changes under `opening`.
+    tracks_commits: AtomicBool,
 }
 
 impl std::fmt::Debug for Store {
@@ -60,6 +63,7 @@ impl Store {
             opening,
             closed: Mutex::default(),
             listener: Mutex::new(None),
+            tracks_commits: AtomicBool::new(false),
         };
         for number in (0..count).chain([SYSTEM]) {
             let directory = store.directory(number);
@@ -130,6 +134,7 @@ impl Store {
             if let Some(origin) = *writer {
                 database.begin_origin(origin);
             }
+            database.track_commits(self.tracks_commits.load(Ordering::Relaxed));
             let closed = self.closed.lock();
             database.set_closed(closed.contains(&number));
             // Locked until the database is visible to `listen`.
@@ -177,6 +182,16 @@ impl Store {
             database.set_closed(numbers.contains(&database.number));
         }
         *closed = numbers;
+    }
+
+    /// Sets whether records need a majority to be [committed](Database::committed), also in databases that are opened
+    /// later.
+    pub fn track_commits(&self, is_tracked: bool) {
+        let _opening = self.opening.lock();
+        self.tracks_commits.store(is_tracked, Ordering::Relaxed);
+        for database in self.opened() {
+            database.track_commits(is_tracked);
+        }
     }
 
     /// Makes all databases refuse local writes.

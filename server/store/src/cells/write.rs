@@ -20,6 +20,7 @@ use crate::span::Span;
 use crate::tree::{ReadScope, Sink, Summary, Tree, TreeError};
 use lsm_tree::Slice;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use tandem_merge::{NewPage, Object, Origins, PageId, is_paged};
 
 /// Maximum number of leaves that are marked as stored under one lock of their shard.
@@ -108,6 +109,7 @@ impl Cells {
         &self,
         tree: &Arc<Tree>,
         counts: &mut Counts,
+        last_record: &AtomicU64,
         seal: impl FnOnce() -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         let mut leaves = Leaves::default();
@@ -148,6 +150,7 @@ impl Cells {
                 counts: *counts,
                 copies,
                 origins,
+                last_record: last_record.load(Ordering::Acquire),
             })?;
             leaves.write(sink, &self.snapshots)?;
             seal()

@@ -141,6 +141,7 @@ impl Database {
         let lsn = commit
             .frame
             .append([&encoded, effects], &history.origins, &history.vv);
+        self.point.last_record.store(lsn, Ordering::Release);
         let vector = match commit.history.context(&header) {
             Context::Everything => None,
             Context::Of { vector, .. } => Some(vector.clone()),

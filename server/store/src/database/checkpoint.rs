@@ -98,7 +98,7 @@ impl Database {
     pub fn checkpoint(&self) -> Result<bool, StoreError> {
         let mut upkeep = self.upkeep.lock();
         let is_forced = self.needs_checkpoint.swap(false, Ordering::AcqRel);
-        let done = self.write_checkpoint(&mut upkeep, is_forced);
+        let done = self.write_checkpoint(&mut upkeep, is_forced, || self.await_commit());
         if is_forced && !matches!(done, Ok(true)) {
             self.needs_checkpoint.store(true, Ordering::Release);
         }
@@ -131,7 +131,13 @@ impl Database {
         Ok(())
     }
 
-    fn write_checkpoint(&self, upkeep: &mut Upkeep, is_forced: bool) -> Result<bool, StoreError> {
+    /// `delay` runs before the run becomes visible.
+    pub(super) fn write_checkpoint(
+        &self,
+        upkeep: &mut Upkeep,
+        is_forced: bool,
+        delay: impl FnOnce(),
+    ) -> Result<bool, StoreError> {
         let ((replay_from, serve_from), history, stamp, tree, retired) = {
             // A flush holds all shards from appending its record until it has replaced the tree. Locking one shard
             // therefore gives the tree that belongs to this LSN, so a tree is always older than any flush that is
@@ -155,9 +161,9 @@ impl Database {
         if replay_from == upkeep.replay_from && !upkeep.tree_changed && !is_forced {
             return Ok(true);
         }
-        let ingested = self
-            .cells
-            .ingest_dirty(&tree, &mut upkeep.tree_counts, || self.persist_log());
+        let seal = || self.persist_log().map(|()| delay());
+        let (counts, last_record) = (&mut upkeep.tree_counts, &self.point.last_record);
+        let ingested = self.cells.ingest_dirty(&tree, counts, last_record, seal);
         if !Arc::ptr_eq(&tree, &self.cells.tree()) {
             // Writes after the flush went to the tree that was removed.
             self.cells.redirty_flushed();

@@ -2,6 +2,7 @@
 
 use super::apply::lock_effects;
 use super::begin::{Repair, begin};
+use super::committed::CommitPoint;
 use super::upkeep::Upkeep;
 use super::{Commit, Database, Options};
 use crate::cells::Cells;
@@ -37,16 +38,33 @@ pub struct OpenReport {
     pub given_up: u64,
 }
 
-struct Replay {
-    cells: Cells,
-    history: History,
+/// Applies the log to the state of a checkpoint.
+pub(super) struct Replay {
+    pub(super) cells: Cells,
+    pub(super) history: History,
     fresh: Box<dyn FnMut() -> Arc<Tree>>,
-    retired: Vec<Arc<Tree>>,
+    pub(super) retired: Vec<Arc<Tree>>,
     replayed: u64,
     repair: Repair,
 }
 
 impl Replay {
+    pub(super) fn new(
+        cells: Cells,
+        history: History,
+        fresh: Box<dyn FnMut() -> Arc<Tree>>,
+        repair: Repair,
+    ) -> Self {
+        Self {
+            cells,
+            history,
+            fresh,
+            retired: Vec::new(),
+            replayed: 0,
+            repair,
+        }
+    }
+
     fn learn(&mut self, origins: &Origins) {
         if self.history.origins.len() < origins.len() {
             for (_, origin) in origins.iter().skip(self.history.origins.len()) {
@@ -57,7 +75,7 @@ impl Replay {
         }
     }
 
-    fn entry(&mut self, entry: Entry<'_>, origins: &Origins) -> Result<(), StoreError> {
+    pub(super) fn entry(&mut self, entry: Entry<'_>, origins: &Origins) -> Result<(), StoreError> {
         self.learn(origins);
         if entry.class == Class::Head {
             let head = SegmentHead::decode(entry.payload)?;
@@ -223,19 +241,10 @@ impl Database {
         let (manifest, tree, damage) = (start.manifest, start.tree, start.damage);
         let next_tree = Arc::new(AtomicU64::new(next_number(&trees, &manifest.tree)));
         let origins = Arc::new(manifest.history.origins.clone());
-        let mut replay = Replay {
-            cells: Cells::new(
-                Arc::clone(&tree),
-                &origins,
-                manifest.contents(),
-                options.large_bytes,
-            ),
-            history: manifest.history,
-            fresh: fresh_trees(engine, directory, &next_tree),
-            retired: Vec::new(),
-            replayed: 0,
-            repair: options.repair,
-        };
+        let (contents, large_bytes) = (manifest.contents(), options.large_bytes);
+        let cells = Cells::new(Arc::clone(&tree), &origins, contents, large_bytes);
+        let fresh = fresh_trees(engine, directory, &next_tree);
+        let mut replay = Replay::new(cells, manifest.history, fresh, options.repair);
         replay.cells.restore_copies(start.copies);
         let known = Known {
             from: manifest.replay_from,
@@ -260,6 +269,8 @@ impl Database {
             ..Upkeep::default()
         };
         let holes = AtomicBool::new(history.vv.has_holes());
+        let has_records = history.vv.rows().next().is_some();
+        let point_of_commit = CommitPoint::new(if has_records { frame.head() } else { 0 });
         let commit = Commit {
             frame,
             history,
@@ -273,6 +284,7 @@ impl Database {
             cells: replay.cells,
             log: Log::new(Arc::clone(disk), directory.join("log"), recovered).into(),
             commit: Mutex::new(commit),
+            point: point_of_commit,
             directory: directory.to_path_buf(),
             disk: Arc::clone(disk),
             engine: engine.clone(),
@@ -318,7 +330,7 @@ fn exclude_unservable(history: &mut History, recovered: &Recovered, serve_from: 
     }
 }
 
-fn fresh_trees(
+pub(super) fn fresh_trees(
     engine: &Engine,
     directory: &Path,
     next: &Arc<AtomicU64>,

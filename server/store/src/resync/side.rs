@@ -151,8 +151,9 @@ impl Side {
     pub(super) fn write_dirty(&mut self, database: &Database) -> Result<(), StoreError> {
         let tree = self.cells.tree();
         // During the switch, the manifest names this tree while local records are still applied to it.
+        let (counts, last_record) = (&mut self.tree_counts, &database.point.last_record);
         self.cells
-            .ingest_dirty(&tree, &mut self.tree_counts, || database.persist_log())?;
+            .ingest_dirty(&tree, counts, last_record, || database.persist_log())?;
         self.cells.flushed();
         self.logged = 0;
         Ok(())

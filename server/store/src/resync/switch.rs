@@ -159,6 +159,7 @@ impl FullResync {
         upkeep.tree_changed = true;
         database.store_manifest(&manifest, &tree)?;
         commit.history = manifest.history;
+        database.point.restart_at(manifest.serve_from);
         database
             .serve_from
             .store(manifest.serve_from, Ordering::Release);

@@ -4,6 +4,7 @@
 //! ```text
 //! keys i64 | keys with an expiry i64 | (origin, sequence) of each record with copies
 //! table of origins, in a row of its own
+//! LSN of the last record u64, in a row of its own
 //! ```
 
 use super::error::TreeError;
@@ -16,6 +17,7 @@ use tandem_merge::{DecodeError, Dot, OriginIndex, Origins};
 /// Key of the row: page number 0, which is never allocated.
 const KEY: [u8; 8] = [0; 8];
 const ORIGINS_KEY: [u8; 9] = [0; 9];
+const LAST_RECORD_KEY: [u8; 10] = [0; 10];
 
 #[derive(Debug)]
 pub(crate) struct Summary {
@@ -25,10 +27,12 @@ pub(crate) struct Summary {
     /// All origins that the objects refer to. They determine the order of lists, so replay needs them from its first
     /// record on.
     pub(crate) origins: Origins,
+    /// The tree has no effect of a record after this LSN. `u64::MAX` in the trees of earlier releases.
+    pub(crate) last_record: u64,
 }
 
 impl Summary {
-    fn decode(row: &[u8], origins: Option<&[u8]>) -> Result<Self, DecodeError> {
+    fn decode(row: &[u8], origins: Option<&[u8]>, lsn: Option<&[u8]>) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(row);
         let counts = Counts {
             keys: reader.fixed64("key count")? as i64,
@@ -46,6 +50,7 @@ impl Summary {
             counts,
             copies,
             origins: origins.transpose()?.unwrap_or_default(),
+            last_record: lsn.map_or(Ok(u64::MAX), |row| Reader::new(row).fixed64("lsn"))?,
         })
     }
 }
@@ -55,8 +60,9 @@ impl Tree {
     pub(crate) fn summary(&self) -> Result<Option<Summary>, TreeError> {
         let row = self.get(pages::HASH, &KEY)?;
         let origins = self.get(pages::HASH, &ORIGINS_KEY)?;
+        let lsn = self.get(pages::HASH, &LAST_RECORD_KEY)?;
         let summary = row
-            .map(|row| Summary::decode(&row, origins.as_deref()))
+            .map(|row| Summary::decode(&row, origins.as_deref(), lsn.as_deref()))
             .transpose();
         summary.map_err(|error| self.error("read", io::Error::other(error).into()))
     }
@@ -77,6 +83,8 @@ impl Sink<'_> {
         self.put(pages::HASH, &KEY, Some(row))?;
         let mut origins = Vec::new();
         summary.origins.encode(&mut origins);
-        self.put(pages::HASH, &ORIGINS_KEY, Some(origins))
+        self.put(pages::HASH, &ORIGINS_KEY, Some(origins))?;
+        let lsn = summary.last_record.to_le_bytes();
+        self.put(pages::HASH, &LAST_RECORD_KEY, Some(lsn.to_vec()))
     }
 }

@@ -74,7 +74,7 @@ fn write(
     let tree = database.cells.tree();
     let written = database
         .cells
-        .ingest_dirty(&tree, &mut Counts::default(), meanwhile);
+        .ingest_dirty(&tree, &mut Counts::default(), &0.into(), meanwhile);
     database.cells.flushed();
     written
 }
@@ -204,11 +204,13 @@ fn writes_after_a_flush_that_overtakes_a_run_stay_in_memory() {
     let database = Arc::clone(&site.database);
     let tree = database.cells.tree();
     let mut grown = Counts::default();
-    let written = database.cells.ingest_dirty(&tree, &mut grown, || {
-        site.flush();
-        put(&mut site, 0..FIELDS, "new");
-        Ok(())
-    });
+    let written = database
+        .cells
+        .ingest_dirty(&tree, &mut grown, &0.into(), || {
+            site.flush();
+            put(&mut site, 0..FIELDS, "new");
+            Ok(())
+        });
     written.expect("writes");
     database.cells.redirty_flushed();
     evict_all(&database);

@@ -1,0 +1,86 @@
+//! The commit point: how much of the log a majority of the group has. It exists only in quorum mode.
+//!
+//! ```text
+//! ├──────────────────────────────┼───────────────┼──────┤
+//!                            committed      last_record  head
+//! ```
+//!
+//! Records after the commit point may be [discarded](super::rewind), so nothing outside the group may see them.
+
+use super::Database;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+/// Interval at which a checkpoint looks at the commit point.
+const POLL_PERIOD: Duration = Duration::from_millis(1);
+
+#[derive(Debug)]
+pub(crate) struct CommitPoint {
+    /// Whether the database is in quorum mode. Otherwise every record counts as committed.
+    is_tracked: AtomicBool,
+    committed: AtomicU64,
+    /// LSN after the last record. Stored under the commit lock, before the effects of the record are visible.
+    pub(crate) last_record: AtomicU64,
+}
+
+impl CommitPoint {
+    pub(super) fn new(last_record: u64) -> Self {
+        Self {
+            is_tracked: AtomicBool::new(false),
+            committed: AtomicU64::new(0),
+            last_record: AtomicU64::new(last_record),
+        }
+    }
+
+    /// Notes that the state was replaced at this LSN. The new state is not known to be committed.
+    pub(crate) fn restart_at(&self, head: u64) {
+        self.committed.store(0, Ordering::Release);
+        self.last_record.store(head, Ordering::Release);
+    }
+}
+
+impl Database {
+    /// Returns an LSN that covers every record whose effects a reader may have seen.
+    #[inline]
+    pub fn last_record(&self) -> u64 {
+        self.point.last_record.load(Ordering::Acquire)
+    }
+
+    /// Returns the LSN up to which the log is committed; `u64::MAX` outside quorum mode.
+    #[inline]
+    pub fn committed(&self) -> u64 {
+        if self.point.is_tracked.load(Ordering::Acquire) {
+            self.point.committed.load(Ordering::Acquire)
+        } else {
+            u64::MAX
+        }
+    }
+
+    /// Returns the LSN up to which the log may be sent out of the group.
+    pub fn committed_log(&self) -> u64 {
+        let (written, committed) = (self.log.written(), self.committed());
+        if committed >= self.last_record() {
+            written
+        } else {
+            written.min(committed)
+        }
+    }
+
+    /// Raises the commit point. Returns whether it has moved.
+    pub fn commit_up_to(&self, lsn: u64) -> bool {
+        self.point.committed.fetch_max(lsn, Ordering::AcqRel) < lsn
+    }
+
+    pub(crate) fn track_commits(&self, is_tracked: bool) {
+        self.point.is_tracked.store(is_tracked, Ordering::Release);
+    }
+
+    /// Waits until the records so far are committed, so that a checkpoint does not prevent a rewind. The wait is
+    /// bounded: a majority may depend on this checkpoint, if a voter needs memory to catch up.
+    pub(super) fn await_commit(&self) {
+        let (lsn, begun) = (self.last_record(), Instant::now());
+        while self.committed() < lsn && begun.elapsed() < self.options.commit_wait {
+            std::thread::sleep(POLL_PERIOD);
+        }
+    }
+}
