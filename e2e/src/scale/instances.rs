@@ -263,6 +263,8 @@ impl Instances {
             hub: false,
             cluster: None,
             rw: None,
+            can_vote: true,
+            quorum: None,
         })
     }
 

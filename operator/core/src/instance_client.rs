@@ -9,7 +9,8 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tandem_plan::Address;
-use tandem_proto::admin::{AdminCommand, Peer, RwCommand};
+use tandem_proto::admin::{AdminCommand, Peer, QuorumCommand, RwCommand};
+use tandem_proto::status::quorum::Voters;
 use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::value::Value;
 use tokio::time::timeout;
@@ -188,19 +189,18 @@ impl InstanceClient {
         self.run(AdminCommand::Rw(RwCommand::Open { term })).await
     }
 
-    /// Sends [`AdminCommand::Promote`], which collects records for at most `collect`.
-    pub async fn promote(
-        &mut self,
-        epoch: u64,
-        from: &[Address],
-        collect: Duration,
-    ) -> Result<Promotion, Error> {
-        let (from, timeout) = (from.to_vec(), Some(collect));
-        self.json(AdminCommand::Promote {
+    /// Sends [`AdminCommand::Promote`] or [`QuorumCommand::Lead`].
+    pub async fn promote(&mut self, command: AdminCommand) -> Result<Promotion, Error> {
+        self.json(command).await
+    }
+
+    /// Sends [`QuorumCommand::Voters`].
+    pub async fn set_voters(&mut self, epoch: u64, voters: &Voters) -> Result<(), Error> {
+        let voters = voters.clone();
+        self.run(AdminCommand::Quorum(QuorumCommand::Voters {
             epoch,
-            from,
-            timeout,
-        })
+            voters,
+        }))
         .await
     }
 

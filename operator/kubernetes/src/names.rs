@@ -56,6 +56,8 @@ pub const BY_SILENCE: &str = "tandem.dev/by-silence";
 pub const CLAIMED_FROM: &str = "tandem.dev/claimed-from";
 /// Annotation of a claim: recent candidates whose promotion did not complete, as JSON.
 pub const PASSED_OVER: &str = "tandem.dev/passed-over";
+/// Annotation of a claim in quorum mode: its voters, as JSON.
+pub const VOTERS: &str = "tandem.dev/voters";
 /// Taint that declares a node shut down, so that its pods and volumes can be released.
 pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 

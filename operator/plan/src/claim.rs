@@ -12,11 +12,12 @@
 use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
 
+use crate::electorate::Electorate;
 use crate::timing::Timing;
 
 /// The claim of one group, like `targetPrimary` in `CloudNativePG`. Its instance is called the *holder*.
 ///
-/// Invariant: `epoch` exceeds that of the previous claim.
+/// Invariant: `epoch` exceeds that of the previous claim, unless only `electorate` differs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
     /// Epoch under which `instance` writes.
@@ -35,6 +36,9 @@ pub struct Claim {
     /// Recent holders whose promotion failed, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub passed: Vec<FailedPromotion>,
+    /// The voters, if the epoch is in quorum mode.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub electorate: Option<Electorate>,
 }
 
 /// A former holder of the claim that did not become the primary.
@@ -77,18 +81,21 @@ pub struct ClaimHistory<'a> {
     pub was_promoted: bool,
     /// Highest epoch of the group in the claim, on a volume or in the status of any instance.
     pub highest_epoch: u64,
+    /// The voters of the next claim.
+    pub electorate: Option<&'a Electorate>,
 }
 
 impl ClaimHistory<'_> {
     /// Returns the next claim, with `instance` as its holder.
     pub fn next_claim(&self, instance: InstanceName, now_ms: u64, timing: &Timing) -> Claim {
         let mut next = Claim {
-            epoch: self.highest_epoch + 1,
+            epoch: self.highest_epoch.saturating_add(1),
             instance,
             at_ms: now_ms,
             by_silence: false,
             from: None,
             passed: Vec::new(),
+            electorate: self.electorate.cloned(),
         };
         let Some(claim) = self.claim else {
             return next;
@@ -156,6 +163,7 @@ mod tests {
                 claim: Some(claim),
                 was_promoted,
                 highest_epoch: claim.epoch,
+                electorate: None,
             };
             history.next_claim(name(to), at_ms, &timing)
         };
@@ -163,6 +171,7 @@ mod tests {
             claim: None,
             was_promoted: false,
             highest_epoch: 0,
+            electorate: None,
         };
         let first = none.next_claim(name(0), 0, &timing);
         let second = after(&first, true, 1, 10);

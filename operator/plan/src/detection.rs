@@ -86,6 +86,8 @@ pub enum Cause {
         /// Milliseconds since the claim.
         waited_ms: u64,
     },
+    /// In quorum mode, most of its voters have lost their links to it.
+    NoMajority,
     /// A user requested another primary.
     Requested,
     /// The pod is terminating, its node is being drained, or the instance is fenced.
@@ -121,6 +123,7 @@ impl std::fmt::Display for Cause {
                 instance,
                 waited_ms,
             } => write!(f, "{instance} was not promoted within {waited_ms} ms"),
+            Self::NoMajority => f.write_str("cut off from most of its voters"),
             Self::Requested => f.write_str("requested"),
             Self::Leaving { why } => f.write_str(why),
             Self::Outdated { what } => write!(f, "to be replaced, changed: {what}"),
@@ -144,7 +147,10 @@ impl Cause {
 
     /// Whether the cause is a timeout, to which the failover cooldown applies.
     pub fn is_silence(&self) -> bool {
-        matches!(self, Self::Hung { .. } | Self::NotBack { .. })
+        matches!(
+            self,
+            Self::Hung { .. } | Self::NotBack { .. } | Self::NoMajority
+        )
     }
 }
 

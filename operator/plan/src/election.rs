@@ -1,6 +1,7 @@
 //! Elects a primary, and explains why the other instances were rejected.
 //!
-//! An instance with incomplete data is never elected. The others are ranked by these criteria, in order:
+//! An instance with incomplete data is never elected, nor in quorum mode one that too few voters can vouch for.
+//! The others are ranked by these criteria, in order:
 //!
 //! 1. Fewest recent failed promotions.
 //! 2. Not far behind the best candidate.
@@ -18,6 +19,7 @@ use tandem_proto::status::{InstanceStatus, VvRow};
 
 use crate::claim::FailedPromotion;
 use crate::diagnosis::{why_absent, why_silent};
+use crate::electorate::Electorate;
 use crate::observed::Observed;
 use crate::timing::Timing;
 
@@ -104,6 +106,8 @@ pub struct ElectionInput<'a> {
     pub holder: Option<&'a InstanceName>,
     /// Instances whose promotion failed recently. They rank last; the winner collects the writes that only they have.
     pub passed: &'a [FailedPromotion],
+    /// The voters of the promotion, in quorum mode.
+    pub electorate: Option<&'a Electorate>,
 }
 
 /// Elects a primary.
@@ -114,6 +118,7 @@ pub fn elect(input: ElectionInput<'_>, observed: &Observed, timing: &Timing) -> 
         server_id,
         holder,
         passed,
+        electorate: _,
     } = input;
     let is_new = |name: &InstanceName| {
         observed
@@ -130,7 +135,9 @@ pub fn elect(input: ElectionInput<'_>, observed: &Observed, timing: &Timing) -> 
     let mut ranked: Vec<(Option<u32>, Candidate)> = candidates
         .iter()
         .map(|name| {
-            let verdict = eligibility(name, server_id, known_records, observed, timing);
+            let verdict = eligibility(name, server_id, known_records, observed, timing).and_then(
+                |priority| check_voters(name, input, observed, timing).map(|()| priority),
+            );
             let priority = verdict.as_ref().ok().copied();
             let refused = verdict.err().unwrap_or_default();
             (priority, Candidate::new(name, server_id, refused, observed))
@@ -189,6 +196,34 @@ pub fn elect(input: ElectionInput<'_>, observed: &Observed, timing: &Timing) -> 
         })
         .collect();
     Election { chosen, candidates }
+}
+
+/// Checks that enough voters answer for the promotion of an instance.
+fn check_voters(
+    name: &InstanceName,
+    input: ElectionInput<'_>,
+    observed: &Observed,
+    timing: &Timing,
+) -> Result<(), String> {
+    let Some((electorate, status)) = input.electorate.zip(observed.fresh_status(name, timing))
+    else {
+        return Ok(());
+    };
+    if !status.can_vote {
+        return Err(
+            "has an image without quorum mode; update it, or set spec.sync.mode: Async".into(),
+        );
+    }
+    let answering = input
+        .group
+        .iter()
+        .filter_map(|name| observed.fresh_status(name, timing));
+    if electorate.admits(status, &answering.collect::<Vec<_>>()) {
+        return Ok(());
+    }
+    Err("may lack acknowledged writes that only other voters have (if their volumes are lost, spec.sync.mode: Async \
+         gives those writes up)"
+        .into())
 }
 
 /// Returns the most records of this group that any instance has reported holding.

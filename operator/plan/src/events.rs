@@ -44,6 +44,8 @@ pub enum Reason {
     MemberRemoved,
     /// A full resync starts, on request or because the source has purged the log that a link needs.
     ResyncRequested,
+    /// An instance gets or loses a vote in quorum mode.
+    VotersChanged,
     /// A process is started.
     InstanceStarted,
     /// A hung process is killed and started again.
@@ -104,6 +106,7 @@ impl Reason {
             | Self::OldWriterFenced
             | Self::ReplicaRepointed
             | Self::PeerFormed
+            | Self::VotersChanged
             | Self::MemberRemoved
             | Self::InstanceStarted
             | Self::InstanceStopped

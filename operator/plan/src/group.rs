@@ -37,6 +37,7 @@ mod merged;
 mod promotion_timeout;
 mod replicas;
 mod switchover;
+mod voters;
 mod withdraw;
 
 pub use decide::decide;

@@ -16,6 +16,7 @@ pub mod diagnosis;
 mod double_master;
 pub mod duplication;
 pub mod election;
+pub mod electorate;
 pub mod events;
 pub mod explanation;
 pub mod failover_start;

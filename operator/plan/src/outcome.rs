@@ -128,7 +128,7 @@ impl GroupPlan {
 
 /// A compare-and-swap of a group's claim.
 ///
-/// Invariant: `expected.epoch` < `claim.epoch`.
+/// Invariant: `expected.epoch` < `claim.epoch`, unless only the voters change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClaimStep {
     /// The group.
@@ -142,15 +142,26 @@ pub struct ClaimStep {
 impl ClaimStep {
     /// Plans to replace the claim `expected`.
     pub(crate) fn new(group: &GroupName, expected: Option<&Claim>, claim: Claim) -> Self {
-        debug_assert!(
-            claim.epoch > expected.map_or(0, |claim| claim.epoch),
-            "the epoch of group {group} does not grow with its claim"
-        );
-        Self {
+        let step = Self {
             group: group.clone(),
             expected: expected.cloned(),
             claim,
-        }
+        };
+        debug_assert!(
+            step.claim.epoch > expected.map_or(0, |claim| claim.epoch) || step.keeps_primary(),
+            "the epoch of group {group} does not grow with its claim"
+        );
+        step
+    }
+
+    /// Whether only the voters change.
+    pub fn keeps_primary(&self) -> bool {
+        let Claim {
+            epoch, instance, ..
+        } = &self.claim;
+        self.expected
+            .as_ref()
+            .is_some_and(|it| (&it.epoch, &it.instance) == (epoch, instance))
     }
 }
 
@@ -267,6 +278,7 @@ mod tests {
             by_silence: false,
             from: None,
             passed: Vec::new(),
+            electorate: None,
         }
     }
 
@@ -286,6 +298,7 @@ mod tests {
                 instance,
                 epoch,
                 collect_from: Vec::new(),
+                quorum: None,
             }],
             followers: Vec::new(),
             merged: BTreeMap::new(),

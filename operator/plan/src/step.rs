@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
 use tandem_proto::status::Route;
+use tandem_proto::status::quorum::Voters;
 
 /// An action on one instance. The epoch in a step is that of the claim it was planned under; the claim is read again
 /// before each disruptive step.
@@ -20,6 +21,17 @@ pub enum Step {
         epoch: u64,
         /// Instances from which it fetches missing writes before it accepts clients.
         collect_from: Vec<InstanceName>,
+        /// Present in quorum mode. The instances in `collect_from` are then sealed first.
+        quorum: Option<QuorumPromotion>,
+    },
+    /// Changes the voters of a primary in quorum mode.
+    SetVoters {
+        /// The primary.
+        instance: InstanceName,
+        /// Its epoch.
+        epoch: u64,
+        /// The voters in the stored claim.
+        voters: Voters,
     },
     /// Demotes a primary of an older epoch to a replica. The new primary first fetches the writes that only it has.
     Fence {
@@ -143,6 +155,15 @@ pub enum Step {
     },
 }
 
+/// The part of a promotion that concerns quorum mode.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct QuorumPromotion {
+    /// The voters in the claim.
+    pub voters: Voters,
+    /// A primary that still runs. It is sealed before the others, so that it can finish its commands.
+    pub first: Option<InstanceName>,
+}
+
 /// The primary of a linked group.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Peer {
@@ -175,6 +196,7 @@ impl Step {
     pub fn instance(&self) -> &InstanceName {
         match self {
             Self::Promote { instance, .. }
+            | Self::SetVoters { instance, .. }
             | Self::Fence { instance, .. }
             | Self::Withdraw { instance, .. }
             | Self::Follow { instance, .. }
@@ -204,6 +226,7 @@ impl Step {
             | Self::Follow {
                 instance, primary, ..
             } => format!("make {instance} a replica of {primary}"),
+            Self::SetVoters { instance, .. } => format!("change the voters of {instance}"),
             Self::Withdraw { instance, .. } => format!("demote {instance}"),
             Self::Peer { instance, peers } => format!("connect {instance} to {}", names(peers)),
             Self::Remove {
@@ -247,6 +270,7 @@ impl Step {
             | Self::Resize { .. }
             | Self::Replace { .. } => true,
             Self::Follow { .. }
+            | Self::SetVoters { .. }
             | Self::Peer { .. }
             | Self::Remove { .. }
             | Self::Members { .. }
@@ -322,8 +346,15 @@ impl fmt::Display for Step {
                 instance,
                 epoch,
                 collect_from,
+                quorum,
             } => {
                 write!(f, "promote {instance} epoch {epoch}")?;
+                if let Some(QuorumPromotion { voters, first }) = quorum {
+                    write!(f, " with voters {}", voters.current.join(" "))?;
+                    first
+                        .iter()
+                        .try_for_each(|first| write!(f, " after {first}"))?;
+                }
                 if collect_from.is_empty() {
                     return Ok(());
                 }
@@ -337,6 +368,9 @@ impl fmt::Display for Step {
             } => {
                 write!(f, "fence {instance} behind {primary} epoch {epoch}")
             }
+            Self::SetVoters {
+                instance, voters, ..
+            } => write!(f, "voters {instance}: {}", voters.current.join(" ")),
             Self::Withdraw { instance, epoch } => write!(f, "withdraw {instance} epoch {epoch}"),
             Self::Follow {
                 instance,

@@ -163,6 +163,10 @@ pub struct Config {
     pub min_replicas_to_write: u32,
     /// Largest age of a replica's last ack for it to count as timely.
     pub min_replicas_max_lag: Duration,
+    /// Addresses of all instances of a group in quorum mode that has no operator; empty otherwise.
+    pub sync_voters: Vec<Address>,
+    /// Longest wait of a command for a majority.
+    pub quorum_timeout: Duration,
     /// Bandwidth limit of full resyncs in bytes per second; 0 for none.
     pub throttle_bytes_per_second: u64,
     /// Largest number of full resyncs served at the same time.
@@ -306,6 +310,8 @@ impl Default for Config {
             repl_ping_replica_period: Duration::from_secs(10),
             min_replicas_to_write: 0,
             min_replicas_max_lag: Duration::from_secs(10),
+            sync_voters: Vec::new(),
+            quorum_timeout: Duration::from_secs(3),
             throttle_bytes_per_second: 0,
             max_rsync_parallel_num: 4,
             sync_window_bytes: 64 * MIB,

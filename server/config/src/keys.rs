@@ -2,6 +2,7 @@
 
 mod index;
 mod process;
+mod quorum;
 mod read;
 mod show;
 mod table;

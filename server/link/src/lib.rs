@@ -36,6 +36,7 @@
 //! backup/         the frames of a full resync, written to and read from storage
 //! duplication/    decisions about replication between clusters
 //! session/        handshake, source and receiver of one link
+//! quorum/         promises, votes and the commit point of quorum mode
 //! message/        the wire format
 //! reservations/   how much log each receiver still needs
 //! ```
@@ -45,6 +46,7 @@ pub mod clock;
 pub mod duplication;
 pub mod message;
 pub mod proof;
+pub mod quorum;
 pub mod reservations;
 pub mod routing;
 pub mod tenure;

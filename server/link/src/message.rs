@@ -10,6 +10,7 @@
 mod codec;
 mod frame;
 mod hello;
+mod hello_codec;
 mod lane;
 mod opening;
 mod packed;
@@ -20,7 +21,7 @@ mod tests;
 
 pub use frame::{FRAME_BYTES_MAX, FRAME_HEAD, FrameError, check_frame, frame_length, put_frame};
 pub use hello::{
-    FullMode, Hello, HelloDatabase, Refusal, RefuseCode, Verdict, Welcome, WelcomeDatabase,
+    FullMode, Hello, HelloDatabase, Lead, Refusal, RefuseCode, Verdict, Welcome, WelcomeDatabase,
 };
 pub use lane::Lane;
 pub use opening::{OPENING_BYTES_MAX, Opening, agreed_format};
@@ -191,6 +192,29 @@ pub enum Message<'a> {
         channel: &'a [u8],
         /// Content of the message.
         payload: &'a [u8],
+    },
+    /// Request of a [leader](crate::quorum) for a vote.
+    Beacon {
+        /// Time by the leader's monotonic clock.
+        sent_ms: u64,
+        /// Whether the receiver is one of its voters.
+        is_voter: bool,
+        /// Whether only synced records count.
+        is_durable: bool,
+    },
+    /// Answer of a voter that has caught up. It grants a lease, and its acks count from now on.
+    Vote {
+        /// Time in the `Beacon`.
+        asked_ms: u64,
+        /// Flag in the `Beacon`.
+        is_durable: bool,
+    },
+    /// Commit point of a leader.
+    Committed {
+        /// Number of the database.
+        database: u32,
+        /// LSN in the leader's log.
+        lsn: u64,
     },
     /// Ends the link.
     Bye {

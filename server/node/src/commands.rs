@@ -29,6 +29,7 @@ mod latency;
 mod memory;
 mod pause;
 mod pubsub;
+mod quorum;
 mod replication;
 mod rw;
 mod saving;
@@ -53,6 +54,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store_errors::refuse;
+use tandem_link::quorum::Gate;
 use tandem_link::tenure::WriteVerdict;
 use tandem_proto::command::{
     CommandId, CommandSpec, Flags, Named, refuse_arity, refuse_subcommand, refuse_unknown,
@@ -255,6 +257,17 @@ fn admit_now(
     {
         return Admission::Postponed;
     }
+    let shows_data = quorum::shows_data(spec);
+    match turn.gate {
+        Gate::Waiting if shows_data => return Admission::Postponed,
+        Gate::Shut if shows_data => {
+            if let Some(refusal) = quorum::refusal(server, spec) {
+                reject(spec, refusal, reply);
+                return Admission::Refused;
+            }
+        }
+        _ => {}
+    }
     if session.doubt.is_some() || turn.clock > turn.stalls_at {
         match stale_writes::judge(server, session, spec, args, turn) {
             WriteVerdict::Run => {}
@@ -277,6 +290,9 @@ fn admit_now(
     if server.is_stale() && !spec.flags.contains(Flags::STALE) {
         reply.error(server.stale_reason());
         return Admission::Refused;
+    }
+    if shows_data {
+        session.shown.get_or_insert(turn.generation);
     }
     Admission::Granted(named)
 }

@@ -13,6 +13,7 @@ mod deployment;
 pub mod identity;
 pub(crate) mod import_state;
 pub mod log_progress;
+mod quorum;
 mod role;
 pub mod routing;
 pub mod socket;

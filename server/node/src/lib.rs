@@ -9,6 +9,7 @@
 //! replication   links to other instances
 //! duplication   the gateway to other clusters
 //! state         shared state: server, sessions, turns, scripts
+//! quorum        promotions in quorum mode
 //! import        replication from Redis, and RDB files
 //! report        INFO, TANDEM STATUS, metrics and probes
 //! commands      admission and execution of commands
@@ -34,6 +35,7 @@ pub mod maintenance;
 pub mod net;
 pub mod notify;
 pub mod process;
+mod quorum;
 pub mod replication;
 pub mod report;
 mod sentinel;

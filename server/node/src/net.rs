@@ -16,6 +16,7 @@ pub(crate) mod forward;
 mod socket;
 mod stall;
 mod unix;
+mod withheld;
 mod worker;
 
 pub use acceptor::{Acceptor, ListenAddress};

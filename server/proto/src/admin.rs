@@ -11,7 +11,7 @@ mod command;
 mod encode;
 mod parse;
 
-pub use command::{AdminCommand, BulkCommand, ImportCommand, Peer, RwCommand};
+pub use command::{AdminCommand, BulkCommand, ImportCommand, Peer, QuorumCommand, RwCommand};
 pub use parse::{Context, ParseError};
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 pub mod duplication;
 mod folded;
+pub mod quorum;
 
 use serde::{Deserialize, Serialize};
 
@@ -100,6 +101,12 @@ pub struct InstanceStatus {
     /// State of the `rw-port`; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rw: Option<RwStatus>,
+    /// Whether its release has quorum mode.
+    #[serde(default)]
+    pub can_vote: bool,
+    /// Absent unless the instance is in quorum mode.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quorum: Option<quorum::QuorumStatus>,
 }
 
 impl InstanceStatus {

@@ -88,6 +88,7 @@ fn handshake() -> [Message<'static>; 5] {
             vv: vector(),
             requested_resync: None,
         }],
+        can_vote: false,
     };
     let welcome = Welcome {
         cluster_id: "c".to_owned(),
@@ -102,6 +103,7 @@ fn handshake() -> [Message<'static>; 5] {
             vv: vector(),
             verdict: Verdict::Full(FullMode::Merge),
         }],
+        lead: tandem_link::message::Lead::Unknown,
     };
     [
         Message::Challenge(Challenge {

@@ -4,7 +4,7 @@
 /// Reserved keys, with their aliases: the operator sets them, they name a file, or they would lock the operator out.
 /// Together with [`LIVE_KEYS`] and [`START_KEYS`], these are all keys of the server; a test of the operator checks
 /// that.
-pub const OPERATOR_KEYS: [&str; 58] = [
+pub const OPERATOR_KEYS: [&str; 59] = [
     "port",
     "bind",
     "dir",
@@ -23,6 +23,7 @@ pub const OPERATOR_KEYS: [&str; 58] = [
     "slaveof",
     "replicaof",
     "boot-role",
+    "sync-voters",
     "config",
     "double-master-ip",
     "double-master-port",

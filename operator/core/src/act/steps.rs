@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use tandem_api::InstanceName;
 use tandem_plan::outcome::DesiredInstance;
+use tandem_plan::step::QuorumPromotion;
 use tandem_plan::{Address, Claim, Peer, Resync, Step};
+use tandem_proto::admin::{AdminCommand, QuorumCommand};
 use tandem_proto::status::Route;
 
 use super::rw::{self, MoveError};
@@ -64,17 +66,16 @@ impl<R: Runtime> StepTask<R> {
         let mut done = Done::default();
         match &self.step {
             Step::Promote {
-                instance,
                 epoch,
                 collect_from,
+                quorum,
+                ..
             } => {
-                let collect = Duration::from_millis(self.collect_ms);
-                let from: Vec<Address> = collect_from
-                    .iter()
-                    .filter_map(|name| self.address(name).ok())
-                    .collect();
-                let mut client = self.client(instance, collect + PROMOTION_MARGIN).await?;
-                done.promotion = Some(client.promote(*epoch, &from, collect).await?);
+                let promoted = self.promote(*epoch, collect_from, quorum.as_ref());
+                done.promotion = Some(promoted.await?);
+            }
+            Step::SetVoters { epoch, voters, .. } => {
+                self.own().await?.set_voters(*epoch, voters).await?;
             }
             Step::Fence {
                 instance,
@@ -132,6 +133,40 @@ impl<R: Runtime> StepTask<R> {
             }
         }
         Ok(done)
+    }
+
+    async fn promote(
+        &self,
+        epoch: u64,
+        collect_from: &[InstanceName],
+        quorum: Option<&QuorumPromotion>,
+    ) -> Result<Promotion, StepError> {
+        let timeout = Duration::from_millis(self.collect_ms);
+        let from = collect_from
+            .iter()
+            .filter_map(|name| self.address(name).ok());
+        let from = from.collect();
+        let command = match quorum {
+            Some(quorum) => AdminCommand::Quorum(QuorumCommand::Lead {
+                epoch,
+                voters: quorum.voters.clone(),
+                timeout,
+                first: quorum
+                    .first
+                    .as_ref()
+                    .and_then(|name| self.address(name).ok()),
+                from,
+            }),
+            None => AdminCommand::Promote {
+                epoch,
+                from,
+                timeout: Some(timeout),
+            },
+        };
+        let mut client = self
+            .client(self.step.instance(), timeout + PROMOTION_MARGIN)
+            .await?;
+        Ok(client.promote(command).await?)
     }
 
     async fn take_rw(

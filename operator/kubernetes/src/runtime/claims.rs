@@ -20,7 +20,7 @@ use tandem_plan::outcome::ClaimStep;
 use crate::desired::Desired;
 use crate::error::Error;
 use crate::names::{
-    self, BY_SILENCE, CLAIMED_AT, CLAIMED_FROM, FIELD_OWNER, PASSED_OVER, slot_labels,
+    self, BY_SILENCE, CLAIMED_AT, CLAIMED_FROM, FIELD_OWNER, PASSED_OVER, VOTERS, slot_labels,
 };
 use crate::ownership;
 use crate::watch::world::World;
@@ -45,6 +45,11 @@ pub fn read(lease: &Lease) -> Option<Claim> {
         passed: annotation(PASSED_OVER)
             .and_then(|text| serde_json::from_str(text).ok())
             .unwrap_or_default(),
+        // A claim with unreadable voters counts as lost, not as one of Async mode.
+        electorate: annotation(VOTERS)
+            .map(|text| serde_json::from_str(text))
+            .transpose()
+            .ok()?,
     })
 }
 
@@ -71,6 +76,13 @@ fn write(desired: &Desired, mut lease: Lease, step: &ClaimStep) -> Lease {
     let rest = [
         (CLAIMED_FROM, claim.from.as_ref().map(ToString::to_string)),
         (PASSED_OVER, passed.filter(|_| !claim.passed.is_empty())),
+        (
+            VOTERS,
+            claim
+                .electorate
+                .as_ref()
+                .and_then(|it| serde_json::to_string(it).ok()),
+        ),
     ];
     for (key, value) in rest {
         match value {
@@ -214,6 +226,7 @@ mod tests {
                 at_ms: 1_795_261_439_000,
                 times: 2,
             }],
+            electorate: None,
         };
         let step = ClaimStep {
             group: GroupName::a(),

@@ -21,6 +21,7 @@ fn claim(epoch: u64, instance: &str) -> Claim {
         by_silence: false,
         from: None,
         passed: Vec::new(),
+        electorate: None,
     }
 }
 

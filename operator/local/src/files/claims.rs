@@ -100,6 +100,7 @@ mod tests {
             by_silence: false,
             from: None,
             passed: Vec::new(),
+            electorate: None,
         }
     }
 

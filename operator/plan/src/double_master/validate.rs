@@ -170,6 +170,7 @@ mod tests {
             by_silence: false,
             from: None,
             passed: Vec::new(),
+            electorate: None,
         };
         let lowest = valid.name.instance(&group.name, 0);
         assert_eq!(

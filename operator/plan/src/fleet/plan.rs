@@ -17,6 +17,7 @@ use super::status::build;
 use super::status_input::StatusInput;
 use super::steps::{FleetActions, GroupSteps, plan_group, resyncs_from_peer};
 use super::switchovers::{RequestOutcomes, answer_requests, plan_switchovers};
+use crate::claim::Claim;
 use crate::detection::Cause;
 use crate::events::{Event, Reason};
 use crate::failover_start::FailoverKind;
@@ -255,6 +256,14 @@ fn claim_event(
     now_ms: u64,
 ) -> Option<Event> {
     let claim = state.decision.claim.as_ref()?;
+    if claim.keeps_primary() {
+        let seats = |claim: &Claim| claim.electorate.as_ref().map(|it| it.seats.clone());
+        let changed =
+            seats(&claim.claim).filter(|it| Some(it) != state.claim.and_then(seats).as_ref())?;
+        let names: Vec<&str> = changed.keys().map(InstanceName::as_str).collect();
+        let message = format!("a write now needs a majority of {}", names.join(", "));
+        return Some(Event::new(Reason::VotersChanged, message));
+    }
     let Some(start) = &state.decision.failover else {
         let message = format!(
             "{} is the master of slot {} now: it was promoted by hand (epoch {})",

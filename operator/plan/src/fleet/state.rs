@@ -71,6 +71,8 @@ impl GroupState<'_> {
             name: &self.spec.name,
             server_id: self.spec.server_id,
             instances: &self.participants,
+            desired: &self.instances,
+            is_quorum: self.spec.is_quorum,
             peer_witnesses: &self.peer_witnesses,
             is_failover_paused: self.is_failover_paused,
         }
@@ -143,6 +145,8 @@ fn decide_group<'a>(
         name: &spec.name,
         server_id: spec.server_id,
         instances: &participants,
+        desired: &instances,
+        is_quorum: spec.is_quorum,
         peer_witnesses: &peer_witnesses,
         is_failover_paused: fleet.maintenance.pause_failover,
     };

@@ -278,7 +278,16 @@ fn stoppable_surplus(
         };
         let is_taken =
             group.decision.followers.contains(name) || seen.fresh_status(timing).is_none();
-        if group.decision.state.serving().is_some() && is_taken && !seen.placement.terminating {
+        let electorate = group.claim.and_then(|claim| claim.electorate.as_ref());
+        let votes =
+            electorate.is_some_and(|it| it.seats.contains_key(name) || !it.earlier.is_empty());
+        if votes {
+            let why = "the other voters do not have a majority without it yet";
+            waits_for.push(Waiting::new(format!("the removal of {name}"), why));
+        } else if group.decision.state.serving().is_some()
+            && is_taken
+            && !seen.placement.terminating
+        {
             done.push(name.clone());
         } else {
             let why = "its slot has not received all of its writes yet";
@@ -347,6 +356,7 @@ pub(super) fn resyncs_from_peer(status: &InstanceStatus) -> bool {
 fn event(step: &Step, observed: &Observed) -> Option<Event> {
     match step {
         Step::Promote { .. }
+        | Step::SetVoters { .. }
         | Step::Withdraw { .. }
         | Step::Members { .. }
         | Step::TakeRw { .. }

@@ -5,12 +5,14 @@ use tandem_proto::status::InstanceStatus;
 
 use super::decision::{Blocked, Clock, Decision, Group, Vacancy};
 use super::failover::{
-    elect_primary, elect_primary_after_startup, next_promotion_step, promote_step, was_promoted,
+    change_mode, elect_primary, elect_primary_after_startup, next_promotion_step, promote_step,
+    was_promoted,
 };
 use super::promotion_timeout::{PromotionTimeout, enforce_promotion_timeout};
 use super::replicas::reconcile_replicas;
+use super::voters::{adopted_electorate, is_cut_off, wants_other_mode};
 use crate::claim::Claim;
-use crate::detection::{Judgement, Testimony, Verdict, Witness, judge};
+use crate::detection::{Cause, Judgement, Testimony, Verdict, Witness, judge};
 use crate::observed::{InstanceObservation, Observed, is_writer};
 use crate::outcome::ClaimStep;
 use crate::state::State;
@@ -38,6 +40,12 @@ pub fn decide(group: Group<'_>, observed: &Observed, clock: Clock<'_>) -> Decisi
         .filter(|name| *name != holder)
         .collect();
     let Judgement { verdict, witnesses } = judge(holder, &observers, observed, clock.timing);
+    let verdict = match verdict {
+        Verdict::Alive if is_cut_off(group, claim, observed, clock) => {
+            Verdict::Dead(Cause::NoMajority)
+        }
+        verdict => verdict,
+    };
     match verdict {
         Verdict::Alive => match observed.fresh_status(holder, clock.timing) {
             Some(status) => decide_with_reachable_holder(group, claim, status, observed, clock),
@@ -138,13 +146,15 @@ fn adopt_newer_primary(
     clock: Clock<'_>,
 ) -> Option<Decision> {
     let known = claim.map_or(0, |claim| claim.epoch);
-    let (name, epoch) = group
+    let (name, status) = group
         .instances
         .iter()
         .filter_map(|name| Some((name, observed.fresh_status(name, clock.timing)?)))
         .filter(|(_, status)| is_writer(status.role) && status.epoch > known)
-        .map(|(name, status)| (name, status.epoch))
-        .max_by_key(|(_, epoch)| *epoch)?;
+        // The primary of a quorum that has restarted does not know yet whether it was replaced.
+        .filter(|(_, status)| status.quorum.is_none() || status.leader().is_some())
+        .max_by_key(|(_, status)| status.epoch)?;
+    let epoch = status.epoch;
     let mut decision = Decision::in_state(State::Serving {
         primary: name.clone(),
         epoch,
@@ -156,6 +166,7 @@ fn adopt_newer_primary(
         by_silence: false,
         from: Some(name.clone()),
         passed: claim.map_or_else(Vec::new, |claim| claim.passed.clone()),
+        electorate: adopted_electorate(group, status, observed, clock),
     };
     decision.claim = Some(ClaimStep::new(group.name, claim, adopted));
     Some(decision)
@@ -168,8 +179,13 @@ fn decide_with_reachable_holder(
     observed: &Observed,
     clock: Clock<'_>,
 ) -> Decision {
-    if is_writer(status.role) && status.epoch == claim.epoch {
-        return reconcile_replicas(group, claim, observed, clock);
+    let has_voters = claim.electorate.is_some() == status.leader().is_some();
+    if is_writer(status.role) && status.epoch == claim.epoch && has_voters {
+        let mut decision = reconcile_replicas(group, claim, observed, clock);
+        if wants_other_mode(group, claim, &mut decision, observed, clock) {
+            return change_mode(group, claim, observed, clock);
+        }
+        return decision;
     }
     let overdue = match enforce_promotion_timeout(group, claim, &[], observed, clock) {
         PromotionTimeout::Reassigned(decision) => return *decision,
@@ -223,7 +239,8 @@ fn continue_promotion(
     // If the epoch was used but the holder does not report it, the holder has lost its data. It must not write under
     // the same epoch again.
     let was_used = was_promoted(group, claim, observed);
-    if status.epoch < claim.epoch && status.eligible && !was_used {
+    let is_outdated = claim.electorate.is_some() && !group.is_quorum;
+    if status.epoch < claim.epoch && status.eligible && !was_used && !is_outdated {
         let mut decision = Decision::in_state(opening);
         decision.disruptive = Some(next_promotion_step(group, claim, observed, clock));
         return decision;

@@ -20,6 +20,10 @@ pub struct Group<'a> {
     pub server_id: u32,
     /// All instances that take part in votes and elections.
     pub instances: &'a [InstanceName],
+    /// Those of them that should run.
+    pub desired: &'a [InstanceName],
+    /// Whether the specification asks for quorum mode.
+    pub is_quorum: bool,
     /// Primaries of linked groups, which vote in failure detection.
     pub peer_witnesses: &'a [InstanceName],
     /// Whether only the holder of the claim may be promoted.

@@ -30,6 +30,9 @@ pub(crate) fn explain(
         server_id: group.server_id,
         holder: None,
         passed: &passed,
+        electorate: claim
+            .and_then(|it| it.electorate.as_ref())
+            .filter(|_| group.is_quorum),
     };
     Explanation {
         group: group.name.clone(),

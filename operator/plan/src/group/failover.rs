@@ -3,15 +3,17 @@
 use tandem_api::InstanceName;
 
 use super::decision::{Blocked, Clock, Decision, Group, Vacancy};
+use super::voters::{first_seats, next_electorate};
 use super::withdraw::withdrawal;
 use crate::claim::{Claim, ClaimHistory};
 use crate::detection::{Cause, is_booting};
 use crate::election::{Candidate, ElectionInput, elect, records_from, total_records};
+use crate::electorate::Electorate;
 use crate::failover_start::{FailoverKind, FailoverStart, Loss};
-use crate::observed::{Observed, Process};
+use crate::observed::{Observed, Process, is_writer};
 use crate::outcome::ClaimStep;
 use crate::state::State;
-use crate::step::Step;
+use crate::step::{QuorumPromotion, Step};
 
 /// Elects a primary once no instance is starting, because such an instance may have the newest data. The startup grace
 /// period bounds the wait.
@@ -60,12 +62,15 @@ pub(super) fn elect_primary(
         .filter(|name| awaited.is_none_or(|awaited| awaited == *name))
         .cloned()
         .collect();
+    let has_history = highest_epoch(group, claim, observed) > 0;
+    let electorate = next_electorate(group, (claim, has_history), observed, clock);
     let input = ElectionInput {
         candidates: &eligible,
         group: group.instances,
         server_id: group.server_id,
         holder,
         passed: &passed,
+        electorate: electorate.as_ref(),
     };
     let mut election = elect(input, observed, clock.timing);
     let Some(chosen) = election.chosen else {
@@ -82,26 +87,50 @@ pub(super) fn elect_primary(
         group.instances.contains(&chosen),
         "{chosen} was elected in another group"
     );
-    let history = claim_history(group, claim, observed);
+    let history = claim_history(group, claim, electorate.as_ref(), observed);
     let mut new = history.next_claim(chosen, clock.now_ms, clock.timing);
     new.by_silence = vacancy.cause.as_ref().is_some_and(Cause::is_silence);
     if !history.was_promoted && new.from.is_some() {
         // Any missing writes are from the last primary that accepted writes.
         vacancy.old.clone_from(&new.from);
     }
+    let start = failover_start(group, claim, &new, vacancy, election.candidates, observed);
+    open_epoch(group, (claim, new), start, observed, clock)
+}
+
+/// Promotes a healthy primary again, in the mode of the specification.
+pub(super) fn change_mode(
+    group: Group<'_>,
+    claim: &Claim,
+    observed: &Observed,
+    clock: Clock<'_>,
+) -> Decision {
+    let electorate = group.is_quorum.then(|| first_seats(group, observed, clock));
+    let history = claim_history(group, Some(claim), electorate.as_ref(), observed);
+    let new = history.next_claim(claim.instance.clone(), clock.now_ms, clock.timing);
+    let vacancy = Vacancy {
+        cause: None,
+        witnesses: Vec::new(),
+        old: Some(claim.instance.clone()),
+    };
+    let start = failover_start(group, Some(claim), &new, vacancy, Vec::new(), observed);
+    open_epoch(group, (Some(claim), new), start, observed, clock)
+}
+
+/// Replaces a claim, and plans the promotion of the new holder.
+pub(super) fn open_epoch(
+    group: Group<'_>,
+    (claim, new): (Option<&Claim>, Claim),
+    start: FailoverStart,
+    observed: &Observed,
+    clock: Clock<'_>,
+) -> Decision {
     let mut decision = Decision::in_state(State::Opening {
         primary: new.instance.clone(),
         epoch: new.epoch,
     });
     decision.disruptive = Some(next_promotion_step(group, &new, observed, clock));
-    decision.failover = Some(failover_start(
-        group,
-        claim,
-        &new,
-        vacancy,
-        election.candidates,
-        observed,
-    ));
+    decision.failover = Some(start);
     decision.claim = Some(ClaimStep::new(group.name, claim, new));
     decision
 }
@@ -194,9 +223,12 @@ pub(super) fn failover_start(
         cause: vacancy.cause,
         witnesses: vacancy.witnesses,
         candidates,
-        loss: Loss {
-            known_missing_records: vacancy.old.as_ref().map_or(0, missing),
-            unseen_ms: answer_age_ms.saturating_sub(ended_ms_ago.unwrap_or(0)),
+        loss: match &new.electorate {
+            Some(_) => Loss::default(),
+            None => Loss {
+                known_missing_records: vacancy.old.as_ref().map_or(0, missing),
+                unseen_ms: answer_age_ms.saturating_sub(ended_ms_ago.unwrap_or(0)),
+            },
         },
         old: vacancy.old,
         old_instance_id: old_seen
@@ -213,12 +245,19 @@ pub(super) fn failover_start(
 pub(super) fn claim_history<'a>(
     group: Group<'_>,
     claim: Option<&'a Claim>,
+    electorate: Option<&'a Electorate>,
     observed: &Observed,
 ) -> ClaimHistory<'a> {
+    let statuses = group
+        .instances
+        .iter()
+        .filter_map(|name| observed.instances.get(name)?.last_status());
+    let promised = statuses.filter_map(|status| Some(status.quorum.as_ref()?.promised.epoch));
     ClaimHistory {
         claim,
         was_promoted: claim.is_some_and(|claim| was_promoted(group, claim, observed)),
-        highest_epoch: highest_epoch(group, claim, observed),
+        highest_epoch: promised.fold(highest_epoch(group, claim, observed), u64::max),
+        electorate,
     }
 }
 
@@ -273,21 +312,36 @@ pub(super) fn promote_step(
     observed: &Observed,
     clock: Clock<'_>,
 ) -> Step {
-    let has_data = |name: &&InstanceName| {
-        observed
-            .fresh_status(name, clock.timing)
-            .is_some_and(|status| total_records(status) > 0)
-    };
-    let collect_from = group
+    let others = group
         .instances
         .iter()
-        .filter(|name| **name != claim.instance)
-        .filter(has_data)
-        .cloned()
-        .collect();
+        .filter(|name| **name != claim.instance);
+    let answering =
+        others.filter_map(|name| Some((name, observed.fresh_status(name, clock.timing)?)));
+    let quorum = claim.electorate.as_ref().map(|electorate| {
+        let is_prompt = |name| {
+            observed
+                .instances
+                .get(name)
+                .is_some_and(|it| it.missed_probes == 0)
+        };
+        let mut primaries = answering
+            .clone()
+            .filter(|(_, status)| is_writer(status.role));
+        QuorumPromotion {
+            voters: electorate.voters(),
+            first: primaries.find_map(|(name, _)| is_prompt(name).then(|| name.clone())),
+        }
+    });
+    let is_asked = |name: &InstanceName, status| match &quorum {
+        Some(quorum) => quorum.first.as_ref() != Some(name),
+        None => total_records(status) > 0,
+    };
+    let asked = answering.filter(|(name, status)| is_asked(name, status));
     Step::Promote {
         instance: claim.instance.clone(),
         epoch: claim.epoch,
-        collect_from,
+        collect_from: asked.map(|(name, _)| name.clone()).collect(),
+        quorum,
     }
 }

@@ -4,6 +4,7 @@ use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
 
 use super::decision::{Clock, Decision, Group};
 use super::merged::merged_followers;
+use super::voters::reconcile_voters;
 use crate::claim::Claim;
 use crate::observed::{Observed, is_writer, link_to};
 use crate::outcome::Waiting;
@@ -22,6 +23,7 @@ pub(super) fn reconcile_replicas(
         primary: primary.clone(),
         epoch: claim.epoch,
     });
+    let mut streaming = Vec::new();
     for name in group.instances.iter().filter(|name| *name != primary) {
         let Some(status) = observed.fresh_status(name, clock.timing) else {
             continue;
@@ -36,7 +38,15 @@ pub(super) fn reconcile_replicas(
             decision.disruptive.get_or_insert(fence);
             continue;
         }
-        match replica_state(status, claim, observed) {
+        let mut state = replica_state(status, claim, observed);
+        if matches!(state, ReplicaState::Streaming) {
+            streaming.push(name.clone());
+            let must_vote = claim.electorate.is_some() && group.desired.contains(name);
+            if must_vote && status.ballot().synced.epoch < claim.epoch {
+                state = ReplicaState::CatchingUp("it does not vote yet".into());
+            }
+        }
+        match state {
             ReplicaState::Streaming => decision.followers.push(name.clone()),
             ReplicaState::CatchingUp(why) => {
                 decision.not_following.push(name.clone());
@@ -54,6 +64,7 @@ pub(super) fn reconcile_replicas(
             }
         }
     }
+    reconcile_voters(group, (claim, &streaming), &mut decision, observed, clock);
     decision.merged = merged_followers(group, &decision, observed, clock);
     decision
 }

@@ -1,17 +1,16 @@
 //! Plans a switchover. A replica gets the claim, and collects the writes of the healthy primary during its promotion.
-//! The old primary is fenced afterwards, and hands over the writes that it accepted in between.
+//! The old primary is fenced afterwards, and hands over the writes that it accepted in between. In quorum mode, the
+//! promotion stops it first.
 
 use tandem_api::InstanceName;
 
 use super::decision::{Clock, Decision, Group, Vacancy};
-use super::failover::{claim_history, failover_start, next_promotion_step};
+use super::failover::{claim_history, failover_start, open_epoch};
 use crate::claim::Claim;
 use crate::detection::Cause;
 use crate::election::{Candidate, ElectionInput, elect};
 use crate::failover_start::{FailoverKind, Loss};
 use crate::observed::Observed;
-use crate::outcome::ClaimStep;
-use crate::state::State;
 
 /// Parameters of a switchover.
 ///
@@ -37,12 +36,14 @@ pub fn switch_over(
     clock: Clock<'_>,
 ) -> Result<Decision, String> {
     let passed = claim.recent_failed_promotions(clock.now_ms, clock.timing);
+    let electorate = claim.electorate.as_ref().filter(|_| group.is_quorum);
     let input = ElectionInput {
         candidates: &wanted.candidates,
         group: group.instances,
         server_id: group.server_id,
         holder: None,
         passed: &passed,
+        electorate,
     };
     let mut election = elect(input, observed, clock.timing);
     election.candidates.extend(wanted.refused);
@@ -63,8 +64,11 @@ pub fn switch_over(
         });
     };
     debug_assert_ne!(chosen, claim.instance, "a primary switches over to itself");
-    let new =
-        claim_history(group, Some(claim), observed).next_claim(chosen, clock.now_ms, clock.timing);
+    let new = claim_history(group, Some(claim), electorate, observed).next_claim(
+        chosen,
+        clock.now_ms,
+        clock.timing,
+    );
     let kind = if wanted.is_forced {
         FailoverKind::Failover
     } else {
@@ -75,11 +79,6 @@ pub fn switch_over(
         witnesses: Vec::new(),
         old: Some(claim.instance.clone()),
     };
-    let mut decision = Decision::in_state(State::Opening {
-        primary: new.instance.clone(),
-        epoch: new.epoch,
-    });
-    decision.disruptive = Some(next_promotion_step(group, &new, observed, clock));
     let mut start = failover_start(
         group,
         Some(claim),
@@ -94,7 +93,11 @@ pub fn switch_over(
         start.loss = Loss::default();
         start.lost_ms_ago = 0;
     }
-    decision.failover = Some(start);
-    decision.claim = Some(ClaimStep::new(group.name, Some(claim), new));
-    Ok(decision)
+    Ok(open_epoch(
+        group,
+        (Some(claim), new),
+        start,
+        observed,
+        clock,
+    ))
 }

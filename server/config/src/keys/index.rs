@@ -4,7 +4,10 @@ use super::{Change, Key, process, table};
 
 /// Returns all keys, in the order of a new configuration file.
 pub(crate) fn all() -> impl Iterator<Item = &'static Key> {
-    table::KEYS.iter().chain(process::KEYS)
+    table::KEYS
+        .iter()
+        .chain(process::KEYS)
+        .chain(super::quorum::KEYS)
 }
 
 /// Returns the primary name of a key with any of its names.

@@ -32,6 +32,9 @@ pub fn admit(mut message: Message<'_>, number: u32) -> Option<Message<'_>> {
         | Message::Proved(_)
         | Message::Refuse(_)
         | Message::Reservations { .. }
+        | Message::Beacon { .. }
+        | Message::Vote { .. }
+        | Message::Committed { .. }
         | Message::Publication { .. } => return None,
     }
     Some(message)

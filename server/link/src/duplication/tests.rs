@@ -118,6 +118,7 @@ fn another_cluster_can_neither_discard_data_nor_reach_other_databases() {
                 vv: VersionVector::new(),
                 verdict: Verdict::Full(mode),
             }],
+            lead: crate::message::Lead::Unknown,
         }))
     };
     assert_eq!(

@@ -1,16 +1,16 @@
 //! Encoding and decoding of messages.
 
 use super::frame::{close_frame, open_frame};
-use super::hello::{
-    FullMode, Hello, HelloDatabase, Refusal, RefuseCode, Verdict, Welcome, WelcomeDatabase,
+use super::hello_codec::{
+    mode_byte, put_hello, put_refusal, put_welcome, take_hello, take_mode, take_refusal,
+    take_welcome,
 };
-use super::text::{take_host, take_id, take_reason};
-use super::{Ack, DATABASES_MAX, Message, MessageError, Rows};
+use super::text::take_reason;
+use super::{Ack, Message, MessageError, Rows};
 use crate::proof::{Challenge, PROOFS_MAX, Proof};
 use crate::reservations::{Frontier, Reservations};
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
-use tandem_merge::{ORIGINS_MAX, Origin, OriginIndex, Origins, SparseVector, VersionVector};
-use tandem_proto::status::LinkKind;
+use tandem_merge::{ORIGINS_MAX, Origin, OriginIndex, SparseVector};
 
 /// Type bytes. Their numbers are never reused.
 pub(super) mod kind {
@@ -35,6 +35,9 @@ pub(super) mod kind {
     pub(in crate::message) const HELD: u8 = 19;
     pub(in crate::message) const RESERVATIONS: u8 = 20;
     pub(in crate::message) const PUBLICATION: u8 = 21;
+    pub(in crate::message) const BEACON: u8 = 22;
+    pub(in crate::message) const VOTE: u8 = 23;
+    pub(in crate::message) const COMMITTED: u8 = 24;
 }
 
 impl Message<'_> {
@@ -47,12 +50,9 @@ impl Message<'_> {
 
     fn put(&self, out: &mut Vec<u8>) {
         match self {
-            Self::Hello(hello) => put_hello(hello, out),
-            Self::Welcome(welcome) => put_welcome(welcome, out),
-            Self::Refuse(refusal) => {
-                out.push(kind::REFUSE);
-                put_refusal(refusal, out);
-            }
+            Self::Hello(hello) => put_hello(hello, tagged(out, kind::HELLO)),
+            Self::Welcome(welcome) => put_welcome(welcome, tagged(out, kind::WELCOME)),
+            Self::Refuse(refusal) => put_refusal(refusal, tagged(out, kind::REFUSE)),
             Self::Origins {
                 database,
                 first,
@@ -129,6 +129,9 @@ impl Message<'_> {
                 put_prefixed(out, reason.as_bytes());
             }
             Self::Challenge(_) | Self::Proofs(_) | Self::Proved(_) => self.put_proof(out),
+            Self::Beacon { .. } | Self::Vote { .. } | Self::Committed { .. } => {
+                self.put_quorum(out);
+            }
             _ => self.put_full(out),
         }
     }
@@ -149,6 +152,32 @@ impl Message<'_> {
             Self::Proved(proof) => {
                 out.push(kind::PROVED);
                 put_proofs(proof.as_slice(), out);
+            }
+            _ => {}
+        }
+    }
+
+    /// Encodes the messages of quorum mode.
+    fn put_quorum(&self, out: &mut Vec<u8>) {
+        match *self {
+            Self::Beacon {
+                sent_ms,
+                is_voter,
+                is_durable,
+            } => {
+                out.extend([kind::BEACON, is_voter.into(), is_durable.into()]);
+                put_varint(out, sent_ms);
+            }
+            Self::Vote {
+                asked_ms,
+                is_durable,
+            } => {
+                out.extend([kind::VOTE, is_durable.into()]);
+                put_varint(out, asked_ms);
+            }
+            Self::Committed { database, lsn } => {
+                start(out, kind::COMMITTED, database);
+                put_varint(out, lsn);
             }
             _ => {}
         }
@@ -276,6 +305,7 @@ impl Message<'_> {
             }),
             kind::PROOFS => Message::Proofs(take_proofs(r, PROOFS_MAX)?),
             kind::PROVED => Message::Proved(take_proofs(r, 1)?.pop()),
+            which @ kind::BEACON..=kind::COMMITTED => take_quorum(which, r)?,
             other => return take_full(other, r),
         };
         if reader.is_empty() {
@@ -284,6 +314,24 @@ impl Message<'_> {
             Err(reader.error("end of message").into())
         }
     }
+}
+
+fn take_quorum(which: u8, r: &mut Reader<'_>) -> Result<Message<'static>, DecodeError> {
+    Ok(match which {
+        kind::BEACON => Message::Beacon {
+            is_voter: r.byte("voter")? != 0,
+            is_durable: r.byte("durable")? != 0,
+            sent_ms: r.varint("clock")?,
+        },
+        kind::VOTE => Message::Vote {
+            is_durable: r.byte("durable")? != 0,
+            asked_ms: r.varint("asked clock")?,
+        },
+        _ => Message::Committed {
+            database: r.varint32("database")?,
+            lsn: r.varint("lsn")?,
+        },
+    })
 }
 
 fn take_full<'a>(which: u8, r: &mut Reader<'a>) -> Result<Message<'a>, MessageError> {
@@ -318,6 +366,11 @@ fn take_full<'a>(which: u8, r: &mut Reader<'a>) -> Result<Message<'a>, MessageEr
             vv: SparseVector::decode(r)?,
         },
     })
+}
+
+fn tagged(out: &mut Vec<u8>, which: u8) -> &mut Vec<u8> {
+    out.push(which);
+    out
 }
 
 fn start(out: &mut Vec<u8>, which: u8, database: u32) {
@@ -363,207 +416,4 @@ fn take_proofs(r: &mut Reader<'_>, count_max: usize) -> Result<Vec<Proof>, Decod
 fn take_fixed(r: &mut Reader<'_>, what: &'static str) -> Result<[u8; 32], DecodeError> {
     let bytes = r.bytes(32, what)?;
     bytes.try_into().map_err(|_| r.error(what))
-}
-
-fn put_refusal(refusal: &Refusal, out: &mut Vec<u8>) {
-    out.push(refusal.code as u8);
-    put_prefixed(out, refusal.reason.as_bytes());
-}
-
-fn take_refusal(r: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
-    // A later release may refuse for a reason that this one does not know. The text explains it.
-    let code = RefuseCode::from_u8(r.byte("refusal code")?).unwrap_or(RefuseCode::Failed);
-    Ok(Refusal {
-        code,
-        reason: take_reason(r)?,
-    })
-}
-
-fn mode_byte(mode: FullMode) -> u8 {
-    match mode {
-        FullMode::Merge => 1,
-        FullMode::Replace => 2,
-        FullMode::Overwrite => 3,
-    }
-}
-
-fn take_mode(r: &mut Reader<'_>) -> Result<FullMode, DecodeError> {
-    match r.byte("mode")? {
-        1 => Ok(FullMode::Merge),
-        2 => Ok(FullMode::Replace),
-        3 => Ok(FullMode::Overwrite),
-        _ => Err(r.error("mode")),
-    }
-}
-
-fn put_hello(hello: &Hello, out: &mut Vec<u8>) {
-    out.push(kind::HELLO);
-    put_varint(out, u64::from(hello.format));
-    out.push(match hello.kind {
-        LinkKind::Replica => 1,
-        LinkKind::Peer => 2,
-        LinkKind::Handover => 3,
-    });
-    put_prefixed(out, hello.cluster_id.as_bytes());
-    out.push(u8::from(hello.cluster_agreed));
-    put_varint(out, u64::from(hello.server_id));
-    put_prefixed(out, hello.instance_id.as_bytes());
-    out.extend_from_slice(&hello.run.to_le_bytes());
-    out.push(u8::from(hello.own.is_some()));
-    if let Some(own) = &hello.own {
-        own.encode(out);
-    }
-    put_varint(out, hello.epoch);
-    out.push(u8::from(hello.by_hand) | u8::from(hello.merges_lost_place) << 1);
-    put_prefixed(out, hello.host.as_bytes());
-    put_varint(out, u64::from(hello.port));
-    put_prefixed(out, &hello.password);
-    put_varint(out, hello.databases.len() as u64);
-    for database in &hello.databases {
-        put_varint(out, u64::from(database.number));
-        database.origins.encode(out);
-        database.vv.encode(out);
-        out.push(database.requested_resync.map_or(0, mode_byte));
-    }
-}
-
-fn take_hello(r: &mut Reader<'_>) -> Result<Hello, MessageError> {
-    let format = r.varint32("format")?;
-    let kind = match r.byte("link kind")? {
-        1 => LinkKind::Replica,
-        2 => LinkKind::Peer,
-        3 => LinkKind::Handover,
-        _ => return Err(r.error("link kind").into()),
-    };
-    let cluster_id = take_id(r, "cluster id")?;
-    let cluster_agreed = r.byte("cluster agreed")? != 0;
-    let server_id = r.varint32("server id")?;
-    let instance_id = take_id(r, "instance id")?;
-    let run = r.fixed64("run")?;
-    let own = if r.byte("origin flag")? == 0 {
-        None
-    } else {
-        Some(Origin::decode(r)?)
-    };
-    let epoch = r.varint("epoch")?;
-    let flags = r.byte("flags")?;
-    let host = take_host(r)?;
-    let port = take_port(r)?;
-    let password = r.prefixed("password")?.to_vec();
-    let mut databases = Vec::new();
-    for _ in 0..take_database_count(r)? {
-        let (number, origins, vv) = take_held(r)?;
-        let requested_resync = match r.byte("requested_resync")? {
-            0 => None,
-            1 => Some(FullMode::Merge),
-            2 => Some(FullMode::Replace),
-            3 => Some(FullMode::Overwrite),
-            _ => return Err(r.error("requested_resync").into()),
-        };
-        databases.push(HelloDatabase {
-            number,
-            origins,
-            vv,
-            requested_resync,
-        });
-    }
-    Ok(Hello {
-        format,
-        kind,
-        cluster_id,
-        cluster_agreed,
-        server_id,
-        instance_id,
-        run,
-        own,
-        epoch,
-        by_hand: flags & 1 != 0,
-        merges_lost_place: flags & 2 != 0,
-        host,
-        port,
-        password,
-        databases,
-    })
-}
-
-fn take_port(r: &mut Reader<'_>) -> Result<u16, DecodeError> {
-    u16::try_from(r.varint("port")?).map_err(|_| r.error("port"))
-}
-
-fn take_database_count(r: &mut Reader<'_>) -> Result<u64, DecodeError> {
-    let count = r.varint("database count")?;
-    if count > DATABASES_MAX as u64 {
-        return Err(r.error("database count within bounds"));
-    }
-    Ok(count)
-}
-
-/// Reads the number, origins and version vector of a database. Every row must refer to an origin in
-/// the table.
-fn take_held(r: &mut Reader<'_>) -> Result<(u32, Origins, VersionVector), DecodeError> {
-    let number = r.varint32("database")?;
-    let origins = Origins::decode(r)?;
-    let vv = VersionVector::decode(r, origins.len())?;
-    Ok((number, origins, vv))
-}
-
-fn put_welcome(welcome: &Welcome, out: &mut Vec<u8>) {
-    out.push(kind::WELCOME);
-    put_prefixed(out, welcome.cluster_id.as_bytes());
-    put_varint(out, u64::from(welcome.server_id));
-    put_prefixed(out, welcome.instance_id.as_bytes());
-    out.extend_from_slice(&welcome.run.to_le_bytes());
-    put_varint(out, welcome.epoch);
-    put_varint(out, u64::from(welcome.port));
-    put_varint(out, welcome.databases.len() as u64);
-    for database in &welcome.databases {
-        put_varint(out, u64::from(database.number));
-        database.origins.encode(out);
-        database.vv.encode(out);
-        match &database.verdict {
-            Verdict::Partial => out.push(1),
-            Verdict::Full(mode) => {
-                out.push(2);
-                out.push(mode_byte(*mode));
-            }
-            Verdict::Refused(refusal) => {
-                out.push(3);
-                put_refusal(refusal, out);
-            }
-        }
-    }
-}
-
-fn take_welcome(r: &mut Reader<'_>) -> Result<Welcome, MessageError> {
-    let cluster_id = take_id(r, "cluster id")?;
-    let server_id = r.varint32("server id")?;
-    let instance_id = take_id(r, "instance id")?;
-    let run = r.fixed64("run")?;
-    let epoch = r.varint("epoch")?;
-    let port = take_port(r)?;
-    let mut databases = Vec::new();
-    for _ in 0..take_database_count(r)? {
-        let (number, origins, vv) = take_held(r)?;
-        let verdict = match r.byte("verdict")? {
-            1 => Verdict::Partial,
-            2 => Verdict::Full(take_mode(r)?),
-            3 => Verdict::Refused(take_refusal(r)?),
-            _ => return Err(r.error("verdict").into()),
-        };
-        databases.push(WelcomeDatabase {
-            number,
-            origins,
-            vv,
-            verdict,
-        });
-    }
-    Ok(Welcome {
-        cluster_id,
-        server_id,
-        instance_id,
-        run,
-        epoch,
-        port,
-        databases,
-    })
 }

@@ -2,6 +2,7 @@
 
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::status::LinkKind;
+use tandem_proto::status::quorum::Term;
 
 /// Treatment of the receiver's existing state in a full resync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +30,7 @@ pub struct HelloDatabase {
 
 /// Identity and data of the dialling side.
 #[derive(Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub struct Hello {
     /// Version of the link protocol.
     pub format: u32,
@@ -53,6 +55,8 @@ pub struct Hello {
     /// Whether the receiver merges the source's state if the log it needs was purged. Otherwise it waits until an
     /// administrator requests a resync.
     pub merges_lost_place: bool,
+    /// Whether its release has quorum mode, and so understands [`Lead`] and the messages of a leader.
+    pub can_vote: bool,
     /// Host at which others can reach it; empty to use the address of the connection.
     pub host: String,
     /// Its client port.
@@ -197,6 +201,23 @@ pub struct WelcomeDatabase {
     pub verdict: Verdict,
 }
 
+/// The role of a source, as far as quorum mode depends on it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Lead {
+    /// None of the others, or one side has no quorum mode.
+    #[default]
+    Unknown,
+    /// It is in quorum mode, and does not lead.
+    Member,
+    /// It accepts writes in Async mode.
+    Async {
+        /// Epoch of its promotion.
+        epoch: u64,
+    },
+    /// It leads this term.
+    Quorum(Term),
+}
+
 /// Answer of the source to a hello.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Welcome {
@@ -214,4 +235,6 @@ pub struct Welcome {
     pub port: u16,
     /// Answers for each database.
     pub databases: Vec<WelcomeDatabase>,
+    /// Role of the source. [`Lead::Unknown`] is not encoded, so that earlier releases can read the message.
+    pub lead: Lead,
 }

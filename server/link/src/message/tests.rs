@@ -52,6 +52,7 @@ pub(super) fn hello() -> Hello {
         port: 6379,
         password: b"secret".to_vec(),
         databases: vec![database(0, None), database(3, Some(FullMode::Overwrite))],
+        can_vote: false,
     }
 }
 
@@ -75,6 +76,7 @@ fn welcome() -> Welcome {
         epoch: 4,
         port: 7001,
         databases: verdicts.into_iter().enumerate().map(database).collect(),
+        lead: crate::message::Lead::Unknown,
     }
 }
 

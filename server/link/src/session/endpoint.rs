@@ -1,6 +1,7 @@
 //! State that all links of a process share: the views of other instances, the reservations, and the
 //! limit of concurrent full resyncs.
 
+use crate::quorum::Quorum;
 use crate::session::reservation_table::ReservationTable;
 use crate::session::view::{SharedView, View};
 use parking_lot::Mutex;
@@ -18,6 +19,8 @@ pub struct Endpoint {
     pub full_resyncs: Slots,
     /// Number of resyncs served since the process started.
     pub served: Served,
+    /// State of quorum mode.
+    pub quorum: Arc<Quorum>,
     views: Mutex<Views>,
 }
 
@@ -43,8 +46,15 @@ impl Endpoint {
             reservations,
             full_resyncs: Slots::new(full_resyncs_max),
             served: Served::default(),
+            quorum: Arc::default(),
             views: Mutex::default(),
         }
+    }
+
+    /// Connects the links to the quorum state of their instance.
+    #[must_use]
+    pub fn with_quorum(self, quorum: Arc<Quorum>) -> Self {
+        Self { quorum, ..self }
     }
 
     /// Returns the id of the current run. Within a run, the data of this instance only grows.

@@ -9,14 +9,17 @@
 
 mod acks;
 mod control;
+mod error;
 mod full_resync;
 mod hello;
 mod incoming;
 mod session;
+mod voting;
 
 pub use acks::{ACK_PERIOD_MS, Acks};
 pub use control::{Ended, control};
+pub use error::ReceiveError;
 pub(crate) use full_resync::CHUNK_BYTES_MAX;
 pub use hello::{held_databases, reason_to_redial};
 pub use incoming::Switched;
-pub use session::{Progress, ReceiveError, ReceiverSession};
+pub use session::{Progress, ReceiverSession};

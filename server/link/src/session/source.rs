@@ -9,6 +9,7 @@
 
 mod answer;
 mod feed;
+mod pulse;
 mod receiver;
 mod session;
 mod settings;

@@ -77,6 +77,12 @@ impl Writes {
         &self.last
     }
 
+    /// Whether an unsent reply depends on a write.
+    #[inline]
+    pub fn has_unsent(&self) -> bool {
+        self.has_unsent
+    }
+
     /// Returns whether replies can be sent. Costs one comparison if nothing was written.
     #[inline]
     pub fn progress(&mut self, store: &Store, durability: Durability) -> WriteStatus {

@@ -6,18 +6,31 @@ use crate::notify::unblock::serve_received;
 use crate::replication::backup::{Transfer, database};
 use crate::state::server::Server;
 use crate::state::session::Session;
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 use tandem_link::backup::Restored;
 use tandem_proto::admin::BulkCommand;
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_proto::status::{DIGEST_SLICES, SYSTEM_DATABASE};
+use tandem_store::Database;
 use tandem_store::hash::{SHARDS, SLICES};
 
 const _: () = assert!(DIGEST_SLICES == SHARDS * SLICES && SYSTEM_DATABASE == tandem_store::SYSTEM);
 
+/// Longest wait for the voters after a restore.
+const RESTORE_TIMEOUT: Duration = Duration::from_mins(10);
+
 pub(super) fn run(server: &Arc<Server>, session: &mut Session, command: BulkCommand) -> Flow {
+    if matches!(
+        command,
+        BulkCommand::Backup { .. } | BulkCommand::Restore { .. }
+    ) {
+        session
+            .shown
+            .get_or_insert(server.instance.quorum.generation());
+    }
     let (server, transfer) = (
         Arc::clone(server),
         Arc::clone(session.transfer.get_or_insert_default()),
@@ -58,6 +71,7 @@ fn answer(
                 Restored::Already => reply.bulk(b"present"),
                 Restored::Completely => {
                     serve_received(instance, &server.frontend, database(instance, db)?)?;
+                    await_majority(server, database(instance, db)?)?;
                     reply.bulk(b"done");
                 }
             }
@@ -95,6 +109,29 @@ fn answer(
                 reply.bulk(&word);
             }
         }
+    }
+    Ok(())
+}
+
+/// Waits until a majority has a restored database, in quorum mode. The voters need a full resync for that, and a
+/// record after the restore is committed only when they have finished it.
+fn await_majority(server: &Server, database: &Database) -> Result<()> {
+    let (instance, quorum) = (&server.instance, &server.instance.quorum);
+    let Some(term) = quorum.leading() else {
+        return Ok(());
+    };
+    let lsn = database
+        .append_heartbeat(instance.clock.now(), false, &[])?
+        .lsn;
+    database.flush(lsn)?;
+    server.log_grew();
+    let deadline = Instant::now() + RESTORE_TIMEOUT;
+    while database.committed() < lsn {
+        ensure!(
+            quorum.leading() == Some(term) && Instant::now() < deadline,
+            "the restored data has not reached a majority of the group; check the replicas, and repeat the restore"
+        );
+        std::thread::sleep(Duration::from_millis(10));
     }
     Ok(())
 }

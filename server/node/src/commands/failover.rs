@@ -179,6 +179,13 @@ async fn hand_over(
     }
     server.failover.promote();
     let before = server.instance.meta();
+    if server.instance.quorum.leading().is_some() {
+        // The replica seals this instance, which leads until then.
+        return match promote(server, target, before.epoch + 1).await {
+            Ok(epoch) => complete(server, target, &before, epoch, begun).await,
+            Err(reason) => tracing::warn!(%target, reason, "failover failed"),
+        };
+    }
     server.instance.suspend();
     let last_records = Instant::now() + PROMOTION_TIMEOUT;
     let is_complete =

@@ -2,7 +2,7 @@
 
 use super::failover::FailoverRequest;
 use super::flow::Flow;
-use super::{duplication, failover};
+use super::{duplication, failover, quorum};
 use crate::import::control::Control;
 use crate::import::error::ImportError;
 use crate::instance::identity::{StoredRole, Target};
@@ -31,9 +31,18 @@ pub(super) fn run(
         reply.error(LINKS_NOT_UP);
         return Flow::Next;
     };
+    let instance = &server.instance;
+    let is_promotion =
+        id != CommandId::Failover && is_no_one(args) && instance.meta().role != StoredRole::Writer;
     match id {
         CommandId::Role => role(server, links, reply),
         CommandId::Dup => return duplication::run(gateway, args, reply),
+        _ if (is_promotion || id == CommandId::Failover) && instance.is_managed_voter() => {
+            reply.error(quorum::MANAGED);
+        }
+        _ if is_promotion && instance.has_listed_voters() => {
+            return quorum::promote_listed(server, links, None);
+        }
         CommandId::Failover => failover(server, args, reply),
         _ => {
             slaveof(server, links, args, reply);
@@ -173,13 +182,14 @@ pub(super) fn ok_or_error<E: std::fmt::Display>(result: Result<(), E>, reply: &m
     }
 }
 
+fn is_no_one(args: &[&[u8]]) -> bool {
+    matches!(args, [_, no, one] if no.eq_ignore_ascii_case(b"no") && one.eq_ignore_ascii_case(b"one"))
+}
+
 fn slaveof(server: &Arc<Server>, links: &Links, args: &[&[u8]], reply: &mut Reply<'_>) {
     let (mut import, instance) = (Control::lock(server), &server.instance);
     let is_importing = instance.is_writable() && instance.import.is_active();
-    if args.len() == 3
-        && args[1].eq_ignore_ascii_case(b"no")
-        && args[2].eq_ignore_ascii_case(b"one")
-    {
+    if is_no_one(args) {
         if is_importing {
             return ok_or_error(
                 import.cut_over(false).map_err(ImportError::into_reply),

@@ -2,13 +2,14 @@
 
 use super::flow::Flow;
 use super::replication::{LINKS_NOT_UP, ok_or_error};
-use super::{bulk, rw};
+use super::{bulk, quorum, rw};
 use crate::base::inbox::Message;
 use crate::base::machine::uptime_ms;
 use crate::import::control::Control;
 use crate::import::error::ImportError;
 use crate::instance::identity::{StoredRole, Target};
 use crate::instance::import_state::Source;
+use crate::quorum::step_down::step_down;
 use crate::replication::{Links, removal};
 use crate::report::status::{full_status, status};
 use crate::state::server::Server;
@@ -19,6 +20,7 @@ use std::time::{Duration, Instant};
 use tandem_proto::admin::{AdminCommand, Context, ImportCommand, ParseError, Peer};
 use tandem_proto::reply::Reply;
 use tandem_proto::status::InstanceStatus;
+use tokio::task::block_in_place;
 
 /// Default timeout for collecting records before a promotion.
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -69,13 +71,8 @@ pub(super) fn run(
                 timeout.unwrap_or(PROMOTION_TIMEOUT),
             );
         }
-        (Ok(Command::Demote { epoch }), _) => {
-            let result = instance.stop_writing(|meta| {
-                meta.epoch = meta.epoch.max(epoch);
-                meta.role = StoredRole::Waiting;
-            });
-            stored(result, reply);
-        }
+        (Ok(Command::Quorum(command)), Some(links)) => return quorum::run(server, links, command),
+        (Ok(Command::Demote { epoch }), _) => return demote(server, epoch),
         (Ok(Command::Follow { epoch, primary }), Some(links)) => {
             ok_or_error(links.follow(epoch, primary), reply);
         }
@@ -145,14 +142,34 @@ fn import(server: &Arc<Server>, command: ImportCommand) -> Result<(), ImportErro
 fn remove(server: &Arc<Server>, links: &Arc<Links>, server_id: u32, is_forced: bool) -> Flow {
     let (server, links) = (Arc::clone(server), Arc::clone(links));
     Flow::Spawn(Box::pin(async move {
-        match removal::remove(&server.instance, &links, server_id, is_forced).await {
-            Ok(()) => b"+OK\r\n".to_vec(),
-            Err(refusal) => format!("-{refusal}\r\n").into_bytes(),
-        }
+        let removed = removal::remove(&server.instance, &links, server_id, is_forced).await;
+        quorum::encode(removed.map(|()| None))
     }))
 }
 
-/// Collects the records of the instances in `from`, then accepts writes.
+/// Stops accepting writes. The leader of a quorum commits its last ones first.
+fn demote(server: &Arc<Server>, epoch: u64) -> Flow {
+    let server = Arc::clone(server);
+    Flow::Spawn(Box::pin(async move {
+        let _leaving = match server.instance.quorum.leading() {
+            Some(_) => Some(step_down(&server).await),
+            None => None,
+        };
+        let stored = block_in_place(|| {
+            server.instance.stop_writing(|meta| {
+                meta.epoch = meta.epoch.max(epoch);
+                meta.role = StoredRole::Waiting;
+            })
+        });
+        quorum::encode(
+            stored
+                .map(|()| None)
+                .map_err(|error| format!("ERR {error}")),
+        )
+    }))
+}
+
+/// Collects the records of the instances in `from`, then accepts writes in Async mode.
 fn promote(
     server: &Arc<Server>,
     links: &Arc<Links>,
@@ -160,26 +177,24 @@ fn promote(
     from: Vec<Target>,
     timeout: Duration,
 ) -> Flow {
+    if server.instance.has_listed_voters() {
+        return quorum::promote_listed(server, links, Some(epoch));
+    }
     let (server, links) = (Arc::clone(server), Arc::clone(links));
     Flow::Spawn(Box::pin(async move {
-        let begun = Instant::now();
-        let collected = if from.is_empty() {
-            0
-        } else {
-            links.collect(from, timeout).await.records
+        let (instance, begun) = (&server.instance, Instant::now());
+        let collected = links.collect(from, timeout).await.records;
+        let _turn = match instance.quorum.promised().epoch {
+            0 => None,
+            _ => Some(instance.promoting.lock().await),
         };
-        match server.instance.become_writer(epoch) {
-            Ok(origin) => {
-                let body = serde_json::json!({
-                    "epoch": epoch,
-                    "incarnation": format!("{:016x}", origin.incarnation),
-                    "collected_records": collected,
-                    "elapsed_ms": begun.elapsed().as_millis() as u64,
-                })
-                .to_string();
-                format!("${}\r\n{body}\r\n", body.len()).into_bytes()
-            }
-            Err(error) => format!("-{error}\r\n").into_bytes(),
-        }
+        let _leaving = match instance.quorum.leading() {
+            Some(term) if term.epoch < epoch => Some(step_down(&server).await),
+            _ => None,
+        };
+        let promoted = block_in_place(|| instance.become_writer(epoch));
+        quorum::encode(
+            promoted.map(|_| Some(quorum::describe_promotion(&server, collected, begun))),
+        )
     }))
 }

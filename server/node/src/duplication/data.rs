@@ -114,6 +114,7 @@ async fn send(gateway: &Gateway, flow: &Flow, pace: Pace, mut pipe: DuplexStream
         epoch: meta.epoch,
         port: settings.port,
         databases: vec![answer],
+        lead: tandem_link::message::Lead::Unknown,
     };
     write_message(
         &mut pipe,

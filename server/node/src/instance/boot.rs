@@ -37,6 +37,10 @@ pub(crate) fn take_role(
     if must_wait {
         return Ok(instance.stop_writing(|meta| meta.role = StoredRole::Waiting)?);
     }
+    // The primary of a quorum needs its voters to resume; see `quorum::resume`.
+    if instance.has_listed_voters() || instance.is_managed_voter() {
+        return Ok(());
+    }
     match meta.role {
         StoredRole::Replica if meta.follow.is_some() => return Ok(()),
         StoredRole::Waiting if !is_new => {
@@ -60,7 +64,8 @@ async fn resume(instance: &Arc<Instance>, is_new: bool) -> anyhow::Result<()> {
     let higher = higher_claim(instance, &meta).await;
     let least = match &higher {
         Some((claimed, _)) if is_new => claimed + 1,
-        _ => 1,
+        // A primary that leaves quorum mode needs a new epoch.
+        _ => instance.quorum.promised().epoch + 1,
     };
     if !is_new && let Some((claimed, by)) = higher {
         let primary = instance.config.read().replicaof.clone();

@@ -10,10 +10,12 @@ use tokio::sync::Notify;
 pub struct LogNotifier {
     /// Signalled when a log has grown.
     pub written: ProgressSignal,
+    /// Signalled when a log has grown, or when a commit point or the lease has moved.
+    pub readable: ProgressSignal,
     /// Signalled when receivers have sent acks.
     pub acknowledged: ProgressSignal,
     durable: ProgressSignal,
-    on_durable: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    on_progress: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 impl std::fmt::Debug for LogNotifier {
@@ -23,18 +25,22 @@ impl std::fmt::Debug for LogNotifier {
 }
 
 impl LogNotifier {
-    /// Registers a function that is called whenever a log has become durable. It wakes the threads
+    /// Registers a function that is called whenever a log has become durable or committed. It wakes the threads
     /// with waiting replies. Can be set once.
-    pub fn set_on_durable(&self, call: Box<dyn Fn() + Send + Sync>) {
-        drop(self.on_durable.set(call));
+    pub fn set_on_progress(&self, call: Box<dyn Fn() + Send + Sync>) {
+        drop(self.on_progress.set(call));
     }
 
     /// Signals that a log has become durable.
     pub fn announce_durable(&self) {
         self.durable.announce();
-        if let Some(call) = self.on_durable.get() {
-            call();
-        }
+        self.on_progress.get().inspect(|call| call());
+    }
+
+    /// Signals that a commit point or the lease has moved.
+    pub fn announce_committed(&self) {
+        self.on_progress.get().inspect(|call| call());
+        self.readable.announce();
     }
 
     /// Resolves when `holds` returns true. It is called now and whenever a log has become durable.
@@ -122,7 +128,7 @@ mod tests {
     fn the_callback_runs_when_a_log_becomes_durable() {
         let (notifier, calls) = (LogNotifier::default(), Arc::new(AtomicU64::new(0)));
         let counter = Arc::clone(&calls);
-        notifier.set_on_durable(Box::new(move || {
+        notifier.set_on_progress(Box::new(move || {
             counter.fetch_add(1, Ordering::Relaxed);
         }));
         notifier.announce_durable();

@@ -2,11 +2,14 @@
 
 use super::identity::{Meta, StoredRole, Target};
 use super::state::{Instance, known_epoch};
+use crate::base::machine::uptime_ms;
 use crate::base::random::random_u64;
 use std::io;
 use std::sync::atomic::Ordering;
+use tandem_link::quorum::QuorumError;
 use tandem_link::tenure::Tenure;
 use tandem_merge::Origin;
+use tandem_proto::status::quorum::{Term, Voters};
 use tandem_store::log::LogError;
 
 /// Reason why a change of role was rejected.
@@ -28,6 +31,9 @@ pub enum RoleError {
     /// The identity could not be stored.
     #[error("ERR failed to persist the role")]
     Persist(#[source] io::Error),
+    /// The state of quorum mode does not allow it.
+    #[error(transparent)]
+    Quorum(#[from] QuorumError),
 }
 
 impl Instance {
@@ -47,24 +53,81 @@ impl Instance {
         None
     }
 
-    /// Becomes a writer with the given epoch and a new incarnation. Has no effect if the instance
-    /// already writes with this epoch.
-    pub fn become_writer(&self, epoch: u64) -> Result<Origin, RoleError> {
+    /// Checks that the data is complete, and that no later epoch is known.
+    pub(crate) fn check_promotion(&self, epoch: u64) -> Result<(), RoleError> {
         if let Some(reason) = self.not_eligible() {
             return Err(RoleError::NotEligible(reason));
         }
         self.refresh_catalog()
             .map_err(|error| RoleError::NotEligible(error.to_string()))?;
+        check_epoch(&self.meta.read(), epoch)
+    }
+
+    /// Becomes a writer in Async mode, with the given epoch and a new incarnation. Has no effect if the instance
+    /// already writes with this epoch.
+    pub fn become_writer(&self, epoch: u64) -> Result<Origin, RoleError> {
+        let seen = self.quorum.promised().epoch;
+        if seen > 0 && epoch <= seen {
+            return Err(RoleError::Stale { asked: epoch, seen });
+        }
+        if self.has_listed_voters() {
+            let reason = "with sync-voters, only REPLICAOF NO ONE makes this instance a primary";
+            return Err(RoleError::NotEligible(reason.to_owned()));
+        }
+        match self.check_promotion(epoch) {
+            // Checked again below, unless this is a repetition.
+            Ok(()) | Err(RoleError::Stale { .. }) => {}
+            Err(error) => return Err(error),
+        }
         let mut meta = self.meta.write();
         if self.is_writable() && meta.writer_epoch == epoch {
             return Ok(origin_of(&meta));
         }
-        if epoch < meta.epoch || (epoch == meta.epoch && meta.writer_epoch != epoch) {
-            return Err(RoleError::Stale {
-                asked: epoch,
-                seen: meta.epoch,
-            });
+        let origin = self.store_promotion(&mut meta, epoch)?;
+        self.begin_origin(origin);
+        drop(meta);
+        let left = self.quorum.leave(&self.store);
+        self.bump();
+        left?;
+        Ok(origin)
+    }
+
+    /// Becomes the leader of a quorum. It accepts writes after [`begin_origin_as_leader`](Self::begin_origin_as_leader).
+    pub(crate) fn become_leader(&self, term: Term, voters: Voters) -> Result<(), RoleError> {
+        self.check_promotion(term.epoch)?;
+        self.quorum.lead(&self.store, (term, voters), uptime_ms())?;
+        let stored = self.store_promotion(&mut self.meta.write(), term.epoch);
+        stored.inspect_err(|_| self.quorum.resign())?;
+        self.bump();
+        Ok(())
+    }
+
+    /// Starts accepting writes, unless the instance no longer leads this term. Returns whether it did.
+    pub(crate) fn begin_origin_as_leader(&self, term: Term) -> bool {
+        let origin = origin_of(&self.meta.read());
+        let _writing = self.writing.lock();
+        let is_leader = self.quorum.leading() == Some(term);
+        if is_leader {
+            self.begin_origin(origin);
         }
+        is_leader
+    }
+
+    /// Returns the origin under which this instance writes.
+    pub(crate) fn current_origin(&self) -> Option<Origin> {
+        let meta = self.meta.read();
+        self.is_writable().then(|| origin_of(&meta))
+    }
+
+    fn begin_origin(&self, origin: Origin) {
+        self.store.begin_origin(origin);
+        self.tenure.with(Tenure::promoted);
+        self.writable.store(true, Ordering::Release);
+    }
+
+    /// Stores the role of a writer with a new origin.
+    fn store_promotion(&self, meta: &mut Meta, epoch: u64) -> Result<Origin, RoleError> {
+        check_epoch(meta, epoch)?;
         let mut next = meta.clone();
         next.end_origin();
         next.lives
@@ -75,19 +138,14 @@ impl Instance {
         next.role = StoredRole::Writer;
         next.follow = None;
         next.clock = Some(self.clock.stored());
-        next.assert_valid_after(&meta);
+        next.assert_valid_after(meta);
         let origin = origin_of(&next);
         assert!(
-            origin != origin_of(&meta),
+            origin != origin_of(meta),
             "every promotion begins a new origin"
         );
         self.file.store(&next).map_err(RoleError::Persist)?;
         *meta = next;
-        self.store.begin_origin(origin);
-        self.tenure.with(Tenure::promoted);
-        self.writable.store(true, Ordering::Release);
-        drop(meta);
-        self.bump();
         Ok(origin)
     }
 
@@ -128,7 +186,7 @@ impl Instance {
 
     /// Follows a primary of the local group.
     pub fn follow(&self, epoch: u64, target: Target) -> Result<(), RoleError> {
-        let seen = self.meta.read().epoch;
+        let seen = self.meta.read().epoch.max(self.quorum.promised().epoch);
         if epoch < seen {
             return Err(RoleError::Stale { asked: epoch, seen });
         }
@@ -144,6 +202,13 @@ impl Instance {
     /// Stops accepting writes during a failover, without giving up the role.
     /// [`resume_writer`](Self::resume_writer) continues.
     pub fn suspend(&self) {
+        self.quorum.resign();
+        self.end_origin();
+    }
+
+    /// Stops accepting writes. A leader keeps counting acknowledgements.
+    pub(crate) fn end_origin(&self) {
+        let _writing = self.writing.lock();
         self.writable.store(false, Ordering::Release);
         self.store.end_origin();
     }
@@ -189,6 +254,14 @@ impl Instance {
         })?;
         Ok(Some(epoch))
     }
+}
+
+fn check_epoch(meta: &Meta, epoch: u64) -> Result<(), RoleError> {
+    if epoch < meta.epoch || (epoch == meta.epoch && meta.writer_epoch != epoch) {
+        let (asked, seen) = (epoch, meta.epoch);
+        return Err(RoleError::Stale { asked, seen });
+    }
+    Ok(())
 }
 
 fn origin_of(meta: &Meta) -> Origin {

@@ -23,6 +23,8 @@ pub(crate) enum Destination {
 struct RoutingState {
     routing: Routing,
     is_primary: bool,
+    /// Number of tasks that are ending the writes of this primary.
+    leaving: usize,
 }
 
 /// The state of the `rw-port`.
@@ -33,6 +35,8 @@ pub struct SharedRouting {
     pub(crate) port: OnceLock<Option<u16>>,
     /// Whether commands of connected clients run.
     serves: AtomicBool,
+    /// Whether commands on data wait, on all ports, because the primary steps down.
+    holds_commands: AtomicBool,
     destination: watch::Sender<Destination>,
 }
 
@@ -42,9 +46,11 @@ impl SharedRouting {
             state: Mutex::new(RoutingState {
                 routing,
                 is_primary: false,
+                leaving: 0,
             }),
             port: OnceLock::new(),
             serves: AtomicBool::new(false),
+            holds_commands: AtomicBool::new(false),
             destination: watch::Sender::new(Destination::Undecided),
         }
     }
@@ -65,13 +71,34 @@ impl SharedRouting {
         self.publish(&state);
     }
 
+    /// Begins or ends the departure of a primary, during which new connections wait.
+    pub(crate) fn set_leaving(&self, is_leaving: bool) {
+        let mut state = self.state.lock();
+        state.leaving = state
+            .leaving
+            .saturating_add_signed(if is_leaving { 1 } else { -1 });
+        self.holds_commands
+            .fetch_and(state.leaving > 0, Ordering::AcqRel);
+        self.publish(&state);
+    }
+
+    /// Makes commands on data wait until the departure ends.
+    pub(crate) fn hold_commands(&self) {
+        self.holds_commands.store(true, Ordering::Release);
+    }
+
+    #[inline]
+    pub(crate) fn holds_commands(&self) -> bool {
+        self.holds_commands.load(Ordering::Acquire)
+    }
+
     fn publish(&self, state: &RoutingState) {
         let phase = state.routing.phase();
         let serves = state.is_primary && matches!(phase, Phase::Open | Phase::Draining);
         self.serves.store(serves, Ordering::Release);
         let destination = match state.routing.holder() {
             Some(holder) => Destination::Holder(holder.clone()),
-            None if serves && phase == Phase::Open => Destination::Here,
+            None if serves && phase == Phase::Open && state.leaving == 0 => Destination::Here,
             None => Destination::Undecided,
         };
         self.destination.send_if_modified(|current| {

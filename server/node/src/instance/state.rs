@@ -8,11 +8,11 @@ use super::log_progress::LogNotifier;
 use super::routing::SharedRouting;
 use super::syncer::Syncer;
 use super::tenure::SharedTenure;
-use crate::base::machine::Machine;
+use crate::base::machine::{Machine, uptime_ms};
 use crate::base::memory::Pressure;
 use crate::base::random::random_hex;
 use crate::base::tls::Tls;
-use parking_lot::{RwLock, RwLockUpgradableReadGuard};
+use parking_lot::{Mutex, RwLock, RwLockUpgradableReadGuard};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -20,6 +20,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Instant;
 use tandem_config::{Config, Secret};
 use tandem_link::duplication::Catalog;
+use tandem_link::quorum::{Quorum, StandingFile};
 use tandem_link::routing::Routing;
 use tandem_merge::stamp::ms_of;
 use tandem_store::{Database, Store, StoreError};
@@ -48,6 +49,16 @@ pub struct Instance {
     pub(crate) tenure: SharedTenure,
     /// State of the `rw-port`.
     pub(crate) routing: SharedRouting,
+    /// State of quorum mode.
+    pub quorum: Arc<Quorum>,
+    /// Held during a promotion in quorum mode.
+    pub(crate) promoting: tokio::sync::Mutex<()>,
+    /// The setting `quorum-timeout`.
+    pub(super) quorum_timeout_ms: AtomicU64,
+    /// Held while the origin begins or ends.
+    pub(super) writing: Mutex<()>,
+    /// Whether the stored role is that of a writer.
+    pub(super) is_primary: AtomicBool,
     /// Readable while a change is stored, so that a slow disk does not keep the instance from reporting its status.
     pub(super) meta: RwLock<Meta>,
     /// Files for the identity and other small files.
@@ -76,6 +87,7 @@ impl Instance {
         machine: Machine,
         directory: &Path,
     ) -> io::Result<Arc<Self>> {
+        let standing = StandingFile::new(Arc::clone(&machine.disk), directory);
         let file = MetaFile::new(machine.disk, directory);
         super::deployment::enter(&file)?;
         let meta = if let Some(meta) = file.load()? {
@@ -116,12 +128,19 @@ impl Instance {
             commit.history.latest_stamp(|group| group == meta.server_id)
         };
         let latest = store.opened().map(latest).max().unwrap_or(0);
+        let ids = (meta.instance_id.clone(), machine.clocks.boot_id());
+        let quorum = Quorum::open(standing, &store, ids, uptime_ms())?;
         let clock = InstanceClock::begin(machine.clocks, meta.clock.as_ref(), ms_of(latest));
         let routing = Routing::resume(meta.instance_id.clone(), meta.route.clone());
         let instance = Arc::new(Self {
             // Only the operator sets this port.
             tenure: SharedTenure::new(config.rw_port.is_some()),
             routing: SharedRouting::new(routing),
+            quorum: Arc::new(quorum),
+            promoting: tokio::sync::Mutex::default(),
+            quorum_timeout_ms: AtomicU64::default(),
+            writing: Mutex::default(),
+            is_primary: AtomicBool::default(),
             store,
             config: RwLock::new(config),
             started: Instant::now(),
@@ -186,6 +205,7 @@ impl Instance {
     /// Wakes the tasks that send new log, and the thread that syncs it if there is much.
     pub fn announce_log(&self) {
         self.logs.written.announce();
+        self.logs.readable.announce();
         self.syncer.note_growth(&self.store);
     }
 
@@ -263,7 +283,9 @@ impl Instance {
             .store(meta.members.len() > 1, Ordering::Relaxed);
         let is_alone = meta.siblings.is_empty() && meta.peers.is_empty();
         self.tenure.set_replaceable(!is_alone);
-        self.routing.set_primary(meta.role == StoredRole::Writer);
+        let is_primary = meta.role == StoredRole::Writer;
+        self.is_primary.store(is_primary, Ordering::SeqCst);
+        self.routing.set_primary(is_primary);
     }
 
     pub(super) fn bump(&self) {

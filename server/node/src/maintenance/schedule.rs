@@ -9,6 +9,7 @@ use crate::stats::latency::LatencyEvent;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime};
+use tandem_link::quorum::Gate;
 use tandem_proto::status::LinkKind;
 use tandem_store::Database;
 use tandem_store::database::Retention;
@@ -74,6 +75,8 @@ impl Scheduler<'_> {
             self.checkpointed = Instant::now();
         }
         for database in instance.store.opened() {
+            // A checkpoint of records that stay uncommitted would cost a full resync.
+            let is_due = is_due && (instance.gate() == Gate::Open && !is_adrift(server, database));
             if database.wants_checkpoint()
                 || (is_due && database.unsaved_log() > SHORT_REPLAY_BYTES)
             {
@@ -84,7 +87,9 @@ impl Scheduler<'_> {
         crate::import::control::review(server);
         server.tracker.evict(EVICTED_PER_ROUND);
         // A successor may have extended the keys that have expired here.
-        let is_held = server.paused().is_some() || instance.tenure.has_lapsed(uptime_ms());
+        let is_held = server.paused().is_some()
+            || instance.gate() != Gate::Open
+            || instance.tenure.has_lapsed(uptime_ms());
         if server.sweeping.load(Ordering::Relaxed) && !is_held {
             let begun = Instant::now();
             let swept =
@@ -144,6 +149,12 @@ impl Scheduler<'_> {
             .store(rate, Ordering::Relaxed);
         self.commands = commands;
     }
+}
+
+/// Whether an instance without a role has records that are not committed.
+fn is_adrift(server: &Server, database: &Database) -> bool {
+    database.committed() < database.last_record()
+        && server.instance.meta().role == StoredRole::Waiting
 }
 
 /// Returns the LSN from which receivers need a database's log.

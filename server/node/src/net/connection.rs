@@ -1,7 +1,9 @@
 //! A client connection: socket, buffers and state.
 
 use super::socket::ClientSocket;
+use super::withheld::{UNCERTAIN, Withheld};
 use crate::commands::Wait;
+use crate::state::clients::SlotKind;
 use crate::state::server::Server;
 use crate::state::session::{Login, Session};
 use crate::state::turn::Turn;
@@ -16,6 +18,11 @@ const READ_BYTES: usize = 64 << 10;
 const MOVED_BYTES_MAX: usize = 8 << 10;
 /// Size of unsent replies above which no further commands are run.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
+
+/// Idle time after which a client in a reserved administrator slot is disconnected.
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// Idle time after which a connection that should leave is closed.
+const LEAVING_IDLE: Duration = Duration::from_millis(100);
 
 /// Reason why a connection does not read input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,6 +107,8 @@ pub(crate) struct Connection {
     wanted: usize,
     pub output: Vec<u8>,
     sent: usize,
+    /// The part of `output` that waits for a majority.
+    pub withheld: Withheld,
     /// Bytes received and sent that were not added to the statistics yet.
     traffic: (u64, u64),
     /// Whether the kernel may have more input.
@@ -130,6 +139,7 @@ impl Connection {
             wanted: 0,
             output: Vec::new(),
             sent: 0,
+            withheld: Withheld::default(),
             traffic: (0, 0),
             readable: true,
             eof: false,
@@ -138,9 +148,9 @@ impl Connection {
         }
     }
 
-    /// Whether the connection waits for a reply or for the log.
+    /// Whether the connection waits for a reply, for the log or for a majority.
     pub(crate) fn is_held(&self) -> bool {
-        self.hold != Hold::Open || self.is_withheld
+        self.hold != Hold::Open || self.is_withheld || self.withheld.start().is_some()
     }
 
     /// Whether the client has closed its end while one of its writes awaits a verdict. The connection must stay open
@@ -215,6 +225,35 @@ impl Connection {
             && !self.awaits_verdict(server)
     }
 
+    /// Whether the connection has been idle for too long. `timeout` is that of all clients; zero for none.
+    pub(crate) fn has_timed_out(&self, timeout: Duration) -> bool {
+        let (session, idle) = (&self.session, self.session.idle());
+        !self.is_held()
+            && session.subscriptions.is_none()
+            && ((!timeout.is_zero() && idle > timeout)
+                || (self.leaving && session.transaction.is_none() && idle > LEAVING_IDLE)
+                || (session.slot_kind == SlotKind::Administrator && idle > ADMIN_TIMEOUT))
+    }
+
+    /// Whether the client is blocked by a command that this instance can no longer serve.
+    pub(crate) fn waits_in_vain(&self, server: &Server) -> bool {
+        let (instance, session) = (&server.instance, &self.session);
+        let is_closed = || {
+            instance
+                .store
+                .get(session.database)
+                .is_some_and(|it| it.check_open().is_err())
+        };
+        let writes = || {
+            server
+                .frontend
+                .blocked
+                .get(session.id)
+                .is_some_and(|it| it.spec.is_write())
+        };
+        self.wait.is_some() && (!instance.is_writable() || (is_closed() && writes()))
+    }
+
     /// Whether the waiting replies exceed their limits.
     pub(crate) fn is_over(&mut self, turn: &Turn, now: Instant) -> bool {
         let limits = match self.session.subscriptions {
@@ -282,6 +321,17 @@ impl Connection {
     pub(crate) fn drop_replies(&mut self) {
         self.output.clear();
         self.sent = 0;
+        self.withheld.reset(0);
+    }
+
+    /// Replaces the replies from this offset on with an error, and closes the connection.
+    pub(crate) fn give_up_replies(&mut self, offset: usize) {
+        self.output.truncate(offset);
+        self.output.extend_from_slice(UNCERTAIN);
+        self.withheld.reset(self.output.len());
+        self.session.shown = None;
+        // A reply that is still on its way is not for the client any more.
+        (self.hold, self.closing) = (Hold::Open, true);
     }
 
     /// Returns the bytes received and sent since the last call.
@@ -388,7 +438,7 @@ impl Connection {
     /// Discards all unsent replies and closes the connection.
     pub(crate) fn abort(&mut self) {
         self.output = Vec::new();
-        self.sent = 0;
+        self.drop_replies();
         self.closing = true;
     }
 
@@ -398,6 +448,7 @@ impl Connection {
         let unsent = self.unsent();
         if self.sent > unsent && unsent < UNSENT_BYTES_MAX {
             self.output.drain(..self.sent);
+            self.withheld.shift(self.sent);
             self.sent = 0;
             self.output.shrink_to(UNSENT_BYTES_MAX);
         }
@@ -405,8 +456,9 @@ impl Connection {
 
     /// Sends the replies. Returns whether all were sent.
     pub(crate) fn send(&mut self) -> io::Result<bool> {
-        while self.sent < self.output.len() {
-            match self.socket.write(&self.output[self.sent..]) {
+        let end = self.withheld.start().unwrap_or(self.output.len());
+        while self.sent < end {
+            match self.socket.write(&self.output[self.sent..end]) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(count) => {
                     self.sent += count;
@@ -423,6 +475,10 @@ impl Connection {
         match self.socket.flush() {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
             other => other?,
+        }
+        if end < self.output.len() {
+            self.drop_sent();
+            return Ok(false);
         }
         self.over_soft = None;
         self.drop_replies();

@@ -4,12 +4,12 @@ use super::admit::admit;
 use super::batch::Batch;
 use super::connection::{Connection, Hold, Input};
 use super::stall::StallWatch;
+use super::withheld::Barriers;
 use crate::base::inbox::{INBOX, Inbox, ListenerKind, Message, Ticket};
 use crate::base::publication::Publication;
 use crate::base::writes::{Write, WriteStatus};
 use crate::commands;
 use crate::commands::Wait;
-use crate::state::clients::SlotKind;
 use crate::state::server::Server;
 use crate::state::turn::Turn;
 use crate::state::turn_boundary::{begin_turn, write_logs};
@@ -20,21 +20,17 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use tandem_link::quorum::Gate;
 use tandem_link::tenure::WriteVerdict;
 use tandem_proto::resp::Limits;
 
 /// Interval at which idle times and limits are checked.
 const HOUSEKEEPING: Duration = Duration::from_secs(1);
-/// Idle time after which a client in a reserved administrator slot is disconnected.
-const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a client that has closed its end can wait for a reply. It may only have finished
 /// sending.
 const CLOSED_TIMEOUT: Duration = Duration::from_secs(1);
 /// Size above which the buffer for effects is released after a command.
 const EFFECTS_KEPT_BYTES: usize = 1 << 20;
-
-/// Idle time after which a connection that should leave is closed.
-const LEAVING_IDLE: Duration = Duration::from_millis(100);
 
 pub struct Worker {
     poll: Poll,
@@ -56,6 +52,7 @@ pub struct Worker {
     batch: Batch,
     turn: Turn,
     stalls: StallWatch,
+    barriers: Barriers,
     limits: Limits,
     housekept: Instant,
     /// Generation of the users that was applied to all connections.
@@ -76,6 +73,7 @@ impl Worker {
         let counts = server.stats.commands.register();
         Self {
             stalls: StallWatch::new(&server.instance.tenure),
+            barriers: Barriers::default(),
             poll,
             inbox,
             server,
@@ -118,6 +116,7 @@ impl Worker {
                 Ok(()) => {}
             }
             begin_turn(&self.server, &mut self.turn);
+            self.barriers.begin_turn(&self.server, &mut self.turn);
             let tenure = &self.server.instance.tenure;
             self.stalls.begin_turn(tenure, &self.inbox, &mut self.turn);
             let mut stop = false;
@@ -273,6 +272,7 @@ impl Worker {
                 }
                 let reply = publication.reply_for(subscriptions, session.protocol);
                 connection.output.extend_from_slice(reply);
+                connection.session.shown.get_or_insert(self.turn.generation);
             }
         }
     }
@@ -342,26 +342,14 @@ impl Worker {
 
     /// Replies to all blocked clients because this instance has lost the writer's role.
     fn refuse_waits(&mut self) {
-        let instance = &self.server.instance;
-        let is_hopeless = |session: &crate::state::session::Session| {
-            let database = instance.store.get(session.database);
-            let writes = || {
-                self.server
-                    .frontend
-                    .blocked
-                    .get(session.ticket().client)
-                    .is_some_and(|one| one.spec.is_write())
-            };
-            !instance.is_writable()
-                || (database.is_some_and(|one| one.check_open().is_err()) && writes())
-        };
         let blocked = self
             .connections
             .iter()
-            .filter(|(_, one)| one.wait.is_some() && is_hopeless(&one.session));
+            .filter(|(_, one)| one.waits_in_vain(&self.server));
         let blocked: Vec<Ticket> = blocked.map(|(_, one)| one.session.ticket()).collect();
         for ticket in blocked {
             if self.server.frontend.blocked.take(ticket.client).is_some() {
+                self.connections[ticket.slot].session.shown = None;
                 self.unblock(ticket, ROLE_LOST, Vec::new());
             }
         }
@@ -456,6 +444,7 @@ impl Worker {
                 let (session, tenure) = (&connection.session, &self.server.instance.tenure);
                 let judge = |doubt| tenure.judge(doubt, session.has_left, self.stalls.now_ms());
                 if self.server.paused().is_some()
+                    || self.turn.gate == Gate::Waiting
                     || session.doubt.map(judge) == Some(WriteVerdict::Wait)
                 {
                     park(&mut self.parked, connection, slot);
@@ -464,7 +453,7 @@ impl Worker {
                     self.again.push(slot);
                 }
             }
-            if connection.is_withheld {
+            if connection.is_withheld || connection.withheld.start().is_some() {
                 self.sending.push(slot);
             }
         }
@@ -475,8 +464,20 @@ impl Worker {
         let Some(connection) = connection.filter(|one| !one.awaits_verdict(&self.server)) else {
             return;
         };
-        // The only place where replies are sent, so none is sent before the log contains its
-        // writes.
+        // The only place where replies are sent, so none is sent before the log contains its writes, and a majority the
+        // data that it shows.
+        let session = &mut connection.session;
+        let wrote = session.writes.has_unsent().then_some(self.turn.generation);
+        let shown = session.shown.or(wrote);
+        session
+            .shown
+            .take_if(|_| connection.hold != Hold::AwaitingReply);
+        let output = (&mut connection.withheld, connection.output.len());
+        if let Err(offset) = self.barriers.judge(&self.server, &self.turn, output, shown) {
+            connection.give_up_replies(offset);
+        } else if connection.withheld.start().is_some() {
+            park(&mut self.parked, connection, slot);
+        }
         let (store, durability) = (&self.server.instance.store, self.server.durability());
         match connection.session.writes.progress(store, durability) {
             WriteStatus::Saved => {
@@ -540,15 +541,7 @@ impl Worker {
         let now = self.turn.clock;
         let mut ended = Vec::new();
         for (slot, connection) in &mut self.connections {
-            let idle = connection.session.idle();
-            let is_idle = !connection.is_held()
-                && connection.session.subscriptions.is_none()
-                && ((!timeout.is_zero() && idle > timeout)
-                    || (connection.leaving
-                        && connection.session.transaction.is_none()
-                        && idle > LEAVING_IDLE)
-                    || (connection.session.slot_kind == SlotKind::Administrator
-                        && idle > ADMIN_TIMEOUT));
+            let is_idle = connection.has_timed_out(timeout);
             // A client that does not read causes no events.
             let is_over = connection.is_over(&self.turn, now);
             if is_over {

@@ -12,6 +12,7 @@ use crate::instance::{Instance, boot, damage};
 use crate::maintenance::{evict, role_check, schedule};
 use crate::net::{Acceptor, ListenAddress, Worker, forward};
 use crate::notify::Frontend;
+use crate::quorum;
 use crate::replication::Links;
 use crate::report::http::HttpServer;
 use crate::sentinel;
@@ -156,14 +157,21 @@ impl Running {
         self.runtime.stop(LINKS_END);
         self.server.instance.syncer.stop();
         drop(self.syncing.join());
-        for database in self.server.instance.store.opened() {
+        let instance = &self.server.instance;
+        instance.quorum.resign();
+        let mut is_synced = true;
+        for database in instance.store.opened() {
             if let Err(error) = database.seal() {
+                is_synced = false;
                 tracing::error!(
                     error = &error as &dyn std::error::Error,
                     database = database.number,
                     "log may be incomplete on disk"
                 );
             }
+        }
+        if is_synced && let Err(error) = instance.quorum.close() {
+            tracing::warn!(%error, "failed to record the orderly shutdown");
         }
         if let Some(http_server) = self.http_server {
             http_server.stop();
@@ -191,6 +199,7 @@ fn open_store(
         checkpoint_log_bytes: (total / 4).clamp(64 << 20, 1 << 30),
         side_bytes: memory::side_bytes(total),
         repair,
+        commit_wait: Duration::from_millis(500),
         ..Options::default()
     };
     let engine = Engine::new(memory::cache_bytes(total), descriptors.tables_max());
@@ -282,7 +291,8 @@ fn serve(
     boot::take_role(instance, &runtime)?;
     let start = async { Links::start(Arc::clone(instance), frontend, &link_addresses) };
     let links = runtime.block_on(start)?;
-    server.set_links(links);
+    server.set_links(Arc::clone(&links));
+    server.spawn(quorum::resume::run(Arc::clone(&server), links));
     server.refresh_link_health();
     if let Err(error) = Control::lock(&server).resume() {
         tracing::error!(error = error.into_line(), "failed to resume the import");

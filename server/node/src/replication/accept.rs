@@ -182,7 +182,8 @@ fn fetch_if_ahead(shared: &Arc<Shared>, hello: &Hello, welcome: &Welcome, host: 
         .databases
         .iter()
         .any(|held| ahead(held.number).is_some());
-    if hello.kind == LinkKind::Replica && same_group && wanted && shared.instance.is_writable() {
+    let is_primary = shared.instance.is_writable() || shared.instance.quorum.leading().is_some();
+    if hello.kind == LinkKind::Replica && same_group && wanted && is_primary {
         let target = Target {
             host: host.to_owned(),
             port: hello.port,
@@ -289,6 +290,9 @@ pub(crate) async fn read_receiver(
         let outcome = outcome.map_err(|confused| WireError::Unexpected(confused.0))?;
         if outcome.may_send {
             downstream.wake.notify_one();
+        }
+        if outcome.has_committed {
+            shared.instance.logs.announce_committed();
         }
         if outcome.is_ack {
             shared.instance.logs.acknowledged.announce();

@@ -74,7 +74,8 @@ impl Host for Applier {
             remembered.map_err(|error| error.to_string())?;
         }
         let meta = instance.meta();
-        if meta.role == StoredRole::Writer {
+        // The leader of a quorum resumes with its voters.
+        if meta.role == StoredRole::Writer && !instance.quorum.is_member() {
             let origin = instance.resume_writer(meta.epoch);
             let epoch = origin.map_err(|error| error.to_string())?.epoch;
             tracing::info!(epoch, "local state discarded, writing under a new origin");
@@ -136,14 +137,9 @@ impl Applier {
 
             // Before the ack, so that `WAIT` also waits until changed users are in effect.
             if changed.contains(&SYSTEM) {
-                let instance = &self.shared.instance;
-                instance.refresh_catalog().map_err(ReceiveError::from)?;
-                let loaded = self
-                    .shared
-                    .frontend
-                    .users
-                    .load_stored(&instance.store, instance.clock.now());
-                loaded.map_err(ReceiveError::from)?;
+                self.shared
+                    .load_system_state()
+                    .map_err(ReceiveError::from)?;
             }
             self.note(progress);
             if !answer.is_empty() {
@@ -157,7 +153,8 @@ impl Applier {
                 return Ok(());
             }
             // A switchover between clusters waits until the catalog is durable everywhere.
-            if let Some(number) = appended.filter(|number| self.sync_always || *number == SYSTEM) {
+            let syncs = self.sync_always || session.must_sync();
+            if let Some(number) = appended.filter(|number| syncs || *number == SYSTEM) {
                 self.sync(number)?;
                 let mut answer = Vec::new();
                 session.acks().durable(&mut answer);
@@ -203,6 +200,9 @@ impl Applier {
         let (shared, upstream) = (&self.shared, &self.upstream);
         if progress.appended.is_some() || !progress.switched.is_empty() {
             shared.instance.announce_log();
+        }
+        if progress.has_committed {
+            shared.instance.logs.announce_committed();
         }
         let counts = &upstream.counts;
         counts

@@ -6,6 +6,7 @@ use crate::instance::RoleError;
 use crate::instance::identity::{StoredRole, Target};
 use std::sync::atomic::Ordering;
 use tandem_link::FullMode;
+use tandem_proto::status::LinkState;
 use tandem_store::StoreError;
 
 /// Reason why a command was rejected. The text is the complete RESP error.
@@ -98,7 +99,7 @@ impl Links {
             StoredRole::Writer if !meta.peers.is_empty() => instance.pair(None)?,
             StoredRole::Writer => {}
             StoredRole::Replica | StoredRole::Waiting => {
-                instance.become_writer(meta.epoch + 1)?;
+                instance.become_writer(meta.epoch.max(instance.quorum.promised().epoch) + 1)?;
             }
         }
         dialer::adjust(&self.shared);
@@ -110,8 +111,16 @@ impl Links {
         if self.is_self(&target) {
             return Err(CommandError::Itself);
         }
-        self.shared.instance.follow(epoch, target)?;
-        dialer::adjust(&self.shared);
+        let instance = &self.shared.instance;
+        let is_unchanged = instance.meta().follow.as_ref() == Some(&target);
+        instance.follow(epoch, target)?;
+        for dial in dialer::adjust(&self.shared) {
+            // The same primary has begun a new term, and waits for this voter.
+            let is_awaited = is_unchanged && instance.quorum.promised().epoch == epoch;
+            if is_awaited && dial.status().state == LinkState::Connecting {
+                dialer::begin(&dial, &self.shared);
+            }
+        }
         Ok(())
     }
 

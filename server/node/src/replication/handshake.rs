@@ -6,7 +6,7 @@ use crate::instance::Instance;
 use crate::instance::identity::{Meta, Sibling, StoredRole};
 use std::io;
 use tandem_link::handshake::Local;
-use tandem_link::message::FORMAT_FORMER;
+use tandem_link::message::{FORMAT_FORMER, Lead};
 use tandem_link::receiver::held_databases;
 use tandem_link::source::answer_databases;
 use tandem_link::{Decision, FullMode, Hello, RefuseCode, Verdict, Welcome};
@@ -40,6 +40,7 @@ pub(crate) fn hello(
         epoch: meta.epoch,
         by_hand,
         merges_lost_place: kind == LinkKind::Peer && settings.merges_lost_place,
+        can_vote: true,
         host: settings.announce_host.clone(),
         port: settings.announce_port,
         password: password.map_or_else(Vec::new, |secret| secret.expose().into()),
@@ -70,6 +71,11 @@ pub(crate) fn welcome(
     // The run is read before the databases: data of a later run may be announced with an earlier
     // run id, but not the reverse.
     let run = shared.endpoint.run();
+    // So is the role: a leader has the records with which its term began.
+    let lead = shared
+        .instance
+        .quorum
+        .lead_of(shared.own().map(|own| own.epoch));
     let databases = answer_databases(
         &shared.instance.store,
         &shared.endpoint.reservations,
@@ -85,6 +91,7 @@ pub(crate) fn welcome(
         epoch: meta.epoch,
         port: settings.port,
         databases,
+        lead: if hello.can_vote { lead } else { Lead::Unknown },
     })
 }
 

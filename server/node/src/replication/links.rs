@@ -80,6 +80,15 @@ impl Links {
         }
     }
 
+    /// Ends the links of all replicas, so that they repeat their handshakes.
+    pub(crate) fn close_replicas(&self, reason: &str) {
+        let receivers = self.shared.receivers.lock();
+        let replicas = receivers
+            .iter()
+            .filter(|it| it.receiver.kind == LinkKind::Replica);
+        replicas.for_each(|it| it.close(reason));
+    }
+
     /// Forwards a message that a client has published to all receivers.
     pub fn publish(&self, database: u32, topic: Topic, message: (&[u8], &[u8])) {
         let mut seen_messages = self.shared.seen_messages.lock();

@@ -186,6 +186,13 @@ pub(crate) async fn pull(
     let (outgoing, to_send) = mpsc::unbounded_channel();
     let (incoming, queue) = mpsc::channel(QUEUE_FRAMES);
     let begun = tokio::task::block_in_place(|| begin(shared, upstream, settings, agreed));
+    if let Err(ReceiveError::Diverged { needs_resync }) = begun {
+        if needs_resync {
+            *upstream.requested_resync.lock() = Some(FullMode::Overwrite);
+        }
+        let loaded = tokio::task::block_in_place(|| shared.load_system_state());
+        loaded.map_err(|error| ApplyError::Receive(error.into()))?;
+    }
     let (applier, session) = begun.map_err(ApplyError::from)?;
     let acks = Arc::clone(session.acks());
     let answers = outgoing.clone();

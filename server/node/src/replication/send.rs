@@ -4,6 +4,7 @@ use super::downstream::Downstream;
 use super::shared::{PING_PERIOD, Settings, Shared};
 use super::wire::{WireError, write_bytes};
 use crate::base::machine::now;
+use std::time::Duration;
 use tandem_link::SourceSession;
 use tandem_link::source::FeedError;
 use tokio::io::AsyncWrite;
@@ -38,24 +39,35 @@ pub(crate) async fn send_frames(
     loop {
         out.clear();
         downstream.outbox.take(session, &mut out);
+        let is_ready = session.is_ready(store);
+        if is_ready {
+            block_in_place(|| session.step(store, now(), &mut out))?;
+        }
+        let pulse_ms = session.pulse(now(), &mut out)?;
+        if pulse_ms.is_some() {
+            // No write that follows `DEBUG CUT-LINKS` may reach a voter.
+            shared.check_not_cut()?;
+        }
         if !out.is_empty() {
             write_bytes(socket, &out, settings.timeout).await?;
-        }
-        if session.is_ready(store) {
-            out.clear();
-            block_in_place(|| session.step(store, now(), &mut out))?;
-            if !out.is_empty() {
-                write_bytes(socket, &out, settings.timeout).await?;
-            }
             out.shrink_to(KEPT_BYTES);
-        } else {
+        }
+        if !is_ready {
+            let logs = &shared.instance.logs;
+            let (signal, until) = match pulse_ms {
+                Some(ms) => (
+                    &logs.written,
+                    tick.min(Instant::now() + Duration::from_millis(ms)),
+                ),
+                None => (&logs.readable, tick),
+            };
             // A separate borrow, so that the scan need not be `Sync`.
             let waiting = &mut *session;
             let is_ready = move || waiting.is_ready(store);
             tokio::select! {
-                () = shared.instance.logs.written.until(is_ready) => {}
+                () = signal.until(is_ready) => {}
                 () = downstream.wake.notified() => {}
-                () = sleep_until(tick) => {}
+                () = sleep_until(until) => {}
             }
         }
         if Instant::now() >= tick {

@@ -22,6 +22,7 @@ use tandem_link::Endpoint;
 use tandem_link::endpoint::Slots;
 use tandem_link::source::{BatchSizes, SourceSettings};
 use tandem_merge::Origin;
+use tandem_store::StoreError;
 
 pub(crate) struct Shared {
     pub(crate) instance: Arc<Instance>,
@@ -77,6 +78,7 @@ impl Shared {
         let reservations = reservations::load(&instance);
         let full_resyncs_max = instance.config.read().max_rsync_parallel_num as usize;
         let endpoint = Endpoint::new(random_u64(), reservations, full_resyncs_max);
+        let endpoint = endpoint.with_quorum(Arc::clone(&instance.quorum));
         Self {
             instance,
             frontend,
@@ -135,12 +137,16 @@ impl Shared {
 
     /// Returns the origin under which this instance writes.
     pub(crate) fn own(&self) -> Option<Origin> {
-        let meta = self.instance.meta();
-        self.instance.is_writable().then_some(Origin {
-            server_id: meta.server_id,
-            epoch: meta.writer_epoch,
-            incarnation: meta.incarnation,
-        })
+        self.instance.current_origin()
+    }
+
+    /// Applies the users and duplications in the system database.
+    pub(super) fn load_system_state(&self) -> Result<(), StoreError> {
+        let instance = &self.instance;
+        instance.refresh_catalog()?;
+        self.frontend
+            .users
+            .load_stored(&instance.store, instance.clock.now())
     }
 
     /// Stops accepting writes permanently, because this volume or another one is a clone.

@@ -5,6 +5,7 @@ use crate::replication::Links;
 use crate::state::server::Server;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
+use tandem_link::quorum::Gate;
 use tandem_merge::{History, OriginIndex};
 use tandem_proto::status::{DatabaseStatus, InstanceStatus, VvRow};
 use tandem_store::Database;
@@ -48,9 +49,9 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         incarnation: is_writer.then(|| format!("{:016x}", meta.incarnation)),
         role,
         writable: is_writer && obstacle.is_none(),
-        not_writable_reason: server
-            .accepts_writes()
-            .err()
+        not_writable_reason: (instance.gate() == Gate::Shut)
+            .then(|| "NOREPLICAS no majority of the group answers".to_owned())
+            .or_else(|| server.accepts_writes().err())
             .filter(|_| !(is_hub && is_writer))
             .or_else(|| obstacle.as_ref().map(ToString::to_string)),
         eligible: reason.is_none(),
@@ -86,6 +87,8 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         disk_bytes: server.stats.disk_bytes.load(Ordering::Relaxed),
         cluster: server.gateway().and_then(|it| it.status()).map(Box::new),
         rw: instance.routing.status(),
+        can_vote: true,
+        quorum: instance.quorum_status(),
     }
 }
 

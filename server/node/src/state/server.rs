@@ -126,7 +126,16 @@ impl Server {
             }
         };
         server.frontend.users.set_on_change(Box::new(wake.clone()));
-        server.instance.logs.set_on_durable(Box::new(wake));
+        let held = Arc::downgrade(&server.instance);
+        server.instance.logs.set_on_progress(Box::new(move || {
+            if let Some(instance) = held
+                .upgrade()
+                .filter(|it| it.quorum.count_synced(&it.store))
+            {
+                instance.logs.readable.announce();
+            }
+            wake();
+        }));
         server
     }
 
@@ -408,9 +417,11 @@ impl Server {
 
     /// Updates the atomics from the configuration.
     pub fn retune(&self) {
+        self.instance.apply_fsync_policy();
         let config = self.instance.config.read();
         let tuning = &self.tuning;
         self.instance.syncer.configure(config.appendfsync);
+        self.instance.set_quorum_timeout(config.quorum_timeout);
         tuning.is_hub.store(config.hub, Ordering::Relaxed);
         self.frontend.users.configure(&config);
         self.rate_limits.configure(&config);

@@ -129,6 +129,8 @@ pub struct Session {
     pub doubt: Option<Doubt>,
     /// Last writes, which replies and `WAIT` depend on.
     pub writes: Writes,
+    /// Set if a reply that is not judged yet shows data: the generation of the quorum in which its command began.
+    pub shown: Option<u64>,
     pub replies: Replies,
     /// Bytes received and not processed yet, including the current command.
     pub buffered: usize,
@@ -187,6 +189,7 @@ impl Session {
             has_left: false,
             doubt: None,
             writes: Writes::default(),
+            shown: None,
             replies: Replies::On,
             buffered: 0,
             unsent: 0,

@@ -7,6 +7,7 @@ use crate::stats::commands::CommandCounts;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tandem_link::quorum::Gate;
 use tandem_merge::{EffectWriter, Stamp};
 use tandem_store::Receipt;
 
@@ -60,6 +61,14 @@ pub struct Turn {
     pub clock: Instant,
     /// Time after which the turn counts as a stall, and runs no more writes.
     pub stalls_at: Instant,
+    /// Generation of the quorum at the start of the turn.
+    pub generation: u64,
+    /// Whether commands on data run, in quorum mode.
+    pub gate: Gate,
+    /// Uptime at the start of the turn, in quorum mode.
+    pub uptime_ms: u64,
+    /// The setting `quorum-timeout`.
+    pub quorum_timeout_ms: u64,
     /// Threshold for slow commands; `Duration::MAX` to disable it.
     pub slow: Duration,
     /// Limits of replies for ordinary clients.
@@ -97,6 +106,10 @@ impl Turn {
             output_bytes: 0,
             clock: Instant::now(),
             stalls_at: Instant::now(),
+            generation: 0,
+            gate: Gate::Open,
+            uptime_ms: 0,
+            quorum_timeout_ms: 0,
             slow: Duration::MAX,
             output: OutputLimits::NONE,
             pubsub_output: OutputLimits::NONE,

@@ -2,6 +2,7 @@
 
 use super::server::Server;
 use super::turn::Turn;
+use crate::base::machine::uptime_ms;
 use std::time::Instant;
 
 /// Reads the clocks and the settings for a turn.
@@ -10,6 +11,13 @@ pub(crate) fn begin_turn(server: &Server, turn: &mut Turn) {
     (turn.now, turn.wall_ms) = (present.now, present.wall_ms);
     turn.writer_tag = server.instance.writer_tag();
     turn.clock = Instant::now();
+    // Read before anything that depends on the role, so that a later change voids the replies of the turn.
+    turn.generation = server.instance.quorum.generation();
+    turn.gate = server.instance.gate();
+    if server.instance.quorum.is_member() {
+        turn.uptime_ms = uptime_ms();
+        turn.quorum_timeout_ms = server.instance.quorum_timeout_ms();
+    }
     turn.slow = server.slow_limit();
     server.stats.commands.renew(&mut turn.counts);
     (turn.output, turn.pubsub_output) = server.output_limits();

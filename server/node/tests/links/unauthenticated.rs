@@ -30,6 +30,7 @@ fn hello(password: &str) -> Hello {
         port: 1,
         password: password.into(),
         databases: Vec::new(),
+        can_vote: false,
     }
 }
 
@@ -243,6 +244,7 @@ async fn a_clone_is_believed_only_from_a_side_that_proved_the_secret() {
             vv,
             verdict: Verdict::Partial,
         }],
+        lead: tandem_link::message::Lead::Unknown,
     };
     send(&mut socket, &Message::Welcome(Box::new(welcome))).await;
     until("is refused", || node.link().reason.contains("clone")).await;

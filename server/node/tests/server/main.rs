@@ -24,6 +24,7 @@ mod pair;
 mod passwords;
 mod pause;
 mod pubsub;
+mod quorum;
 mod replicas;
 mod resources;
 mod restart;

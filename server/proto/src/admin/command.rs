@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::address::Address;
 use crate::secret::Secret;
 use crate::status::Route;
+use crate::status::quorum::{Term, Voters};
 
 /// A subcommand of `TANDEM`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,6 +48,8 @@ pub enum AdminCommand {
     Disconnect,
     /// `RW ...`: moves the `rw-port` between masters.
     Rw(RwCommand),
+    /// `QUORUM ...`: promotes an instance in quorum mode, or changes its voters.
+    Quorum(QuorumCommand),
     /// `IMPORT ...`: controls an import from Redis.
     Import(ImportCommand),
     /// A subcommand that reads or writes a whole database.
@@ -76,6 +79,32 @@ pub enum RwCommand {
     Release(Route),
     /// `OPEN term`: makes the holder serve the `rw-port`.
     Open { term: u64 },
+}
+
+/// A subcommand of `TANDEM QUORUM`. Voters are written as their version, and `id,id,id/id,id,id` with the current
+/// ones first.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum QuorumCommand {
+    /// `LEAD epoch voters timeout-ms [FIRST host:port] [host:port]...`: seals the instances in `from`, collects their
+    /// records for at most `timeout`, and becomes the primary. `first` is a running primary, which is sealed before the
+    /// others so that its last writes commit.
+    Lead {
+        epoch: u64,
+        voters: Voters,
+        timeout: Duration,
+        first: Option<Address>,
+        from: Vec<Address>,
+    },
+    /// `SEAL epoch round instance-id server-id`: refuses all earlier terms from now on, and returns a
+    /// [ballot](crate::status::quorum::Ballot) for the candidate with these ids.
+    Seal {
+        term: Term,
+        candidate: String,
+        server_id: u32,
+    },
+    /// `VOTERS epoch voters`: changes the voters of the primary of this epoch.
+    Voters { epoch: u64, voters: Voters },
 }
 
 /// A subcommand of `TANDEM IMPORT`.

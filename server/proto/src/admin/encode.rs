@@ -2,10 +2,11 @@
 
 use std::fmt::Display;
 
-use super::command::{AdminCommand, BulkCommand, ImportCommand, RwCommand};
+use super::command::{AdminCommand, BulkCommand, ImportCommand, QuorumCommand, RwCommand};
 use crate::address::Address;
 use crate::secret::Secret;
 use crate::status::Route;
+use crate::status::quorum::Voters;
 
 impl AdminCommand {
     /// Returns the name of the subcommand, for example `PROMOTE`.
@@ -23,6 +24,7 @@ impl AdminCommand {
             Self::Instances(_) => "INSTANCES",
             Self::Disconnect => "DISCONNECT",
             Self::Rw(_) => "RW",
+            Self::Quorum(_) => "QUORUM",
             Self::Import(_) => "IMPORT",
             Self::Bulk(BulkCommand::Backup { .. }) => "BACKUP",
             Self::Bulk(BulkCommand::Restore { .. }) => "RESTORE",
@@ -70,6 +72,7 @@ impl AdminCommand {
             Self::Rw(RwCommand::Set(route)) => out.arg("SET").route(route),
             Self::Rw(RwCommand::Release(route)) => out.arg("RELEASE").route(route),
             Self::Rw(RwCommand::Open { term }) => out.arg("OPEN").arg(term),
+            Self::Quorum(command) => out.quorum(command),
             Self::Import(ImportCommand::Start {
                 source,
                 replaces,
@@ -128,6 +131,37 @@ impl Encoder {
 
     fn address(&mut self, address: &Address) -> &mut Self {
         self.arg(&address.host).arg(address.port)
+    }
+
+    fn voters(&mut self, voters: &Voters) -> &mut Self {
+        let sets = [&voters.current].into_iter().chain(&voters.earlier);
+        let sets: Vec<String> = sets.map(|seats| seats.join(",")).collect();
+        self.arg(voters.version).arg(sets.join("/"))
+    }
+
+    fn quorum(&mut self, command: &QuorumCommand) -> &mut Self {
+        match command {
+            QuorumCommand::Lead {
+                epoch,
+                voters,
+                timeout,
+                first,
+                from,
+            } => {
+                self.arg("LEAD").arg(epoch).voters(voters);
+                self.arg(timeout.as_millis());
+                self.option("FIRST", first.as_ref()).args(from)
+            }
+            QuorumCommand::Seal {
+                term,
+                candidate,
+                server_id,
+            } => {
+                self.arg("SEAL").arg(term.epoch).arg(term.round);
+                self.arg(candidate).arg(server_id)
+            }
+            QuorumCommand::Voters { epoch, voters } => self.arg("VOTERS").arg(epoch).voters(voters),
+        }
     }
 
     fn route(&mut self, route: &Route) -> &mut Self {

@@ -3,10 +3,11 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::command::{AdminCommand, BulkCommand, ImportCommand, Peer, RwCommand};
+use super::command::{AdminCommand, BulkCommand, ImportCommand, Peer, QuorumCommand, RwCommand};
 use crate::address::{Address, is_host};
 use crate::number::parse_i64;
 use crate::secret::Secret;
+use crate::status::quorum::{Term, Voters};
 use crate::status::{DIGEST_SLICES, Route, SERVER_ID_MAX};
 
 /// Properties of the receiving instance that some arguments are checked against.
@@ -24,7 +25,7 @@ pub struct Context {
 pub enum ParseError {
     #[error(
         "ERR unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, \
-         RESYNC, INSTANCES, DISCONNECT, RW, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, RESTORE, IMPORT"
+         RESYNC, INSTANCES, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, RESTORE, IMPORT"
     )]
     Unknown,
     #[error("ERR use TANDEM STATUS [FULL | PROBE hang-timeout-ms], with at least 100 ms")]
@@ -37,6 +38,11 @@ pub enum ParseError {
     RemoveUsage,
     #[error("ERR use TANDEM RW SET|RELEASE term instance-id host port, or TANDEM RW OPEN term")]
     RwUsage,
+    #[error(
+        "ERR use TANDEM QUORUM LEAD epoch version voters timeout-ms [FIRST host:port] [host:port]..., VOTERS epoch \
+         version voters, or SEAL epoch round instance-id server-id"
+    )]
+    QuorumUsage,
     #[error(
         "ERR use TANDEM IMPORT host port [REPLACE] [TLS] [AUTH [username] password], or TANDEM IMPORT STOP [FORCE]"
     )]
@@ -106,6 +112,7 @@ impl AdminCommand {
             (b"instances", ids) => Self::Instances(ids.iter().map(|id| text(id)).collect()),
             (b"disconnect", []) => Self::Disconnect,
             (b"rw", _) => Self::Rw(rw(args).ok_or(ParseError::RwUsage)?),
+            (b"quorum", _) => Self::Quorum(quorum(args).ok_or(ParseError::QuorumUsage)?),
             (b"import", _) => Self::Import(import(args).ok_or(ParseError::ImportUsage)?),
             (b"backup" | b"restore" | b"digest" | b"slicedigests" | b"keydigests", _) => {
                 Self::Bulk(bulk(&name, args, context)?)
@@ -131,11 +138,9 @@ fn promote(epoch: u64, options: &[&[u8]]) -> AdminCommand {
     let (mut from, mut timeout) = (Vec::new(), None);
     for [option, value] in options.as_chunks().0 {
         if is(option, "from")
-            && let Some((host, port)) = text(value).rsplit_once(':')
-            && let Ok(port) = port.parse()
+            && let Some(address) = joined_address(value)
         {
-            let host = host.to_owned();
-            from.push(Address { host, port });
+            from.push(address);
         } else if is(option, "timeout") {
             timeout = parse_i64(value).map(|ms| Duration::from_millis(ms.max(0) as u64));
         }
@@ -190,6 +195,61 @@ fn rw(args: &[&[u8]]) -> Option<RwCommand> {
         }
         _ => None,
     }
+}
+
+fn quorum(args: &[&[u8]]) -> Option<QuorumCommand> {
+    let (verb, args) = args.split_first()?;
+    Some(match (verb.to_ascii_lowercase().as_slice(), args) {
+        (b"lead", [epoch, version, sets, timeout, rest @ ..]) => {
+            let (first, from) = match rest {
+                [option, first, from @ ..] if is(option, "first") => {
+                    (Some(joined_address(first)?), from)
+                }
+                from => (None, from),
+            };
+            let from = from.iter().map(|address| joined_address(address));
+            QuorumCommand::Lead {
+                epoch: integer(epoch)?,
+                voters: voters(version, sets)?,
+                timeout: Duration::from_millis(integer::<u32>(timeout)?.into()),
+                first,
+                from: from.collect::<Option<_>>()?,
+            }
+        }
+        (b"seal", [epoch, round, candidate, server_id]) => QuorumCommand::Seal {
+            term: Term {
+                epoch: integer(epoch)?,
+                round: integer(round)?,
+            },
+            candidate: from_str(candidate)?,
+            server_id: integer(server_id)?,
+        },
+        (b"voters", [epoch, version, sets]) => QuorumCommand::Voters {
+            epoch: integer(epoch)?,
+            voters: voters(version, sets)?,
+        },
+        _ => return None,
+    })
+}
+
+fn voters(version: &[u8], sets: &[u8]) -> Option<Voters> {
+    let seats = |set: &str| set.split(',').map(str::to_owned).collect();
+    let mut sets = str::from_utf8(sets).ok()?.split('/').map(seats);
+    Some(Voters {
+        version: integer(version)?,
+        current: sets.next()?,
+        earlier: sets.collect(),
+    })
+}
+
+/// Parses `host:port`.
+fn joined_address(arg: &[u8]) -> Option<Address> {
+    let text = text(arg);
+    let (host, port) = text.rsplit_once(':')?;
+    Some(Address {
+        host: host.to_owned(),
+        port: port.parse().ok()?,
+    })
 }
 
 fn import(args: &[&[u8]]) -> Option<ImportCommand> {

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::status::Route;
+use crate::status::quorum::{Term, Voters};
 use crate::{Address, Secret};
 
 const CONTEXT: Context = Context {
@@ -35,7 +36,8 @@ fn at(host: &str, port: u16) -> Address {
 #[rustfmt::skip]
 fn golden() -> Vec<(&'static str, AdminCommand)> {
     use AdminCommand::{
-        Bulk, Demote, Disconnect, Follow, FullStatus, Import, Instances, Members, Peers, Probe, Promote, Remove,
+        Bulk, Demote, Disconnect, Follow, FullStatus, Import, Instances, Members, Peers, Probe, Promote, Quorum,
+        Remove,
         Resync, Rw, Status,
     };
     let peer = |host, server_id, password| Peer { target: at(host, 1), server_id, password: Secret::new(password) };
@@ -45,6 +47,12 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
         Import(ImportCommand::Start { source: at("r", 1), replaces, is_encrypted, credentials })
     };
     let (from, timeout) = (vec![at("a", 1), at("::1", 2)], Some(Duration::from_millis(250)));
+    let seats = |ids: &str| ids.chars().map(String::from).collect();
+    let voters = || Voters { version: 2, current: seats("ab-"), earlier: vec![seats("abc")] };
+    let lead = |first, from| {
+        Quorum(QuorumCommand::Lead { epoch: 7, voters: voters(), timeout: Duration::from_millis(250), first, from })
+    };
+    let term = Term { epoch: 7, round: 1 };
     vec![
         ("STATUS", Status),
         ("STATUS FULL", FullStatus),
@@ -66,6 +74,10 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
         ("RW SET 4 00ff a 6380", Rw(RwCommand::Set(route()))),
         ("RW RELEASE 4 00ff a 6380", Rw(RwCommand::Release(route()))),
         ("RW OPEN 4", Rw(RwCommand::Open { term: 4 })),
+        ("QUORUM LEAD 7 2 a,b,-/a,b,c 250", lead(None, Vec::new())),
+        ("QUORUM LEAD 7 2 a,b,-/a,b,c 250 FIRST a:1 ::1:2", lead(Some(at("a", 1)), vec![at("::1", 2)])),
+        ("QUORUM SEAL 7 1 0a 3", Quorum(QuorumCommand::Seal { term, candidate: "0a".into(), server_id: 3 })),
+        ("QUORUM VOTERS 7 2 a,b,-/a,b,c", Quorum(QuorumCommand::Voters { epoch: 7, voters: voters() })),
         ("IMPORT r 1", import(false, false, &[])),
         ("IMPORT r 1 TLS AUTH p", import(false, true, &["p"])),
         ("IMPORT r 1 REPLACE AUTH u p", import(true, false, &["u", "p"])),
@@ -126,7 +138,7 @@ fn invalid_arguments_have_their_golden_replies() {
                 "DISCONNECT x",
             ],
             "unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, \
-             RESYNC, INSTANCES, DISCONNECT, RW, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, RESTORE, IMPORT",
+             RESYNC, INSTANCES, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, RESTORE, IMPORT",
         ),
         (
             &["STATUS x", "STATUS PROBE 99", "STATUS PROBE 86400001"],

@@ -44,9 +44,10 @@ impl From<FeedError> for LinkEnd {
     fn from(error: FeedError) -> Self {
         match &error {
             FeedError::Store(cause) => Self::at_store(cause),
-            FeedError::LostPlace | FeedError::Replaced | FeedError::Read(ReadError::Io { .. }) => {
-                Self::Transient(error.to_string())
-            }
+            FeedError::LostPlace
+            | FeedError::Replaced
+            | FeedError::TermOver
+            | FeedError::Read(ReadError::Io { .. }) => Self::Transient(error.to_string()),
             FeedError::Read(_) | FeedError::Decode(_) => Self::broken("read", &error),
         }
     }
@@ -58,6 +59,10 @@ impl From<ReceiveError> for LinkEnd {
             ReceiveError::Store(cause) => Self::at_store(cause),
             ReceiveError::Refused(refusal) => Self::Refused(refusal.clone()),
             ReceiveError::Role(text) => Self::Transient(text.clone()),
+            ReceiveError::Quorum(_)
+            | ReceiveError::NotLeader(_)
+            | ReceiveError::Fenced
+            | ReceiveError::Diverged { .. } => Self::Transient(error.to_string()),
             ReceiveError::Unexpected(_) => Self::broken("confused", &error),
         }
     }
@@ -116,5 +121,6 @@ pub(crate) fn answer(
         epoch: local.epoch,
         port: 0,
         databases,
+        lead: tandem_link::message::Lead::Unknown,
     }))
 }

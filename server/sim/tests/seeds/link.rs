@@ -179,6 +179,7 @@ impl Link {
             port: address(receiver).port,
             password: Vec::new(),
             databases: held_databases(running.store, requested),
+            can_vote: false,
         };
         let mut link = Self {
             kind,

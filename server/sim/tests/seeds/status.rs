@@ -70,6 +70,8 @@ impl World {
                 route: front.routing.route().cloned(),
                 is_open: front.routing.phase() == Phase::Open,
             }),
+            can_vote: true,
+            quorum: None,
         }
     }
 

@@ -113,6 +113,7 @@ fn commands(step: &Step, index: &dyn Fn(&InstanceName) -> usize) -> Option<Vec<C
         }
         Step::Disconnect { .. } => vec![Command::Disconnect],
         Step::Start { .. }
+        | Step::SetVoters { .. }
         | Step::Restart { .. }
         | Step::Stop { .. }
         | Step::Replace { .. }

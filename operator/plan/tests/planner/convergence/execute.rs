@@ -91,12 +91,9 @@ impl World {
                 instance,
                 epoch,
                 collect_from,
-            } => {
-                if !self.claim_is(instance, *epoch) {
-                    return Ok(Err("claim moved on".into()));
-                }
-                self.promote(instance, *epoch, collect_from)
-            }
+                ..
+            } if self.claim_is(instance, *epoch) => self.promote(instance, *epoch, collect_from),
+            Step::Promote { .. } => Ok(Err("claim moved on".into())),
             Step::Fence {
                 instance,
                 epoch,
@@ -167,6 +164,7 @@ impl World {
             | Step::Resize { .. }
             | Step::Replace { .. }
             | Step::Configure { .. }
+            | Step::SetVoters { .. }
             | Step::Stop { .. } => Ok(Ok(())),
         }
     }

@@ -489,6 +489,8 @@ impl World {
             hub: false,
             cluster: None,
             rw: None,
+            can_vote: true,
+            quorum: None,
         }
     }
 

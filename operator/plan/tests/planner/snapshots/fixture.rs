@@ -239,6 +239,7 @@ where
                         by_silence: claim.by_silence,
                         from: claim.from,
                         passed: claim.passed,
+                        electorate: None,
                     },
                 )
             })
@@ -269,6 +270,7 @@ fn key(text: &str) -> StepKey {
             instance: name(instance),
             epoch: number(epoch),
             collect_from: sources.iter().skip(2).map(|word| name(word)).collect(),
+            quorum: None,
         }),
         ["withdraw", instance, "epoch", epoch] => Some(Step::Withdraw {
             instance: name(instance),
@@ -435,6 +437,8 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         clients_gone_ms: fixture.clients_gone,
         siblings: fixture.siblings,
         hub: name.group() == "hub",
+        can_vote: true,
+        quorum: None,
     }
 }
 

@@ -19,6 +19,7 @@ fn hello(kind: LinkKind) -> Hello {
         port: 7002,
         password: Vec::new(),
         databases: Vec::new(),
+        can_vote: false,
     }
 }
 
@@ -200,6 +201,7 @@ fn welcome(cluster_id: &str, server_id: u32, epoch: u64) -> Welcome {
         epoch,
         port: 7001,
         databases: Vec::<WelcomeDatabase>::new(),
+        lead: crate::message::Lead::Unknown,
     }
 }
 

@@ -8,8 +8,9 @@
 //! The old state remains in use until the switch. If the receiver discards its own state, all databases switch
 //! together, and a primary continues under a new origin (rule 8).
 
+use super::error::ReceiveError;
 use super::incoming::Resync;
-use super::session::{ReceiveError, ReceiverSession};
+use super::session::ReceiverSession;
 use crate::clock::Now;
 use crate::message::{FullMode, PackedRecords};
 use crate::session::host::Host;
@@ -208,6 +209,9 @@ impl ReceiverSession {
             self.switch(host, *number, now, out)?;
         }
         self.endpoint.begin_run();
+        if self.endpoint.quorum.is_member() {
+            self.endpoint.quorum.begin_generation();
+        }
         host.set_unfinished_resync(false).map_err(failed)?;
         host.adopt_source().map_err(ReceiveError::Role)
     }
@@ -228,6 +232,7 @@ impl ReceiverSession {
         let switched = resync.switch(number, now)?;
         incoming.state = LinkState::Streaming;
         self.progress.switched.push(switched);
+        self.note_received(number, lsn);
         self.acks.switched(number, lsn, out);
         if mode == FullMode::Replace && !self.is_resyncing() && host.has_unfinished_resync() {
             host.set_unfinished_resync(false)

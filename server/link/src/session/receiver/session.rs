@@ -1,45 +1,26 @@
 //! Applies the messages of one source in order.
 
 use super::acks::Acks;
+use super::error::ReceiveError;
 use super::incoming::{Incoming, Resync, Switched};
+use super::voting::{self, Voting};
 use crate::clock::Now;
 use crate::message::{
-    FORMAT_FORMER, Hello, Message, PackedRecords, Refusal, Rows, Verdict, Welcome, WelcomeDatabase,
+    FORMAT_FORMER, Hello, Lead, Message, PackedRecords, Refusal, Rows, Verdict, Welcome,
+    WelcomeDatabase,
 };
+use crate::quorum::Rule;
 use crate::session::endpoint::Endpoint;
 use crate::session::host::Host;
 use crate::session::state::{state_of, state_weight};
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::Arc;
 use tandem_merge::{Dot, ORIGINS_MAX, Origin, Origins, VersionVector};
+use tandem_proto::status::quorum::Term;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_store::StoreError;
 use tandem_store::database::{Applied, OriginMap};
 use tandem_store::resync::{Chunk, FullResync};
-
-/// Reason why a session ends.
-#[derive(Debug, thiserror::Error)]
-pub enum ReceiveError {
-    /// The store has refused a record or failed.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    /// The message is not allowed in this state.
-    #[error("the source sent {0}")]
-    Unexpected(&'static str),
-    /// A change of role that the full resync requires could not be stored.
-    #[error("failed to switch to the new state: {0}")]
-    Role(String),
-    /// The source refuses all databases.
-    #[error(transparent)]
-    Refused(#[from] Refusal),
-}
-
-impl ReceiveError {
-    pub(super) fn role(error: &io::Error) -> Self {
-        Self::Role(error.to_string())
-    }
-}
 
 /// Changes since the last call of [`ReceiverSession::take_progress`].
 #[derive(Debug, Default)]
@@ -54,6 +35,8 @@ pub struct Progress {
     pub received: Option<(u32, u64)>,
     /// Full resyncs that are complete.
     pub switched: Vec<Switched>,
+    /// Whether a commit point has moved.
+    pub has_committed: bool,
     /// New status of the link.
     pub status: Option<(LinkState, String)>,
 }
@@ -68,6 +51,10 @@ pub struct ReceiverSession {
     refused: BTreeMap<u32, Refusal>,
     pub(super) acks: Arc<Acks>,
     pub(super) progress: Progress,
+    /// Present if the source is a leader.
+    voting: Option<Voting>,
+    /// The quorum state in which a link within the group began; see [`Quorum::tenure`](crate::quorum::Quorum).
+    tenure: Option<(Term, Option<Term>)>,
 }
 
 impl std::fmt::Debug for ReceiverSession {
@@ -87,6 +74,21 @@ impl ReceiverSession {
         now: Now,
     ) -> Result<Self, ReceiveError> {
         let has_reservation = hello.kind != LinkKind::Handover && hello.format > FORMAT_FORMER;
+        let quorum = &endpoint.quorum;
+        let mut tenure = quorum.tenure();
+        let mut voting = None;
+        if hello.kind == LinkKind::Replica {
+            voting = voting::join(host.store(), endpoint, (hello, welcome))?;
+            tenure = match welcome.lead {
+                Lead::Quorum(term) => (term, None),
+                _ => Default::default(),
+            };
+        }
+        // What another member has and the leader lacks was never committed.
+        let is_unwanted = tenure.1.is_some()
+            && matches!(welcome.lead, Lead::Member | Lead::Quorum(_))
+            && hello.kind == LinkKind::Handover
+            && !quorum.omits(Rule::Discard);
         let mut session = Self {
             endpoint: Arc::clone(endpoint),
             source_run: welcome.run,
@@ -95,8 +97,10 @@ impl ReceiverSession {
             refused: BTreeMap::new(),
             acks: Arc::new(Acks::new(has_reservation, now)),
             progress: Progress::default(),
+            voting,
+            tenure: (hello.kind != LinkKind::Peer).then_some(tenure),
         };
-        for answer in &welcome.databases {
+        for answer in welcome.databases.iter().filter(|_| !is_unwanted) {
             if let Verdict::Refused(refusal) = &answer.verdict {
                 session.refused.insert(answer.number, refusal.clone());
             } else {
@@ -154,6 +158,7 @@ impl ReceiverSession {
             full_resync,
         };
         self.databases.insert(answer.number, incoming);
+        self.note_received(answer.number, 0);
         Ok(())
     }
 
@@ -225,7 +230,70 @@ impl ReceiverSession {
         now: Now,
         out: &mut Vec<u8>,
     ) -> Result<(), ReceiveError> {
+        let quorum = Arc::clone(&self.endpoint.quorum);
+        let _promises = self.tenure.map(|_| quorum.hold_promises());
+        if self.tenure.is_some_and(|tenure| tenure != quorum.tenure()) {
+            return Err(ReceiveError::Fenced);
+        }
+        self.dispatch(host, message, now, out)?;
+        let may_vote =
+            self.voting.as_ref().is_some_and(Voting::is_asked) && self.has_caught_up(host);
+        match self.voting.as_mut().filter(|_| may_vote) {
+            Some(voting) => voting.vote(&quorum, host.store(), now, out),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether the leader counts records only once they are synced.
+    pub fn must_sync(&self) -> bool {
+        self.voting.as_ref().is_some_and(|it| it.is_durable)
+    }
+
+    fn has_caught_up(&self, host: &dyn Host) -> bool {
+        let is_whole = |it: &Incoming| !it.database.has_holes() && it.database.log.check().is_ok();
+        self.refused.is_empty()
+            && self.is_complete()
+            && self.databases.values().all(is_whole)
+            && !host.has_unfinished_resync()
+    }
+
+    /// Notes that a database has the source's log up to this LSN, unless its state is being replaced.
+    pub(super) fn note_received(&mut self, number: u32, lsn: u64) {
+        let incoming = self
+            .databases
+            .get(&number)
+            .filter(|it| it.full_resync.is_none());
+        if let Some((voting, incoming)) = self.voting.as_mut().zip(incoming) {
+            voting.received(&incoming.database, lsn);
+        }
+    }
+
+    fn dispatch(
+        &mut self,
+        host: &dyn Host,
+        message: Message<'_>,
+        now: Now,
+        out: &mut Vec<u8>,
+    ) -> Result<(), ReceiveError> {
         match message {
+            Message::Beacon {
+                sent_ms,
+                is_voter,
+                is_durable,
+            } => {
+                if let Some(voting) = &mut self.voting {
+                    voting.beacon(sent_ms, is_voter, is_durable);
+                }
+                Ok(())
+            }
+            Message::Committed { database, lsn } => {
+                if let Some((voting, incoming)) =
+                    self.voting.as_mut().zip(self.databases.get(&database))
+                {
+                    self.progress.has_committed |= voting.committed(&incoming.database, lsn);
+                }
+                Ok(())
+            }
             Message::Origins {
                 database,
                 first,
@@ -375,6 +443,7 @@ impl ReceiverSession {
 
     fn acknowledge(&mut self, number: u32, lsn: u64, now: Now, out: &mut Vec<u8>) {
         self.progress.received = Some((number, lsn));
+        self.note_received(number, lsn);
         self.acks.applied(number, lsn, now, out);
     }
 }

@@ -42,6 +42,9 @@ pub enum FeedError {
     /// The state was replaced by another full resync during the scan.
     #[error("the state of the source was replaced; the full resync starts again")]
     Replaced,
+    /// The source has begun or stopped to lead since the handshake.
+    #[error("the primary has changed")]
+    TermOver,
 }
 
 impl From<ReadError> for FeedError {
@@ -62,8 +65,21 @@ enum Stage {
     /// Sends all objects. The slot is released at the end of the scan, not of the full resync,
     /// because a receiver may need the scans of all databases before it can switch any.
     Scan { scan: Box<dyn Scan>, _slot: Slot },
+    /// Waits until the scanned objects are committed. Has the version vector at the end of the scan.
+    Scanned(VersionVector),
     /// Sends all records since the start of the scan.
     Log,
+}
+
+/// The records that a receiver may get in quorum mode.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Audience {
+    /// A replica of the leader gets all of them.
+    Follower,
+    /// So does a candidate.
+    Candidate,
+    /// Others could not discard a record, so they get only committed ones.
+    Outsider,
 }
 
 /// One database that is sent to one receiver.
@@ -89,6 +105,9 @@ pub(super) struct Feed {
     /// Set once damage was skipped. The link then restarts after the repair, in case the damage hid further records.
     survivors: Option<Survivors>,
     sizes: BatchSizes,
+    audience: Audience,
+    /// LSN that covers all records which the receiver has got otherwise than from this reader.
+    floor: u64,
     /// Registered while the database is sent to another group.
     _sending: Option<Sending>,
 }
@@ -100,12 +119,25 @@ impl Feed {
         verdict: &Verdict,
         announced: usize,
         sizes: BatchSizes,
-        sending: Option<Sending>,
+        (audience, sending): (Audience, Option<Sending>),
     ) -> Result<Self, FeedError> {
+        let (head, floor, vv) = {
+            let commit = database.commit();
+            (
+                commit.head(),
+                database.last_record(),
+                commit.history.vv.clone(),
+            )
+        };
         let (stage, lsn) = match verdict {
             Verdict::Full(mode) => {
                 database.flush_all()?;
                 (Stage::Waiting(*mode), database.log.written())
+            }
+            // Writes wait for this receiver, so it skips the search for its first record if it lacks none.
+            _ if audience == Audience::Follower && view.lock().reaches(&vv) => {
+                database.flush(head)?;
+                (Stage::Stream, head)
             }
             _ => (Stage::Stream, start_lsn(database, &view.lock())),
         };
@@ -121,6 +153,8 @@ impl Feed {
             scanned_from: VersionVector::new(),
             sizes,
             survivors: None,
+            audience,
+            floor,
             _sending: sending,
         })
     }
@@ -130,11 +164,29 @@ impl Feed {
         self.reader.lsn()
     }
 
+    /// Returns the LSN up to which the log can be sent.
+    fn limit(&self) -> u64 {
+        match self.audience {
+            Audience::Follower | Audience::Candidate => self.database.log.written(),
+            Audience::Outsider => self.database.committed_log(),
+        }
+    }
+
+    /// Returns the commit point once it covers the floor, and the end of the records that were sent.
+    pub(super) fn commit_point(&self) -> (Option<u64>, u64) {
+        let lsn = self.database.committed();
+        let is_usable = matches!(self.stage, Stage::Stream) && lsn >= self.floor;
+        (
+            is_usable.then_some(lsn),
+            self.lsn().min(self.database.last_record()),
+        )
+    }
+
     /// Whether data can be sent now.
     pub(super) fn is_ready(&self, endpoint: &Endpoint, receiver: &Receiver) -> bool {
         let number = self.database.number;
         let has_log = || {
-            self.reader.lsn() < self.database.log.written()
+            self.reader.lsn() < self.limit()
                 && receiver
                     .progress(number, |progress| progress.window.is_open())
                     .unwrap_or(false)
@@ -142,6 +194,9 @@ impl Feed {
         match self.stage {
             Stage::Waiting(_) => endpoint.full_resyncs.is_free(),
             Stage::Scan { .. } => true,
+            Stage::Scanned(_) => {
+                self.audience != Audience::Outsider || self.database.committed() >= self.floor
+            }
             Stage::Stream => has_log(),
             Stage::Log => has_switched(number, receiver) || has_log(),
         }
@@ -169,6 +224,14 @@ impl Feed {
                 count(&endpoint.served.full);
             }
             Stage::Scan { .. } => self.scan(receiver, out)?,
+            Stage::Scanned(vv) => {
+                let vv = vv.into();
+                // Origins are announced before the version vector that refers to them.
+                self.announce(receiver, out)?;
+                let database = number;
+                Message::FullEnd { database, vv }.encode(out);
+                self.stage = Stage::Log;
+            }
             Stage::Log if has_switched(number, receiver) => {
                 self.stage = Stage::Stream;
                 let streams = LinkState::Streaming;
@@ -223,15 +286,9 @@ impl Feed {
                 }
             }
             Scanned::End => {
-                // Origins are announced before the version vector that refers to them.
-                let vv = self.database.commit().history.vv.clone();
-                self.announce(receiver, out)?;
-                Message::FullEnd {
-                    database: number,
-                    vv: (&vv).into(),
-                }
-                .encode(out);
-                self.stage = Stage::Log;
+                let commit = self.database.commit();
+                self.floor = self.database.last_record();
+                self.stage = Stage::Scanned(commit.history.vv.clone());
             }
         }
         Ok(())
@@ -239,7 +296,7 @@ impl Feed {
 
     fn records(&mut self, receiver: &Receiver, out: &mut Vec<u8>) -> Result<(), FeedError> {
         // Read the limit before announcing, so that the origins of all records up to it are announced.
-        let limit = self.database.log.written();
+        let limit = self.limit();
         let view = self.announce(receiver, out)?;
         let filters = matches!(self.stage, Stage::Stream);
         let number = self.database.number;
@@ -335,7 +392,7 @@ impl Feed {
             Stage::Stream | Stage::Waiting(_) => {}
             // If the source has received a full resync since the scan began, neither the log nor the scanned part has
             // that data.
-            Stage::Scan { .. } | Stage::Log => {
+            Stage::Scan { .. } | Stage::Scanned(_) | Stage::Log => {
                 if !commit.history.base.reached_by(&self.scanned_from) {
                     return Err(FeedError::Replaced);
                 }

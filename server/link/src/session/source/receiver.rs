@@ -3,6 +3,7 @@
 
 use crate::clock::Now;
 use crate::message::{Ack, Hello, Message};
+use crate::quorum::Vote;
 use crate::reservations::{Frontier, Owner};
 use crate::session::endpoint::Endpoint;
 use crate::session::state::state_weight;
@@ -10,9 +11,11 @@ use crate::session::view::SharedView;
 use crate::session::window::Window;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tandem_merge::{Dot, ORIGINS_MAX, Origin, SparseVector};
+use tandem_proto::status::quorum::Term;
 use tandem_proto::status::{LinkKind, LinkState, ReceiverStatus};
 use tandem_store::Database;
 
@@ -140,6 +143,8 @@ pub struct Receiver {
     echoes: AtomicU64,
     progress: Mutex<BTreeMap<u32, DatabaseProgress>>,
     last_received_ms: AtomicU64,
+    /// Term of the link if the source leads, and from the first vote on, whether the receiver was asked to sync.
+    pub(super) voting: Mutex<Option<(Term, Option<bool>)>>,
 }
 
 impl std::fmt::Debug for Receiver {
@@ -161,7 +166,10 @@ const NEVER_ANNOUNCED: ProtocolViolation =
 
 /// Consequences of a receiver's message.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each wakes other tasks")]
 pub struct MessageOutcome {
+    /// Whether the lease or a commit point has moved, so that barriers should be checked again.
+    pub has_committed: bool,
     /// Whether the receiver has acknowledged something, so that `WAIT` should count again.
     pub is_ack: bool,
     /// Whether the sending task can continue.
@@ -184,6 +192,7 @@ impl Receiver {
             echoes: AtomicU64::new(0),
             progress: Mutex::default(),
             last_received_ms: AtomicU64::new(now.uptime_ms),
+            voting: Mutex::default(),
         }
     }
 
@@ -223,6 +232,19 @@ impl Receiver {
                 let acked = self.progress(ack.database, |progress| progress.acked(&ack));
                 outcome.may_send = acked.unwrap_or(Err(NEVER_ANNOUNCED))?;
                 outcome.is_ack = true;
+                outcome.has_committed = self.count(endpoint, None, ack.database..=ack.database);
+            }
+            Message::Vote {
+                asked_ms,
+                is_durable,
+            } => {
+                if let Some((_, asked)) = self.voting.lock().as_mut() {
+                    *asked = Some(is_durable);
+                }
+                let heard_ms = now.uptime_ms.max(1);
+                let asked_ms = asked_ms.min(heard_ms);
+                let vote = Vote { asked_ms, heard_ms };
+                outcome.has_committed = self.count(endpoint, Some(vote), 0..=u32::MAX);
             }
             Message::Held { database, held } => {
                 // Update the view before the reservation. Otherwise the log could be purged while the view still lacks
@@ -258,6 +280,24 @@ impl Receiver {
         self.last_received_ms
             .store(now.uptime_ms, Ordering::Relaxed);
         Ok(outcome)
+    }
+
+    /// Passes the progress of a voter in these databases to the leader's tally.
+    fn count(&self, endpoint: &Endpoint, vote: Option<Vote>, numbers: RangeInclusive<u32>) -> bool {
+        let Some((term, Some(is_durable))) = *self.voting.lock() else {
+            return false;
+        };
+        let held =
+            |it: &DatabaseProgress| (Arc::clone(&it.database), it.applied_lsn, it.durable_lsn);
+        let held: Vec<_> = self
+            .progress
+            .lock()
+            .range(numbers)
+            .map(|(_, it)| held(it))
+            .collect();
+        endpoint
+            .quorum
+            .count((term, &self.instance_id, is_durable), vote, &held)
     }
 
     /// Samples the ends of the logs. To be called once a second.

@@ -1,10 +1,11 @@
 //! Sends all databases to one receiver, each within its window.
 
-use super::feed::{Feed, FeedError};
+use super::feed::{Audience, Feed, FeedError};
+use super::pulse::Pulse;
 use super::receiver::{DatabaseProgress, Receiver};
 use super::settings::SourceSettings;
 use crate::clock::Now;
-use crate::message::{Hello, HelloDatabase, Message, Verdict, Welcome};
+use crate::message::{Hello, HelloDatabase, Lead, Message, Verdict, Welcome};
 use crate::reservations::Owner;
 use crate::session::endpoint::{Endpoint, count};
 use crate::session::state::state_of;
@@ -29,6 +30,8 @@ pub struct SourceSession {
     last: u32,
     /// Version of the reservations that were announced last; 0 for none.
     reservations: u64,
+    /// Present if the receiver is a replica of a leader.
+    pulse: Option<Pulse>,
 }
 
 impl std::fmt::Debug for SourceSession {
@@ -49,6 +52,11 @@ impl SourceSession {
         settings: SourceSettings,
         now: Now,
     ) -> Result<Self, FeedError> {
+        let term = match welcome.lead {
+            Lead::Quorum(term) if hello.kind == LinkKind::Replica => Some(term),
+            _ => None,
+        };
+        *receiver.voting.lock() = term.map(|term| (term, None));
         let mut session = Self {
             endpoint: Arc::clone(endpoint),
             settings,
@@ -59,6 +67,7 @@ impl SourceSession {
             sends_all: true,
             last: 0,
             reservations: 0,
+            pulse: term.map(Pulse::new),
         };
         for answer in &welcome.databases {
             if state_of(&answer.verdict) == LinkState::LostPlace {
@@ -103,6 +112,11 @@ impl SourceSession {
         // Replicas belong to this group and do not write while this instance does.
         let leaves = self.receiver.kind != LinkKind::Replica;
         let sending = leaves.then(|| Sending::begin(database));
+        let audience = match self.receiver.kind {
+            LinkKind::Handover => Audience::Candidate,
+            _ if self.pulse.is_some() => Audience::Follower,
+            _ => Audience::Outsider,
+        };
         let sizes = self.settings.sizes;
         let feed = Feed::new(
             database,
@@ -110,7 +124,7 @@ impl SourceSession {
             verdict,
             announced,
             sizes,
-            sending,
+            (audience, sending),
         )?;
         let numbering = theirs.map_or_else(Vec::new, |held| {
             held.origins.iter().map(|(_, origin)| origin).collect()
@@ -171,10 +185,47 @@ impl SourceSession {
             let begin_scan = self.settings.begin_scan;
             if feed.step(&self.endpoint, &self.receiver, begin_scan, out)? {
                 self.last = number;
+                if let Some(pulse) = &mut self.pulse {
+                    pulse.sent_records(now);
+                }
                 return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    /// Appends the messages of quorum mode that are due. Must follow each [`step`](Self::step), before its frames are
+    /// sent. Returns the milliseconds after which to call it again, or `None` if the receiver does not follow a leader.
+    pub fn pulse(&mut self, now: Now, out: &mut Vec<u8>) -> Result<Option<u64>, FeedError> {
+        let quorum = &self.endpoint.quorum;
+        let Some(pulse) = &mut self.pulse else {
+            let could_follow = self.hello.can_vote && self.hello.kind == LinkKind::Replica;
+            let is_over = could_follow && quorum.is_member() && quorum.leading().is_some();
+            return if is_over {
+                Err(FeedError::TermOver)
+            } else {
+                Ok(None)
+            };
+        };
+        let terms = quorum.terms_for(pulse.term, &self.receiver.instance_id);
+        let (is_voter, is_durable) = terms.ok_or(FeedError::TermOver)?;
+        let is_due = pulse.take_beacon(now);
+        for (number, feed) in &mut self.feeds {
+            if is_due {
+                feed.head(&self.receiver, out)?;
+            }
+            let (committed, sent) = feed.commit_point();
+            pulse.tell(*number, committed, sent, out);
+        }
+        if is_due {
+            Message::Beacon {
+                sent_ms: now.uptime_ms,
+                is_voter,
+                is_durable,
+            }
+            .encode(out);
+        }
+        Ok(Some(pulse.wait_ms(now)))
     }
 
     /// Whether the database's log below this LSN was sent.

@@ -130,6 +130,13 @@ fn about_receivers(server: &Server, receivers: &[ReceiverStatus], held: u64, out
     if server.instance.config.read().min_replicas_to_write > 0 {
         field(out, "min_slaves_good_slaves", server.good_replicas());
     }
+    if let Some(quorum) = server.instance.quorum_status() {
+        field(out, "quorum_term", quorum.promised);
+        if let Some(leader) = quorum.leader {
+            field(out, "quorum_voters", leader.voters.current.len());
+            field(out, "quorum_voters_in_sync", leader.in_sync.len());
+        }
+    }
     // A replica may connect before it has adopted the server id of its primary.
     let server_id = server.instance.meta().server_id;
     for (at, replica) in replicas.iter().enumerate() {

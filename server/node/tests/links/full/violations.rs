@@ -33,6 +33,7 @@ async fn answer_hello(listener: &TcpListener, mode: FullMode, messages: Vec<u8>)
             vv: VersionVector::new(),
             verdict: Verdict::Full(mode),
         }],
+        lead: tandem_link::message::Lead::Unknown,
     };
     let mut bytes = Vec::new();
     Message::Welcome(Box::new(welcome)).encode(&mut bytes);

@@ -1,0 +1,216 @@
+//! Quorum mode: the voters of each claim, their changes, and the primary that has lost its majority.
+
+use std::collections::BTreeMap;
+
+use tandem_api::InstanceName;
+use tandem_proto::status::quorum::{LeaderStatus, VACANT, majority_of};
+use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
+
+use super::decision::{Clock, Decision, Group};
+use crate::claim::Claim;
+use crate::electorate::Electorate;
+use crate::observed::{Observed, link_to};
+use crate::outcome::{ClaimStep, Waiting};
+use crate::step::Step;
+
+fn statuses<'a>(
+    names: &'a [InstanceName],
+    observed: &'a Observed,
+    clock: Clock<'a>,
+) -> impl Iterator<Item = (&'a InstanceName, Option<&'a InstanceStatus>)> {
+    names
+        .iter()
+        .map(move |name| (name, observed.fresh_status(name, clock.timing)))
+}
+
+/// Returns a seat for each desired instance. It is vacant unless the instance answers.
+pub(super) fn first_seats(group: Group<'_>, observed: &Observed, clock: Clock<'_>) -> Electorate {
+    let id =
+        |status: Option<&InstanceStatus>| status.map_or(VACANT, |it| &it.instance_id).to_owned();
+    let all = statuses(group.desired, observed, clock);
+    Electorate {
+        version: 1,
+        seats: all
+            .map(|(name, status)| (name.clone(), id(status)))
+            .collect(),
+        earlier: Vec::new(),
+    }
+}
+
+/// Returns the voters of the claim that replaces `claim`. A group enters quorum mode with its first primary, or later
+/// [while it is healthy](wants_other_mode). `has_history` says whether the group has had a primary.
+pub(super) fn next_electorate(
+    group: Group<'_>,
+    (claim, has_history): (Option<&Claim>, bool),
+    observed: &Observed,
+    clock: Clock<'_>,
+) -> Option<Electorate> {
+    if !group.is_quorum {
+        return None;
+    }
+    if let Some(claim) = claim {
+        return claim.electorate.clone();
+    }
+    let mut electorate = first_seats(group, observed, clock);
+    if has_history {
+        // The claim was lost, and with it the voters. Any instance may have the only copy of a write.
+        let id = |(name, id): (&InstanceName, &String)| {
+            vec![if id == VACANT {
+                name.to_string()
+            } else {
+                id.clone()
+            }]
+        };
+        electorate.earlier = electorate.seats.iter().map(id).collect();
+    }
+    Some(electorate)
+}
+
+/// Returns the voters of a primary that is adopted, if it leads a quorum.
+pub(super) fn adopted_electorate(
+    group: Group<'_>,
+    primary: &InstanceStatus,
+    observed: &Observed,
+    clock: Clock<'_>,
+) -> Option<Electorate> {
+    let voters = &primary.leader()?.voters;
+    let mut electorate = first_seats(group, observed, clock);
+    electorate.version = voters.version + 1;
+    electorate.earlier = [
+        voters.earlier.as_slice(),
+        std::slice::from_ref(&voters.current),
+    ]
+    .concat();
+    Some(electorate)
+}
+
+/// Whether the primary has to begin a new epoch in the other mode. Quorum mode waits until the primary has the writes
+/// of all instances.
+pub(super) fn wants_other_mode(
+    group: Group<'_>,
+    claim: &Claim,
+    decision: &mut Decision,
+    observed: &Observed,
+    clock: Clock<'_>,
+) -> bool {
+    if group.is_quorum == claim.electorate.is_some() || decision.disruptive.is_some() {
+        return false;
+    }
+    let obstacle = |(name, status): (&InstanceName, Option<&InstanceStatus>)| match status {
+        Some(status) if !status.can_vote => {
+            Some(format!("the image of {name} has no quorum mode; update it"))
+        }
+        _ if *name == claim.instance || decision.merged.contains_key(name) => None,
+        _ => Some(format!("{name} has not caught up")),
+    };
+    let mut all = statuses(group.desired, observed, clock).filter(|_| group.is_quorum);
+    let Some(why) = all.find_map(obstacle) else {
+        return true;
+    };
+    decision
+        .waits_for
+        .push(Waiting::new("spec.sync.mode: Quorum to take effect", why));
+    false
+}
+
+/// Moves the voters of a primary one step towards the desired instances. `streaming` are its linked replicas.
+pub(super) fn reconcile_voters(
+    group: Group<'_>,
+    (claim, streaming): (&Claim, &[InstanceName]),
+    decision: &mut Decision,
+    observed: &Observed,
+    clock: Clock<'_>,
+) {
+    let primary = observed.fresh_status(&claim.instance, clock.timing);
+    let Some((electorate, leader)) = claim
+        .electorate
+        .as_ref()
+        .zip(primary.and_then(InstanceStatus::leader))
+    else {
+        return;
+    };
+    let seats = wanted_seats(group, (electorate, leader), streaming, observed, clock);
+    let next = if seats != electorate.seats {
+        electorate.with_seats(seats)
+    } else if leader.voters.version < electorate.version {
+        decision.repairs.push(Step::SetVoters {
+            instance: claim.instance.clone(),
+            epoch: claim.epoch,
+            voters: electorate.voters(),
+        });
+        return;
+    } else if electorate.earlier.is_empty() {
+        return;
+    } else if leader.voters.earlier.is_empty() && leader.voters.version == electorate.version {
+        Electorate {
+            earlier: Vec::new(),
+            ..electorate.clone()
+        }
+    } else {
+        let what = format!("the new voters of {}", claim.instance);
+        return decision
+            .waits_for
+            .push(Waiting::new(what, "no majority of them has all writes yet"));
+    };
+    let next = Claim {
+        electorate: Some(next),
+        ..claim.clone()
+    };
+    decision.claim = Some(ClaimStep::new(group.name, Some(claim), next));
+}
+
+/// A replaced volume takes over its seat at once, because the old one never votes again. An additional instance gets a
+/// seat when it has caught up, and a surplus one loses it when the others have a majority without it. So no change
+/// stops writes.
+fn wanted_seats(
+    group: Group<'_>,
+    (electorate, leader): (&Electorate, &LeaderStatus),
+    streaming: &[InstanceName],
+    observed: &Observed,
+    clock: Clock<'_>,
+) -> BTreeMap<InstanceName, String> {
+    let mut seats = electorate.seats.clone();
+    for (name, status) in statuses(group.desired, observed, clock) {
+        if let Some(status) =
+            status.filter(|_| seats.contains_key(name) || streaming.contains(name))
+        {
+            seats.insert(name.clone(), status.instance_id.clone());
+        }
+    }
+    let mut staying = seats.clone();
+    staying.retain(|name, _| group.desired.contains(name));
+    let in_sync = staying.values().filter(|id| leader.in_sync.contains(id));
+    if staying.len() > 1 && in_sync.count() >= majority_of(staying.len()) {
+        return staying;
+    }
+    seats
+}
+
+/// Whether a primary that answers the operator has lost its majority, although its voters could form one without it.
+pub(super) fn is_cut_off(
+    group: Group<'_>,
+    claim: &Claim,
+    observed: &Observed,
+    clock: Clock<'_>,
+) -> bool {
+    let (Some(electorate), Some(seen)) =
+        (&claim.electorate, observed.instances.get(&claim.instance))
+    else {
+        return false;
+    };
+    let leader = seen
+        .fresh_status(clock.timing)
+        .and_then(InstanceStatus::leader);
+    let has_lost_it = |(name, status): (&InstanceName, Option<&InstanceStatus>)| {
+        let status = status.filter(|it| electorate.seats(name, it));
+        let link = status.and_then(|it| link_to(it, LinkKind::Replica, &seen.address));
+        link.is_some_and(|link| match link.state {
+            LinkState::Connecting => true,
+            LinkState::Streaming => link.last_contact_ms >= Some(clock.timing.idle_link_lost_ms()),
+            LinkState::FullResync | LinkState::LostPlace | LinkState::Refused => false,
+        })
+    };
+    let witnesses = statuses(group.instances, observed, clock).filter(|it| has_lost_it(*it));
+    leader.is_some_and(|it| it.has_lost_majority)
+        && witnesses.count() >= majority_of(electorate.seats.len())
+}

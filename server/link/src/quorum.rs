@@ -1,0 +1,31 @@
+//! Quorum mode: a reply waits until a majority of the group has the data that it shows.
+//!
+//! This is primary-backup replication. The operator's claim, or an administrator, chooses the primary; here it is
+//! called the *leader*. docs/internals/quorum.md has the rules and the argument for their safety.
+//!
+//! ```text
+//! candidate ─ Campaign: seal the voters, wait for their leases, collect ─▶ Quorum::lead
+//!
+//! leader                                              voter
+//!   Welcome ────────────────────────────────────────▶ promises the term, discards what the leader lacks
+//!   Records, Beacon ────────────────────────────────▶ catches up, stores the term as synced
+//!   Tally ◀──────────────────────────────── Vote, Ack grants a lease
+//!     └─▶ commit point, lease ─▶ Barrier ─▶ replies
+//!   Committed ──────────────────────────────────────▶ its own commit point
+//! ```
+//!
+//! All times are milliseconds of a monotonic clock that also runs while the machine is suspended.
+
+mod barrier;
+mod campaign;
+mod rules;
+mod standing;
+mod state;
+mod tally;
+
+pub use barrier::{Barrier, Passage};
+pub use campaign::Campaign;
+pub use rules::Rule;
+pub use standing::StandingFile;
+pub use state::{BEACON_PERIOD_MS, Gate, LEASE_MS, Quorum, QuorumError};
+pub(crate) use tally::Vote;

@@ -1,0 +1,60 @@
+//! The condition for sending replies that show data.
+
+use super::rules::Rule;
+use super::state::Quorum;
+use tandem_store::Store;
+
+/// Everything that commands may have seen up to one moment.
+#[derive(Debug, Clone)]
+pub struct Barrier {
+    generation: u64,
+    at_ms: u64,
+    /// Number and last record of each database with records that were not committed.
+    uncommitted: Vec<(u32, u64)>,
+}
+
+/// Whether replies can pass a barrier.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Passage {
+    /// A majority has the data, and no later leader existed when the barrier was set.
+    Open,
+    /// That is not known yet.
+    Pending,
+    /// It can never be known, because the instance has lost its role or discarded data.
+    Void,
+}
+
+impl Barrier {
+    /// Sets a barrier after commands have run. `generation` is that of the quorum before the first of them began.
+    pub fn new(store: &Store, generation: u64, now_ms: u64) -> Self {
+        let all = store.opened().map(|it| (it, it.last_record()));
+        let uncommitted = all.filter(|(database, lsn)| database.committed() < *lsn);
+        Self {
+            generation,
+            at_ms: now_ms,
+            uncommitted: uncommitted.map(|(it, lsn)| (it.number, lsn)).collect(),
+        }
+    }
+
+    /// Returns the time at which the barrier was set.
+    pub fn at_ms(&self) -> u64 {
+        self.at_ms
+    }
+
+    /// Checks the barrier. The lease has to cover the moment of the barrier, not the present one.
+    pub fn passage(&self, quorum: &Quorum, store: &Store) -> Passage {
+        let is_committed = |(number, lsn): &(u32, u64)| {
+            store.get(*number).is_some_and(|it| it.committed() >= *lsn)
+        };
+        let is_open = (self.uncommitted.iter().all(is_committed) || quorum.omits(Rule::Commit))
+            && (self.at_ms < quorum.lease_until_ms() || quorum.omits(Rule::Lease));
+        // Read last: the values above belong to the generation only if it has not changed since.
+        if quorum.generation() != self.generation {
+            Passage::Void
+        } else if is_open {
+            Passage::Open
+        } else {
+            Passage::Pending
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! The count of ballots during a promotion.
+//!
+//! ```text
+//! seal this instance ─▶ seal the others, until `is_won` ─▶ collect from `sources` ─▶ wait for `leases_end_ms` ─▶ lead
+//! ```
+
+use super::rules::Rule;
+use super::state::Quorum;
+use tandem_proto::status::quorum::{Ballot, Voters};
+
+/// The ballots that a candidate has received. `A` is the address of a voter.
+#[derive(Debug)]
+pub struct Campaign<A> {
+    voters: Voters,
+    own: Ballot,
+    others: Vec<(A, Ballot)>,
+    /// Holder and end of each lease in a ballot.
+    leases: Vec<(String, u64)>,
+    /// Ids of all instances that have answered, and so no longer use a lease.
+    sealed: Vec<String>,
+    skips_voters: bool,
+}
+
+impl<A: PartialEq> Campaign<A> {
+    /// Begins with the candidate's own ballot.
+    pub fn new(quorum: &Quorum, voters: Voters, own: Ballot, now_ms: u64) -> Self {
+        Self {
+            voters,
+            leases: vec![(own.lease_holder.clone(), now_ms + own.lease_left_ms)],
+            sealed: vec![own.id.clone()],
+            own,
+            others: Vec::new(),
+            skips_voters: quorum.omits(Rule::Seal),
+        }
+    }
+
+    /// Adds a ballot that has just arrived. A voter that is synced in a later term than the candidate does not count:
+    /// the candidate may have records that were discarded in that term.
+    pub fn add(&mut self, address: A, ballot: Ballot, now_ms: u64) {
+        self.sealed.push(ballot.id.clone());
+        if ballot.synced <= self.own.synced && ballot.id != self.own.id {
+            let end_ms = now_ms + ballot.lease_left_ms;
+            self.leases.push((ballot.lease_holder.clone(), end_ms));
+            self.others.push((address, ballot));
+        }
+    }
+
+    /// Removes the ballot of a voter whose records could not be collected.
+    pub fn remove(&mut self, address: &A) {
+        self.others.retain(|(known, _)| known != address);
+    }
+
+    /// Whether the ballots suffice.
+    pub fn is_won(&self) -> bool {
+        let others = self.others.iter().map(|(_, ballot)| ballot);
+        let ballots: Vec<Ballot> = others.chain([&self.own]).cloned().collect();
+        self.skips_voters || self.voters.are_covered_by(&ballots)
+    }
+
+    /// Returns the voters whose records the candidate needs. Those of an earlier term have no committed record that it
+    /// lacks, and may have discarded ones.
+    pub fn sources(&self) -> impl Iterator<Item = &A> {
+        let is_source = |ballot: &Ballot| {
+            ballot.synced == self.own.synced && ballot.is_complete && ballot.has_records
+        };
+        let sources = self.others.iter().filter(move |(_, it)| is_source(it));
+        sources.map(|(address, _)| address)
+    }
+
+    /// Returns the time from which no earlier leader serves reads.
+    pub fn leases_end_ms(&self) -> u64 {
+        let leases = self.leases.iter();
+        let held = leases.filter(|(holder, _)| !self.sealed.contains(holder));
+        held.map(|(_, end_ms)| *end_ms).max().unwrap_or(0)
+    }
+
+    /// Explains why the ballots do not suffice.
+    pub fn shortfall(&self) -> String {
+        let (answered, usable) = (self.sealed.len(), self.others.len() + 1);
+        let seats = self.voters.current.len();
+        format!(
+            "{answered} of {seats} voters have answered, and {usable} can vouch for this instance, which is not enough \
+             to have every acknowledged write; start the others, or promote the one that is most up to date"
+        )
+    }
+}

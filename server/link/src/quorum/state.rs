@@ -1,0 +1,551 @@
+//! The quorum state of one instance, which its links, its workers and its commands share.
+
+use super::rules::Rule;
+use super::standing::{Standing, StandingFile};
+use super::tally::{Tally, Vote};
+use crate::message::Lead;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use tandem_proto::status::quorum::{Ballot, QuorumStatus, Term, Voters};
+use tandem_store::{Database, Store};
+
+/// Interval at which the leader asks its voters to renew its lease.
+pub const BEACON_PERIOD_MS: u64 = 50;
+/// Time after a vote for which the voter helps no other leader.
+pub const LEASE_MS: u64 = 300;
+/// Time after a beacon for which the leader relies on its votes. The difference allows for clocks of unequal speed.
+const LEASE_USED_MS: u64 = 250;
+/// Time after its last vote for which a voter is reported as in sync.
+const IN_SYNC_MS: u64 = 1_000;
+
+/// Reason why a promise or a change was refused. The text is the complete error reply.
+#[derive(Debug, thiserror::Error)]
+pub enum QuorumError {
+    /// The instance has promised a later term, or this one to another candidate.
+    #[error("STALE term {asked} is over: this instance has promised term {promised} to {to}")]
+    Stale {
+        /// Term of the request.
+        asked: Term,
+        /// Term of the promise.
+        promised: Term,
+        /// Instance id of its candidate.
+        to: String,
+    },
+    /// The instance does not lead this epoch.
+    #[error("STALE this instance is not the primary of epoch {0} in quorum mode")]
+    NotLeader(u64),
+    /// A single seat would commit without any other instance.
+    #[error("ERR a quorum needs at least two voters")]
+    TooFewVoters,
+    /// The state could not be stored.
+    #[error("ERR failed to store quorum.json: {0}")]
+    Persist(#[from] io::Error),
+}
+
+/// What a primary does with a new command on data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Gate {
+    /// It runs the command.
+    Open,
+    /// The command waits for a majority.
+    Waiting,
+    /// It refuses the command.
+    Shut,
+}
+
+/// The quorum state of one instance. The default is that of an instance that never enters quorum mode.
+///
+/// Lock order: `fence`, `storing`, then any one of the others.
+#[derive(Debug, Default)]
+pub struct Quorum {
+    id: String,
+    boot_id: String,
+    file: Option<StandingFile>,
+    standing: Mutex<Standing>,
+    /// Held while the file is written, so that `standing` stays readable.
+    storing: Mutex<()>,
+    /// Links of the group apply each message under the read lock, and a promise takes the write lock. So a ballot
+    /// covers every record that its voter has acknowledged or will acknowledge in an earlier term.
+    fence: RwLock<()>,
+    /// Instance id of the leader that has a lease from this instance, and the end of the lease.
+    granted: Mutex<(String, u64)>,
+    /// Present on the leader.
+    tally: Mutex<Option<Tally>>,
+    is_member: AtomicBool,
+    /// Whether `appendfsync` is `always`.
+    is_durable: AtomicBool,
+    generation: AtomicU64,
+    /// End of the leader's lease; `u64::MAX` on other instances, whose reads may be stale.
+    lease_until_ms: AtomicU64,
+    /// When a majority was last heard, or when the instance began to wait for one.
+    heard_ms: AtomicU64,
+    omitted: Option<Rule>,
+}
+
+impl Quorum {
+    /// Loads the state of the instance with this id. `boot_id` changes when its machine restarts.
+    pub fn open(
+        file: StandingFile,
+        store: &Store,
+        (id, boot_id): (String, String),
+        now_ms: u64,
+    ) -> io::Result<Self> {
+        let mut standing = file.load()?;
+        let has_rebooted = |known: &String| *known != boot_id || boot_id.is_empty();
+        standing.is_doubtful |= standing.unsynced_boot.as_ref().is_some_and(has_rebooted);
+        store.track_commits(standing.is_member);
+        // The previous process may have granted a lease just before it ended.
+        let granted_until_ms = if standing.is_member {
+            now_ms + LEASE_MS
+        } else {
+            0
+        };
+        Ok(Self {
+            id,
+            boot_id,
+            file: Some(file),
+            granted: Mutex::new((String::new(), granted_until_ms)),
+            is_member: standing.is_member.into(),
+            standing: Mutex::new(standing),
+            lease_until_ms: u64::MAX.into(),
+            heard_ms: now_ms.into(),
+            omitted: Rule::omitted_by_environment(),
+            ..Self::default()
+        })
+    }
+
+    /// Leaves out a rule.
+    #[cfg(feature = "testing")]
+    #[must_use]
+    pub fn without(self, omitted: Option<Rule>) -> Self {
+        Self { omitted, ..self }
+    }
+
+    /// Whether a test has left out this rule.
+    #[inline]
+    pub fn omits(&self, rule: Rule) -> bool {
+        cfg!(feature = "testing") && self.omitted == Some(rule)
+    }
+
+    /// Whether the instance is in quorum mode.
+    #[inline]
+    pub fn is_member(&self) -> bool {
+        self.is_member.load(SeqCst)
+    }
+
+    /// Returns the latest promised term; the default if there is none.
+    pub fn promised(&self) -> Term {
+        self.standing.lock().promised
+    }
+
+    pub(crate) fn synced(&self) -> Term {
+        self.standing.lock().synced
+    }
+
+    /// Returns the term that this instance leads.
+    pub fn leading(&self) -> Option<Term> {
+        self.tally.lock().as_ref().map(|tally| tally.term)
+    }
+
+    /// Returns the voters with which this instance led before, unless it has promised to another one since.
+    pub fn former_voters(&self) -> Option<Voters> {
+        self.standing.lock().voters.clone()
+    }
+
+    /// Returns what the instance says about itself in a welcome. `writer_epoch` is its epoch if it accepts writes.
+    pub fn lead_of(&self, writer_epoch: Option<u64>) -> Lead {
+        match (self.leading(), writer_epoch) {
+            (Some(term), _) => Lead::Quorum(term),
+            _ if self.is_member() => Lead::Member,
+            (None, Some(epoch)) => Lead::Async { epoch },
+            (None, None) => Lead::Unknown,
+        }
+    }
+
+    /// Returns a number that changes whenever replies that were computed before must no longer be sent.
+    #[inline]
+    pub fn generation(&self) -> u64 {
+        self.generation.load(SeqCst)
+    }
+
+    pub(crate) fn begin_generation(&self) {
+        self.generation.fetch_add(1, SeqCst);
+    }
+
+    pub(super) fn lease_until_ms(&self) -> u64 {
+        self.lease_until_ms.load(SeqCst)
+    }
+
+    /// Whether a majority has voted for this leader, so that no later one can miss its records.
+    pub fn is_established(&self) -> bool {
+        (1..u64::MAX).contains(&self.lease_until_ms())
+    }
+
+    /// Decides about new commands on a primary. `is_writable` says whether it has an origin to write under.
+    pub fn gate(&self, is_writable: bool, now_ms: u64, timeout_ms: u64) -> Gate {
+        let silent_ms = now_ms.saturating_sub(self.heard_ms.load(SeqCst));
+        let is_ready = is_writable && self.is_established();
+        if is_ready && (silent_ms <= LEASE_MS || self.omits(Rule::Lease)) {
+            Gate::Open
+        } else if silent_ms <= timeout_ms {
+            Gate::Waiting
+        } else {
+            Gate::Shut
+        }
+    }
+
+    /// Describes the instance.
+    pub fn status(&self, now_ms: u64, timeout_ms: u64) -> QuorumStatus {
+        let is_shut = self.gate(true, now_ms, timeout_ms) == Gate::Shut;
+        let describe = |tally: &Tally| tally.status(now_ms.saturating_sub(IN_SYNC_MS), is_shut);
+        let leader = self.tally.lock().as_ref().map(describe);
+        let standing = self.standing.lock();
+        QuorumStatus {
+            promised: standing.promised,
+            synced: standing.synced,
+            is_doubtful: standing.is_doubtful,
+            leader,
+        }
+    }
+
+    /// Changes the standing. The change is stored before it is visible.
+    fn change(
+        &self,
+        change: impl FnOnce(&mut Standing) -> Result<(), QuorumError>,
+    ) -> Result<(), QuorumError> {
+        let _storing = self.storing.lock();
+        let before = self.standing.lock().clone();
+        let mut next = before.clone();
+        change(&mut next)?;
+        if next != before {
+            assert!(next.synced <= next.promised, "a term is promised first");
+            self.file.iter().try_for_each(|file| file.store(&next))?;
+            *self.standing.lock() = next;
+        }
+        Ok(())
+    }
+
+    fn set_member(&self, store: &Store, is_member: bool) {
+        store.track_commits(is_member);
+        self.is_member.store(is_member, SeqCst);
+    }
+
+    /// Returns the term in which this instance can become the leader of an epoch.
+    pub fn next_term(&self, epoch: u64) -> Term {
+        let standing = self.standing.lock();
+        let round = match standing.promised {
+            term if term.epoch != epoch => 0,
+            term => term.round + u64::from(standing.synced == term),
+        };
+        Term { epoch, round }
+    }
+
+    /// Checks whether [`seal`](Self::seal) would succeed, before a primary gives up its role for it.
+    pub fn check_seal(&self, term: Term, candidate: &str) -> Result<(), QuorumError> {
+        check_candidate(&self.standing.lock(), term, candidate)
+    }
+
+    /// Refuses all earlier terms from now on, durably. The instance must not accept writes any more. `is_complete` says
+    /// whether its data is undamaged.
+    pub fn seal(
+        &self,
+        store: &Store,
+        (term, candidate): (Term, &str),
+        is_complete: bool,
+        now_ms: u64,
+    ) -> Result<Ballot, QuorumError> {
+        let _fence = self.fence.write();
+        self.change(|standing| {
+            check_candidate(standing, term, candidate)?;
+            standing.promised = term;
+            candidate.clone_into(&mut standing.promised_to);
+            standing.voters.take_if(|_| candidate != self.id);
+            Ok(())
+        })?;
+        if self.leading().is_some_and(|led| led < term) {
+            self.resign();
+        }
+        let standing = self.standing.lock().clone();
+        let (lease_holder, until_ms) = self.granted.lock().clone();
+        Ok(Ballot {
+            id: self.id.clone(),
+            synced: standing.synced,
+            is_doubtful: standing.is_doubtful,
+            is_complete,
+            has_records: store.opened().any(|it| it.last_record() > 0),
+            lease_holder,
+            lease_left_ms: until_ms.saturating_sub(now_ms).min(LEASE_MS),
+        })
+    }
+
+    /// Becomes the leader, after a [campaign](super::Campaign) for `term`. The caller must not write before the leader
+    /// [is established](Self::is_established).
+    pub fn lead(
+        &self,
+        store: &Store,
+        (term, voters): (Term, Voters),
+        now_ms: u64,
+    ) -> Result<(), QuorumError> {
+        check_seats(&voters)?;
+        let _fence = self.fence.write();
+        sync_logs(store)?;
+        let is_durable = self.is_durable.load(SeqCst);
+        self.change(|standing| {
+            if (standing.promised, &standing.promised_to) != (term, &self.id)
+                || standing.synced == term
+            {
+                return Err(stale(standing, term));
+            }
+            (standing.synced, standing.is_member, standing.is_doubtful) = (term, true, false);
+            standing.unsynced_boot = (!is_durable).then(|| self.boot_id.clone());
+            standing.voters = Some(voters.clone());
+            Ok(())
+        })?;
+        let mut next = Tally::new(term, self.id.clone(), is_durable);
+        next.set_voters(voters, store);
+        self.set_member(store, true);
+        let mut tally = self.tally.lock();
+        self.lease_until_ms.store(0, SeqCst);
+        self.heard_ms.store(now_ms, SeqCst);
+        self.begin_generation();
+        *tally = Some(next);
+        Ok(())
+    }
+
+    /// Stops leading.
+    pub fn resign(&self) {
+        let mut tally = self.tally.lock();
+        if tally.take().is_some() {
+            self.begin_generation();
+            self.lease_until_ms.store(u64::MAX, SeqCst);
+        }
+    }
+
+    /// Leaves quorum mode. The caller has stored an epoch above the promised one, or has joined another data set.
+    pub fn leave(&self, store: &Store) -> Result<(), QuorumError> {
+        if self.promised() == Term::default() {
+            return Ok(());
+        }
+        let _fence = self.fence.write();
+        self.resign();
+        self.change(|standing| {
+            *standing = Standing::default();
+            Ok(())
+        })?;
+        self.set_member(store, false);
+        Ok(())
+    }
+
+    /// Changes the voters of the leader of `epoch`. An earlier version is ignored.
+    pub fn set_voters(&self, store: &Store, epoch: u64, voters: Voters) -> Result<(), QuorumError> {
+        check_seats(&voters)?;
+        let _fence = self.fence.write();
+        match self
+            .tally
+            .lock()
+            .as_ref()
+            .filter(|it| it.term.epoch == epoch)
+        {
+            None => return Err(QuorumError::NotLeader(epoch)),
+            Some(tally) if tally.voters().version >= voters.version => return Ok(()),
+            Some(_) => {}
+        }
+        self.change(|standing| {
+            standing.voters = Some(voters.clone());
+            Ok(())
+        })?;
+        if let Some(tally) = self.tally.lock().as_mut() {
+            tally.set_voters(voters, store);
+            // Votes of instances that have lost their seats no longer count. The leader stays established.
+            let is_established = self.is_established();
+            let until_ms = lease_end_ms(tally).max(u64::from(is_established));
+            self.lease_until_ms.store(until_ms, SeqCst);
+        }
+        Ok(())
+    }
+
+    /// Stores that the earlier voters are no longer needed. To be called regularly.
+    pub fn forget_earlier_voters(&self) -> Result<(), QuorumError> {
+        let Some(current) = self.tally.lock().as_ref().map(|it| it.voters().clone()) else {
+            return Ok(());
+        };
+        self.change(|standing| {
+            let stored = standing.voters.as_mut();
+            if let Some(stored) = stored.filter(|it| it.version == current.version) {
+                *stored = current;
+            }
+            Ok(())
+        })
+    }
+
+    /// Applies a change of `appendfsync`. Must be called before writes are acknowledged without a sync.
+    pub fn set_durable(&self, is_durable: bool) -> Result<(), QuorumError> {
+        if self.is_durable.swap(is_durable, SeqCst) == is_durable {
+            return Ok(());
+        }
+        let _fence = self.fence.write();
+        if !is_durable && self.leading().is_some() {
+            self.note_unsynced()?;
+        }
+        if let Some(tally) = self.tally.lock().as_mut() {
+            tally.is_durable = is_durable;
+        }
+        Ok(())
+    }
+
+    fn note_unsynced(&self) -> Result<(), QuorumError> {
+        self.change(|standing| {
+            standing.unsynced_boot = Some(self.boot_id.clone());
+            Ok(())
+        })
+    }
+
+    /// Notes that the logs are synced and the process ends, so that a restart of the machine loses nothing.
+    pub fn close(&self) -> Result<(), QuorumError> {
+        let _fence = self.fence.write();
+        self.change(|standing| {
+            standing.unsynced_boot = None;
+            Ok(())
+        })
+    }
+
+    /// Counts the leader's own syncs. Returns whether a commit point has moved.
+    pub fn count_synced(&self, store: &Store) -> bool {
+        let tally = self.tally.lock();
+        let tally = tally.as_ref().filter(|it| it.is_durable);
+        tally.is_some_and(|it| store.opened().filter(|one| it.commit(one)).count() > 0)
+    }
+
+    /// Returns whether a receiver is a voter and whether it has to sync its records, or `None` if the term is over.
+    pub(crate) fn terms_for(&self, term: Term, id: &str) -> Option<(bool, bool)> {
+        let tally = self.tally.lock();
+        let tally = tally.as_ref().filter(|it| it.term == term)?;
+        Some((tally.is_seated(id), tally.is_durable))
+    }
+
+    /// Counts a voter's vote, if it has sent one, and its applied and durable LSNs. `is_durable` says whether it was
+    /// asked to sync. Returns whether the lease or a commit point has moved.
+    pub(crate) fn count(
+        &self,
+        (term, id, is_durable): (Term, &str, bool),
+        vote: Option<Vote>,
+        held: &[(Arc<Database>, u64, u64)],
+    ) -> bool {
+        let mut tally = self.tally.lock();
+        let Some(tally) = tally.as_mut().filter(|it| it.term == term) else {
+            return false;
+        };
+        let mut has_moved = false;
+        if let Some(vote) = vote {
+            tally.voted(id, vote);
+            self.heard_ms
+                .fetch_max(tally.majority_vote().heard_ms, SeqCst);
+            let until_ms = lease_end_ms(tally);
+            has_moved = self.lease_until_ms.fetch_max(until_ms, SeqCst) < until_ms;
+        }
+        let is_durable = is_durable || tally.is_durable;
+        for (database, applied, durable) in held {
+            let lsn = if is_durable { durable } else { applied };
+            has_moved |= tally.acknowledged(id, database, *lsn);
+        }
+        has_moved
+    }
+
+    /// Promises the term of a leader, before the first record of its link.
+    pub(crate) fn follow(
+        &self,
+        store: &Store,
+        term: Term,
+        leader: &str,
+    ) -> Result<(), QuorumError> {
+        let _fence = self.fence.write();
+        self.change(|standing| {
+            if term < standing.promised || self.leading().is_some() {
+                return Err(stale(standing, term));
+            }
+            (standing.promised, standing.is_member, standing.voters) = (term, true, None);
+            leader.clone_into(&mut standing.promised_to);
+            Ok(())
+        })?;
+        self.set_member(store, true);
+        Ok(())
+    }
+
+    /// Runs `work` while no link of the group applies records, unless the term is over.
+    pub(crate) fn exclusively<T>(&self, term: Term, work: impl FnOnce() -> T) -> Option<T> {
+        let _fence = self.fence.write();
+        (self.promised() == term).then(work)
+    }
+
+    /// Returns the state that a link of the group begins in. The link ends when it changes.
+    pub(crate) fn tenure(&self) -> (Term, Option<Term>) {
+        (self.promised(), self.leading())
+    }
+
+    /// Keeps the instance from making a promise while a link applies a message.
+    pub(crate) fn hold_promises(&self) -> RwLockReadGuard<'_, ()> {
+        self.fence.read()
+    }
+
+    /// Records a vote for the leader of the promised term, under [`hold_promises`](Self::hold_promises). The instance
+    /// has everything that the leader had when they were linked, and nothing else.
+    pub(crate) fn vote(
+        &self,
+        store: &Store,
+        (is_first, is_durable): (bool, bool),
+        now_ms: u64,
+    ) -> Result<(), QuorumError> {
+        if is_first {
+            sync_logs(store)?;
+        }
+        self.change(|standing| {
+            (standing.synced, standing.is_doubtful) = (standing.promised, false);
+            if is_first || !is_durable {
+                standing.unsynced_boot = (!is_durable).then(|| self.boot_id.clone());
+            }
+            Ok(())
+        })?;
+        let leader = self.standing.lock().promised_to.clone();
+        *self.granted.lock() = (leader, now_ms + LEASE_MS);
+        Ok(())
+    }
+}
+
+fn lease_end_ms(tally: &Tally) -> u64 {
+    match tally.majority_vote() {
+        Vote { heard_ms: 0, .. } => 0,
+        Vote { asked_ms, .. } => asked_ms.saturating_add(LEASE_USED_MS),
+    }
+}
+
+fn sync_logs(store: &Store) -> io::Result<()> {
+    let mut opened = store.opened();
+    let synced = opened.try_for_each(|it| it.flush_all().and_then(|()| it.sync().map(drop)));
+    synced.map_err(io::Error::other)
+}
+
+fn check_seats(voters: &Voters) -> Result<(), QuorumError> {
+    if voters.current.len() < 2 {
+        return Err(QuorumError::TooFewVoters);
+    }
+    Ok(())
+}
+
+/// An epoch has one candidate, so that two administrators cannot promote two primaries with it.
+fn check_candidate(standing: &Standing, term: Term, candidate: &str) -> Result<(), QuorumError> {
+    let is_taken = term.epoch == standing.promised.epoch && standing.promised_to != candidate;
+    if term < standing.promised || is_taken {
+        return Err(stale(standing, term));
+    }
+    Ok(())
+}
+
+fn stale(standing: &Standing, asked: Term) -> QuorumError {
+    QuorumError::Stale {
+        asked,
+        promised: standing.promised,
+        to: standing.promised_to.clone(),
+    }
+}

@@ -1,0 +1,138 @@
+//! The leader's count of votes and acknowledgements.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tandem_proto::status::quorum::{LeaderStatus, Term, Voters, majority_of};
+use tandem_store::{Database, Store};
+
+/// The latest vote of a voter.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Vote {
+    /// Time at which the leader sent the beacon that the vote answers.
+    pub(crate) asked_ms: u64,
+    /// Time at which the vote arrived.
+    pub(crate) heard_ms: u64,
+}
+
+#[derive(Debug, Default)]
+struct Voter {
+    vote: Vote,
+    /// LSN in the leader's log up to which it has each database.
+    held: BTreeMap<u32, u64>,
+}
+
+#[derive(Debug)]
+pub(super) struct Tally {
+    pub(super) term: Term,
+    own_id: String,
+    voters: Voters,
+    /// The ids in `voters.current`, each once.
+    seated: BTreeSet<String>,
+    by_id: BTreeMap<String, Voter>,
+    /// The records at the last change of the voters. The earlier voters are needed until the current ones have them.
+    inherited: Vec<(Arc<Database>, u64)>,
+    /// Whether the leader's own records count only once they are synced.
+    pub(super) is_durable: bool,
+}
+
+impl Tally {
+    pub(super) fn new(term: Term, own_id: String, is_durable: bool) -> Self {
+        Self {
+            term,
+            own_id,
+            voters: Voters::default(),
+            seated: BTreeSet::new(),
+            by_id: BTreeMap::new(),
+            inherited: Vec::new(),
+            is_durable,
+        }
+    }
+
+    pub(super) fn voters(&self) -> &Voters {
+        &self.voters
+    }
+
+    pub(super) fn set_voters(&mut self, voters: Voters, store: &Store) {
+        self.seated = voters.current.iter().cloned().collect();
+        self.voters = voters;
+        let so_far = |database: &Arc<Database>| (Arc::clone(database), database.last_record());
+        self.inherited = store.opened().map(so_far).collect();
+    }
+
+    pub(super) fn is_seated(&self, id: &str) -> bool {
+        self.seated.contains(id)
+    }
+
+    pub(super) fn voted(&mut self, id: &str, vote: Vote) {
+        let known = &mut self.by_id.entry(id.to_owned()).or_default().vote;
+        known.asked_ms = known.asked_ms.max(vote.asked_ms);
+        known.heard_ms = known.heard_ms.max(vote.heard_ms);
+        self.release_earlier_voters();
+    }
+
+    /// Notes the progress of an instance that has voted. Returns whether the commit point has moved.
+    pub(super) fn acknowledged(&mut self, id: &str, database: &Database, lsn: u64) -> bool {
+        if let Some(voter) = self.by_id.get_mut(id) {
+            let held = voter.held.entry(database.number).or_default();
+            *held = (*held).max(lsn);
+        }
+        self.commit(database)
+    }
+
+    /// Raises the commit point to what a majority has. Returns whether it has moved.
+    pub(super) fn commit(&self, database: &Database) -> bool {
+        database.commit_up_to(self.held_by_majority(database))
+    }
+
+    /// Returns the times that a majority has reached; 0 until a majority has voted.
+    pub(super) fn majority_vote(&self) -> Vote {
+        Vote {
+            asked_ms: self.reached_by_majority(u64::MAX, |voter| voter.vote.asked_ms),
+            heard_ms: self.reached_by_majority(u64::MAX, |voter| voter.vote.heard_ms),
+        }
+    }
+
+    /// Describes the leader. A voter is in sync if it was heard at `since_ms` or later.
+    pub(super) fn status(&self, since_ms: u64, has_lost_majority: bool) -> LeaderStatus {
+        let is_heard = |voter: &Voter| voter.vote.heard_ms >= since_ms;
+        let is_in_sync =
+            |id: &&String| **id == self.own_id || self.by_id.get(*id).is_some_and(is_heard);
+        LeaderStatus {
+            voters: self.voters.clone(),
+            in_sync: self.seated.iter().filter(is_in_sync).cloned().collect(),
+            has_lost_majority,
+        }
+    }
+
+    fn release_earlier_voters(&mut self) {
+        let is_held =
+            |(database, lsn): &(Arc<Database>, u64)| self.held_by_majority(database) >= *lsn;
+        if self.majority_vote().heard_ms > 0 && self.inherited.iter().all(is_held) {
+            self.voters.earlier.clear();
+            self.inherited.clear();
+        }
+    }
+
+    fn held_by_majority(&self, database: &Database) -> u64 {
+        // A voter receives only what the leader has written.
+        let own = if self.is_durable {
+            database.log.durable()
+        } else {
+            u64::MAX
+        };
+        let held = |voter: &Voter| voter.held.get(&database.number).copied().unwrap_or(0);
+        self.reached_by_majority(own, held)
+    }
+
+    /// Returns the largest value that a majority of the seats has reached.
+    fn reached_by_majority(&self, own: u64, value: impl Fn(&Voter) -> u64) -> u64 {
+        let value_of = |id: &String| match self.by_id.get(id) {
+            _ if *id == self.own_id => own,
+            voter => voter.map_or(0, &value),
+        };
+        let mut values: Vec<u64> = self.seated.iter().map(value_of).collect();
+        values.sort_unstable_by(|a, b| b.cmp(a));
+        let last = majority_of(self.voters.current.len()) - 1;
+        values.get(last).copied().unwrap_or(0)
+    }
+}

@@ -1,0 +1,59 @@
+//! The instance's view of quorum mode: its settings, its status, and whether commands may run.
+
+use super::state::Instance;
+use crate::base::machine::uptime_ms;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tandem_config::{AppendFsync, BootRole};
+use tandem_link::quorum::Gate;
+use tandem_proto::status::quorum::{QuorumStatus, Term};
+
+impl Instance {
+    /// Whether `sync-voters` is set.
+    pub(crate) fn has_listed_voters(&self) -> bool {
+        !self.config.read().sync_voters.is_empty()
+    }
+
+    /// Whether an operator runs this instance in quorum mode.
+    pub(crate) fn is_managed_voter(&self) -> bool {
+        let is_managed = self.config.read().boot_role != BootRole::Auto;
+        is_managed && self.quorum.promised() > Term::default() && !self.has_listed_voters()
+    }
+
+    pub(crate) fn quorum_timeout_ms(&self) -> u64 {
+        self.quorum_timeout_ms.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_quorum_timeout(&self, timeout: Duration) {
+        self.quorum_timeout_ms
+            .store(timeout.as_millis() as u64, Ordering::Relaxed);
+    }
+
+    /// Passes `appendfsync` to the quorum.
+    pub(crate) fn apply_fsync_policy(&self) {
+        let is_durable = self.config.read().appendfsync == AppendFsync::Always;
+        if let Err(error) = self.quorum.set_durable(is_durable) {
+            let error = &error as &dyn std::error::Error;
+            tracing::error!(error, "writes still wait for syncs");
+        }
+    }
+
+    /// Returns whether new commands on data run.
+    #[inline]
+    pub(crate) fn gate(&self) -> Gate {
+        if self.routing.holds_commands() {
+            Gate::Waiting
+        } else if self.quorum.is_member() && self.is_primary.load(Ordering::SeqCst) {
+            self.quorum
+                .gate(self.is_writable(), uptime_ms(), self.quorum_timeout_ms())
+        } else {
+            Gate::Open
+        }
+    }
+
+    /// Returns the state of quorum mode, or `None` in Async mode.
+    pub(crate) fn quorum_status(&self) -> Option<QuorumStatus> {
+        let status = self.quorum.status(uptime_ms(), self.quorum_timeout_ms());
+        (status.promised > Term::default() || self.has_listed_voters()).then_some(status)
+    }
+}

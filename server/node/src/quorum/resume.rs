@@ -1,0 +1,131 @@
+//! The task that keeps a primary in office: it resumes after a restart, and without an operator it gathers its voters.
+
+use super::listed::{COLLECT_TIMEOUT, Roll};
+use super::promotion::{Promotion, PromotionError, promote};
+use crate::base::log_limiter::LogLimiter;
+use crate::base::random::random_u64;
+use crate::instance::RoleError;
+use crate::instance::identity::StoredRole;
+use crate::replication::Links;
+use crate::state::server::Server;
+use std::sync::Arc;
+use std::time::Duration;
+use tandem_config::BootRole;
+use tandem_proto::status::quorum::Term;
+use tokio::sync::MutexGuard;
+use tokio::task::block_in_place;
+use tokio::time::sleep;
+
+/// Shortest pause between two rounds. Up to the same time is added at random, so that two candidates take turns.
+const PAUSE_MS: u64 = 150;
+
+/// Runs until the server stops.
+pub(crate) async fn run(server: Arc<Server>, links: Arc<Links>) {
+    let (instance, warnings) = (&server.instance, LogLimiter::new());
+    loop {
+        let outcome = match instance.quorum.leading() {
+            Some(term) => tend(&server, term).await,
+            None => resume(&server, &links, &instance.promoting.lock().await).await,
+        };
+        if let Err(error) = outcome
+            && let Some(omitted) = warnings.admit()
+        {
+            tracing::warn!(%error, omitted, "not the primary of a majority yet");
+        }
+        sleep(Duration::from_millis(PAUSE_MS + random_u64() % PAUSE_MS)).await;
+    }
+}
+
+async fn tend(server: &Server, term: Term) -> Result<(), PromotionError> {
+    let instance = &server.instance;
+    block_in_place(|| instance.quorum.forget_earlier_voters())?;
+    let leader = instance.quorum_status().and_then(|it| it.leader);
+    let leader = leader.filter(|it| it.in_sync.len() < it.voters.current.len());
+    if let Some(leader) = leader.filter(|_| instance.has_listed_voters()) {
+        let roll = Roll::call(server).await;
+        roll.seat_newcomers(server, term, &leader);
+        roll.call_back(server, term.epoch).await;
+    }
+    Ok(())
+}
+
+/// Promotes an instance that was the primary before a restart, or that founds a group. It needs no operator: the next
+/// round of its own epoch loses against any later epoch.
+async fn resume(
+    server: &Arc<Server>,
+    links: &Links,
+    turn: &MutexGuard<'_, ()>,
+) -> Result<(), PromotionError> {
+    let (instance, quorum) = (&server.instance, &server.instance.quorum);
+    let (meta, is_listed) = (instance.meta(), instance.has_listed_voters());
+    let is_in_quorum_mode = is_listed || quorum.promised() > Term::default();
+    let may_found = is_listed && !quorum.is_member() && {
+        let config = instance.config.read();
+        config.replicaof.is_none() && config.boot_role == BootRole::Auto
+    };
+    let is_wanted =
+        meta.role == StoredRole::Writer || (meta.role == StoredRole::Waiting && may_found);
+    if !is_in_quorum_mode || !is_wanted || quorum.leading().is_some() || instance.is_writable() {
+        return Ok(());
+    }
+    let epoch = meta.writer_epoch;
+    let former = quorum
+        .former_voters()
+        .filter(|_| quorum.promised().epoch == epoch);
+    let outcome = match former {
+        Some(_) if is_listed => {
+            let roll = Roll::call(server).await;
+            if roll.synced().epoch > epoch {
+                return give_up(server);
+            }
+            roll.promote(server, links, turn, epoch).await
+        }
+        Some(voters) => {
+            let from = meta
+                .siblings
+                .into_iter()
+                .filter_map(|it| it.target)
+                .collect();
+            let (timeout, first) = (COLLECT_TIMEOUT, None);
+            let promotion = Promotion {
+                epoch,
+                voters,
+                timeout,
+                first,
+                from,
+            };
+            promote(server, links, turn, promotion).await
+        }
+        None if is_listed && !quorum.is_member() => {
+            let roll = Roll::call(server).await;
+            if roll.synced() > Term::default() || roll.has_epoch_above(meta.epoch) {
+                return give_up(server);
+            }
+            roll.promote(server, links, turn, roll.next_epoch()).await
+        }
+        None => return give_up(server),
+    };
+    match outcome {
+        Err(PromotionError::Superseded(_) | PromotionError::Role(RoleError::Stale { .. })) => {
+            give_up(server)
+        }
+        outcome => outcome.map(drop),
+    }
+}
+
+/// Waits for a role from now on.
+fn give_up(server: &Server) -> Result<(), PromotionError> {
+    let instance = &server.instance;
+    if instance.meta().role == StoredRole::Writer {
+        tracing::warn!("another instance was promoted meanwhile, giving up the role of primary");
+        let stored = block_in_place(|| {
+            instance.stop_writing(|meta| {
+                if meta.role == StoredRole::Writer {
+                    meta.role = StoredRole::Waiting;
+                }
+            })
+        });
+        stored.map_err(RoleError::Persist)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,254 @@
+//! Quorum mode without an operator.
+
+use crate::support::{Client, Site, converged, until};
+use std::sync::Arc;
+use tandem_merge::steady::Reading;
+use tandem_node::base::machine::{Clocks, Machine, SystemClocks};
+use tandem_proto::value::Value;
+
+/// Starts three voters. The first is the primary.
+fn group(words: &[&str]) -> [Site; 3] {
+    let mut sites = [(); 3].map(|()| Site::prepare(words));
+    let voters = sites.each_ref().map(|it| format!("127.0.0.1:{}", it.port));
+    for (at, site) in sites.iter_mut().enumerate() {
+        site.configure(&[
+            "--sync-voters",
+            &voters.join(" "),
+            "--quorum-timeout",
+            "1500",
+        ]);
+        if at > 0 {
+            site.configure(&["--replicaof", &voters[0]]);
+        }
+        site.begin();
+    }
+    await_voters(&sites[0], 3);
+    sites
+}
+
+fn await_voters(primary: &Site, count: usize) {
+    until("the voters are in sync", || {
+        let status = primary.status();
+        status.writable && status.leader().is_some_and(|it| it.in_sync.len() == count)
+    });
+}
+
+fn set(site: &Site, key: &str) {
+    site.client().ok(&["SET", key, "1"]);
+}
+
+fn cut_links(site: &Site, ms: &str) {
+    site.client().ok(&["DEBUG", "CUT-LINKS", ms]);
+}
+
+#[track_caller]
+fn assert_error(reply: &Value, prefix: &str) {
+    assert!(
+        matches!(reply, Value::Error(text) if text.starts_with(prefix)),
+        "{reply:?}"
+    );
+}
+
+/// Leaves a write on the primary that no voter has.
+fn write_alone(primary: &Site, words: &str) {
+    let mut client = primary.client();
+    client.send(format!("DEBUG CUT-LINKS 60000\r\n{words}\r\n").as_bytes());
+    // The reply to `DEBUG` waits with that to the write.
+    assert_error(&client.reply(), "UNCERTAIN");
+    assert_eq!(client.next_reply(), None);
+}
+
+fn set_aside(site: &Site) -> String {
+    let files = std::fs::read_dir(site.directory().join("db0/set-aside")).unwrap();
+    files
+        .map(|it| std::fs::read_to_string(it.unwrap().path()).unwrap())
+        .collect()
+}
+
+#[test]
+fn a_primary_without_a_majority_shows_nothing_and_refuses_until_it_has_one() {
+    let [primary, _second, mut third] = group(&["--notify-keyspace-events", "KA"]);
+    third.end();
+    set(&primary, "confirmed");
+    let (mut subscriber, mut blocked) = (primary.client(), primary.client());
+    subscriber.call(&["PSUBSCRIBE", "__keyspace@0__:*"]);
+    blocked.ask(&["BLPOP", "jobs", "0"]);
+    until("the client blocks", || {
+        primary.client().info("clients", "blocked_clients").unwrap() == "1"
+    });
+
+    write_alone(&primary, "RPUSH jobs job");
+    assert_error(&subscriber.reply(), "UNCERTAIN");
+    assert_error(&blocked.reply(), "UNCERTAIN");
+    let mut client = primary.client();
+    assert_error(&client.call(&["SET", "refused", "1"]), "NOREPLICAS");
+    assert_error(&client.call(&["GET", "confirmed"]), "MASTERDOWN");
+    assert_eq!(client.text(&["PING"]), "PONG");
+    assert!(primary.status().leader().unwrap().has_lost_majority);
+
+    cut_links(&primary, "1");
+    until("reads work again", || {
+        client.call(&["EXISTS", "confirmed", "refused"]) == Value::Integer(1)
+    });
+}
+
+#[test]
+fn writes_that_no_majority_had_are_set_aside_without_a_full_resync() {
+    let [mut old, new, third] = group(&[]);
+    let mut client = old.client();
+    client.expect(&[
+        ("INCRBY id 5", "5"),
+        ("RPUSH jobs a b", "2"),
+        ("SAVE", "OK"),
+        ("INCR id", "6"),
+    ]);
+    write_alone(
+        &old,
+        "INCRBY id 100\r\nLPOP jobs\r\nSET lock old\r\nSELECT 3\r\nSET other 1",
+    );
+    old.end();
+
+    new.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    let mut client = new.client();
+    client.expect(&[("INCR id", "7"), ("SET lock new NX", "OK")]);
+    old.begin();
+    await_voters(&new, 3);
+    for _ in 0..2 {
+        converged(&new, &old);
+        let expected = [
+            ("GET id", "7"),
+            ("LLEN jobs", "2"),
+            ("GET lock", "new"),
+            ("SELECT 3", "OK"),
+            ("DBSIZE", "0"),
+        ];
+        old.client().expect(&expected);
+        new.client().expect(&expected);
+        assert_eq!(old.status().links[0].full_resyncs, 0);
+        old.restart();
+    }
+    assert!(
+        set_aside(&old).contains("\"lock\" set \"old\""),
+        "{}",
+        set_aside(&old)
+    );
+    converged(&new, &third);
+}
+
+#[test]
+fn such_writes_in_a_checkpoint_are_discarded_by_a_full_resync() {
+    let [mut old, new, _third] = group(&[]);
+    set(&old, "kept");
+    write_alone(&old, "SET lost 1");
+    assert!(old.database(0).checkpoint().unwrap());
+    old.end();
+    new.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    old.begin();
+    await_voters(&new, 3);
+    assert_eq!(old.client().integer(&["EXISTS", "kept", "lost"]), 1);
+    assert_eq!(new.client().integer(&["EXISTS", "kept", "lost"]), 1);
+    assert!(set_aside(&old).contains("\"lost\" set \"1\""));
+}
+
+#[test]
+fn a_promotion_collects_a_write_that_only_another_replica_has() {
+    let [mut old, lagging, _third] = group(&[]);
+    cut_links(&lagging, "1000");
+    set(&old, "acknowledged");
+    old.end();
+    lagging.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    assert_eq!(lagging.client().integer(&["EXISTS", "acknowledged"]), 1);
+}
+
+#[test]
+fn an_instance_that_has_lost_its_disk_does_not_make_a_majority() {
+    let [mut old, mut lagging, mut wiped] = group(&[]);
+    lagging.end();
+    set(&old, "acknowledged");
+    old.end();
+    wiped.end();
+    std::fs::remove_dir_all(wiped.directory()).unwrap();
+    wiped.begin();
+    lagging.begin();
+    assert_error(
+        &lagging.client().call(&["REPLICAOF", "NO", "ONE"]),
+        "NOREPLICAS",
+    );
+
+    old.begin();
+    await_voters(&old, 3);
+    assert_eq!(old.status().epoch, 1);
+    converged(&old, &wiped);
+    assert_eq!(wiped.client().integer(&["EXISTS", "acknowledged"]), 1);
+}
+
+#[derive(Debug)]
+struct Rebooted;
+
+impl Clocks for Rebooted {
+    fn read(&self) -> Reading {
+        SystemClocks.read()
+    }
+
+    fn boot_id(&self) -> String {
+        "another".to_owned()
+    }
+}
+
+#[test]
+fn a_voter_whose_machine_has_crashed_counts_only_if_it_synced_its_writes() {
+    for (policy, is_promoted) in [("everysec", false), ("always", true)] {
+        let [mut old, new, mut crashed] = group(&["--appendfsync", policy]);
+        set(&old, "acknowledged");
+        old.end();
+        let file = crashed.directory().join("quorum.json");
+        let before_shutdown = std::fs::read(&file).unwrap();
+        crashed.end();
+        std::fs::write(&file, before_shutdown).unwrap();
+        crashed.begin_on(Machine {
+            clocks: Arc::new(Rebooted),
+            ..Machine::default()
+        });
+        let reply = new.client().call(&["REPLICAOF", "NO", "ONE"]);
+        assert_eq!(
+            !matches!(reply, Value::Error(_)),
+            is_promoted,
+            "{policy}: {reply:?}"
+        );
+    }
+}
+
+#[test]
+fn a_planned_failover_leaves_no_write_in_doubt() {
+    let [old, new, _third] = group(&[]);
+    let count = |mut client: Client| {
+        let replies = std::iter::repeat_with(|| client.call(&["INCR", "id"]));
+        let ids = replies.map_while(|reply| match reply {
+            Value::Integer(id) => Some(id),
+            other => {
+                assert_error(&other, "READONLY");
+                None
+            }
+        });
+        ids.last()
+    };
+    let writers = [(); 4]
+        .map(|()| old.client())
+        .map(|it| std::thread::spawn(move || count(it)));
+    until("ids are handed out", || {
+        old.client().integer(&["INCR", "id"]) > 100
+    });
+    new.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    let last = writers
+        .map(|it| it.join().unwrap())
+        .into_iter()
+        .max()
+        .flatten();
+    assert_eq!(Some(new.client().integer(&["INCRBY", "id", "0"])), last);
+
+    await_voters(&new, 3);
+    new.client()
+        .ok(&["FAILOVER", "TO", "127.0.0.1", &old.port_text()]);
+    await_voters(&old, 3);
+    assert_eq!(Some(old.client().integer(&["INCRBY", "id", "0"])), last);
+}
