@@ -116,7 +116,7 @@ const fn live_with_alias(
 }
 
 /// Keys that apply live, besides those of the operator.
-pub const LIVE_KEYS: [LiveKey; 31] = [
+pub const LIVE_KEYS: [LiveKey; 32] = [
     live("acl-pubsub-default", "resetchannels"),
     live("acllog-max-len", "128"),
     live("appendfsync", "everysec"),
@@ -135,6 +135,7 @@ pub const LIVE_KEYS: [LiveKey; 31] = [
     live("maxclients", "10000"),
     live("maxmemory", "0"),
     live_with_alias("min-replicas-max-lag", "min-slaves-max-lag", "10"),
+    live("quorum-timeout", "3000"),
     live("notify-keyspace-events", ""),
     live("read-throttling", ""),
     live_with_alias("repl-ping-replica-period", "repl-ping-slave-period", "10"),
