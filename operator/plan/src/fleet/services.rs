@@ -39,7 +39,9 @@ pub(super) fn plan_services(
     };
     let moved = writer.map(|writer| rw::plan_move(fleet, &writer, observed));
     let (writer, steps) = moved.unwrap_or_default();
-    let writer = writer.or_else(|| early_rw_target(fleet, groups, current?, observed));
+    let writer = writer
+        .or_else(|| early_rw_target(fleet, groups, current?, observed))
+        .or_else(|| waiting_rw_target(fleet, groups, observed));
     let mut services = BTreeMap::new();
     services.insert(fleet.name.service(SUFFIX_RW), single_target(writer));
     services.insert(
@@ -102,6 +104,21 @@ fn early_rw_target(
         }
         _ => None,
     }
+}
+
+/// Returns the present target of `-rw` if it answers while its group promotes a primary. It holds new connections, and
+/// forwards them when the promotion is complete.
+fn waiting_rw_target(
+    fleet: &Fleet,
+    groups: &[GroupState<'_>],
+    observed: &Observed,
+) -> Option<InstanceName> {
+    let routed = rw::routed(fleet, observed)?;
+    let group = groups.iter().find(|it| it.participants.contains(routed))?;
+    let is_prompt = observed.instances.get(routed)?.missed_probes == 0;
+    let has_port = observed.fresh_status(routed, &fleet.timing)?.rw.is_some();
+    let is_opening = matches!(group.decision.state, State::Opening { .. });
+    (is_opening && is_prompt && has_port && group.takes_clients).then(|| routed.clone())
 }
 
 /// Returns the target for a member of a hub that has no primary: the next member that has its writes. If all of them
