@@ -27,6 +27,13 @@ const SUBSCRIBER_WAIT: Duration = Duration::from_secs(3);
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const READ_BYTES: usize = 512;
+/// A request can have the size of an unauthenticated one on the client port, but in more and shorter arguments, because
+/// Lettuce subscribes to all its channels at once.
+const LIMITS: Limits = Limits {
+    args_max: 64,
+    bulk_bytes_max: 2 << 10,
+    ..Limits::unauthenticated()
+};
 
 static FAILURES: LogLimiter = LogLimiter::new();
 
@@ -119,7 +126,7 @@ impl Connection {
     async fn run(&mut self) -> io::Result<()> {
         let (mut input, mut args) = (Vec::new(), Args::new());
         loop {
-            let next = match parse_command(&input, &Limits::unauthenticated(), &mut args) {
+            let next = match parse_command(&input, &LIMITS, &mut args) {
                 Ok(Parsed::Complete { consumed }) => {
                     let words: Vec<&[u8]> = args.view(&input).iter().collect();
                     let next = self.execute(&words).await;

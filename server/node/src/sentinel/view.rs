@@ -76,7 +76,9 @@ pub(super) fn master(own: &InstanceStatus, answers: &[Answer<'_>]) -> Option<Mem
     let is_current = |status: &InstanceStatus| {
         let is_later =
             |other: &Answer<'_>| known_epoch(other.status, status.server_id) > status.epoch;
-        matches!(status.role, Role::Primary | Role::DoubleMaster) && !answers.iter().any(is_later)
+        let is_primary = matches!(status.role, Role::Primary | Role::DoubleMaster);
+        let is_cut_off = status.leader().is_some_and(|it| it.has_lost_majority);
+        is_primary && !is_cut_off && !answers.iter().any(is_later)
     };
     let mut primaries = answers.iter().filter(|answer| is_current(answer.status));
     if own.rw.is_none() {

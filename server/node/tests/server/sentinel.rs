@@ -16,9 +16,15 @@ struct Watched {
 
 impl Watched {
     fn start(words: &[&str]) -> Self {
+        let mut watched = Self::prepare(words);
+        watched.site.begin();
+        watched
+    }
+
+    fn prepare(words: &[&str]) -> Self {
         let port = free_port();
         let own = ["--server-id", "1", "--sentinel-port", &port.to_string()];
-        let site = Site::start(&[&own, words].concat());
+        let site = Site::prepare(&[&own, words].concat());
         Self { site, port }
     }
 
@@ -153,6 +159,26 @@ fn with_an_operator_the_master_is_the_open_port_of_the_holder() {
 }
 
 #[test]
+fn a_primary_that_has_lost_its_quorum_is_not_named() {
+    let mut all = [(); 3].map(|()| Watched::prepare(&["--quorum-timeout", "1500"]));
+    let voters = all
+        .each_ref()
+        .map(|it| format!("127.0.0.1:{}", it.site.port));
+    for (at, Watched { site, .. }) in all.iter_mut().enumerate() {
+        site.configure(&["--sync-voters", &voters.join(" ")]);
+        if at > 0 {
+            site.configure(&["--replicaof", &voters[0]]);
+        }
+        site.begin();
+    }
+    let [primary, replicas @ ..] = all;
+    replicas[1].wait_until_it_names(Some(primary.site.port));
+    primary.wait_until_it_names(Some(primary.site.port));
+    drop(replicas);
+    primary.wait_until_it_names(None);
+}
+
+#[test]
 fn a_password_is_optional_but_checked() {
     let instance = Watched::start(&["--requirepass", "secret", "--sentinel-master-name", "shop"]);
     let wrong = "WRONGPASS invalid username-password pair or user is disabled.";
@@ -173,7 +199,7 @@ fn a_password_is_optional_but_checked() {
 #[test]
 fn clients_have_the_limits_of_unauthenticated_ones() {
     let instance = Watched::start(&["--maxclients", "8"]);
-    for (request, what) in [("*11\r\n", "multibulk"), ("*1\r\n$16385\r\n", "bulk")] {
+    for (request, what) in [("*65\r\n", "multibulk"), ("*1\r\n$2049\r\n", "bulk")] {
         let mut client = instance.client();
         client.send(request.as_bytes());
         let expected = format!("ERR Protocol error: unauthenticated {what} length");
