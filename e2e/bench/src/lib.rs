@@ -17,6 +17,7 @@ pub mod latency;
 pub mod load;
 pub mod memory;
 pub mod queue;
+pub mod quorum;
 pub mod reference;
 pub mod request;
 pub mod restart;
@@ -28,4 +29,4 @@ pub mod table;
 pub mod throughput;
 pub mod usage;
 
-pub use settings::{Section, Settings};
+pub use settings::{Comparison, Section, Settings};

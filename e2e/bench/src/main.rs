@@ -2,13 +2,13 @@
 
 use std::io::Write;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Parser;
 use tandem_bench::cores::{self, Side};
 use tandem_bench::table::Table;
 use tandem_bench::{
-    Section, Settings, collections, commands, host, lag, latency, memory, queue, restart, resync,
-    throughput,
+    Comparison, Section, Settings, collections, commands, host, lag, latency, memory, queue,
+    quorum, restart, resync, throughput,
 };
 use tandem_e2e::process::clean_up_on_exit;
 
@@ -29,13 +29,21 @@ const SECTIONS: [(Section, Run); 9] = [
 
 fn main() -> Result<()> {
     let settings = Settings::parse();
+    ensure!(
+        settings.comparison.is_none() || settings.only.is_empty() && settings.rows.is_empty(),
+        "`quorum` has no sections or rows to select: leave out --only and --rows"
+    );
     clean_up_on_exit()?;
     let mut table = Table::default();
     writeln!(std::io::stdout(), "{}", host::header(&settings))?;
     if !settings.no_pin {
         cores::keep_to(Side::Load)?;
     }
-    table.begin();
+    if settings.comparison == Some(Comparison::Quorum) {
+        table.begin("baseline", "quorum");
+        return quorum::run(&settings, &mut table);
+    }
+    table.begin("Redis", "Tandem");
     for (section, run) in SECTIONS {
         if settings.wants(section) {
             match settings.ensure_time() {

@@ -72,6 +72,8 @@ pub struct Requests {
     gaps: Vec<Range<usize>>,
     group: u64,
     values: Values,
+    /// Other requests that replace this percentage of them.
+    mixed: Option<(u8, Box<Requests>)>,
     /// Commands per request.
     pub commands: u64,
 }
@@ -111,6 +113,7 @@ impl Requests {
             values: Values::new(gaps.iter().map(Range::len).max().unwrap_or(0)),
             commands: text.split("; ").count() as u64,
             group: 1,
+            mixed: None,
             template,
             gaps,
         }
@@ -122,8 +125,29 @@ impl Requests {
         Self { group, ..self }
     }
 
+    /// Adds a command without placeholders to each request.
+    #[must_use]
+    pub fn followed_by(mut self, command: &str) -> Self {
+        self.template.extend(Self::parse(command).template);
+        self.commands += 1;
+        self
+    }
+
+    /// Replaces a random `percent` of the requests with `other` ones, which must have as many commands.
+    #[must_use]
+    pub fn mixed_with(self, percent: u8, other: Self) -> Self {
+        assert_eq!(self.commands, other.commands);
+        let mixed = Some((percent, Box::new(other)));
+        Self { mixed, ..self }
+    }
+
     /// Appends the request that belongs to number `index`.
     pub fn append(&self, index: u64, out: &mut Vec<u8>) {
+        if let Some((percent, other)) = &self.mixed
+            && fastrand::u8(..100) < *percent
+        {
+            return other.append(index, out);
+        }
         let start = out.len();
         out.extend_from_slice(&self.template);
         for gap in &self.gaps {
@@ -235,6 +259,26 @@ mod tests {
             )
         );
         assert_eq!(key_name(0).len(), KEY_BYTES);
+    }
+
+    #[test]
+    fn requests_can_be_extended_and_mixed() {
+        let waiting = Requests::parse("DEL k#").followed_by("WAIT 1 0");
+        let mut out = Vec::new();
+        waiting.append(7, &mut out);
+        let both = [
+            encode_command(["DEL", "k7"]),
+            encode_command(["WAIT", "1", "0"]),
+        ];
+        assert_eq!((out, waiting.commands), (both.concat(), 2));
+
+        let mixed = Requests::parse("GET k").mixed_with(10, Requests::parse("DEL k"));
+        let mut out = Vec::new();
+        for index in 0..10_000 {
+            mixed.append(index, &mut out);
+        }
+        let writes = String::from_utf8(out).unwrap().matches("DEL").count();
+        assert!((800..1200).contains(&writes), "{writes}");
     }
 
     #[test]

@@ -28,17 +28,27 @@ pub enum Section {
     Restart,
 }
 
+/// A comparison that runs instead of the sections.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::Subcommand)]
+pub enum Comparison {
+    /// Three instances in quorum mode: writes beside those of --redis with WAIT, and reads beside Async mode
+    Quorum,
+}
+
 /// Redis and Tandem side by side, as one table of ratios.
 #[derive(Debug, Clone, clap::Parser)]
 #[command(name = "bench")]
 pub struct Settings {
+    /// What to compare, if not single servers.
+    #[command(subcommand)]
+    pub comparison: Option<Comparison>,
     /// The server binary, started as `PATH server --port ...` [default: `tandem` beside this program]
     #[arg(long)]
     pub tandem: Option<PathBuf>,
     /// One more argument for each Tandem server; may be repeated
     #[arg(long, allow_hyphen_values = true)]
     pub tandem_arg: Vec<String>,
-    /// The Redis server
+    /// The Redis or Valkey server
     #[arg(long, default_value = "/usr/bin/redis-server")]
     pub redis: PathBuf,
     /// The reference load generator

@@ -5,9 +5,6 @@ use std::io::Write as _;
 
 use anyhow::Result;
 
-const HEAD: &str = "| measure | Redis | Tandem | Tandem / Redis | better | ratio of each pair | \
-    server CPU us per command: Redis, Tandem, ratio | \
-    by redis-benchmark: Redis, Tandem, ratio |\n|---|--:|--:|--:|---|---|---|---|";
 /// Maximum length of a failure reason in a cell. Standard error has the full text.
 const REASON_CHARS_MAX: usize = 200;
 
@@ -109,9 +106,13 @@ impl Table {
     }
 
     /// Prints the header of the table. Each row is then printed when it is added.
-    pub fn begin(&mut self) {
+    pub fn begin(&mut self, baseline: &str, subject: &str) {
         self.is_shown = true;
-        show(HEAD);
+        show(&format!(
+            "| measure | {baseline} | {subject} | {subject} / {baseline} | better | ratio of each pair | \
+             server CPU us per command: {baseline}, {subject}, ratio | \
+             by redis-benchmark: {baseline}, {subject}, ratio |\n|---|--:|--:|--:|---|---|---|---|"
+        ));
     }
 
     fn push(&mut self, line: String) {
@@ -119,16 +120,6 @@ impl Table {
             show(&line);
         }
         self.lines.push(line);
-    }
-
-    /// Returns the whole table.
-    pub fn markdown(&self) -> String {
-        let mut out = format!("{HEAD}\n");
-        for line in &self.lines {
-            out.push_str(line);
-            out.push('\n');
-        }
-        out
     }
 }
 
