@@ -4,9 +4,12 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use kube::Api;
 
 use super::program;
 use super::stage::Stage;
+use crate::process::empty_directory;
 use crate::story::Instance;
 
 /// Timeout for injecting a fault. The slowest faults wait for an API server or a container runtime.
@@ -21,6 +24,22 @@ impl Stage {
     /// Kills the process of the named container.
     pub fn kill_container(&self, pod: &str, container: &str) -> Result<()> {
         self.fault(&["kill", &self.path(pod), container])
+    }
+
+    /// Empties a pod's volume while its process is suspended, and then kills the process.
+    pub fn wipe(&self, pod: &str) -> Result<()> {
+        let claim: PersistentVolumeClaim = self.get(&format!("data-{pod}"))?;
+        let name = claim.spec.and_then(|spec| spec.volume_name);
+        let name = name.context("the claim has no volume")?;
+        let volumes: Api<PersistentVolume> = Api::all(self.cluster().client());
+        let volume = self.cluster().run(volumes.get(&name))?;
+        let spec = volume.spec.context("no specification")?;
+        let path = spec.host_path.map(|source| source.path);
+        let path = path.or(spec.local.map(|source| source.path));
+        let path = path.context("the volume is not a directory")?;
+        self.hang(pod)?;
+        empty_directory(path.as_ref())?;
+        self.kill(pod)
     }
 
     /// Suspends a container's process.

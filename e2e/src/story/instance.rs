@@ -101,7 +101,14 @@ impl Instance {
 
     /// Returns `TANDEM STATUS`.
     pub fn status(self) -> Result<InstanceStatus> {
-        let text: String = self.ask(&["TANDEM", "STATUS"])?;
+        self.status_within(REPLY_TIMEOUT)
+    }
+
+    /// Returns `TANDEM STATUS`, which may take `timeout`.
+    pub fn status_within(self, timeout: Duration) -> Result<InstanceStatus> {
+        let text: String = command(&["TANDEM", "STATUS"])
+            .query(&mut self.connect_with(timeout)?)
+            .with_context(|| format!("failed to run `TANDEM STATUS` on {self}"))?;
         serde_json::from_str(&text).context("failed to decode the answer of TANDEM STATUS")
     }
 

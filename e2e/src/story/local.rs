@@ -189,6 +189,7 @@ pub struct Local {
     manifest: PathBuf,
     base_port: u16,
     timeout_factor: u64,
+    environment: Vec<(String, String)>,
     runtime: Option<ServerProcess>,
     // Dropped last, after the instances have stopped.
     directory: ScratchDirectory,
@@ -204,7 +205,18 @@ impl Local {
 
     /// As [`Self::start`], on any manifest.
     pub fn start_file(manifest: &Path, timeout_factor: u64) -> Result<Self> {
+        Self::start_with_environment(manifest, timeout_factor, &[])
+    }
+
+    /// As [`Self::start_file`], with more environment variables for the runtime and its instances.
+    pub fn start_with_environment(
+        manifest: &Path,
+        timeout_factor: u64,
+        variables: &[(&str, &str)],
+    ) -> Result<Self> {
         let mut local = Self::prepare(manifest, timeout_factor)?;
+        let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+        local.environment = variables.iter().map(owned).collect();
         local.start_runtime(true)?;
         local.wait_until_ready()?;
         Ok(local)
@@ -227,6 +239,7 @@ impl Local {
             manifest: manifest.to_owned(),
             base_port: ports::free_base()?,
             timeout_factor,
+            environment: Vec::new(),
             runtime: None,
             directory: ScratchDirectory::new(None)?,
         })
@@ -262,6 +275,7 @@ impl Local {
             .arg(self.data())
             .args(["--base-port", &self.base_port.to_string()])
             .args(["--timeout-factor", &self.timeout_factor.to_string()])
+            .envs(self.environment.iter().cloned())
             .current_dir(self.directory.path());
         if reset {
             command.arg("--reset");

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
-use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
-use kube::Api;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use tandem_e2e::cluster::pair::other;
 use tandem_e2e::cluster::{Clients, Pair, Stage};
 use tandem_e2e::story::Ledger;
@@ -137,10 +135,7 @@ fn a_primary_that_returns_with_an_empty_directory_is_rebuilt_not_followed() {
         // All writes have reached every instance by now.
         pair.nothing_is_lost(&ledger).unwrap();
 
-        let folder = folder_of(stage, &before.name).unwrap();
-        stage.hang(&before.name).unwrap();
-        empty(&folder).unwrap();
-        stage.kill(&before.name).unwrap();
+        stage.wipe(&before.name).unwrap();
         let now = pair.wait_until_served(&before).unwrap();
         assert_ne!(
             now.name, before.name,
@@ -149,37 +144,6 @@ fn a_primary_that_returns_with_an_empty_directory_is_rebuilt_not_followed() {
         pair.wait_until_ready().unwrap();
         pair.nothing_is_lost(&Ledger::default()).unwrap();
     });
-}
-
-/// Returns the host directory of a pod's volume.
-fn folder_of(stage: &Stage, pod: &str) -> Result<std::path::PathBuf> {
-    let claim: PersistentVolumeClaim = stage.get(&format!("data-{pod}"))?;
-    let name = claim.spec.and_then(|spec| spec.volume_name);
-    let name = name.context("the claim has no volume")?;
-    let volumes: Api<PersistentVolume> = Api::all(stage.cluster().client());
-    let volume = volumes.get(&name);
-    let spec = stage
-        .cluster()
-        .run(volume)?
-        .spec
-        .context("no specification")?;
-    let path = spec
-        .host_path
-        .map(|source| source.path)
-        .or(spec.local.map(|source| source.path));
-    Ok(path.context("the volume is not a directory")?.into())
-}
-
-fn empty(folder: &std::path::Path) -> Result<()> {
-    for entry in std::fs::read_dir(folder)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            std::fs::remove_dir_all(path)?;
-        } else {
-            std::fs::remove_file(path)?;
-        }
-    }
-    Ok(())
 }
 
 #[test]

@@ -22,6 +22,7 @@ mod encryption;
 mod foreign_cluster;
 mod full;
 mod grow;
+mod history;
 mod hub;
 mod image;
 mod late;

@@ -6,6 +6,7 @@ mod copy;
 mod disk;
 mod duplication;
 mod hang;
+mod history;
 mod hub;
 mod kill;
 mod lagging;

@@ -1,0 +1,206 @@
+//! The sequences of faults. Each starts from a group that has recovered, and wipes at most one disk.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use anyhow::Result;
+use fastrand::Rng;
+
+use super::clients::Clients;
+use super::runtime::{Direction, Group, Peer, REPLICAS, Runtime};
+use crate::client::wait_for;
+
+const POLL_PAUSE: Duration = Duration::from_millis(20);
+
+/// What happens in one round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    /// The primary is killed.
+    KillPrimary,
+    /// The primary is killed together with one or both replicas.
+    KillMajority,
+    /// The primary is paused until it has been replaced.
+    PausePrimary,
+    /// Both replicas are paused, and then the primary loses its disk.
+    WipeUnreplicatedPrimary,
+    /// One replica lags, and the primary loses its disk. The other replica has priority 0, so the new primary must
+    /// collect acknowledged writes from it.
+    WipePrimaryAndPromoteLaggard,
+    /// One replica lags, the other is paused, and the primary loses its disk: no instance that answers has all writes.
+    WipePrimaryAndHideWrites,
+    /// One replica lags, the other loses its disk, and the primary is killed: only the primary has all writes.
+    WipeReplica,
+    /// The primary reaches only its clients, which keep writing, until it has been replaced.
+    Isolate(Direction),
+    /// The same while its clients only read, so that no uncommitted write holds back their replies.
+    IsolateIdle,
+    /// The primary is cut off from the operator and one replica while its clients only read, and keeps its majority.
+    CutMinority,
+    /// The primary is cut off from both replicas, but not from the operator.
+    CutReplicas,
+    /// The group grows to four replicas and shrinks again, and an instance is killed during each change.
+    Scale,
+    /// The primary hands over its role.
+    Switchover,
+    /// The primary is killed, and an operator stops during the failover.
+    InterruptOperator,
+}
+
+impl Fault {
+    pub(super) const ALL: [Self; 16] = [
+        Self::KillPrimary,
+        Self::KillMajority,
+        Self::PausePrimary,
+        Self::WipeUnreplicatedPrimary,
+        Self::WipePrimaryAndPromoteLaggard,
+        Self::WipePrimaryAndHideWrites,
+        Self::WipeReplica,
+        Self::Isolate(Direction::Both),
+        Self::Isolate(Direction::Outgoing),
+        Self::Isolate(Direction::Incoming),
+        Self::IsolateIdle,
+        Self::CutMinority,
+        Self::CutReplicas,
+        Self::Scale,
+        Self::Switchover,
+        Self::InterruptOperator,
+    ];
+}
+
+/// The parts of a round that a fault acts on.
+pub(super) struct Scene<'a> {
+    pub(super) runtime: &'a mut dyn Runtime,
+    pub(super) group: &'a Group,
+    pub(super) clients: &'a Clients,
+    pub(super) random: &'a mut Rng,
+}
+
+/// Calls a method of the runtime, and notes that in the history.
+macro_rules! inject {
+    ($scene:ident.$method:ident($($argument:expr),*)) => {{
+        let arguments: &[String] = &[$(format!("{:?}", $argument)),*];
+        $scene.clients.history().note(format!("{} {}", stringify!($method), arguments.join(" ")));
+        $scene.runtime.$method($($argument),*)
+    }};
+}
+
+impl Scene<'_> {
+    /// Injects the faults and heals them. The group may still have to recover.
+    pub(super) fn play(&mut self, fault: Fault) -> Result<()> {
+        let played = self.break_group(fault);
+        played.and(inject!(self.heal()))
+    }
+
+    fn break_group(&mut self, fault: Fault) -> Result<()> {
+        let (group, first) = (self.group, self.random.usize(..REPLICAS));
+        let primary = group.primary.as_str();
+        let [one, other] = [first, 1 - first].map(|at| group.replicas[at].as_str());
+        let everyone = [Peer::Replica(one), Peer::Replica(other), Peer::Operator];
+        let replicas = &everyone[..REPLICAS];
+        match fault {
+            Fault::KillPrimary => inject!(self.kill(primary))?,
+            Fault::KillMajority => {
+                let count = self.random.usize(2..=3);
+                for name in [one, primary, other].into_iter().take(count) {
+                    inject!(self.kill(name))?;
+                }
+            }
+            Fault::PausePrimary => inject!(self.pause(primary))?,
+            Fault::WipeUnreplicatedPrimary => {
+                inject!(self.pause(one))?;
+                inject!(self.pause(other))?;
+                self.wait_a_moment();
+                inject!(self.wipe(primary))?;
+                inject!(self.heal())?;
+            }
+            Fault::WipePrimaryAndPromoteLaggard => {
+                group.set_priority(other, "0")?;
+                self.leave_behind(one)?;
+                inject!(self.wipe(primary))?;
+                self.wait_for_successor(self.runtime.recovery_limit())?;
+                return group.set_priority(other, "100");
+            }
+            Fault::WipePrimaryAndHideWrites => {
+                self.leave_behind(one)?;
+                inject!(self.pause(other))?;
+                inject!(self.wipe(primary))?;
+                sleep(self.runtime.failover_time());
+                inject!(self.heal())?;
+            }
+            Fault::WipeReplica => {
+                self.leave_behind(one)?;
+                inject!(self.pause(primary))?;
+                inject!(self.wipe(other))?;
+                sleep(self.runtime.failover_time());
+                inject!(self.kill(primary))?;
+                inject!(self.heal())?;
+            }
+            Fault::Isolate(direction) => inject!(self.cut(primary, &everyone, direction))?,
+            Fault::IsolateIdle => {
+                self.clients.hold_writes()?;
+                inject!(self.cut(primary, &everyone, Direction::Both))?;
+            }
+            Fault::CutMinority => {
+                self.clients.hold_writes()?;
+                let peers = [Peer::Replica(one), Peer::Operator];
+                inject!(self.cut(primary, &peers, Direction::Both))?;
+                // Whether the operator replaces such a primary is its own choice.
+                if self
+                    .wait_for_successor(2 * self.runtime.failover_time())
+                    .is_err()
+                {
+                    inject!(self.heal())?;
+                }
+                self.clients.resume_writes();
+                return self.clients.wait_for_progress();
+            }
+            Fault::CutReplicas => inject!(self.cut(primary, replicas, Direction::Incoming))?,
+            Fault::Scale => return self.scale([primary, one, other]),
+            Fault::Switchover => inject!(self.switch_over(primary))?,
+            Fault::InterruptOperator => {
+                inject!(self.kill(primary))?;
+                self.wait_a_moment();
+                inject!(self.interrupt_operator())?;
+            }
+        }
+        self.wait_for_successor(self.runtime.recovery_limit())?;
+        self.clients.resume_writes();
+        self.clients.wait_for_progress()
+    }
+
+    /// Cuts a replica off, and lets the primary commit writes without it.
+    fn leave_behind(&mut self, replica: &str) -> Result<()> {
+        let (primary, peers) = (self.group.primary.as_str(), [Peer::Replica(replica)]);
+        inject!(self.cut(primary, &peers, Direction::Outgoing))?;
+        self.clients.wait_for_progress()
+    }
+
+    /// Kills only instances that stay, which are those from before.
+    fn scale(&mut self, staying: [&str; 3]) -> Result<()> {
+        for replicas in [2 * REPLICAS, REPLICAS] {
+            inject!(self.scale(replicas))?;
+            sleep(self.runtime.failover_time().mul_f64(self.random.f64()));
+            let victim = staying[self.random.usize(..staying.len())];
+            inject!(self.kill(victim))?;
+            Group::recovered(self.runtime, replicas)?;
+            self.clients.wait_for_progress()?;
+        }
+        Ok(())
+    }
+
+    /// Waits for a random part of the time that a failover takes.
+    fn wait_a_moment(&mut self) {
+        let share = self.random.f64() * self.random.f64();
+        sleep(self.runtime.failover_time().mul_f64(share));
+    }
+
+    fn wait_for_successor(&self, limit: Duration) -> Result<()> {
+        wait_for("a new primary behind -rw", limit, || {
+            sleep(POLL_PAUSE);
+            let service = self.runtime.service();
+            Ok(self.group.has_successor(service).then_some(()))
+        })?;
+        self.clients.history().note("-rw leads to a new primary");
+        Ok(())
+    }
+}

@@ -1,0 +1,205 @@
+//! `tandem local` as the runtime of the rounds, in a network of its own.
+//!
+//! All processes have the same address, so cuts go by ports and processes. The runtime locks its directory, so there is
+//! only one operator at a time.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::network::{Network, Rule};
+use super::runtime::{Direction, Peer, REPLICAS, Runtime};
+use crate::client::wait_for;
+use crate::process::{ScratchDirectory, empty_directory};
+use crate::story::local::{copy_directory, send};
+use crate::story::ports::LINK_OFFSET;
+use crate::story::{Instance, Local};
+
+/// Makes a test build of the server leave out one rule of the quorum protocol.
+const RULE_VARIABLE: &str = "TANDEM_WITHOUT_RULE";
+const RECOVERY_LIMIT: Duration = Duration::from_secs(45);
+
+/// A `SingleMaster` in `tandem local`.
+#[derive(Debug)]
+pub struct OnProcesses {
+    local: Local,
+    service: Instance,
+    manifest: Manifest,
+    paused: Vec<u32>,
+    rules: Vec<Rule>,
+    // Dropped last, after the processes in it.
+    network: Network,
+}
+
+#[derive(Debug)]
+struct Manifest {
+    spec: Value,
+    directory: ScratchDirectory,
+}
+
+impl Manifest {
+    fn path(&self) -> PathBuf {
+        self.directory.path().join("sm.yaml")
+    }
+
+    fn set(&mut self, field: &str, value: Value) -> Result<()> {
+        self.spec[field] = value;
+        let object = json!({
+            "apiVersion": "tandem.dev/v1alpha1",
+            "kind": "SingleMaster",
+            "metadata": {"name": "sm"},
+            "spec": self.spec,
+        });
+        Ok(std::fs::write(self.path(), object.to_string())?)
+    }
+}
+
+impl OnProcesses {
+    /// Starts a resource with this `spec.sync.mode`, whose servers may leave out a rule of the protocol.
+    pub fn start(mode: &str, without_rule: Option<&str>) -> Result<Self> {
+        let network = Network::enter()?;
+        // Short timeouts keep the rounds short. A needless failover is only one more fault.
+        let failover = json!({
+            "probeIntervalMs": 50,
+            "hangTimeoutMs": 100,
+            "linkTimeoutMs": 100,
+            "collectMs": 200,
+            "failoverCooldownMs": 0,
+        });
+        let mut manifest = Manifest {
+            spec: json!({"sync": {"mode": mode}, "failover": failover, "maintenance": {}}),
+            directory: ScratchDirectory::new(None)?,
+        };
+        manifest.set("replicas", json!(REPLICAS))?;
+        let variable = without_rule.map(|rule| (RULE_VARIABLE, rule));
+        let local = Local::start_with_environment(&manifest.path(), 1, variable.as_slice())?;
+        Ok(Self {
+            service: local.service("rw")?,
+            local,
+            manifest,
+            paused: Vec::new(),
+            rules: Vec::new(),
+            network,
+        })
+    }
+
+    fn data_of(&self, name: &str) -> PathBuf {
+        self.local.data().join("instances").join(name).join("data")
+    }
+
+    /// Returns the process and the client port of an instance. `tandem status` would wait for those that are silent.
+    fn process(&self, name: &str) -> Result<(u32, u16)> {
+        let data = self.data_of(name);
+        let inspect = |pid: u32| {
+            let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()?;
+            let after = |flag: &str| line.split('\0').skip_while(|word| *word != flag).nth(1);
+            let port = after("--port")?.parse().ok()?;
+            (Path::new(after("--dir")?) == data).then_some((pid, port))
+        };
+        wait_for(&format!("a process of {name}"), RECOVERY_LIMIT, || {
+            Ok(self.local.server_processes().into_iter().find_map(inspect))
+        })
+    }
+}
+
+impl Runtime for OnProcesses {
+    fn failover_time(&self) -> Duration {
+        Duration::from_secs(1)
+    }
+
+    fn recovery_limit(&self) -> Duration {
+        RECOVERY_LIMIT
+    }
+
+    fn service(&self) -> Instance {
+        self.service
+    }
+
+    fn ready_members(&self) -> Result<BTreeMap<String, Instance>> {
+        let report = self.local.report()?;
+        ensure!(report.is("Ready"), "the report is {report:?}");
+        let members = report.members.iter();
+        members
+            .map(|member| Ok((member.name.clone(), member.instance()?)))
+            .collect()
+    }
+
+    fn kill(&mut self, name: &str) -> Result<()> {
+        send(self.process(name)?.0, Signal::KILL)
+    }
+
+    fn wipe(&mut self, name: &str) -> Result<()> {
+        let (pid, _) = self.process(name)?;
+        send(pid, Signal::STOP)?;
+        empty_directory(&self.data_of(name))?;
+        send(pid, Signal::KILL)
+    }
+
+    fn pause(&mut self, name: &str) -> Result<()> {
+        let (pid, _) = self.process(name)?;
+        self.paused.push(pid);
+        send(pid, Signal::STOP)
+    }
+
+    fn cut(&mut self, primary: &str, peers: &[Peer], direction: Direction) -> Result<()> {
+        let (process, client_port) = self.process(primary)?;
+        let link_port = client_port + LINK_OFFSET;
+        let rules = |rule: fn(_, _) -> Rule, own: u16, other: Option<u16>| {
+            let flows = direction.flows(Some(own), other).into_iter();
+            flows.map(move |(from, to)| rule(from, to))
+        };
+        for peer in peers {
+            let Peer::Replica(name) = peer else {
+                self.rules.extend(rules(Rule::Packets, client_port, None));
+                continue;
+            };
+            let (replica, port) = self.process(name)?;
+            for end in Network::ports_connected(replica, link_port)? {
+                self.rules
+                    .extend(rules(Rule::Packets, link_port, Some(end)));
+            }
+            // The other replicas keep their links, but none can make a new one.
+            self.rules.extend(rules(Rule::Handshakes, link_port, None));
+            // A handshake needs both directions. Otherwise the primary would ask, and learn that it was replaced.
+            let dials = [port, port + LINK_OFFSET].map(|to| Rule::Dials { process, to });
+            self.rules.extend(dials);
+        }
+        self.network.set_rules(&self.rules)
+    }
+
+    fn scale(&mut self, replicas: usize) -> Result<()> {
+        self.manifest.set("replicas", json!(replicas))
+    }
+
+    fn switch_over(&mut self, primary: &str) -> Result<()> {
+        // The runtime takes no requests, but a primary that is fenced hands over its role first.
+        let maintenance = json!({"fenced": [primary]});
+        self.manifest.set("maintenance", maintenance)
+    }
+
+    fn interrupt_operator(&mut self) -> Result<()> {
+        self.local.kill_runtime();
+        self.local.start_runtime(false)
+    }
+
+    fn heal(&mut self) -> Result<()> {
+        for pid in self.paused.drain(..) {
+            // The operator may have restarted it in the meantime.
+            send(pid, Signal::CONT).ok();
+        }
+        if !std::mem::take(&mut self.rules).is_empty() {
+            self.network.set_rules(&[])?;
+        }
+        self.manifest.set("maintenance", json!({}))
+    }
+
+    fn save_logs(&self, directory: &Path) -> Result<()> {
+        std::fs::write(directory.join("output"), self.local.output())?;
+        copy_directory(&self.local.data(), &directory.join("tandem"))
+            .context("failed to copy the directory of the runtime")
+    }
+}

@@ -1,0 +1,203 @@
+//! Plays one fault after another on the same group. Each round has its own keys and its own history.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Instant;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use fastrand::Rng;
+
+use super::checker::{Checker, Verdict};
+use super::clients::Clients;
+use super::faults::{Fault, Scene};
+use super::record::Outcome;
+use super::runtime::{Group, REPLICAS, Runtime};
+use crate::process::ScratchDirectory;
+use crate::story::wait_until_equal;
+
+const ROUNDS_VARIABLE: &str = "TANDEM_HISTORY_ROUNDS";
+const SEED_VARIABLE: &str = "TANDEM_HISTORY_SEED";
+/// Selects the faults whose names begin like this.
+const FAULT_VARIABLE: &str = "TANDEM_HISTORY_FAULT";
+
+/// Number of rounds in which a broken protocol must show. It may not in the first, if a busy machine adds a failover.
+const ATTEMPTS: usize = 4;
+
+/// A sequence of rounds. The seed decides the faults and the requests, but not their timing.
+pub struct Rounds<'a> {
+    runtime: &'a mut dyn Runtime,
+    checker: &'a Checker,
+    say: &'a dyn Fn(&str),
+    seed: u64,
+    random: Rng,
+    played: u64,
+}
+
+/// A round that has been played.
+struct Round {
+    verdict: Verdict,
+    /// The group after the round, or why it did not serve or recover.
+    group: Result<Group>,
+    /// Holds the history, and its drawing unless it is linearizable.
+    directory: ScratchDirectory,
+}
+
+impl fmt::Debug for Rounds<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "round {} of {SEED_VARIABLE}={}", self.played, self.seed)
+    }
+}
+
+impl<'a> Rounds<'a> {
+    /// Chooses the seed. `say` prints it, and a line for each round.
+    pub fn new(
+        runtime: &'a mut dyn Runtime,
+        checker: &'a Checker,
+        say: &'a dyn Fn(&str),
+    ) -> Result<Self> {
+        let seed = number_from(SEED_VARIABLE)?.unwrap_or_else(|| fastrand::u32(..).into());
+        say(&format!("{SEED_VARIABLE}={seed}"));
+        Ok(Self {
+            runtime,
+            checker,
+            say,
+            seed,
+            random: Rng::with_seed(seed),
+            played: 0,
+        })
+    }
+
+    /// Plays all faults in random order, repeatedly if more rounds are asked for. Each history must be linearizable,
+    /// and the group must recover with the same data on all instances.
+    pub fn expect_linearizable(mut self) -> Result<()> {
+        let mut faults = selected_faults()?;
+        let count = number_from(ROUNDS_VARIABLE)?.unwrap_or(faults.len() as u64);
+        ensure!(count > 0, "{ROUNDS_VARIABLE} must be at least 1");
+        for at in (0..faults.len()).cycle().take(count as usize) {
+            if at == 0 {
+                self.random.shuffle(&mut faults);
+            }
+            let round = self.play(faults[at])?;
+            let checked = match round.verdict {
+                Verdict::Linearizable => round.group.and_then(|group| {
+                    let instances: Vec<_> = group.instances.into_values().collect();
+                    wait_until_equal(&instances, self.runtime.recovery_limit())
+                }),
+                Verdict::Illegal(object) => Err(anyhow!("the {object} is not linearizable")),
+                Verdict::Undecided(object) => Err(anyhow!("the check of the {object} timed out")),
+            };
+            checked.with_context(|| self.keep(faults[at], &round.directory))?;
+        }
+        Ok(())
+    }
+
+    /// Plays one fault until Porcupine rejects a history.
+    pub fn expect_rejection(mut self, fault: Fault) -> Result<()> {
+        loop {
+            let round = self.play(fault)?;
+            if matches!(round.verdict, Verdict::Illegal(_)) {
+                return Ok(());
+            }
+            if round.group.is_err() || self.played == ATTEMPTS as u64 {
+                let kept = self.keep(fault, &round.directory);
+                round.group.context(kept.clone())?;
+                bail!("no history was rejected, up to {kept}");
+            }
+        }
+    }
+
+    fn play(&mut self, fault: Fault) -> Result<Round> {
+        self.played += 1;
+        let (begun, directory) = (Instant::now(), ScratchDirectory::new(None)?);
+        let group = Group::recovered(self.runtime, REPLICAS)
+            .with_context(|| self.keep(fault, &directory))?;
+        let mut random = self.random.fork();
+        let (service, limit) = (self.runtime.service(), self.runtime.recovery_limit());
+        let mut clients = Clients::start(
+            self.played,
+            service.address(),
+            group.rw_port,
+            limit,
+            &mut random,
+        );
+        let mut scene = Scene {
+            runtime: self.runtime,
+            group: &group,
+            clients: &clients,
+            random: &mut random,
+        };
+        let recovered = break_and_recover(&mut scene, fault);
+        let stopped = clients.stop();
+        let group = recovered.and_then(|group| stopped.and(clients.read_all()).map(|()| group));
+
+        // The history of a group that has not recovered is checked too, because it may show why.
+        let (history, file) = (clients.history(), directory.path().join("history.jsonl"));
+        history.write(&file)?;
+        let verdict = self.checker.check(&file);
+        let verdict = verdict.with_context(|| self.keep(fault, &directory))?;
+        (self.say)(&format!(
+            "round {}, {fault:?}: {verdict:?}; {} operations acknowledged, {} refused, {} unknown; {:.1} s",
+            self.played,
+            history.count(Outcome::Acknowledged),
+            history.count(Outcome::Refused),
+            history.count(Outcome::Unknown),
+            begun.elapsed().as_secs_f64()
+        ));
+        Ok(Round {
+            verdict,
+            group,
+            directory,
+        })
+    }
+
+    /// Saves the files of a failed round with the logs, and returns a text that says where.
+    fn keep(&self, fault: Fault, files: &ScratchDirectory) -> String {
+        let save = || -> Result<PathBuf> {
+            let mut builder = tempfile::Builder::new();
+            let kept = builder.prefix("tandem-history-").tempdir()?.keep();
+            for entry in std::fs::read_dir(files.path())? {
+                let entry = entry?;
+                std::fs::copy(entry.path(), kept.join(entry.file_name()))?;
+            }
+            if let Err(error) = self.runtime.save_logs(&kept) {
+                (self.say)(&format!("some logs are missing: {error:#}"));
+            }
+            Ok(kept)
+        };
+        match save() {
+            Ok(kept) => format!("{self:?}, {fault:?}; see {}", kept.display()),
+            Err(error) => format!("{self:?}, {fault:?}; nothing was kept: {error:#}"),
+        }
+    }
+}
+
+/// Clients work before the fault, and again after the group has recovered.
+fn break_and_recover(scene: &mut Scene, fault: Fault) -> Result<Group> {
+    scene.clients.wait_until_all_work()?;
+    scene.clients.wait_for_progress()?;
+    scene.play(fault)?;
+    let group = Group::recovered(scene.runtime, REPLICAS)?;
+    scene.clients.history().note("the group has recovered");
+    scene.clients.wait_for_progress()?;
+    Ok(group)
+}
+
+fn selected_faults() -> Result<Vec<Fault>> {
+    let start = std::env::var(FAULT_VARIABLE).unwrap_or_default();
+    let mut faults = Fault::ALL.to_vec();
+    faults.retain(|fault| format!("{fault:?}").starts_with(&start));
+    ensure!(
+        !faults.is_empty(),
+        "{FAULT_VARIABLE} must be the beginning of one of {:?}",
+        Fault::ALL
+    );
+    Ok(faults)
+}
+
+fn number_from(variable: &str) -> Result<Option<u64>> {
+    let parse = |text: std::ffi::OsString| {
+        let number = text.to_str().and_then(|text| text.parse().ok());
+        number.with_context(|| format!("{variable} must be a number, not `{}`", text.display()))
+    };
+    std::env::var_os(variable).map(parse).transpose()
+}
