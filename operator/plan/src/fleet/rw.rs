@@ -16,7 +16,7 @@ use tandem_api::InstanceName;
 use tandem_proto::status::{InstanceStatus, Route};
 
 use super::specification::Fleet;
-use crate::observed::{Address, Observed, accepts_writes};
+use crate::observed::{Address, Observed, accepts_writes, is_writer};
 use crate::step::Step;
 use crate::suffix::SUFFIX_RW;
 
@@ -145,7 +145,13 @@ fn take_step(
     }
     let may_have_clients = |(name, status): &(&InstanceName, &InstanceStatus)| {
         let names_itself = route_of(status).is_some_and(|it| it.holder == status.instance_id);
-        *name != wanted && status.rw.is_some() && (names_itself || routed == Some(*name))
+        // The promotion in a quorum has collected all that counts. The former primary's other writes never arrive.
+        let is_deposed =
+            status.quorum.is_some() && name.group() == wanted.group() && !is_writer(status.role);
+        *name != wanted
+            && status.rw.is_some()
+            && !is_deposed
+            && (names_itself || routed == Some(*name))
     };
     let from: Vec<_> = answering(fleet, observed)
         .filter(may_have_clients)
