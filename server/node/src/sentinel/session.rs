@@ -5,7 +5,6 @@ use super::subscriptions::{Kind, Subscriptions};
 use super::view::View;
 use crate::auth::denials::Attempt;
 use crate::auth::login::{Hello, NO_PASSWORD, WRONG_PASSWORD, authenticate, check_text};
-use crate::base::machine::uptime_ms;
 use crate::base::version::REDIS_VERSION;
 use crate::state::server::Server;
 use std::net::{IpAddr, SocketAddr};
@@ -14,9 +13,6 @@ use std::time::Duration;
 use tandem_acl::DEFAULT_USER;
 use tandem_proto::command::refuse_unknown;
 use tandem_proto::{Address, Protocol, Reply};
-
-/// Time after a failover in which a new subscriber is told to look again.
-const RECENT_MS: u64 = 60_000;
 
 const NO_SUCH_MASTER: &str = "ERR No such master with that name";
 const NO_MASTER: &str = "MASTERDOWN this instance reaches no master; ask again";
@@ -286,11 +282,9 @@ impl Session {
     ) {
         let is_first = !self.is_subscribed();
         self.subscriptions.add(kind, verb, names, reply);
-        // A subscriber of the failed master has missed `+switch-master` when it arrives here. Repeating that event would
-        // make ioredis reconnect forever, whereas this one only makes Lettuce look again.
-        let replaced = view.replaced.as_ref();
-        let is_recent = replaced.is_some_and(|(_, at_ms)| uptime_ms() < at_ms + RECENT_MS);
-        if let Some(master) = view.master.as_ref().filter(|_| is_first && is_recent) {
+        // A subscriber of the failed master may have missed `+switch-master`. Repeating that event would make
+        // ioredis reconnect forever, whereas this one only makes Lettuce look again.
+        if let Some(master) = view.master.as_ref().filter(|_| is_first) {
             let (name, address) = (
                 &self.describer.master_name,
                 self.describer.words(&master.address),
@@ -309,7 +303,7 @@ impl Session {
         let reply = &mut Reply::new(out, self.protocol);
         let known = self.master.replace(master.clone());
         if known.as_ref() != Some(master) {
-            let replaced = view.replaced.as_ref().map(|(address, _)| address);
+            let replaced = view.replaced.as_ref();
             let former = describer.words(known.as_ref().or(replaced).unwrap_or(master));
             let message = format!(
                 "{} {former} {}",

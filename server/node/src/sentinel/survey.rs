@@ -59,7 +59,7 @@ struct Survey {
     rounds: watch::Sender<()>,
     /// Address of the latest master, even if it is lost.
     latest_master: Option<Address>,
-    replaced: Option<(Address, u64)>,
+    replaced: Option<Address>,
 }
 
 /// Publishes views until the server stops.
@@ -147,7 +147,7 @@ impl Survey {
             && let Some(former) = self.latest_master.replace(master.address.clone())
             && former != master.address
         {
-            self.replaced = Some((former, uptime_ms()));
+            self.replaced = Some(former);
         }
         self.ask(wanted);
         View {

@@ -41,8 +41,8 @@ pub(super) struct Replica {
 pub(super) struct View {
     pub(super) master: Option<Member>,
     pub(super) replicas: Vec<Replica>,
-    /// Address of the previous master, and the uptime in milliseconds at which it was replaced.
-    pub(super) replaced: Option<(Address, u64)>,
+    /// Address of the previous master.
+    pub(super) replaced: Option<Address>,
     /// Uptime in milliseconds at which the view was derived.
     pub(super) at_ms: u64,
 }
