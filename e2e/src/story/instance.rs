@@ -23,6 +23,8 @@ pub struct Instance {
     pub port: u16,
     /// Password of its clients.
     password: Option<&'static str>,
+    /// Whether the address is that of a Sentinel, which is asked for the master before each connection.
+    is_sentinel: bool,
 }
 
 impl fmt::Display for Instance {
@@ -43,6 +45,7 @@ impl Instance {
             host,
             port,
             password: None,
+            is_sentinel: false,
         }
     }
 
@@ -50,6 +53,15 @@ impl Instance {
     #[must_use]
     pub fn with_password(self, password: Option<&'static str>) -> Self {
         Self { password, ..self }
+    }
+
+    /// Returns the master that the Sentinel at this address names whenever a client connects.
+    #[must_use]
+    pub fn named_master(self) -> Self {
+        Self {
+            is_sentinel: true,
+            ..self
+        }
     }
 
     /// The address of its client port.
@@ -64,6 +76,13 @@ impl Instance {
 
     /// Connects; a reply may take `timeout`.
     pub fn connect_with(self, timeout: Duration) -> Result<Connection> {
+        if self.is_sentinel {
+            let mut sentinel = Self::on(self.host, self.port).connect_with(timeout)?;
+            let question = command(&["SENTINEL", "get-master-addr-by-name", "mymaster"]);
+            let (host, port): (String, u16) = question.query(&mut sentinel)?;
+            let master = Self::on(host.parse()?, port);
+            return master.with_password(self.password).connect_with(timeout);
+        }
         let mut info = (self.host.to_string(), self.port).into_connection_info()?;
         if let Some(password) = self.password {
             info = info.set_redis_settings(RedisConnectionInfo::default().set_password(password));

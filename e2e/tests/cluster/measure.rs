@@ -1,58 +1,137 @@
-//! How long clients of `-rw` and of a slot are without an answer, over repeated faults: printed, not
-//! asserted. `TANDEM_MEASURE=N TANDEM_CLUSTER=1 cargo test --test cluster -- --ignored measure`, with
+//! How long clients are without an answer, over repeated faults: printed, not asserted.
+//! `TANDEM_MEASURE=N TANDEM_CLUSTER=1 cargo test --test cluster -- --ignored --nocapture measure`, with
 //! `TANDEM_MEASURE_KIND='node loss'` for one kind alone.
 
 use std::time::Duration;
 
+use anyhow::Result;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
-use tandem_e2e::cluster::pair::other;
-use tandem_e2e::cluster::{Operator, Pair, Stage};
+use tandem_api::instances::MemberStatus;
+use tandem_e2e::cluster::clients::pace;
+use tandem_e2e::cluster::pair::{other, usual_spec};
+use tandem_e2e::cluster::single::GROUP;
+use tandem_e2e::cluster::{Operator, Pair, Single, Stage};
+use tandem_e2e::story::Writers;
 
 use super::nodes::drain_once;
-use super::support::{Outage, survive, with_pair};
+use super::support::{Outage, SOME, survive, with_pair};
 
 /// How often each fault is repeated.
 const COUNT_VARIABLE: &str = "TANDEM_MEASURE";
 /// The one fault that is measured.
 const KIND_VARIABLE: &str = "TANDEM_MEASURE_KIND";
+const PORT_SENTINEL: u16 = 26379;
 
+/// Injects a fault, and returns the outages of two kinds of clients.
+type Measurement<'a> = &'a dyn Fn() -> [Duration; 2];
+
+/// Measures `-rw` and the Service of the slot.
 #[test]
 #[ignore = "needs a cluster and TANDEM_MEASURE"]
 fn measure_outages() {
-    let count =
-        std::env::var(COUNT_VARIABLE).expect("set TANDEM_MEASURE to a number of repetitions");
-    let count: usize = count.parse().unwrap();
+    let both = |outage: Outage| [outage.rw, outage.slot];
+    let count = repetitions();
     with_pair("measured outages", |stage, operator, pair| {
-        let kinds: [(&str, &dyn Fn() -> Outage); 6] = [
-            ("process kill", &|| killed(stage, pair)),
-            ("hang", &|| hung(stage, pair)),
-            ("pod delete", &|| deleted(stage, pair)),
-            ("switchover", &|| switched(pair)),
-            ("drain", &|| drained(stage, pair)),
-            ("node loss", &|| node_lost(stage, operator, pair)),
+        let kinds: [(&str, Measurement); 6] = [
+            ("process kill", &|| both(killed(stage, pair))),
+            ("hang", &|| both(hung(stage, pair))),
+            ("pod delete", &|| both(deleted(stage, pair))),
+            ("switchover", &|| both(switched(pair))),
+            ("drain", &|| both(drained(stage, pair))),
+            ("node loss", &|| both(node_lost(stage, operator, pair))),
         ];
-        let only = std::env::var(KIND_VARIABLE).ok();
-        for (kind, measure) in kinds {
-            if only.as_ref().is_some_and(|only| only != kind) {
-                continue;
-            }
-            let outages: Vec<Outage> = (0..count).map(|_| measure()).collect();
-            stage.says(row(kind, &outages));
-        }
+        print_rows(stage, &kinds, count);
     });
 }
 
-/// A row of the table in docs/reference/performance.md.
-fn row(kind: &str, outages: &[Outage]) -> String {
-    let of = |part: fn(&Outage) -> Duration| {
-        let mut all: Vec<u128> = outages.iter().map(|one| part(one).as_millis()).collect();
-        all.sort_unstable();
-        let at = |percent: usize| all[(all.len() * percent).div_ceil(100) - 1];
-        format!("{} | {} | {}", at(50), at(99), all[all.len() - 1])
+/// Measures `-rw` and a Sentinel client.
+#[test]
+#[ignore = "needs a cluster and TANDEM_MEASURE"]
+fn measure_single_master() {
+    let count = repetitions();
+    let stage = &Stage::begin("measured outages of a single master").unwrap();
+    let _operator = Operator::install(stage).unwrap();
+    let single = &Single::start(stage, &usual_spec()).unwrap();
+    let suffer = |hurt: &dyn Fn(&MemberStatus) -> Result<()>| single_outages(single, hurt).unwrap();
+    let hang = |old: &MemberStatus| {
+        stage.hang(&old.name)?;
+        single.wait_until_served(old)?;
+        stage.resume(&old.name)
     };
-    let (rw, slot) = (of(|one| one.rw), of(|one| one.slot));
-    format!("| {kind} | {} | {rw} | {slot} |", outages.len())
+    let kinds: [(&str, Measurement); 3] = [
+        ("process kill", &|| suffer(&|old| stage.kill(&old.name))),
+        ("hang", &|| suffer(&hang)),
+        ("pod delete", &|| {
+            suffer(&|old| stage.delete::<Pod>(&old.name, Some(0)))
+        }),
+    ];
+    stage.says("| fault | count | -rw p50 | p99 | longest | Sentinel p50 | p99 | longest |");
+    print_rows(stage, &kinds, count);
+}
+
+fn repetitions() -> usize {
+    let count = std::env::var(COUNT_VARIABLE);
+    let count = count.expect("set TANDEM_MEASURE to a number of repetitions");
+    count.parse().unwrap()
+}
+
+/// Prints rows of the tables in docs/reference/performance.md.
+fn print_rows(stage: &Stage, kinds: &[(&str, Measurement)], count: usize) {
+    let only = std::env::var(KIND_VARIABLE).ok();
+    for (kind, measure) in kinds {
+        if only.as_ref().is_some_and(|only| only != kind) {
+            continue;
+        }
+        let outages: Vec<[Duration; 2]> = (0..count).map(|_| measure()).collect();
+        let [first, second] = [0, 1].map(|column| {
+            let mut all: Vec<u128> = outages.iter().map(|one| one[column].as_millis()).collect();
+            all.sort_unstable();
+            let at = |percent: usize| all[(count * percent).div_ceil(100) - 1];
+            format!("{} | {} | {}", at(50), at(99), at(100))
+        });
+        stage.says(format_args!("| {kind} | {count} | {first} | {second} |"));
+    }
+}
+
+/// Injects a fault into the primary under load, and returns the outages of `-rw` and of Sentinel clients.
+fn single_outages(
+    single: &Single,
+    hurt: &dyn Fn(&MemberStatus) -> Result<()>,
+) -> Result<[Duration; 2]> {
+    let before = single.master(GROUP)?;
+    let mut sentinel = single.service("sentinel")?;
+    sentinel.port = PORT_SENTINEL;
+    let name = format!(
+        "e{}-{}",
+        before.epoch,
+        before.incarnation.as_deref().unwrap_or_default()
+    );
+    let rw = single.writers(&format!("{name}-rw"))?;
+    let asking = Writers::start(
+        &format!("{name}-sentinel"),
+        &[sentinel.named_master()],
+        2,
+        pace(),
+    );
+    let wait_for_more = || {
+        [&rw, &asking]
+            .iter()
+            .try_for_each(|it| it.wait_for_more(SOME))
+    };
+    wait_for_more()?;
+    hurt(&before)?;
+    single.wait_until_served(&before)?;
+    wait_for_more()?;
+    single.wait_until_ready()?;
+    let (mut all, asking) = (rw.finish()?, asking.finish()?);
+    let outages = [all.longest_gap(), asking.longest_gap()];
+    single
+        .stage()
+        .says(format_args!("{} is replaced: {outages:.0?}", before.name));
+    all.merge(asking);
+    single.nothing_is_lost(&all)?;
+    Ok(outages)
 }
 
 fn killed(stage: &Stage, pair: &Pair) -> Outage {

@@ -1,4 +1,4 @@
-//! Measures the outage of `-rw` that a client sees. The result is printed, not asserted.
+//! Measures the outage that clients see. The result is printed, not asserted.
 
 use std::time::Duration;
 
@@ -19,59 +19,80 @@ const PACE: Pace = Pace {
 
 #[test]
 fn rw_comes_back_after_kills() {
-    let story = Story::begin();
     let rounds = if full_size() { 20 } else { 5 };
-    measure(&story, rounds, |_, old| {
-        send(old.pid.unwrap(), Signal::KILL).unwrap();
-    });
+    measure("double-master.yaml", &["rw"], rounds, kill);
 }
 
 #[test]
 fn rw_comes_back_after_hangs() {
-    let story = Story::begin();
     let rounds = if full_size() { 10 } else { 3 };
-    measure(&story, rounds, |local, old| {
+    measure("double-master.yaml", &["rw"], rounds, |local, old| {
         send(old.pid.unwrap(), Signal::STOP).unwrap();
         new_master(local, old);
         send(old.pid.unwrap(), Signal::CONT).unwrap();
     });
 }
 
-fn measure(story: &Story, rounds: usize, hurt: impl Fn(&Local, &Member)) {
-    let local = Local::start("double-master.yaml", measuring_timeout_factor()).unwrap();
-    let mut all = Ledger::default();
-    let mut outages = Vec::new();
-    for round in 0..rounds {
-        outages.push(one_round(&local, round, &mut all, &hurt));
-    }
-    outages.sort();
-    story.says(format_args!(
-        "{rounds} rounds, timeout factor {}: -rw away for {} ms p50, {} ms p99, longest {} ms; each {:?}",
-        measuring_timeout_factor(),
-        outages[outages.len() / 2].as_millis(),
-        outages[(outages.len() * 99).div_ceil(100) - 1].as_millis(),
-        outages[outages.len() - 1].as_millis(),
-        outages.iter().map(Duration::as_millis).collect::<Vec<_>>(),
-    ));
-    nothing_is_lost(story, &local, &all);
+#[test]
+fn a_single_master_comes_back_after_kills() {
+    let rounds = if full_size() { 20 } else { 3 };
+    measure("single-master.yaml", &["rw", "sentinel"], rounds, kill);
 }
 
-/// Injects one fault into the master that serves `-rw`, and returns the longest time without an acknowledgement.
+fn kill(_: &Local, old: &Member) {
+    send(old.pid.unwrap(), Signal::KILL).unwrap();
+}
+
+/// Measures the clients of the Services with these suffixes.
+fn measure(example: &str, services: &[&str], rounds: usize, hurt: impl Fn(&Local, &Member)) {
+    let story = Story::begin();
+    let local = Local::start(example, measuring_timeout_factor()).unwrap();
+    let mut all = Ledger::default();
+    let mut outages = vec![Vec::new(); services.len()];
+    for round in 0..rounds {
+        for (ledger, outages) in one_round(&local, services, round, &hurt)
+            .into_iter()
+            .zip(&mut outages)
+        {
+            outages.push(ledger.longest_gap().as_millis());
+            all.merge(ledger);
+        }
+    }
+    for (service, mut outages) in services.iter().zip(outages) {
+        outages.sort_unstable();
+        story.says(format_args!(
+            "{rounds} rounds, timeout factor {}: -{service} away for {} ms p50, {} ms p99, longest {} ms; each {outages:?}",
+            measuring_timeout_factor(),
+            outages[rounds / 2],
+            outages[(rounds * 99).div_ceil(100) - 1],
+            outages[rounds - 1],
+        ));
+    }
+    nothing_is_lost(&story, &local, &all);
+}
+
+/// Injects one fault into the master that serves `-rw`, and returns the ledger of each Service.
 fn one_round(
     local: &Local,
+    services: &[&str],
     round: usize,
-    all: &mut Ledger,
     hurt: impl Fn(&Local, &Member),
-) -> Duration {
-    let rw = local.service("rw").unwrap();
+) -> Vec<Ledger> {
     let old = writer(local);
-    let writers = Writers::start(&format!("o{round}"), &[rw], 2, PACE);
-    writers.wait_for_more(300).unwrap();
+    let start = |suffix: &&str| {
+        let service = local.service(suffix).unwrap();
+        let master = if *suffix == "sentinel" {
+            service.named_master()
+        } else {
+            service
+        };
+        Writers::start(&format!("{suffix}{round}-"), &[master], 2, PACE)
+    };
+    let writers: Vec<Writers> = services.iter().map(start).collect();
+    let wait_for_more = || writers.iter().try_for_each(|it| it.wait_for_more(300));
+    wait_for_more().unwrap();
     hurt(local, &old);
-    writers.wait_for_more(300).unwrap();
+    wait_for_more().unwrap();
     wait_until_restored(local, &old.slot, old.epoch);
-    let ledger = writers.finish().unwrap();
-    let outage = ledger.longest_gap();
-    all.merge(ledger);
-    outage
+    writers.into_iter().map(|it| it.finish().unwrap()).collect()
 }

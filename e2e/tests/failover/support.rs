@@ -43,7 +43,12 @@ pub(crate) fn target(local: &Local, suffix: &str) -> Option<String> {
     let services = status["services"].as_array().unwrap();
     let service = services
         .iter()
-        .find(|service| service["name"] == format!("dm-{suffix}"))
+        .find(|service| {
+            service["name"]
+                .as_str()
+                .unwrap()
+                .ends_with(&format!("-{suffix}"))
+        })
         .unwrap();
     Some(service["targets"][0].as_str()?.to_owned())
 }
