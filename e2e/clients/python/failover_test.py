@@ -17,7 +17,9 @@ import redis
 
 TIMEOUT = 60
 BASE_PORT = int(os.environ["BASE_PORT"])
+# The Service, and the Sentinel ports of the instances behind it.
 SENTINEL_PORT = BASE_PORT + 9
+INSTANCE_PORTS = range(BASE_PORT + 31, BASE_PORT + 34)
 # For each language, the command of its clients and their names.
 PROGRAMS = {
     "go": ("./sentinel-client", ["go-redis"]),
@@ -71,8 +73,10 @@ class Failover(unittest.TestCase):
     def test_no_client_loses_the_master_or_a_write(self):
         local = [os.environ["TANDEM"], "local", os.environ["MANIFEST"], "--timeout-factor", "3"]
         self.start([*local, "--dir", "../local", "--base-port", str(BASE_PORT)], stdout=subprocess.DEVNULL)
-        sentinel = redis.Sentinel([("127.0.0.1", SENTINEL_PORT)], socket_timeout=5)
-        self.wait_until("two replicas", lambda: len(sentinel.discover_slaves("mymaster")) == 2)
+        sentinels = [
+            redis.Sentinel([("127.0.0.1", port)], socket_timeout=5) for port in (SENTINEL_PORT, *INSTANCE_PORTS)
+        ]
+        self.wait_until("two replicas", lambda: all(len(it.discover_slaves("mymaster")) == 2 for it in sentinels))
 
         names, stop = [], threading.Event()
         self.addCleanup(stop.set)
@@ -90,7 +94,7 @@ class Failover(unittest.TestCase):
             self.wait_until(what, lambda: all(len(self.replies[name]) >= wanted[name] for name in names))
 
         wait_for_replies("replies of the first master")
-        with sentinel.master_for("mymaster") as master:
+        with sentinels[0].master_for("mymaster") as master:
             os.kill(master.info("server")["process_id"], signal.SIGKILL)
         killed = time.monotonic()
         wait_for_replies("replies of the second master")

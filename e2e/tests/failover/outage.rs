@@ -61,7 +61,8 @@ fn measure(example: &str, services: &[&str], rounds: usize, hurt: impl Fn(&Local
     for (service, mut outages) in services.iter().zip(outages) {
         outages.sort_unstable();
         story.says(format_args!(
-            "{rounds} rounds, timeout factor {}: -{service} away for {} ms p50, {} ms p99, longest {} ms; each {outages:?}",
+            "{rounds} rounds, timeout factor {}: -{service} away for {} ms p50, {} ms p99, longest {} ms; \
+             each {outages:?}",
             measuring_timeout_factor(),
             outages[rounds / 2],
             outages[(rounds * 99).div_ceil(100) - 1],

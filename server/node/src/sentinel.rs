@@ -4,8 +4,8 @@
 //! survey ─ statuses of the instances ─▶ view ─ master and replicas ─▶ connection ─▶ session ─▶ describe
 //! ```
 //!
-//! The port needs no password, like that of a Redis Sentinel by default, and many clients send none there. It shows only
-//! addresses, and all its clients have the limits of unauthenticated ones.
+//! The port needs no password, like that of a Redis Sentinel by default, and many clients send none there. It shows
+//! only addresses, and all its clients have the limits of unauthenticated ones.
 
 mod connection;
 mod describe;

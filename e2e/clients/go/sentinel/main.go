@@ -13,7 +13,8 @@ import (
 
 func connect(isReplica bool) *redis.Client {
 	sentinels := []string{"127.0.0.1:" + os.Args[1]}
-	return redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: sentinels, ReplicaOnly: isReplica})
+	options := redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: sentinels, ReplicaOnly: isReplica}
+	return redis.NewFailoverClient(&options)
 }
 
 func main() {

@@ -212,7 +212,9 @@ impl Session {
             },
             // Libraries send it when they connect. Only `CLIENT LIST` would show it.
             (b"setinfo", [_, _]) => reply.ok(),
-            _ => reply.error("ERR unknown subcommand or wrong number of arguments. Try ID, GETNAME, SETNAME or SETINFO."),
+            _ => reply.error(
+                "ERR unknown subcommand or wrong arguments. Try ID, GETNAME, SETNAME or SETINFO.",
+            ),
         }
     }
 
