@@ -4,6 +4,7 @@ A client prints `NAME NUMBER` for every reply to `INCR`, and repeats a command t
 replicas, it first prints `NAME ROLE` for the instance that it gets.
 """
 
+import contextlib
 import itertools
 import os
 import signal
@@ -56,8 +57,10 @@ class Failover(unittest.TestCase):
             self.roles[name] = word
 
     def listen(self, process):
-        for line in process.stdout:
-            self.note(*line.split())
+        # The end of the test closes the pipe.
+        with contextlib.suppress(ValueError):
+            for line in process.stdout:
+                self.note(*line.split())
 
     def count_with_redis_py(self, name, protocol, stop):
         options = {"protocol": protocol, "socket_timeout": 5, "decode_responses": True}
