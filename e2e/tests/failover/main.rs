@@ -13,6 +13,7 @@ mod lagging;
 mod maintenance;
 mod manifest;
 mod outage;
+mod quorum;
 mod repair;
 mod runtime;
 mod rw;

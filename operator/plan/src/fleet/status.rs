@@ -68,7 +68,15 @@ pub(super) fn build(
         .groups
         .iter()
         .flat_map(|state| &state.decision.followers);
-    let is_quorum = input.groups.iter().any(|state| state.spec.is_quorum);
+    let mut masters = input
+        .groups
+        .iter()
+        .filter(|state| state.spec.takes_clients());
+    let is_quorum = masters.all(|state| {
+        state
+            .claim
+            .map_or(state.spec.is_quorum, |it| it.electorate.is_some())
+    });
     let groups = groups(input);
     FleetStatus {
         observed_generation: input.fleet.generation,

@@ -19,8 +19,8 @@ use tandem_store::hash::{SHARDS, SLICES};
 
 const _: () = assert!(DIGEST_SLICES == SHARDS * SLICES && SYSTEM_DATABASE == tandem_store::SYSTEM);
 
-/// Longest wait for the voters after a restore.
-const RESTORE_TIMEOUT: Duration = Duration::from_mins(10);
+/// Longest wait for the voters after a restore. `tandem restore` waits five minutes for a reply.
+const RESTORE_TIMEOUT: Duration = Duration::from_mins(4);
 
 pub(super) fn run(server: &Arc<Server>, session: &mut Session, command: BulkCommand) -> Flow {
     if matches!(
@@ -68,7 +68,10 @@ fn answer(
                 .write(instance, (saved_database, db), &piece)?
             {
                 Restored::Partly => reply.bulk(b"more"),
-                Restored::Already => reply.bulk(b"present"),
+                Restored::Already => {
+                    await_majority(server, database(instance, db)?)?;
+                    reply.bulk(b"present");
+                }
                 Restored::Completely => {
                     serve_received(instance, &server.frontend, database(instance, db)?)?;
                     await_majority(server, database(instance, db)?)?;

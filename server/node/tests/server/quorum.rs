@@ -252,3 +252,76 @@ fn a_planned_failover_leaves_no_write_in_doubt() {
     await_voters(&old, 3);
     assert_eq!(Some(old.client().integer(&["INCRBY", "id", "0"])), last);
 }
+
+/// Starts three instances and gives them their roles as an operator would. The first is the primary.
+fn managed_group() -> [Site; 3] {
+    let sites = [(); 3].map(|()| {
+        Site::start(&[
+            "--boot-role",
+            "resume",
+            "--server-id",
+            "1",
+            "--quorum-timeout",
+            "1500",
+        ])
+    });
+    let ids = sites.each_ref().map(|it| it.status().instance_id).join(",");
+    let [_, second, third] = sites.each_ref().map(|it| format!("127.0.0.1:{}", it.port));
+    let lead = [
+        "TANDEM", "QUORUM", "LEAD", "1", "1", &ids, "1000", &second, &third,
+    ];
+    sites[0].client().text(&lead);
+    for replica in &sites[1..] {
+        replica
+            .client()
+            .ok(&["TANDEM", "FOLLOW", "1", "127.0.0.1", &sites[0].port_text()]);
+    }
+    await_voters(&sites[0], 3);
+    sites
+}
+
+#[test]
+fn a_managed_primary_resumes_after_a_restart_without_its_operator() {
+    let [mut primary, _second, mut third] = managed_group();
+    set(&primary, "before");
+    until("the primary knows its replicas", || {
+        primary.status().siblings.len() == 2
+    });
+    third.end();
+    primary.restart();
+    await_voters(&primary, 2);
+    set(&primary, "after");
+    assert_eq!(primary.client().integer(&["DBSIZE"]), 2);
+    assert_eq!(
+        primary.client().info("replication", "quorum_term").unwrap(),
+        "1.1"
+    );
+}
+
+#[test]
+fn an_instance_outside_the_quorum_receives_only_committed_writes() {
+    let [primary, mut second, mut third] = managed_group();
+    let other = Site::start(&["--server-id", "2"]);
+    primary
+        .client()
+        .ok(&["TANDEM", "PEERS", "127.0.0.1", &other.port_text(), "2"]);
+    other
+        .client()
+        .ok(&["TANDEM", "PEERS", "127.0.0.1", &primary.port_text(), "1"]);
+    set(&primary, "committed");
+    converged(&primary, &other);
+    second.end();
+    third.end();
+    // Unlike a client's write, this one is made even if the primary has noticed that it is alone.
+    let database = primary.database(0);
+    let receipt = database.append_heartbeat(0, false, &[]).unwrap();
+    database.flush(receipt.lsn).unwrap();
+    until("the primary gives up", || {
+        primary.status().leader().unwrap().has_lost_majority
+    });
+    assert!(!other.status().has_writes_of(&primary.status()));
+    second.begin();
+    until("the record arrives", || {
+        other.status().has_writes_of(&primary.status())
+    });
+}

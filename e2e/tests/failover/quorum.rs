@@ -1,0 +1,157 @@
+//! Quorum mode under the operator: changes of the mode, lost volumes, restores, and a missing operator.
+
+use std::path::PathBuf;
+
+use rustix::process::Signal;
+use tandem_e2e::client::wait_for;
+use tandem_e2e::process::ScratchDirectory;
+use tandem_e2e::story::local::{Member, Report, send};
+use tandem_e2e::story::{Local, Server, Story};
+
+use super::support::{
+    HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, lose_disk, nothing_is_lost, status_json, tandem,
+    wait_until_restored,
+};
+
+/// A resource whose manifest a test changes.
+struct Resource {
+    local: Local,
+    kind: &'static str,
+    directory: ScratchDirectory,
+}
+
+impl Resource {
+    fn start(kind: &'static str, spec: &str) -> Self {
+        let directory = ScratchDirectory::new(None).unwrap();
+        let file = write(&directory, kind, spec);
+        let local = Local::start_file(&file, TIMEOUT_FACTOR).unwrap();
+        Self {
+            local,
+            kind,
+            directory,
+        }
+    }
+
+    /// Changes the specification, and waits until the mode has taken effect.
+    fn change(&self, spec: &str, mode: &str) -> Report {
+        write(
+            &self.directory,
+            self.kind,
+            &format!("{spec} sync: {{mode: {mode}}}"),
+        );
+        let is_done = |report: &Report| {
+            let has_mode = |member: &Member| {
+                let status = member.instance().and_then(|it| it.status());
+                status.is_ok_and(|it| it.quorum.is_some() == (mode == "Quorum"))
+            };
+            report.is("Ready")
+                && report.members.iter().all(has_mode)
+                && status_json(&self.local)["syncMode"] == mode
+        };
+        self.local.wait_until(mode, HEAL_TIMEOUT, is_done).unwrap()
+    }
+}
+
+fn write(directory: &ScratchDirectory, kind: &str, spec: &str) -> PathBuf {
+    let file = directory.path().join("demo.yaml");
+    let head = "apiVersion: tandem.dev/v1alpha1\nmetadata: {name: demo}";
+    std::fs::write(&file, format!("{head}\nkind: {kind}\nspec: {{{spec}}}\n")).unwrap();
+    file
+}
+
+#[test]
+fn a_pair_enters_and_leaves_quorum_mode_under_load_and_loses_nothing_with_a_disk() {
+    let story = Story::begin();
+    let spec = "replicasPerMaster: 2,";
+    let pair = Resource::start("DoubleMaster", spec);
+    let writers = light_load(&pair.local, &["rw"]);
+    let old = pair.change(spec, "Quorum").primary("a").unwrap().clone();
+    writers.wait_for_more(200).unwrap();
+    lose_disk(&pair.local, &old);
+    wait_until_restored(&pair.local, "a", old.epoch);
+    writers.wait_for_more(200).unwrap();
+    pair.change(spec, "Async");
+    writers.wait_for_more(200).unwrap();
+    nothing_is_lost(&story, &pair.local, &writers.finish().unwrap());
+}
+
+#[test]
+fn with_most_volumes_lost_the_failover_waits_until_the_user_accepts_the_loss() {
+    let _story = Story::begin();
+    let single = Resource::start("SingleMaster", "replicas: 2");
+    let (local, rw) = (&single.local, single.local.service("rw").unwrap());
+    let report = single.change("", "Quorum");
+    let (primary, replica) = (report.primary("a").unwrap(), report.replica().unwrap());
+    rw.ask::<()>(&["SET", "k", "1"]).unwrap();
+    rw.ask::<()>(&["WAIT", "2", "0"]).unwrap();
+    send(replica.pid.unwrap(), Signal::STOP).unwrap();
+    lose_disk(local, primary);
+    lose_disk(local, replica);
+    let is_blocked = |report: &Report| {
+        let text = status_json(local)["conditions"].to_string();
+        let is_back = |old: &Member| {
+            report
+                .member(&old.name)
+                .is_ok_and(|it| it.role == "waiting")
+        };
+        report.is("FailoverBlocked")
+            && text.contains("spec.sync.mode: Async")
+            && is_back(primary)
+            && is_back(replica)
+    };
+    local
+        .wait_until("the remedy", HEAL_TIMEOUT, is_blocked)
+        .unwrap();
+
+    single.change("", "Async");
+    single.change("", "Quorum");
+    assert_eq!(rw.ask::<u32>(&["INCR", "k"]).unwrap(), 2);
+}
+
+#[test]
+fn a_restore_is_complete_when_a_majority_has_it() {
+    let _story = Story::begin();
+    let (source, store) = (
+        Server::start(&[]).unwrap(),
+        ScratchDirectory::new(None).unwrap(),
+    );
+    source.instance().ask::<()>(&["SET", "k", "saved"]).unwrap();
+    let single = Resource::start("SingleMaster", "replicas: 2");
+    let old = single.change("", "Quorum").primary("a").unwrap().clone();
+    let rw = single.local.service("rw").unwrap();
+    for (verb, server) in [("backup", source.instance()), ("restore", rw)] {
+        let output = tandem(
+            &[verb, "--server", &server.address().to_string()],
+            store.path(),
+        );
+        assert!(output.status.success(), "{output:?}");
+    }
+    lose_disk(&single.local, &old);
+    wait_until_restored(&single.local, "a", old.epoch);
+    assert_eq!(rw.ask::<String>(&["GET", "k"]).unwrap(), "saved");
+}
+
+#[test]
+fn a_group_serves_while_its_operator_is_down_and_a_replica_fails() {
+    let _story = Story::begin();
+    let mut single = Resource::start("SingleMaster", "replicas: 2");
+    let report = single.change("", "Quorum");
+    single.local.kill_runtime();
+    send(report.replica().unwrap().pid.unwrap(), Signal::KILL).unwrap();
+    let primary = report.primary("a").unwrap().instance().unwrap();
+    let is_alone_with_one =
+        || Ok((primary.status()?.leader().unwrap().in_sync.len() == 2).then_some(()));
+    wait_for("the loss of a voter", HEAL_TIMEOUT, is_alone_with_one).unwrap();
+    assert_eq!(primary.ask::<u32>(&["INCR", "k"]).unwrap(), 1);
+    let other = report
+        .members
+        .iter()
+        .rfind(|it| it.role == "replica")
+        .unwrap();
+    let refusal = other
+        .instance()
+        .unwrap()
+        .refusal(&["REPLICAOF", "NO", "ONE"])
+        .unwrap();
+    assert!(refusal.contains("kubectl tandem"), "{refusal}");
+}
