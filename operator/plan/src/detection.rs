@@ -88,6 +88,8 @@ pub enum Cause {
     },
     /// In quorum mode, most of its voters have lost their links to it.
     NoMajority,
+    /// The primary stays, and begins an epoch in the other mode.
+    ModeChanged,
     /// A user requested another primary.
     Requested,
     /// The pod is terminating, its node is being drained, or the instance is fenced.
@@ -124,6 +126,7 @@ impl std::fmt::Display for Cause {
                 waited_ms,
             } => write!(f, "{instance} was not promoted within {waited_ms} ms"),
             Self::NoMajority => f.write_str("cut off from most of its voters"),
+            Self::ModeChanged => f.write_str("spec.sync.mode has changed"),
             Self::Requested => f.write_str("requested"),
             Self::Leaving { why } => f.write_str(why),
             Self::Outdated { what } => write!(f, "to be replaced, changed: {what}"),

@@ -18,6 +18,7 @@
 
 mod barrier;
 mod campaign;
+mod leader;
 mod rules;
 mod standing;
 mod state;

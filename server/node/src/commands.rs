@@ -257,7 +257,7 @@ fn admit_now(
     {
         return Admission::Postponed;
     }
-    let shows_data = quorum::shows_data(spec);
+    let shows_data = quorum::shows_data(spec, args);
     match turn.gate {
         Gate::Waiting if shows_data => return Admission::Postponed,
         Gate::Shut if shows_data => {
@@ -276,7 +276,7 @@ fn admit_now(
         }
     }
     if spec.is_write() {
-        if let Err(refusal) = server.accepts_writes() {
+        if let Err(refusal) = quorum::check_write(server, spec) {
             reply.error(&refusal);
             return Admission::Refused;
         }

@@ -10,6 +10,7 @@ pub mod quorum;
 use serde::{Deserialize, Serialize};
 
 use crate::address::Address;
+use quorum::{Ballot, LeaderStatus, Term};
 
 /// Largest server id. Every id fits into a signed 32-bit integer.
 pub const SERVER_ID_MAX: u32 = i32::MAX as u32;
@@ -110,6 +111,25 @@ pub struct InstanceStatus {
 }
 
 impl InstanceStatus {
+    /// Returns the ballot that the instance would cast now, without the lease.
+    pub fn ballot(&self) -> Ballot {
+        let quorum = self.quorum.as_ref();
+        let mut databases = self.databases.iter();
+        Ballot {
+            id: self.instance_id.clone(),
+            synced: quorum.map_or_else(Term::default, |it| it.synced),
+            is_doubtful: quorum.is_some_and(|it| it.is_doubtful),
+            is_complete: self.eligible,
+            has_records: databases.any(|it| !it.version_vector.is_empty()),
+            ..Ballot::default()
+        }
+    }
+
+    /// Returns the state of the instance as the primary of a quorum.
+    pub fn leader(&self) -> Option<&LeaderStatus> {
+        self.quorum.as_ref()?.leader.as_ref()
+    }
+
     /// Whether this instance has all records that the group of `source` had written according to that status.
     pub fn has_writes_of(&self, source: &Self) -> bool {
         source.rows_to_compare(self).all(|(row, own)| {

@@ -41,6 +41,7 @@ pub(crate) use upkeep::Upkeep;
 pub use view::LockedView;
 
 use crate::cells::Cells;
+use crate::commit_point::CommitPoint;
 use crate::disk::Disk;
 use crate::error::StoreError;
 use crate::log::{Frame, Log, Position, Tail};
@@ -48,7 +49,6 @@ use crate::record_info::RecordInfo;
 use crate::sync_point::{SyncFile, SyncPoint};
 use crate::tree::{Engine, Tree};
 use crate::unsaved::Unsaved;
-use committed::CommitPoint;
 use parking_lot::{Mutex, MutexGuard};
 use std::path::PathBuf;
 use std::sync::Arc;

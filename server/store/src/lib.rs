@@ -4,6 +4,7 @@ mod agenda;
 pub mod background;
 pub mod cells;
 mod cold;
+mod commit_point;
 pub mod counts;
 pub mod database;
 pub mod disk;

@@ -44,7 +44,7 @@ pub struct FleetStatus {
     /// Number of replicas that follow their master.
     #[serde(default)]
     pub replicas: u32,
-    /// `spec.sync.mode`, or its default.
+    /// The mode in effect. It follows `spec.sync.mode` when all replicas have caught up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sync_mode: Option<SyncMode>,
     /// Largest replication lag of all links, in records.

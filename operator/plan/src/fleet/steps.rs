@@ -364,10 +364,21 @@ fn event(step: &Step, observed: &Observed) -> Option<Event> {
         | Step::Disconnect { .. } => None,
         Step::Fence {
             instance, primary, ..
-        } => Some(Event::new(
-            Reason::OldWriterFenced,
-            format!("{instance} becomes a replica of {primary}, which merges its last writes"),
-        )),
+        } => {
+            let is_quorum = observed
+                .instances
+                .get(primary)?
+                .last_status()?
+                .quorum
+                .is_some();
+            let merges = if is_quorum {
+                ""
+            } else {
+                ", which merges its last writes"
+            };
+            let message = format!("{instance} becomes a replica of {primary}{merges}");
+            Some(Event::new(Reason::OldWriterFenced, message))
+        }
         Step::Follow {
             instance, primary, ..
         } => Some(Event::new(

@@ -109,7 +109,7 @@ pub(super) fn change_mode(
     let history = claim_history(group, Some(claim), electorate.as_ref(), observed);
     let new = history.next_claim(claim.instance.clone(), clock.now_ms, clock.timing);
     let vacancy = Vacancy {
-        cause: None,
+        cause: Some(Cause::ModeChanged),
         witnesses: Vec::new(),
         old: Some(claim.instance.clone()),
     };

@@ -54,14 +54,10 @@ pub(super) fn next_electorate(
     let mut electorate = first_seats(group, observed, clock);
     if has_history {
         // The claim was lost, and with it the voters. Any instance may have the only copy of a write.
-        let id = |(name, id): (&InstanceName, &String)| {
-            vec![if id == VACANT {
-                name.to_string()
-            } else {
-                id.clone()
-            }]
+        let id = |(name, status): (&InstanceName, Option<&InstanceStatus>)| {
+            vec![status.map_or_else(|| name.to_string(), |it| it.instance_id.clone())]
         };
-        electorate.earlier = electorate.seats.iter().map(id).collect();
+        electorate.earlier = statuses(group.instances, observed, clock).map(id).collect();
     }
     Some(electorate)
 }
@@ -202,7 +198,15 @@ pub(super) fn is_cut_off(
         .fresh_status(clock.timing)
         .and_then(InstanceStatus::leader);
     let has_lost_it = |(name, status): (&InstanceName, Option<&InstanceStatus>)| {
-        let status = status.filter(|it| electorate.seats(name, it));
+        // A voter that has just started or resumed needs time to connect.
+        let resumed_ms = observed
+            .instances
+            .get(name)
+            .and_then(|it| it.allowance.resumed_ms);
+        let has_tried = |it: &InstanceStatus| {
+            it.uptime_ms.min(resumed_ms.unwrap_or(u64::MAX)) >= clock.timing.link_silent_ms()
+        };
+        let status = status.filter(|it| electorate.seats(name, it) && has_tried(it));
         let link = status.and_then(|it| link_to(it, LinkKind::Replica, &seen.address));
         link.is_some_and(|link| match link.state {
             LinkState::Connecting => true,

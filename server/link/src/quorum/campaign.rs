@@ -57,14 +57,17 @@ impl<A: PartialEq> Campaign<A> {
         self.skips_voters || self.voters.are_covered_by(&ballots)
     }
 
-    /// Returns the voters whose records the candidate needs. Those of an earlier term have no committed record that it
-    /// lacks, and may have discarded ones.
-    pub fn sources(&self) -> impl Iterator<Item = &A> {
-        let is_source = |ballot: &Ballot| {
-            ballot.synced == self.own.synced && ballot.is_complete && ballot.has_records
-        };
-        let sources = self.others.iter().filter(move |(_, it)| is_source(it));
-        sources.map(|(address, _)| address)
+    /// Returns the voters whose records the candidate needs, and permits handovers from them. Those of an earlier term
+    /// have no committed record that it lacks, and may have discarded ones.
+    ///
+    /// A handover counts only if its source has the id and the run in the ballot. Otherwise the voter may have lost
+    /// data since, and its ballot must be [removed](Self::remove).
+    pub fn sources(&self, quorum: &Quorum) -> Vec<&(A, Ballot)> {
+        let is_source =
+            |it: &Ballot| it.synced == self.own.synced && it.is_complete && it.has_records;
+        let sources: Vec<_> = self.others.iter().filter(|(_, it)| is_source(it)).collect();
+        quorum.set_sources(sources.iter().map(|(_, it)| it.id.clone()).collect());
+        sources
     }
 
     /// Returns the time from which no earlier leader serves reads.

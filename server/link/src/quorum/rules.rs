@@ -12,19 +12,3 @@ pub enum Rule {
     /// Records that the new leader lacks are discarded, not merged.
     Discard,
 }
-
-impl Rule {
-    /// Returns the rule that `TANDEM_WITHOUT_RULE` names. Only builds for tests read that variable.
-    pub(super) fn omitted_by_environment() -> Option<Self> {
-        if !cfg!(feature = "testing") {
-            return None;
-        }
-        match std::env::var("TANDEM_WITHOUT_RULE").ok()?.as_str() {
-            "commit" => Some(Self::Commit),
-            "lease" => Some(Self::Lease),
-            "seal" => Some(Self::Seal),
-            "discard" => Some(Self::Discard),
-            _ => None,
-        }
-    }
-}

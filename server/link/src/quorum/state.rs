@@ -2,21 +2,18 @@
 
 use super::rules::Rule;
 use super::standing::{Standing, StandingFile};
-use super::tally::{Tally, Vote};
-use crate::message::Lead;
+use super::tally::Tally;
+use crate::message::{Lead, Welcome};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use tandem_proto::status::quorum::{Ballot, QuorumStatus, Term, Voters};
-use tandem_store::{Database, Store};
+use tandem_store::Store;
 
 /// Interval at which the leader asks its voters to renew its lease.
 pub const BEACON_PERIOD_MS: u64 = 50;
 /// Time after a vote for which the voter helps no other leader.
 pub const LEASE_MS: u64 = 300;
-/// Time after a beacon for which the leader relies on its votes. The difference allows for clocks of unequal speed.
-const LEASE_USED_MS: u64 = 250;
 /// Time after its last vote for which a voter is reported as in sync.
 const IN_SYNC_MS: u64 = 1_000;
 
@@ -36,6 +33,9 @@ pub enum QuorumError {
     /// The instance does not lead this epoch.
     #[error("STALE this instance is not the primary of epoch {0} in quorum mode")]
     NotLeader(u64),
+    /// The instance has used later voters in this epoch.
+    #[error("ERR version {0} of the voters is outdated")]
+    OldVoters(u64),
     /// A single seat would commit without any other instance.
     #[error("ERR a quorum needs at least two voters")]
     TooFewVoters,
@@ -60,27 +60,29 @@ pub enum Gate {
 /// Lock order: `fence`, `storing`, then any one of the others.
 #[derive(Debug, Default)]
 pub struct Quorum {
-    id: String,
-    boot_id: String,
+    pub(super) id: String,
+    pub(super) boot_id: String,
     file: Option<StandingFile>,
     standing: Mutex<Standing>,
     /// Held while the file is written, so that `standing` stays readable.
     storing: Mutex<()>,
     /// Links of the group apply each message under the read lock, and a promise takes the write lock. So a ballot
     /// covers every record that its voter has acknowledged or will acknowledge in an earlier term.
-    fence: RwLock<()>,
+    pub(super) fence: RwLock<()>,
     /// Instance id of the leader that has a lease from this instance, and the end of the lease.
     granted: Mutex<(String, u64)>,
+    /// Ids of the voters from which a promotion of this instance collects. Emptied by every change of term.
+    sources: Mutex<Vec<String>>,
     /// Present on the leader.
-    tally: Mutex<Option<Tally>>,
+    pub(super) tally: Mutex<Option<Tally>>,
     is_member: AtomicBool,
     /// Whether `appendfsync` is `always`.
-    is_durable: AtomicBool,
+    pub(super) is_durable: AtomicBool,
     generation: AtomicU64,
     /// End of the leader's lease; `u64::MAX` on other instances, whose reads may be stale.
-    lease_until_ms: AtomicU64,
+    pub(super) lease_until_ms: AtomicU64,
     /// When a majority was last heard, or when the instance began to wait for one.
-    heard_ms: AtomicU64,
+    pub(super) heard_ms: AtomicU64,
     omitted: Option<Rule>,
 }
 
@@ -111,7 +113,6 @@ impl Quorum {
             standing: Mutex::new(standing),
             lease_until_ms: u64::MAX.into(),
             heard_ms: now_ms.into(),
-            omitted: Rule::omitted_by_environment(),
             ..Self::default()
         })
     }
@@ -211,7 +212,7 @@ impl Quorum {
     }
 
     /// Changes the standing. The change is stored before it is visible.
-    fn change(
+    pub(super) fn change(
         &self,
         change: impl FnOnce(&mut Standing) -> Result<(), QuorumError>,
     ) -> Result<(), QuorumError> {
@@ -222,12 +223,13 @@ impl Quorum {
         if next != before {
             assert!(next.synced <= next.promised, "a term is promised first");
             self.file.iter().try_for_each(|file| file.store(&next))?;
+            self.sources.lock().clear();
             *self.standing.lock() = next;
         }
         Ok(())
     }
 
-    fn set_member(&self, store: &Store, is_member: bool) {
+    pub(super) fn set_member(&self, store: &Store, is_member: bool) {
         store.track_commits(is_member);
         self.is_member.store(is_member, SeqCst);
     }
@@ -276,51 +278,9 @@ impl Quorum {
             is_complete,
             has_records: store.opened().any(|it| it.last_record() > 0),
             lease_holder,
+            run: 0,
             lease_left_ms: until_ms.saturating_sub(now_ms).min(LEASE_MS),
         })
-    }
-
-    /// Becomes the leader, after a [campaign](super::Campaign) for `term`. The caller must not write before the leader
-    /// [is established](Self::is_established).
-    pub fn lead(
-        &self,
-        store: &Store,
-        (term, voters): (Term, Voters),
-        now_ms: u64,
-    ) -> Result<(), QuorumError> {
-        check_seats(&voters)?;
-        let _fence = self.fence.write();
-        sync_logs(store)?;
-        let is_durable = self.is_durable.load(SeqCst);
-        self.change(|standing| {
-            if (standing.promised, &standing.promised_to) != (term, &self.id)
-                || standing.synced == term
-            {
-                return Err(stale(standing, term));
-            }
-            (standing.synced, standing.is_member, standing.is_doubtful) = (term, true, false);
-            standing.unsynced_boot = (!is_durable).then(|| self.boot_id.clone());
-            standing.voters = Some(voters.clone());
-            Ok(())
-        })?;
-        let mut next = Tally::new(term, self.id.clone(), is_durable);
-        next.set_voters(voters, store);
-        self.set_member(store, true);
-        let mut tally = self.tally.lock();
-        self.lease_until_ms.store(0, SeqCst);
-        self.heard_ms.store(now_ms, SeqCst);
-        self.begin_generation();
-        *tally = Some(next);
-        Ok(())
-    }
-
-    /// Stops leading.
-    pub fn resign(&self) {
-        let mut tally = self.tally.lock();
-        if tally.take().is_some() {
-            self.begin_generation();
-            self.lease_until_ms.store(u64::MAX, SeqCst);
-        }
     }
 
     /// Leaves quorum mode. The caller has stored an epoch above the promised one, or has joined another data set.
@@ -338,70 +298,6 @@ impl Quorum {
         Ok(())
     }
 
-    /// Changes the voters of the leader of `epoch`. An earlier version is ignored.
-    pub fn set_voters(&self, store: &Store, epoch: u64, voters: Voters) -> Result<(), QuorumError> {
-        check_seats(&voters)?;
-        let _fence = self.fence.write();
-        match self
-            .tally
-            .lock()
-            .as_ref()
-            .filter(|it| it.term.epoch == epoch)
-        {
-            None => return Err(QuorumError::NotLeader(epoch)),
-            Some(tally) if tally.voters().version >= voters.version => return Ok(()),
-            Some(_) => {}
-        }
-        self.change(|standing| {
-            standing.voters = Some(voters.clone());
-            Ok(())
-        })?;
-        if let Some(tally) = self.tally.lock().as_mut() {
-            tally.set_voters(voters, store);
-            // Votes of instances that have lost their seats no longer count. The leader stays established.
-            let is_established = self.is_established();
-            let until_ms = lease_end_ms(tally).max(u64::from(is_established));
-            self.lease_until_ms.store(until_ms, SeqCst);
-        }
-        Ok(())
-    }
-
-    /// Stores that the earlier voters are no longer needed. To be called regularly.
-    pub fn forget_earlier_voters(&self) -> Result<(), QuorumError> {
-        let Some(current) = self.tally.lock().as_ref().map(|it| it.voters().clone()) else {
-            return Ok(());
-        };
-        self.change(|standing| {
-            let stored = standing.voters.as_mut();
-            if let Some(stored) = stored.filter(|it| it.version == current.version) {
-                *stored = current;
-            }
-            Ok(())
-        })
-    }
-
-    /// Applies a change of `appendfsync`. Must be called before writes are acknowledged without a sync.
-    pub fn set_durable(&self, is_durable: bool) -> Result<(), QuorumError> {
-        if self.is_durable.swap(is_durable, SeqCst) == is_durable {
-            return Ok(());
-        }
-        let _fence = self.fence.write();
-        if !is_durable && self.leading().is_some() {
-            self.note_unsynced()?;
-        }
-        if let Some(tally) = self.tally.lock().as_mut() {
-            tally.is_durable = is_durable;
-        }
-        Ok(())
-    }
-
-    fn note_unsynced(&self) -> Result<(), QuorumError> {
-        self.change(|standing| {
-            standing.unsynced_boot = Some(self.boot_id.clone());
-            Ok(())
-        })
-    }
-
     /// Notes that the logs are synced and the process ends, so that a restart of the machine loses nothing.
     pub fn close(&self) -> Result<(), QuorumError> {
         let _fence = self.fence.write();
@@ -409,48 +305,6 @@ impl Quorum {
             standing.unsynced_boot = None;
             Ok(())
         })
-    }
-
-    /// Counts the leader's own syncs. Returns whether a commit point has moved.
-    pub fn count_synced(&self, store: &Store) -> bool {
-        let tally = self.tally.lock();
-        let tally = tally.as_ref().filter(|it| it.is_durable);
-        tally.is_some_and(|it| store.opened().filter(|one| it.commit(one)).count() > 0)
-    }
-
-    /// Returns whether a receiver is a voter and whether it has to sync its records, or `None` if the term is over.
-    pub(crate) fn terms_for(&self, term: Term, id: &str) -> Option<(bool, bool)> {
-        let tally = self.tally.lock();
-        let tally = tally.as_ref().filter(|it| it.term == term)?;
-        Some((tally.is_seated(id), tally.is_durable))
-    }
-
-    /// Counts a voter's vote, if it has sent one, and its applied and durable LSNs. `is_durable` says whether it was
-    /// asked to sync. Returns whether the lease or a commit point has moved.
-    pub(crate) fn count(
-        &self,
-        (term, id, is_durable): (Term, &str, bool),
-        vote: Option<Vote>,
-        held: &[(Arc<Database>, u64, u64)],
-    ) -> bool {
-        let mut tally = self.tally.lock();
-        let Some(tally) = tally.as_mut().filter(|it| it.term == term) else {
-            return false;
-        };
-        let mut has_moved = false;
-        if let Some(vote) = vote {
-            tally.voted(id, vote);
-            self.heard_ms
-                .fetch_max(tally.majority_vote().heard_ms, SeqCst);
-            let until_ms = lease_end_ms(tally);
-            has_moved = self.lease_until_ms.fetch_max(until_ms, SeqCst) < until_ms;
-        }
-        let is_durable = is_durable || tally.is_durable;
-        for (database, applied, durable) in held {
-            let lsn = if is_durable { durable } else { applied };
-            has_moved |= tally.acknowledged(id, database, *lsn);
-        }
-        has_moved
     }
 
     /// Promises the term of a leader, before the first record of its link.
@@ -484,6 +338,19 @@ impl Quorum {
         (self.promised(), self.leading())
     }
 
+    pub(super) fn set_sources(&self, ids: Vec<String>) {
+        *self.sources.lock() = ids;
+    }
+
+    /// Whether a handover may bring the records of an instance. Those of another member count only if a promotion
+    /// collects them. Those of others were acknowledged in Async mode, and the leader merges them.
+    pub(crate) fn accepts_records_of(&self, source: &Welcome) -> bool {
+        let is_member = matches!(source.lead, Lead::Member | Lead::Quorum(_));
+        self.promised() == Term::default()
+            || self.sources.lock().contains(&source.instance_id)
+            || (self.leading().is_some() && (!is_member || self.omits(Rule::Discard)))
+    }
+
     /// Keeps the instance from making a promise while a link applies a message.
     pub(crate) fn hold_promises(&self) -> RwLockReadGuard<'_, ()> {
         self.fence.read()
@@ -513,24 +380,10 @@ impl Quorum {
     }
 }
 
-fn lease_end_ms(tally: &Tally) -> u64 {
-    match tally.majority_vote() {
-        Vote { heard_ms: 0, .. } => 0,
-        Vote { asked_ms, .. } => asked_ms.saturating_add(LEASE_USED_MS),
-    }
-}
-
-fn sync_logs(store: &Store) -> io::Result<()> {
+pub(super) fn sync_logs(store: &Store) -> io::Result<()> {
     let mut opened = store.opened();
     let synced = opened.try_for_each(|it| it.flush_all().and_then(|()| it.sync().map(drop)));
     synced.map_err(io::Error::other)
-}
-
-fn check_seats(voters: &Voters) -> Result<(), QuorumError> {
-    if voters.current.len() < 2 {
-        return Err(QuorumError::TooFewVoters);
-    }
-    Ok(())
 }
 
 /// An epoch has one candidate, so that two administrators cannot promote two primaries with it.
@@ -542,7 +395,7 @@ fn check_candidate(standing: &Standing, term: Term, candidate: &str) -> Result<(
     Ok(())
 }
 
-fn stale(standing: &Standing, asked: Term) -> QuorumError {
+pub(super) fn stale(standing: &Standing, asked: Term) -> QuorumError {
     QuorumError::Stale {
         asked,
         promised: standing.promised,

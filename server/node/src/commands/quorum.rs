@@ -20,10 +20,19 @@ pub(super) const MANAGED: &str = "ERR the operator chooses the primary of a quor
 
 /// Whether the reply to a command can depend on the data.
 #[inline]
-pub(super) fn shows_data(spec: &CommandSpec) -> bool {
+pub(super) fn shows_data(spec: &CommandSpec, args: &[&[u8]]) -> bool {
     use CommandId as Id;
+    let is_one_of = |words: &[&str]| {
+        let is_it = |word: &&str| {
+            args.get(1)
+                .is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()))
+        };
+        words.iter().any(is_it)
+    };
     match spec.id {
         Id::Ping => false,
+        Id::Acl => is_one_of(&["setuser", "deluser", "getuser", "list", "users"]),
+        Id::Dup => !is_one_of(&["list", "detail"]),
         Id::Exec
         | Id::Eval
         | Id::EvalRo
@@ -49,6 +58,15 @@ pub(super) fn refusal(server: &Server, spec: &CommandSpec) -> Option<&'static st
     } else {
         "NOREPLICAS no majority of the group answers, so the command was not run; try again"
     })
+}
+
+/// Rejects a write that a failover could tear. The databases have separate logs, so `MOVE` could lose its key.
+#[inline]
+pub(super) fn check_write(server: &Server, spec: &CommandSpec) -> Result<(), String> {
+    if spec.id == CommandId::Move && server.instance.quorum.is_member() {
+        return Err("ERR MOVE is not atomic in a failover, so quorum mode refuses it; use COPY with DB, then DEL".into());
+    }
+    server.accepts_writes()
 }
 
 /// Encodes the outcome of a job: `OK`, a bulk string, or an error.

@@ -130,6 +130,8 @@ impl Instance {
         let latest = store.opened().map(latest).max().unwrap_or(0);
         let ids = (meta.instance_id.clone(), machine.clocks.boot_id());
         let quorum = Quorum::open(standing, &store, ids, uptime_ms())?;
+        #[cfg(feature = "testing")]
+        let quorum = quorum.without(omitted_rule());
         let clock = InstanceClock::begin(machine.clocks, meta.clock.as_ref(), ms_of(latest));
         let routing = Routing::resume(meta.instance_id.clone(), meta.route.clone());
         let instance = Arc::new(Self {
@@ -363,6 +365,19 @@ pub(super) fn known_epoch(database: &Arc<Database>, server_id: u32) -> u64 {
     let origins = commit.history.origins.iter();
     let epochs = origins.filter(|(_, origin)| origin.server_id == server_id);
     epochs.map(|(_, origin)| origin.epoch).max().unwrap_or(0)
+}
+
+/// Returns the rule of quorum mode that a test has left out.
+#[cfg(feature = "testing")]
+fn omitted_rule() -> Option<tandem_link::quorum::Rule> {
+    use tandem_link::quorum::Rule;
+    match std::env::var("TANDEM_WITHOUT_RULE").ok()?.as_str() {
+        "commit" => Some(Rule::Commit),
+        "lease" => Some(Rule::Lease),
+        "seal" => Some(Rule::Seal),
+        "discard" => Some(Rule::Discard),
+        _ => None,
+    }
 }
 
 /// See [`Instance::writer_tag`].

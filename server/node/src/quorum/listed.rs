@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::quorum::{LeaderStatus, Term, Voters, majority_of};
-use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
+use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, Role};
 use tokio::sync::MutexGuard;
 use tokio::task::{JoinSet, block_in_place};
 
@@ -82,6 +82,13 @@ impl Roll {
         self.answers().any(|(_, it)| it.epoch > epoch)
     }
 
+    /// Whether this instance is the one to found the group: an existing primary, or else the first without a role.
+    pub(super) fn is_founder(&self, instance_id: &str) -> bool {
+        let candidates = self.answers().filter(|(_, it)| it.role != Role::Replica);
+        let first = candidates.min_by_key(|(_, it)| it.role == Role::Waiting);
+        first.is_some_and(|(_, it)| it.instance_id == instance_id)
+    }
+
     /// Returns an epoch above all that are known or promised.
     pub(crate) fn next_epoch(&self) -> u64 {
         let known = self
@@ -100,13 +107,18 @@ impl Roll {
     }
 
     /// Returns the voters of a promotion, or why there are too few.
-    fn voters(&self) -> Result<Voters, String> {
-        let (listed, needed) = (self.0.len(), majority_of(self.0.len()));
-        let is_first = self.synced() == Term::default();
+    fn voters(&self, version: u64) -> Result<Voters, String> {
+        let (listed, is_first) = (self.0.len(), self.synced() == Term::default());
+        // An absent instance may be the only one left of an existing group.
+        let needed = if is_first {
+            listed
+        } else {
+            majority_of(listed)
+        };
         let counts = |status: &InstanceStatus| is_first || has_voted(status);
         let counted: Vec<_> = self.answers().filter(|(_, it)| counts(it)).collect();
         let mut voters = Voters {
-            version: 1,
+            version,
             current: self.seats(counts),
             earlier: Vec::new(),
         };
@@ -154,9 +166,12 @@ impl Roll {
             .find(|(_, it)| it.writable)
             .map(|(target, _)| target.clone());
         let from = others().map(|(target, _)| target.clone());
+        let former = server.instance.quorum.former_voters();
         let promotion = Promotion {
             epoch,
-            voters: self.voters().map_err(PromotionError::NoMajority)?,
+            voters: self
+                .voters(former.map_or(1, |it| it.version + 1))
+                .map_err(PromotionError::NoMajority)?,
             timeout: COLLECT_TIMEOUT,
             from: from
                 .filter(|target| Some(target) != first.as_ref())

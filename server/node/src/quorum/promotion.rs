@@ -83,7 +83,10 @@ async fn seal(
         let ballot = instance
             .quorum
             .seal(store, (term, candidate), is_complete, uptime_ms())?;
-        Ok((ballot, leaving))
+        let run = server
+            .links()
+            .map_or(0, |links| links.shared.endpoint.run());
+        Ok((Ballot { run, ..ballot }, leaving))
     })
 }
 
@@ -158,12 +161,20 @@ pub(crate) async fn promote(
                 (None, None) => return Err(PromotionError::NoMajority(campaign.shortfall())),
             }
         }
-        let sources = campaign.sources().cloned().collect();
-        let collected = links.collect(sources, promotion.timeout).await;
+        let sources: Vec<_> = campaign.sources(quorum).into_iter().cloned().collect();
+        let targets = sources.iter().map(|(target, _)| target.clone()).collect();
+        let collected = links.collect(targets, promotion.timeout).await;
         records += collected.records;
-        for (target, reason) in &collected.failed {
-            tracing::warn!(%target, reason, "failed to collect from a voter");
-            campaign.remove(target);
+        for (target, ballot) in sources {
+            if !collected.runs.contains(&(ballot.id, ballot.run)) {
+                let failure = collected
+                    .failed
+                    .iter()
+                    .find(|(failed, _)| *failed == target);
+                let reason = failure.map_or("it has restarted", |(_, reason)| reason);
+                tracing::warn!(%target, reason, "failed to collect from a voter");
+                campaign.remove(&target);
+            }
         }
         if campaign.is_won() {
             break;

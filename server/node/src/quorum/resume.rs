@@ -3,7 +3,6 @@
 use super::listed::{COLLECT_TIMEOUT, Roll};
 use super::promotion::{Promotion, PromotionError, promote};
 use crate::base::log_limiter::LogLimiter;
-use crate::base::random::random_u64;
 use crate::instance::RoleError;
 use crate::instance::identity::StoredRole;
 use crate::replication::Links;
@@ -16,8 +15,8 @@ use tokio::sync::MutexGuard;
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 
-/// Shortest pause between two rounds. Up to the same time is added at random, so that two candidates take turns.
-const PAUSE_MS: u64 = 150;
+/// Pause between two rounds.
+const PAUSE: Duration = Duration::from_millis(200);
 
 /// Runs until the server stops.
 pub(crate) async fn run(server: Arc<Server>, links: Arc<Links>) {
@@ -32,7 +31,7 @@ pub(crate) async fn run(server: Arc<Server>, links: Arc<Links>) {
         {
             tracing::warn!(%error, omitted, "not the primary of a majority yet");
         }
-        sleep(Duration::from_millis(PAUSE_MS + random_u64() % PAUSE_MS)).await;
+        sleep(PAUSE).await;
     }
 }
 
@@ -100,6 +99,9 @@ async fn resume(
             let roll = Roll::call(server).await;
             if roll.synced() > Term::default() || roll.has_epoch_above(meta.epoch) {
                 return give_up(server);
+            }
+            if !roll.is_founder(&meta.instance_id) {
+                return Ok(());
             }
             roll.promote(server, links, turn, roll.next_epoch()).await
         }

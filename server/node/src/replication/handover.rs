@@ -19,6 +19,8 @@ pub struct Collected {
     pub records: u64,
     /// Instances whose data is now complete here.
     pub complete: Vec<Target>,
+    /// Instance id and run of each of them.
+    pub runs: Vec<(String, u64)>,
     /// The others, with the reason.
     pub failed: Vec<(Target, String)>,
 }
@@ -34,15 +36,15 @@ const BACKGROUND_PAUSE: Duration = Duration::from_secs(2);
 /// ended.
 const REFUSALS_MAX: u32 = 2;
 
-/// Fetches from one instance until everything is here that it had at the handshake. Gives up after
-/// `refusals_max` refused connections in a row: the process has ended, and its records can be
-/// fetched when it is started again.
+/// Fetches from one instance until everything is here that it had at the handshake, and returns its id and run. Gives
+/// up after `refusals_max` refused connections in a row: the process has ended, and its records can be fetched when
+/// it is started again.
 async fn pull(
     shared: &Arc<Shared>,
     target: Target,
     deadline: Instant,
     refusals_max: u32,
-) -> (u64, Result<(), String>) {
+) -> (u64, Result<(String, u64), String>) {
     let wanted = LinkSpec {
         kind: LinkKind::Handover,
         target,
@@ -57,7 +59,7 @@ async fn pull(
         loop {
             let ended = receive::run(shared, &upstream).await;
             if ended.state == LinkState::Streaming {
-                return Ok(());
+                return Ok(upstream.source());
             }
             upstream.show(ended.state, &ended.reason);
             if matches!(ended.state, LinkState::Refused | LinkState::LostPlace) {
@@ -104,7 +106,10 @@ pub(super) async fn collect(
             Ok((records, outcome)) => {
                 collected.records += records;
                 match outcome {
-                    Ok(()) => collected.complete.push(target),
+                    Ok(run) => {
+                        collected.complete.push(target);
+                        collected.runs.push(run);
+                    }
                     Err(reason) => collected.failed.push((target, reason)),
                 }
             }
@@ -141,7 +146,7 @@ pub(super) fn in_background(shared: &Arc<Shared>, target: Target) {
         }
         task.pulling.lock().retain(|one| *one != target);
         match outcome {
-            Ok(()) => tracing::info!(%target, records, "handover complete"),
+            Ok(_) => tracing::info!(%target, records, "handover complete"),
             Err(reason) => tracing::warn!(%target, records, reason, "handover failed"),
         }
     });

@@ -156,6 +156,12 @@ impl Upstream {
         welcome.instance_id.clone_into(&mut shown.instance_id);
     }
 
+    /// Returns the instance id and the run of the source.
+    pub(crate) fn source(&self) -> (String, u64) {
+        let shown = self.shown.lock();
+        (shown.instance_id.clone(), shown.run)
+    }
+
     /// Returns the run id of the source if it is this instance.
     pub(crate) fn run_of(&self, instance_id: &str) -> Option<u64> {
         let shown = self.shown.lock();

@@ -83,6 +83,7 @@ fn a_primary_without_a_majority_shows_nothing_and_refuses_until_it_has_one() {
     let mut client = primary.client();
     assert_error(&client.call(&["SET", "refused", "1"]), "NOREPLICAS");
     assert_error(&client.call(&["GET", "confirmed"]), "MASTERDOWN");
+    assert_error(&client.call(&["ACL", "SETUSER", "u"]), "NOREPLICAS");
     assert_eq!(client.text(&["PING"]), "PONG");
     assert!(primary.status().leader().unwrap().has_lost_majority);
 
@@ -139,6 +140,10 @@ fn writes_that_no_majority_had_are_set_aside_without_a_full_resync() {
 fn such_writes_in_a_checkpoint_are_discarded_by_a_full_resync() {
     let [mut old, new, _third] = group(&[]);
     set(&old, "kept");
+    assert_error(
+        &old.client().call(&["MOVE", "kept", "1"]),
+        "ERR MOVE is not atomic",
+    );
     write_alone(&old, "SET lost 1");
     assert!(old.database(0).checkpoint().unwrap());
     old.end();
@@ -324,4 +329,58 @@ fn an_instance_outside_the_quorum_receives_only_committed_writes() {
     until("the record arrives", || {
         other.status().has_writes_of(&primary.status())
     });
+}
+
+#[test]
+fn a_group_is_founded_once_by_all_its_instances() {
+    let mut sites = [(); 3].map(|()| Site::prepare(&[]));
+    let voters = sites.each_ref().map(|it| format!("127.0.0.1:{}", it.port));
+    for site in &mut sites {
+        site.configure(&["--sync-voters", &voters.join(" ")]);
+    }
+    let [first, second, third] = &mut sites;
+    second.begin();
+    third.begin();
+    assert_error(
+        &second.client().call(&["REPLICAOF", "NO", "ONE"]),
+        "NOREPLICAS 2 of the 3",
+    );
+    first.begin();
+    await_voters(first, 3);
+}
+
+#[test]
+fn a_delayed_promotion_does_not_bring_back_earlier_voters() {
+    let [mut primary, second, mut third] = managed_group();
+    let ids = primary.status().leader().unwrap().voters.current.join(",");
+    primary.client().ok(&[
+        "TANDEM",
+        "QUORUM",
+        "VOTERS",
+        "1",
+        "2",
+        &format!("{ids},d,e"),
+    ]);
+    third.end();
+    primary.restart();
+    let address = format!("127.0.0.1:{}", second.port);
+    let reply = primary
+        .client()
+        .call(&["TANDEM", "QUORUM", "LEAD", "1", "1", &ids, "1000", &address]);
+    assert_error(&reply, "ERR version 1 of the voters is outdated");
+}
+
+#[test]
+fn a_follower_takes_no_records_from_a_former_primary() {
+    let [mut old, new, follower] = group(&[]);
+    set(&old, "kept");
+    write_alone(&old, "SET lost 1");
+    old.end();
+    new.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    await_voters(&new, 2);
+    // On another port, the new primary does not find it.
+    old.port = crate::support::free_port();
+    old.begin();
+    follower.collect_from(&old);
+    assert_eq!(follower.client().integer(&["EXISTS", "kept", "lost"]), 1);
 }

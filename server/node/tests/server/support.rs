@@ -119,6 +119,20 @@ impl Site {
         self.port.to_string()
     }
 
+    /// Runs a handover from another server.
+    pub(crate) fn collect_from(&self, source: &Self) {
+        let links = self
+            .running
+            .as_ref()
+            .and_then(|it| it.server().links())
+            .expect("it runs");
+        let (host, port) = ("127.0.0.1".to_owned(), source.port);
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        let collected =
+            runtime.block_on(links.collect(vec![tandem_proto::Address { host, port }], TIMEOUT));
+        assert_eq!(collected.failed, []);
+    }
+
     /// Returns direct access to one of its databases.
     pub(crate) fn database(&self, number: u32) -> Arc<Database> {
         let running = self.running.as_ref().expect("it runs");

@@ -5,8 +5,6 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::InstanceStatus;
-
 /// Orders the primaries of a group. A primary that restarts continues its epoch with the next round.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Term {
@@ -70,6 +68,8 @@ impl Voters {
 pub struct Ballot {
     /// Instance id of the voter.
     pub id: String,
+    /// Id of the run of its links. Within a run, its data only grows.
+    pub run: u64,
     /// See [`QuorumStatus::synced`].
     pub synced: Term,
     /// See [`QuorumStatus::is_doubtful`].
@@ -106,27 +106,6 @@ pub struct LeaderStatus {
     pub in_sync: Vec<String>,
     /// Whether it refuses commands, because no majority has answered for `quorum-timeout`.
     pub has_lost_majority: bool,
-}
-
-impl InstanceStatus {
-    /// Returns the ballot that the instance would cast now, without the lease.
-    pub fn ballot(&self) -> Ballot {
-        let quorum = self.quorum.as_ref();
-        let mut databases = self.databases.iter();
-        Ballot {
-            id: self.instance_id.clone(),
-            synced: quorum.map_or_else(Term::default, |it| it.synced),
-            is_doubtful: quorum.is_some_and(|it| it.is_doubtful),
-            is_complete: self.eligible,
-            has_records: databases.any(|it| !it.version_vector.is_empty()),
-            ..Ballot::default()
-        }
-    }
-
-    /// Returns the state of the instance as the primary of a quorum.
-    pub fn leader(&self) -> Option<&LeaderStatus> {
-        self.quorum.as_ref()?.leader.as_ref()
-    }
 }
 
 #[cfg(test)]

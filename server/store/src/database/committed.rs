@@ -8,36 +8,11 @@
 //! Records after the commit point may be [discarded](super::rewind), so nothing outside the group may see them.
 
 use super::Database;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// Interval at which a checkpoint looks at the commit point.
 const POLL_PERIOD: Duration = Duration::from_millis(1);
-
-#[derive(Debug)]
-pub(crate) struct CommitPoint {
-    /// Whether the database is in quorum mode. Otherwise every record counts as committed.
-    is_tracked: AtomicBool,
-    committed: AtomicU64,
-    /// LSN after the last record. Stored under the commit lock, before the effects of the record are visible.
-    pub(crate) last_record: AtomicU64,
-}
-
-impl CommitPoint {
-    pub(super) fn new(last_record: u64) -> Self {
-        Self {
-            is_tracked: AtomicBool::new(false),
-            committed: AtomicU64::new(0),
-            last_record: AtomicU64::new(last_record),
-        }
-    }
-
-    /// Notes that the state was replaced at this LSN. The new state is not known to be committed.
-    pub(crate) fn restart_at(&self, head: u64) {
-        self.committed.store(0, Ordering::Release);
-        self.last_record.store(head, Ordering::Release);
-    }
-}
 
 impl Database {
     /// Returns an LSN that covers every record whose effects a reader may have seen.

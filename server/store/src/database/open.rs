@@ -2,10 +2,10 @@
 
 use super::apply::lock_effects;
 use super::begin::{Repair, begin};
-use super::committed::CommitPoint;
 use super::upkeep::Upkeep;
 use super::{Commit, Database, Options};
 use crate::cells::Cells;
+use crate::commit_point::CommitPoint;
 use crate::disk::Disk;
 use crate::error::StoreError;
 use crate::log::{

@@ -9,7 +9,6 @@ use crate::message::{
     FORMAT_FORMER, Hello, Lead, Message, PackedRecords, Refusal, Rows, Verdict, Welcome,
     WelcomeDatabase,
 };
-use crate::quorum::Rule;
 use crate::session::endpoint::Endpoint;
 use crate::session::host::Host;
 use crate::session::state::{state_of, state_weight};
@@ -84,11 +83,7 @@ impl ReceiverSession {
                 _ => Default::default(),
             };
         }
-        // What another member has and the leader lacks was never committed.
-        let is_unwanted = tenure.1.is_some()
-            && matches!(welcome.lead, Lead::Member | Lead::Quorum(_))
-            && hello.kind == LinkKind::Handover
-            && !quorum.omits(Rule::Discard);
+        let is_unwanted = hello.kind == LinkKind::Handover && !quorum.accepts_records_of(welcome);
         let mut session = Self {
             endpoint: Arc::clone(endpoint),
             source_run: welcome.run,

@@ -69,7 +69,7 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
             return Some(refusal.to_owned());
         }
         if writes {
-            if let Err(refusal) = server.accepts_writes() {
+            if let Err(refusal) = crate::commands::quorum::check_write(server, spec) {
                 return Some(refusal);
             }
             self.running.session.mark_writer(server);
