@@ -86,7 +86,9 @@ impl Instance {
         let origin = self.store_promotion(&mut meta, epoch)?;
         self.begin_origin(origin);
         drop(meta);
+        // No replica would follow a primary that is still a voter. Without an origin, it gives up its role.
         let left = self.quorum.leave(&self.store);
+        let left = left.inspect_err(|_| self.suspend());
         self.bump();
         left?;
         Ok(origin)
