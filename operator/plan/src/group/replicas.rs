@@ -23,7 +23,8 @@ pub(super) fn reconcile_replicas(
         primary: primary.clone(),
         epoch: claim.epoch,
     });
-    let mut streaming = Vec::new();
+    // The primary may have been elected after a scale-down had taken its seat.
+    let mut streaming = vec![primary.clone()];
     for name in group.instances.iter().filter(|name| *name != primary) {
         let Some(status) = observed.fresh_status(name, clock.timing) else {
             continue;

@@ -109,7 +109,8 @@ pub(super) fn wants_other_mode(
     false
 }
 
-/// Moves the voters of a primary one step towards the desired instances. `streaming` are its linked replicas.
+/// Moves the voters of a primary one step towards the desired instances. `streaming` are the primary and its
+/// linked replicas.
 pub(super) fn reconcile_voters(
     group: Group<'_>,
     (claim, streaming): (&Claim, &[InstanceName]),
@@ -194,8 +195,10 @@ pub(super) fn is_cut_off(
     else {
         return false;
     };
+    // A holder that still leads an earlier epoch has no majority because its promotion is due.
     let leader = seen
         .fresh_status(clock.timing)
+        .filter(|status| status.epoch == claim.epoch)
         .and_then(InstanceStatus::leader);
     let has_lost_it = |(name, status): (&InstanceName, Option<&InstanceStatus>)| {
         // A voter that has just started or resumed needs time to connect.
