@@ -2,7 +2,7 @@
 //! wait for a sync. A notification without listeners costs a fence and a load.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicUsize, Ordering, fence};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
 use tokio::sync::Notify;
 
 /// Progress of the logs of an instance.
@@ -15,6 +15,8 @@ pub struct LogNotifier {
     /// Signalled when receivers have sent acks.
     pub acknowledged: ProgressSignal,
     durable: ProgressSignal,
+    /// Whether a reply has waited for a commit point since the workers were last woken for one.
+    is_awaited: AtomicBool,
     on_progress: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
@@ -41,6 +43,23 @@ impl LogNotifier {
     pub fn announce_committed(&self) {
         self.on_progress.get().inspect(|call| call());
         self.readable.announce();
+    }
+
+    /// Like [`announce_committed`](Self::announce_committed), for a replica, whose workers rarely have waiting replies.
+    pub fn announce_committed_if_awaited(&self) {
+        // Has the fence that orders the commit point before the load below.
+        self.readable.announce();
+        if self.is_awaited.swap(false, Ordering::SeqCst) {
+            self.on_progress.get().inspect(|call| call());
+        }
+    }
+
+    /// Asks to be woken when a commit point moves. Must precede the check of the commit point.
+    pub fn await_commit(&self) {
+        if !self.is_awaited.load(Ordering::SeqCst) {
+            self.is_awaited.store(true, Ordering::SeqCst);
+        }
+        fence(Ordering::SeqCst);
     }
 
     /// Resolves when `holds` returns true. It is called now and whenever a log has become durable.

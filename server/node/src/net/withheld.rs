@@ -92,6 +92,9 @@ impl Barriers {
                 withheld.parts.push_back((start, Arc::clone(barrier)));
             }
         }
+        if !withheld.parts.is_empty() {
+            server.instance.logs.await_commit();
+        }
         while let Some((start, barrier)) = withheld.parts.front() {
             match barrier.passage(quorum, store) {
                 Passage::Open => drop(withheld.parts.pop_front()),

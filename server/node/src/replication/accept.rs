@@ -19,7 +19,7 @@ use tandem_link::handshake::{Held, decide};
 use tandem_link::source::{Receiver, SourceSession, check_not_cloned};
 use tandem_link::{FullMode, Hello, Message, Refusal, RefuseCode, Verdict, Welcome};
 use tandem_proto::status::LinkKind;
-use tokio::io::AsyncRead;
+use tokio::io::{AsyncRead, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
@@ -280,9 +280,15 @@ pub(crate) async fn read_receiver(
     downstream: &Downstream,
     socket: &mut (impl AsyncRead + Unpin),
 ) -> Result<(), WireError> {
-    let mut buffer = Vec::new();
+    let (mut socket, mut buffer) = (BufReader::new(socket), Vec::new());
     loop {
-        read_frame(socket, &mut buffer, MESSAGE_BYTES_MAX, settings.timeout).await?;
+        read_frame(
+            &mut socket,
+            &mut buffer,
+            MESSAGE_BYTES_MAX,
+            settings.timeout,
+        )
+        .await?;
         let message = Message::decode(&buffer)?;
         let outcome = downstream
             .receiver

@@ -202,7 +202,7 @@ impl Applier {
             shared.instance.announce_log();
         }
         if progress.has_committed {
-            shared.instance.logs.announce_committed();
+            shared.instance.logs.announce_committed_if_awaited();
         }
         let counts = &upstream.counts;
         counts

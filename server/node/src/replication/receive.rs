@@ -29,7 +29,7 @@ use tandem_link::{FullMode, Message, ReceiverSession, Refusal, RefuseCode, Throt
 use tandem_merge::history::Refused;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_store::StoreError;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 
@@ -198,7 +198,8 @@ pub(crate) async fn pull(
     let answers = outgoing.clone();
     let applying = move || applier.run(session, queue, &answers);
     let mut applying = shared.runtime.spawn_blocking(applying);
-    let (mut reading, mut writing) = tokio::io::split(socket);
+    let (reading, mut writing) = tokio::io::split(socket);
+    let mut reading = BufReader::new(reading);
     let ended = tokio::select! {
         ended = read(shared, upstream, settings, &mut reading, incoming, &outgoing) => ended,
         ended = write(settings, &mut writing, to_send) => ended,

@@ -7,12 +7,16 @@ use crate::base::machine::now;
 use std::time::Duration;
 use tandem_link::SourceSession;
 use tandem_link::source::FeedError;
+use tandem_store::Store;
 use tokio::io::AsyncWrite;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep_until};
 
 /// Size above which the buffer for frames is released.
 const KEPT_BYTES: usize = 8 << 20;
+
+/// Length of the newest log that is read without expecting to block.
+const CACHED_BYTES: u64 = 256 << 10;
 
 /// Reason why a link ends on the source's side.
 #[derive(Debug, thiserror::Error)]
@@ -23,6 +27,11 @@ pub(crate) enum SendError {
     /// The log cannot be read, or the receiver needs log that was purged.
     #[error(transparent)]
     Feed(#[from] FeedError),
+}
+
+fn is_near_the_end(session: &SourceSession, store: &Store) -> bool {
+    let mut opened = store.opened();
+    opened.all(|it| session.has_sent(it.number, it.log.written().saturating_sub(CACHED_BYTES)))
 }
 
 /// Sends until the connection fails or log that the receiver needs was purged.
@@ -40,7 +49,11 @@ pub(crate) async fn send_frames(
         out.clear();
         downstream.outbox.take(session, &mut out);
         let is_ready = session.is_ready(store);
-        if is_ready {
+        if is_ready && downstream.receiver.has_voted() && is_near_the_end(session, store) {
+            // Clients wait for these records, which are in the page cache. Handing the runtime's worker over to
+            // another thread would take longer than reading them.
+            session.step(store, now(), &mut out)?;
+        } else if is_ready {
             block_in_place(|| session.step(store, now(), &mut out))?;
         }
         let pulse_ms = session.pulse(now(), &mut out)?;

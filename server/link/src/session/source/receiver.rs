@@ -300,6 +300,11 @@ impl Receiver {
             .count((term, &self.instance_id, is_durable), vote, &held)
     }
 
+    /// Whether it has voted on this link, and so is not receiving a full resync.
+    pub fn has_voted(&self) -> bool {
+        matches!(*self.voting.lock(), Some((_, Some(_))))
+    }
+
     /// Samples the ends of the logs. To be called once a second.
     pub(super) fn sample_heads(&self, now: Now) {
         for progress in self.progress.lock().values_mut() {
