@@ -269,6 +269,9 @@ impl Server {
         }
         Err(match self.instance.meta().role {
             StoredRole::Replica => "READONLY You can't write against a read only replica.",
+            _ if !self.instance.config.read().sync_voters.is_empty() => {
+                "READONLY this instance waits for the others in sync-voters; start them, or write to the primary"
+            }
             _ => {
                 "READONLY this instance waits for its role; write to the primary, or promote it \
                  with SLAVEOF NO ONE"
