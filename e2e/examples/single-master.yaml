@@ -7,5 +7,7 @@ metadata:
   name: sm
 spec:
   replicas: 2
+  sync:
+    mode: Quorum
   storage:
     size: 10Gi

@@ -78,7 +78,7 @@ test("the buttons cause faults, and the page and the traces show the repair", as
   const second = await master("Site a");
   await press(`Hang ${second}`);
   await sees(`#${second}`, "✕ hung");
-  await sees("article", new RegExp(`replaces ${second}.*no answer.*Last writes merged`));
+  await sees("article", new RegExp(`replaces ${second}.*no answer.*Old master is back`));
 
   await writer.stop();
   await stop();

@@ -126,7 +126,9 @@ impl std::fmt::Display for Cause {
                 waited_ms,
             } => write!(f, "{instance} was not promoted within {waited_ms} ms"),
             Self::NoMajority => f.write_str("cut off from most of its voters"),
-            Self::ModeChanged => f.write_str("spec.sync.mode has changed"),
+            Self::ModeChanged => f.write_str(
+                "spec.sync.mode, or its default for this number of replicas, has changed",
+            ),
             Self::Requested => f.write_str("requested"),
             Self::Leaving { why } => f.write_str(why),
             Self::Outdated { what } => write!(f, "to be replaced, changed: {what}"),

@@ -66,7 +66,7 @@ impl Electorate {
     }
 
     /// Whether an instance has a seat with this data directory.
-    pub fn seats(&self, name: &InstanceName, status: &InstanceStatus) -> bool {
+    pub fn has_seat(&self, name: &InstanceName, status: &InstanceStatus) -> bool {
         self.seats.get(name) == Some(&status.instance_id)
     }
 }

@@ -47,7 +47,8 @@ pub struct FailoverStart {
     pub candidates: Vec<Candidate>,
     /// The old primary.
     pub old: Option<InstanceName>,
-    /// Id of the old primary's data directory. If it returns with another id, its volume was lost.
+    /// Id of the old primary's data directory. If it returns with another id, its volume was lost. Not
+    /// set in quorum mode, where no acknowledged write depends on that volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub old_instance_id: Option<String>,
     /// Epoch of the previous claim.

@@ -34,7 +34,7 @@ pub enum Phase {
     Repointed,
     /// The masters replicate from each other again.
     Paired,
-    /// The old primary has returned as a replica, and its last writes were merged.
+    /// The old primary has returned as a replica, and its last writes were merged, or in quorum mode set aside.
     TailTaken,
     /// The old primary has returned with another volume. The writes that only it had are lost.
     TailLost,

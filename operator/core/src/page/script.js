@@ -10,7 +10,7 @@ const PHASES = {
   slot_switched: "Slot switched",
   repointed: "Replicas follow",
   paired: "Masters linked",
-  tail_taken: "Last writes merged",
+  tail_taken: "Old master is back",
   tail_lost: "Last writes lost",
 };
 

@@ -258,10 +258,14 @@ fn claim_event(
     let claim = state.decision.claim.as_ref()?;
     if claim.keeps_primary() {
         let seats = |claim: &Claim| claim.electorate.as_ref().map(|it| it.seats.clone());
-        let changed =
-            seats(&claim.claim).filter(|it| Some(it) != state.claim.and_then(seats).as_ref())?;
-        let names: Vec<&str> = changed.keys().map(InstanceName::as_str).collect();
-        let message = format!("a write now needs a majority of {}", names.join(", "));
+        let (before, now) = (state.claim.and_then(seats)?, seats(&claim.claim)?);
+        let mut names = now.keys().chain(before.keys());
+        let changed = names.find(|name| before.get(*name) != now.get(*name))?;
+        let names: Vec<&str> = now.keys().map(InstanceName::as_str).collect();
+        let message = format!(
+            "the seat of {changed} has changed; a write needs a majority of {}",
+            names.join(", ")
+        );
         return Some(Event::new(Reason::VotersChanged, message));
     }
     let Some(start) = &state.decision.failover else {

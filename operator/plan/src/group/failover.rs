@@ -232,6 +232,7 @@ pub(super) fn failover_start(
         },
         old: vacancy.old,
         old_instance_id: old_seen
+            .filter(|_| new.electorate.is_none())
             .and_then(|seen| seen.last_status())
             .map(|status| status.instance_id.clone()),
         old_epoch: claim.map_or(0, |claim| claim.epoch),

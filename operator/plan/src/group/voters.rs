@@ -209,7 +209,7 @@ pub(super) fn is_cut_off(
         let has_tried = |it: &InstanceStatus| {
             it.uptime_ms.min(resumed_ms.unwrap_or(u64::MAX)) >= clock.timing.link_silent_ms()
         };
-        let status = status.filter(|it| electorate.seats(name, it) && has_tried(it));
+        let status = status.filter(|it| electorate.has_seat(name, it) && has_tried(it));
         let link = status.and_then(|it| link_to(it, LinkKind::Replica, &seen.address));
         link.is_some_and(|link| match link.state {
             LinkState::Connecting => true,

@@ -4,9 +4,10 @@
 use std::fmt::Write as _;
 
 use tandem_api::hub_cluster::HUB;
-use tandem_api::instances::MemberStatus;
+use tandem_api::instances::{MemberStatus, SyncMode};
 use tandem_operator_core::view;
 use tandem_plan::report::FailoverReport;
+use tandem_proto::status::quorum::majority_of;
 
 use crate::cluster::api::Cluster;
 use crate::cluster::snapshot::Snapshot;
@@ -140,10 +141,20 @@ fn outlook(text: &mut String, snapshot: &Snapshot, slot: &str) {
         .filter(|member| owner != Some(member.name.as_str()) && member.eligible)
         .min_by_key(|member| member.lag_records);
     let blocked = snapshot.status.condition("FailoverBlocked");
+    let survivors = members
+        .iter()
+        .filter(|member| owner != Some(member.name.as_str()) && member.silent_ms.is_none())
+        .count();
+    let lacks_majority = snapshot.status.sync_mode == Some(SyncMode::Quorum)
+        && slot != HUB
+        && survivors < majority_of(members.len());
     match could {
         _ if snapshot.pause || blocked.is_some_and(|it| it.reason == "FailoverPaused") => {
             text.push_str("  if the master failed now: no replica would be promoted, because failover is paused\n");
         }
+        Some(_) if lacks_majority => text.push_str(
+            "  if the master failed now: no majority would be left; writes would wait for another instance\n",
+        ),
         Some(member) => {
             let _ = writeln!(
                 text,

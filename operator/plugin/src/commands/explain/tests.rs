@@ -126,6 +126,16 @@ fn a_slot_shows_its_primary_and_the_likely_successor() {
 }
 
 #[test]
+fn a_quorum_has_a_successor_only_if_a_majority_would_be_left() {
+    let mut snapshot = snapshot();
+    snapshot.status.sync_mode = Some(SyncMode::Quorum);
+    assert!(render(&snapshot).contains("no majority would be left"));
+    let third = member("demo-a-2", "replica", 9);
+    snapshot.status.members.push(third);
+    assert!(render(&snapshot).contains("demo-a-0 would be promoted"));
+}
+
+#[test]
 fn a_pause_is_named_as_what_it_waits_for() {
     let mut snapshot = snapshot();
     snapshot.pause = true;
