@@ -184,6 +184,7 @@ fn the_page_shows_what_the_documentation_lists() {
     assert_eq!(value("tandem_role{role=\"primary\"}"), Some(1.0));
     assert_eq!(value("tandem_role{role=\"replica\"}"), Some(0.0));
     assert_eq!(value("tandem_writable"), Some(1.0));
+    assert_eq!(value("tandem_quorum_voters"), Some(0.0));
     assert_eq!(value("tandem_memory_stalled"), Some(0.0));
     assert_eq!(value("tandem_lost_places_total"), Some(0.0));
     let silence = format!("tandem_link_silence_seconds{labels}}}");
