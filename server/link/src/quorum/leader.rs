@@ -37,6 +37,7 @@ impl Quorum {
             if stored.is_some_and(|it| it.version > voters.version) {
                 return Err(QuorumError::OldVoters(voters.version));
             }
+            standing.is_founding |= !standing.is_member;
             (standing.synced, standing.is_member, standing.is_doubtful) = (term, true, false);
             standing.unsynced_boot = (!is_durable).then(|| self.boot_id.clone());
             standing.voters = Some(voters.clone());
@@ -84,7 +85,7 @@ impl Quorum {
             tally.set_voters(voters, store);
             // Votes of instances that have lost their seats no longer count. The leader stays established.
             let is_established = self.is_established();
-            let until_ms = lease_end_ms(tally).max(u64::from(is_established));
+            let until_ms = self.lease_end_ms(tally).max(u64::from(is_established));
             self.lease_until_ms.store(until_ms, SeqCst);
         }
         Ok(())
@@ -148,6 +149,9 @@ impl Quorum {
         vote: Option<Vote>,
         held: &[(Arc<Database>, u64, u64)],
     ) -> bool {
+        if let Some(vote) = vote.filter(|_| self.is_founding()) {
+            self.finish_founding(term, id, vote);
+        }
         let mut tally = self.tally.lock();
         let Some(tally) = tally.as_mut().filter(|it| it.term == term) else {
             return false;
@@ -157,7 +161,7 @@ impl Quorum {
             tally.voted(id, vote);
             self.heard_ms
                 .fetch_max(tally.majority_vote().heard_ms, SeqCst);
-            let until_ms = lease_end_ms(tally);
+            let until_ms = self.lease_end_ms(tally);
             has_moved = self.lease_until_ms.fetch_max(until_ms, SeqCst) < until_ms;
         }
         let is_durable = is_durable || tally.is_durable;
@@ -167,12 +171,34 @@ impl Quorum {
         }
         has_moved
     }
-}
 
-fn lease_end_ms(tally: &Tally) -> u64 {
-    match tally.majority_vote() {
-        Vote { heard_ms: 0, .. } => 0,
-        Vote { asked_ms, .. } => asked_ms.saturating_add(LEASE_USED_MS),
+    /// Stores that a majority has the records from Async mode, if it has. Until then, the leader gets no lease.
+    fn finish_founding(&self, term: Term, id: &str, vote: Vote) {
+        match self.tally.lock().as_mut().filter(|it| it.term == term) {
+            None => return,
+            Some(tally) => {
+                tally.voted(id, vote);
+                if tally.majority_vote().heard_ms == 0 {
+                    return;
+                }
+            }
+        }
+        let stored = self.change(|standing| {
+            standing.is_founding &= standing.synced != term;
+            Ok(())
+        });
+        if let Err(error) = stored {
+            let error = &error as &dyn std::error::Error;
+            tracing::warn!(error, "failed to enter quorum mode");
+        }
+    }
+
+    fn lease_end_ms(&self, tally: &Tally) -> u64 {
+        match tally.majority_vote() {
+            Vote { heard_ms: 0, .. } => 0,
+            _ if self.is_founding() => 0,
+            Vote { asked_ms, .. } => asked_ms.saturating_add(LEASE_USED_MS),
+        }
     }
 }
 

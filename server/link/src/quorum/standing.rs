@@ -18,6 +18,10 @@ pub(super) struct Standing {
     pub(super) synced: Term,
     /// Whether the instance has led or followed. From then on, none of its records counts unless it is committed.
     pub(super) is_member: bool,
+    /// Whether the instance became a member by leading, and has not been established yet. All its records are then
+    /// from Async mode: a later leader may lack them, and has to merge them.
+    #[serde(default)]
+    pub(super) is_founding: bool,
     pub(super) is_doubtful: bool,
     /// Boot id of the machine, while acknowledged records may be only in its page cache.
     pub(super) unsynced_boot: Option<String>,

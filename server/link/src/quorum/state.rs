@@ -136,6 +136,11 @@ impl Quorum {
         self.is_member.load(SeqCst)
     }
 
+    /// Whether the instance is a member whose records are all from Async mode.
+    pub(crate) fn is_founding(&self) -> bool {
+        self.standing.lock().is_founding
+    }
+
     /// Returns the latest promised term; the default if there is none.
     pub fn promised(&self) -> Term {
         self.standing.lock().promised
@@ -159,6 +164,7 @@ impl Quorum {
     pub fn lead_of(&self, writer_epoch: Option<u64>) -> Lead {
         match (self.leading(), writer_epoch) {
             (Some(term), _) => Lead::Quorum(term),
+            _ if self.is_founding() => Lead::Unknown,
             _ if self.is_member() => Lead::Member,
             (None, Some(epoch)) => Lead::Async { epoch },
             (None, None) => Lead::Unknown,
@@ -320,6 +326,7 @@ impl Quorum {
                 return Err(stale(standing, term));
             }
             (standing.promised, standing.is_member, standing.voters) = (term, true, None);
+            standing.is_founding = false;
             leader.clone_into(&mut standing.promised_to);
             Ok(())
         })?;
