@@ -216,7 +216,8 @@ fn desired(groups: &[GroupState<'_>]) -> Vec<DesiredInstance> {
     groups
         .iter()
         .flat_map(|state| {
-            state.instances.iter().map(|name| DesiredInstance {
+            let names = state.instances.iter().chain(&state.voting_surplus);
+            names.map(|name| DesiredInstance {
                 name: name.clone(),
                 group: state.spec.name.clone(),
                 server_id: state.spec.server_id,

@@ -7,7 +7,7 @@ use super::specification::{Fleet, GroupKind, GroupSpec};
 use crate::claim::Claim;
 use crate::detection::Cause;
 use crate::group::{Blocked, Clock, Decision, Group, decide, decide_demoted};
-use crate::observed::{Observed, is_writer};
+use crate::observed::{Observed, Process, is_writer};
 use crate::outcome::Waiting;
 use crate::state::State;
 use crate::step::{Step, StepKey};
@@ -30,6 +30,8 @@ pub(super) struct GroupState<'a> {
     pub(super) instances: Vec<InstanceName>,
     /// Its known instances that should not run.
     pub(super) unwanted: Vec<InstanceName>,
+    /// Surplus instances whose votes may still be needed. They are kept running.
+    pub(super) voting_surplus: Vec<InstanceName>,
     /// The stored claim.
     pub(super) claim: Option<&'a Claim>,
     /// Instances that are desired or still running. They vote, and may have data.
@@ -174,6 +176,7 @@ fn decide_group<'a>(
         is_failover_paused: fleet.maintenance.pause_failover,
         may_exchange: may_exchange(fleet, spec, observed),
         takes_clients: spec.takes_clients(),
+        voting_surplus: voting_surplus(fleet, spec, &instances, observed),
         instances,
         unwanted,
         claim,
@@ -182,6 +185,30 @@ fn decide_group<'a>(
         step_down_cause: None,
         decision,
     }
+}
+
+/// Returns the instances outside `desired` that have a seat, or have crashed while earlier seats count.
+fn voting_surplus(
+    fleet: &Fleet,
+    spec: &GroupSpec,
+    desired: &[InstanceName],
+    observed: &Observed,
+) -> Vec<InstanceName> {
+    let claim = observed.claims.get(&spec.name);
+    let Some(electorate) = claim.and_then(|claim| claim.electorate.as_ref()) else {
+        return Vec::new();
+    };
+    let crashed = observed.instances.iter().filter(|(name, seen)| {
+        matches!(seen.process, Process::Exited { .. })
+            && name.group() == spec.name.as_str()
+            && !electorate.earlier.is_empty()
+            && !electorate.seats.contains_key(*name)
+    });
+    let all = electorate.seats.keys().chain(crashed.map(|(name, _)| name));
+    all.filter(|_| spec.is_quorum && spec.kind != GroupKind::Removed)
+        .filter(|name| !desired.contains(name) && !fleet.maintenance.stops(name))
+        .cloned()
+        .collect()
 }
 
 /// Whether the hub was recently asked to remove a group.

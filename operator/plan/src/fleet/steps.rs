@@ -297,13 +297,13 @@ fn stoppable_surplus(
     done
 }
 
-/// Returns the desired instances, except those whose volume holds another group's data, which must not start.
+/// Returns the instances to run, except those whose volume holds another group's data, which must not start.
 fn without_foreign_volumes(
     group: &GroupState<'_>,
     observed: &Observed,
 ) -> (Vec<InstanceName>, Vec<Waiting>) {
     let mut waits_for = Vec::new();
-    let mut wanted = group.instances.clone();
+    let mut wanted = [group.instances.as_slice(), &group.voting_surplus].concat();
     wanted.retain(|name| {
         let foreign = foreign_volume(group, name, observed);
         if let Some(found) = foreign {
