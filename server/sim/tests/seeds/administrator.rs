@@ -99,8 +99,11 @@ impl World {
         }
     }
 
-    /// Repairs what neither the operator nor the hub repairs by itself.
+    /// Repairs what neither the operator nor the hub repairs by itself. A quorum has to recover without help.
     pub(crate) fn repair(&mut self) {
+        if self.settings.quorum.is_some() {
+            return;
+        }
         for at in 0..self.instances.len() {
             let obstacle = self.instances[at].obstacle();
             if obstacle == Some(Obstacle::Poisoned) && self.hub.is_some() {

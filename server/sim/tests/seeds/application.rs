@@ -106,8 +106,8 @@ impl World {
                     self.hang_up(client);
                 }
                 let is_new = self.history.acknowledged(request, value, now_ms);
-                if !is_new && self.settings.is_calm {
-                    let text = format!("id {value} was handed out twice in a planned move");
+                if !is_new && (self.settings.is_calm || self.settings.has_unique_ids()) {
+                    let text = format!("id {value} was handed out twice");
                     return Err(Failure::new("duplicate id", text));
                 }
                 return Ok(None);

@@ -2,10 +2,21 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use tandem_link::FullMode;
+use tandem_proto::status::quorum::{Ballot, Term, Voters};
 use tandem_proto::status::{InstanceStatus, Route};
 
 /// The operator, as an end of a call or of a cut. All other ends are instances.
 pub(crate) const OPERATOR: usize = usize::MAX;
+
+/// The arguments of a promotion in quorum mode.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Nomination {
+    pub(crate) epoch: u64,
+    pub(crate) voters: Voters,
+    /// A primary that still runs, and is sealed before the others.
+    pub(crate) first: Option<usize>,
+    pub(crate) from: Vec<usize>,
+}
 
 /// A `TANDEM` command. Instances are named by their index.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,6 +28,11 @@ pub(crate) enum Command {
         epoch: u64,
         from: Vec<usize>,
     },
+    Lead(Nomination),
+    /// Asks for a ballot for the candidate with this id.
+    Seal(Term, String),
+    /// Changes the voters of the leader of this epoch.
+    Voters(u64, Voters),
     Demote {
         epoch: u64,
     },
@@ -54,8 +70,16 @@ impl Command {
     }
 }
 
-/// The reply to a call; only a question has a value.
-pub(crate) type Outcome = Result<Option<InstanceStatus>, String>;
+/// The reply to a command that has succeeded.
+#[derive(Debug)]
+pub(crate) enum Reply {
+    Done,
+    Status(Box<InstanceStatus>),
+    Ballot(Ballot),
+}
+
+/// The reply to the last command of a call, or the first error.
+pub(crate) type Outcome = Result<Reply, String>;
 
 #[derive(Debug)]
 pub(crate) enum Stage {

@@ -23,13 +23,16 @@ impl World {
         digests.collect()
     }
 
-    /// Whether all instances are up, healthy and streaming, and hold the same records.
+    /// Whether all desired instances are up, healthy and streaming, and hold the same records.
     pub(crate) fn has_converged(&self) -> bool {
         let first = self.instances[0].held();
         let is_streaming =
             |dial: &Dial| dial.state == LinkState::Streaming && dial.requested_resync.is_none();
         self.is_idle()
-            && self.instances.iter().all(|one| {
+            && self.instances.iter().enumerate().all(|(at, one)| {
+                if !self.is_desired(at) {
+                    return one.store.is_none();
+                }
                 let is_well = one.obstacle().is_none() && one.pause.is_none();
                 is_well && one.dials.values().all(is_streaming) && one.held() == first
             })
@@ -39,7 +42,7 @@ impl World {
     fn is_idle(&self) -> bool {
         let has_one_writer = |group| {
             let writers = self.group(group).filter_map(|at| self.instances[at].own());
-            writers.count() == 1
+            writers.count() == 1 && self.is_in_its_mode(group)
         };
         let is_done = |resource: &Resource| {
             let plan = resource.last_plan.as_ref();
@@ -54,9 +57,30 @@ impl World {
             && self.hub.as_ref().is_none_or(Hub::is_idle)
     }
 
+    /// Whether a group has the mode of its specification, and in quorum mode all its instances vote, and no others.
+    fn is_in_its_mode(&self, group: usize) -> bool {
+        let Some(resource) = self
+            .operator
+            .as_ref()
+            .filter(|_| self.settings.quorum.is_some())
+        else {
+            return true;
+        };
+        let desired = || self.group(group).filter(|at| self.is_desired(*at));
+        if !resource.groups[group].is_quorum {
+            return desired().all(|at| !self.instances[at].is_voter());
+        }
+        let ids: Vec<String> = desired().map(|at| self.name(at)).collect();
+        let leader = desired().find_map(|at| self.status(at).quorum?.leader);
+        leader.is_some_and(|it| {
+            it.in_sync == ids && it.voters.current == ids && it.voters.earlier.is_empty()
+        })
+    }
+
     /// Compares all instances with each other, with the ledger, and with themselves after power
     /// loss.
     pub(crate) fn check(&mut self) -> Result<(), Failure> {
+        self.check_chronicles()?;
         self.check_equal()?;
         self.check_ledger()?;
         for at in 0..self.instances.len() {

@@ -1,6 +1,6 @@
 //! A writer asks its replicas and peers whether it was replaced, as the server does.
 
-use crate::call::Command;
+use crate::call::{Command, Reply};
 use crate::front::Check;
 use crate::world::World;
 use tandem_link::tenure::Finding;
@@ -49,7 +49,7 @@ impl World {
                 check.calls.push(call);
                 continue;
             };
-            let Ok(Some(status)) = outcome else {
+            let Ok(Reply::Status(status)) = outcome else {
                 check.is_confirmed = false;
                 continue;
             };

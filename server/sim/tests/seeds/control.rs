@@ -1,13 +1,13 @@
 //! Runs `TANDEM` commands on an instance, with the conditions and effects that they have in the server.
 
-use crate::call::{Call, CallId, Command, Outcome, Stage};
+use crate::call::{Call, CallId, Command, Outcome, Reply, Stage};
 use crate::dial::Pull;
 use crate::identity::Role;
 use crate::instance::{Instance, holds_more};
 use crate::sabotage::Sabotage;
 use crate::world::World;
 use std::collections::BTreeMap;
-use std::task::Poll;
+use std::task::{Poll, ready};
 use tandem_link::routing::DRAIN_MS;
 use tandem_link::{Frontier, FullMode};
 use tandem_proto::status::{LinkState, Route};
@@ -54,11 +54,12 @@ impl World {
             }
             true
         });
-        self.calls.open = open;
+        // A promotion may have sent a call meanwhile.
+        self.calls.open.append(&mut open);
     }
 
     fn serve_call(&mut self, call: &mut Call) {
-        let (at, mut outcome) = (call.to, Ok(None));
+        let (at, mut outcome) = (call.to, Ok(Reply::Done));
         while let Some(command) = call.commands.front().filter(|_| outcome.is_ok()) {
             let instance = &self.instances[at];
             if instance.is_halted() || (instance.pause.is_some() && command.stores()) {
@@ -92,21 +93,26 @@ impl World {
         }
         let mut done = Ok(());
         match command {
-            Command::Status => return Poll::Ready(Ok(Some(self.status(at)))),
+            Command::Status => return Poll::Ready(Ok(Reply::Status(self.status(at).into()))),
             Command::Promote { epoch, from } => {
-                if self.is_collecting(at, from, since_ms) {
-                    return Poll::Pending;
-                }
-                done = self.become_writer(at, *epoch);
+                done = ready!(self.promote(at, *epoch, from, since_ms));
             }
-            Command::Demote { epoch } => instance.give_up_role(*epoch, Role::Waiting),
-            Command::Follow { epoch, .. } if *epoch < instance.identity.epoch => {
-                done = Err(format!("STALE epoch {epoch}"));
+            Command::Lead(nomination) => done = ready!(self.lead(at, nomination, since_ms)),
+            Command::Seal(term, candidate) => {
+                let ballot = ready!(self.seal(at, (*term, candidate.as_str()), since_ms));
+                self.adjust_dials(at);
+                return Poll::Ready(ballot.map(Reply::Ballot));
             }
-            Command::Follow { epoch, primary } => {
-                instance.give_up_role(*epoch, Role::Replica(*primary));
-                instance.identity.peers.clear();
+            Command::Voters(epoch, voters) => {
+                let (quorum, store) = (instance.quorum(), instance.store());
+                let set = quorum.set_voters(store, *epoch, voters.clone());
+                done = set.map_err(|error| error.to_string());
             }
+            Command::Demote { epoch } => {
+                ready!(instance.step_down(self.now_ms - since_ms));
+                instance.give_up_role(*epoch, Role::Waiting);
+            }
+            Command::Follow { epoch, primary } => done = self.follow(at, *epoch, *primary),
             Command::Peers(peers) => {
                 let identity = &mut instance.identity;
                 identity.peers.clone_from(peers);
@@ -123,7 +129,7 @@ impl World {
                 instance.endpoint.reservations.retain_replicas(ids);
             }
             Command::Remove { server_id } => {
-                done = std::task::ready!(self.remove_member(at, *server_id, since_ms));
+                done = ready!(self.remove_member(at, *server_id, since_ms));
             }
             Command::Resync { source, mode } => done = self.request_resync(at, *source, *mode),
             Command::Probe(hang_ms) => {
@@ -146,7 +152,7 @@ impl World {
                 done = adopted.map_err(|stale| stale.to_string());
             }
             Command::ReleaseRw(route) => {
-                done = std::task::ready!(self.release_rw(at, route, since_ms));
+                done = ready!(self.release_rw(at, route, since_ms));
             }
             Command::OpenRw(term) => {
                 done = instance
@@ -157,7 +163,7 @@ impl World {
             }
         }
         self.adjust_dials(at);
-        Poll::Ready(done.map(|()| None))
+        Poll::Ready(done.map(|()| Reply::Done))
     }
 
     /// Gives up `-rw` in a planned move. The reply waits until no command of its clients can run any more.
@@ -181,6 +187,47 @@ impl World {
         }
     }
 
+    fn follow(&mut self, at: usize, epoch: u64, primary: usize) -> Result<(), String> {
+        let instance = &mut self.instances[at];
+        if epoch
+            < instance
+                .identity
+                .epoch
+                .max(instance.quorum().promised().epoch)
+        {
+            return Err(format!("STALE epoch {epoch}"));
+        }
+        // A former leader is about to discard records, and its process should sometimes die in the middle of that.
+        let has_led = instance.is_voter() && instance.identity.writer_epoch > 0;
+        if has_led && !self.is_healing && self.random.in_thousand(self.settings.death * 50) {
+            instance
+                .disk
+                .die_after(Some(1 + self.random.below(12) as u32));
+        }
+        instance.give_up_role(epoch, Role::Replica(primary));
+        instance.identity.peers.clear();
+        Ok(())
+    }
+
+    /// A promotion in Async mode.
+    fn promote(
+        &mut self,
+        at: usize,
+        epoch: u64,
+        from: &[usize],
+        since_ms: u64,
+    ) -> Poll<Result<(), String>> {
+        if self.is_collecting(at, from, since_ms) || self.instances[at].candidacy.is_some() {
+            return Poll::Pending;
+        }
+        let instance = &mut self.instances[at];
+        let led = instance.quorum().leading();
+        if led.is_some_and(|term| term.epoch < epoch) {
+            ready!(instance.step_down(self.now_ms - since_ms));
+        }
+        Poll::Ready(self.become_writer(at, epoch))
+    }
+
     /// Fetches records before a promotion. Returns whether the promotion has to wait.
     fn is_collecting(&mut self, at: usize, from: &[usize], since_ms: u64) -> bool {
         let pulls = &mut self.instances[at].pulls;
@@ -199,21 +246,26 @@ impl World {
     /// Makes an instance a writer under an epoch that no other instance has used.
     pub(crate) fn become_writer(&mut self, at: usize, epoch: u64) -> Result<(), String> {
         let instance = &self.instances[at];
-        let identity = &instance.identity;
-        if let Some(obstacle) = instance.obstacle() {
-            return Err(format!("NOTELIGIBLE {obstacle:?}"));
-        }
-        let is_own = identity.writer_epoch == epoch;
-        if is_own && instance.own().is_some() {
-            return Ok(());
-        }
-        if epoch < identity.epoch || (epoch == identity.epoch && !is_own) {
+        if instance.is_voter() && epoch <= instance.quorum().promised().epoch {
             return Err(format!("STALE epoch {epoch}"));
         }
+        let is_own = instance.identity.writer_epoch == epoch;
+        if is_own && instance.own().is_some() && instance.obstacle().is_none() {
+            return Ok(());
+        }
+        instance.check_promotion(epoch)?;
         self.report.promotions += u64::from(epoch > 1 && !is_own);
         let same = self.sabotage == Sabotage::SameOrigin;
-        self.instances[at].begin_origin(epoch, &mut self.random, same);
-        Ok(())
+        let instance = &mut self.instances[at];
+        let is_new = !same || instance.identity.lives.is_empty();
+        instance.store_promotion(epoch, is_new.then(|| self.random.bits()));
+        instance.begin_writing();
+        if let Some(chronicle) = self.witness.groups.get_mut(&instance.group) {
+            chronicle.reigns.clear();
+        }
+        let left = instance.quorum().leave(instance.store());
+        let left = left.inspect_err(|_| instance.stop_writing());
+        left.map_err(|error| error.to_string())
     }
 
     /// Asks for a full resync over an existing link.

@@ -107,6 +107,11 @@ impl World {
             let progress = std::mem::take(&mut link.progress);
             self.report.applied += progress.applied;
             self.report.parts += progress.parts;
+            if let Some(needs_resync) = progress.diverged {
+                self.report.rewinds += u64::from(!needs_resync);
+                self.report.overwrites += u64::from(needs_resync);
+                self.witness.rewound.insert(link.receiver);
+            }
             for Switched { database, mode, .. } in progress.switched {
                 self.report.switched += 1;
                 if mode == FullMode::Overwrite {
@@ -158,6 +163,9 @@ impl World {
         self.report.lost_places += u64::from(state == LinkState::LostPlace);
         let mut pause_ms = 10 + self.random.below(200) as u64;
         let receiver = &mut self.instances[link.receiver];
+        if state == LinkState::Streaming {
+            receiver.collected.extend(link.met.clone());
+        }
         if kind != LinkKind::Handover {
             if let Some(dial) = receiver.dials.get_mut(&link.source) {
                 (dial.state, dial.reason) = (state, reason);

@@ -23,6 +23,7 @@ impl World {
         if settings.is_calm {
             return Ok(());
         }
+        self.upheave();
         if self.random.in_thousand(settings.crash) {
             let at = self.random.below(count);
             let how = self.random.pick(&[Crash::Process, Crash::Power]);
@@ -136,7 +137,7 @@ impl World {
         Ok(())
     }
 
-    fn cut(&mut self, a: usize, b: usize, until: u64) {
+    pub(crate) fn cut(&mut self, a: usize, b: usize, until: u64) {
         if a != b {
             self.cuts.insert((a.min(b), a.max(b)), until);
             self.links
@@ -253,6 +254,7 @@ impl World {
             if let Some((Pause::Machine, _)) = instance.pause {
                 instance.frozen_ms += ms;
                 instance.skew_ms -= ms as i64;
+                instance.thawed_ms = instance.clocks(now_ms).uptime_ms;
             }
             instance.pause.take_if(|(_, until)| *until <= now_ms);
         }

@@ -5,10 +5,13 @@ use super::attempt;
 use crate::sabotage::Sabotage;
 use crate::settings::Settings;
 use crate::world::settings;
+use tandem_link::quorum;
 use tandem_merge::rules::{Rule, without};
 
 /// Seeds within which each fault has to be found.
 const SEEDS: u64 = 2_000;
+/// Worlds in quorum mode within which each of its rules has to be missed.
+const QUORUM_SEEDS: usize = 50;
 
 /// Returns the seeds whose settings fit. Only small worlds are tried, because they are the quickest.
 fn seeds(fits: impl Fn(&Settings) -> bool) -> impl Iterator<Item = u64> {
@@ -18,7 +21,7 @@ fn seeds(fits: impl Fn(&Settings) -> bool) -> impl Iterator<Item = u64> {
 
 /// Returns the failures of the worlds that are about storage and replication, with their seeds.
 fn failures(sabotage: Sabotage) -> impl Iterator<Item = (u64, &'static str)> {
-    let seeds = seeds(|settings| !settings.is_for_application);
+    let seeds = seeds(|settings| !settings.is_for_application && settings.quorum.is_none());
     seeds.filter_map(move |seed| Some((seed, attempt(seed, sabotage).err()?.class)))
 }
 
@@ -66,6 +69,44 @@ fn each_of_these_rules_is_needed() {
         println!("without {rule:?}: {found:?}");
         assert!(found.is_some(), "without {rule:?} in {SEEDS} seeds");
     }
+}
+
+/// Asserts that a quorum without a rule breaks this guarantee. Only single groups are tried, in runs that are long
+/// enough for a primary to be replaced while it is cut off.
+fn assert_needed(rule: quorum::Rule, class: &str) {
+    let fits = |it: Settings| {
+        it.quorum
+            .is_some_and(|quorum| quorum.has_lulls && quorum.change_mode == 0)
+            && matches!(it.groups[..], [3..=5])
+            && it.steps as usize * it.step_ms_max > 10_000
+            && it.delay_ms_max <= 20
+            && it.clients == 0
+            && !it.sweeps
+    };
+    let breaks = |seed| attempt(seed, Sabotage::Without(rule)).is_err_and(|it| it.class == class);
+    let seeds = (1..).filter(|seed| fits(settings(*seed)));
+    let is_found = seeds.take(QUORUM_SEEDS).any(breaks);
+    assert!(is_found, "no {class} in {QUORUM_SEEDS} seeds");
+}
+
+#[test]
+fn a_quorum_that_replies_before_the_commit_loses_what_it_has_shown() {
+    assert_needed(quorum::Rule::Commit, "shown record lost");
+}
+
+#[test]
+fn a_quorum_without_leases_serves_stale_reads() {
+    assert_needed(quorum::Rule::Lease, "stale reply");
+}
+
+#[test]
+fn a_quorum_that_promotes_without_ballots_loses_what_it_has_shown() {
+    assert_needed(quorum::Rule::Seal, "shown record lost");
+}
+
+#[test]
+fn a_quorum_that_merges_tails_has_concurrent_records() {
+    assert_needed(quorum::Rule::Discard, "concurrent records");
 }
 
 #[test]

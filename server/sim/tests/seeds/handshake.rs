@@ -121,6 +121,6 @@ pub(crate) fn answer(
         epoch: local.epoch,
         port: 0,
         databases,
-        lead: tandem_link::message::Lead::Unknown,
+        lead: source.quorum().lead_of(source.own().map(|own| own.epoch)),
     }))
 }

@@ -1,18 +1,22 @@
 //! One instance: a disk with a real store on it, an identity, and its end of all links.
 
+use crate::candidacy::{Candidacy, Phase};
 use crate::dial::{Dial, Pull};
 use crate::failure::Failure;
 use crate::front::Front;
 use crate::identity::{Identity, Role};
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::task::Poll;
+use tandem_link::quorum::{Barrier, Gate, Passage, Quorum, Rule, StandingFile};
 use tandem_link::{Endpoint, Frontier, Host, Now, ReservationTable};
 use tandem_merge::stamp::{ms_of, stamp_of_ms};
 use tandem_merge::steady::{Reading, SteadyClock};
 use tandem_merge::{Origin, Row, Stamp};
+use tandem_proto::status::quorum::{Term, Voters};
 use tandem_sim::disk::{Crash, SimDisk};
 use tandem_sim::random::Random;
 use tandem_store::database::{OpenReport, Repair};
@@ -60,6 +64,10 @@ pub(crate) struct Layout {
     pub(crate) segment_bytes: u64,
     pub(crate) large_bytes: usize,
     pub(crate) full_resyncs_max: usize,
+    /// Whether `appendfsync` is `always`.
+    pub(crate) is_durable: bool,
+    /// A rule of quorum mode that is left out.
+    pub(crate) omitted: Option<Rule>,
 }
 
 pub(crate) struct Instance {
@@ -85,6 +93,18 @@ pub(crate) struct Instance {
     pub(crate) dials: BTreeMap<usize, Dial>,
     /// Its handovers, by source.
     pub(crate) pulls: BTreeMap<usize, Pull>,
+    /// Instance id and run of the sources whose handovers have completed.
+    pub(crate) collected: BTreeSet<(String, u64)>,
+    /// Its running promotion in quorum mode.
+    pub(crate) candidacy: Option<(Candidacy, Phase)>,
+    /// The term that it leads, until a majority follows it.
+    pub(crate) awaited_term: Option<Term>,
+    /// Time of its next attempt to resume as a leader.
+    pub(crate) resumes_ms: u64,
+    /// Number of times that its machine has lost power.
+    boots: u32,
+    /// Uptime at which its machine was last frozen.
+    pub(crate) thawed_ms: u64,
     /// How it stalls, and until when.
     pub(crate) pause: Option<(Pause, u64)>,
     /// Time that its uptime has lost while the machine was frozen.
@@ -106,6 +126,12 @@ pub(crate) struct Instance {
 const ROOT: &str = "data";
 /// Exists with a 1 in it while a full resync is unfinished.
 const UNFINISHED: &str = "data/unfinished";
+/// Written by a new leader, so that it can fail between `quorum.json` and its identity.
+const IDENTITY: &str = "data/identity";
+/// The default of `quorum-timeout`.
+pub(crate) const QUORUM_TIMEOUT_MS: u64 = 3_000;
+/// Longest wait of a leader that steps down for a majority to have its last records.
+const STEP_DOWN_MS: u64 = 150;
 
 impl Instance {
     pub(crate) fn new(name: String, group: usize, layout: Layout, skew_ms: i64) -> Self {
@@ -128,6 +154,12 @@ impl Instance {
             clock: None,
             dials: BTreeMap::new(),
             pulls: BTreeMap::new(),
+            collected: BTreeSet::new(),
+            candidacy: None,
+            awaited_term: None,
+            resumes_ms: 0,
+            boots: 0,
+            thawed_ms: 0,
             pause: None,
             frozen_ms: 0,
             started_ms: 0,
@@ -209,6 +241,13 @@ impl Instance {
             Failure::new(class, format!("{}: {error}", self.name))
         };
         let store = opened.map_err(|error| failed("recovery", &error))?;
+        let file = StandingFile::new(Arc::new(self.disk.clone()), Path::new(ROOT));
+        let ids = (self.name.clone(), self.boots.to_string());
+        let quorum = Quorum::open(file, &store, ids, self.clocks(now_ms).uptime_ms);
+        let quorum = quorum.map_err(|error| failed("recovery", &error))?;
+        let quorum = quorum.without(self.layout.omitted);
+        let applied = quorum.set_durable(self.layout.is_durable);
+        applied.map_err(|error| failed("recovery", &error))?;
         let own = self.identity.server_id;
         let latest = |database: &Arc<Database>| {
             let commit = database.commit();
@@ -227,7 +266,8 @@ impl Instance {
         };
         let slots = self.layout.full_resyncs_max;
         let run = random.bits();
-        self.endpoint = Arc::new(Endpoint::new(run, reservations, slots));
+        self.endpoint =
+            Arc::new(Endpoint::new(run, reservations, slots).with_quorum(quorum.into()));
         self.store = Some(Arc::new(store));
         self.has_hidden_damage = false;
         self.started_ms = self.clocks(now_ms).uptime_ms;
@@ -241,8 +281,10 @@ impl Instance {
         (self.store, self.pause) = (None, None);
         self.dials.clear();
         self.pulls.clear();
-        self.is_writing.set(false);
+        (self.candidacy, self.awaited_term) = (None, None);
+        self.stop_writing();
         if how != Crash::Process {
+            self.boots += 1;
             self.clock = None;
         }
         self.disk.crash(how, &mut |count| random.below(count));
@@ -280,23 +322,107 @@ impl Instance {
         matches!(self.pause, Some((Pause::Process | Pause::Machine, _)))
     }
 
-    /// Becomes a writer under a new origin. `same` injects the bug of reusing the old one.
-    pub(crate) fn begin_origin(&mut self, epoch: u64, random: &mut Random, same: bool) {
+    /// Checks that the data is complete, and that no other instance has used this epoch or a later one.
+    pub(crate) fn check_promotion(&self, epoch: u64) -> Result<(), String> {
+        let identity = &self.identity;
+        if let Some(obstacle) = self.obstacle() {
+            return Err(format!("NOTELIGIBLE {obstacle:?}"));
+        }
+        if epoch < identity.epoch || (epoch == identity.epoch && identity.writer_epoch != epoch) {
+            return Err(format!("STALE epoch {epoch}"));
+        }
+        Ok(())
+    }
+
+    /// Takes the role of a writer with a new origin. No `incarnation` injects the bug of reusing the old one.
+    pub(crate) fn store_promotion(&mut self, epoch: u64, incarnation: Option<u64>) {
         let identity = &mut self.identity;
         (identity.epoch, identity.writer_epoch) = (epoch, epoch);
         identity.role = Role::Writer;
-        if !same || identity.lives.is_empty() {
-            identity.lives.push(Origin {
-                server_id: identity.server_id,
-                epoch,
-                incarnation: random.bits(),
-            });
-        }
-        if let Some((store, life)) = self.store.as_ref().zip(identity.lives.last()) {
+        let server_id = identity.server_id;
+        identity.lives.extend(incarnation.map(|incarnation| Origin {
+            server_id,
+            epoch,
+            incarnation,
+        }));
+    }
+
+    /// Accepts writes under its latest origin.
+    pub(crate) fn begin_writing(&mut self) {
+        if let Some((store, life)) = self.store.as_ref().zip(self.identity.lives.last()) {
             store.begin_origin(*life);
             self.is_writing.set(true);
             self.front.tenure.promoted();
         }
+    }
+
+    /// Becomes the leader of a quorum. It writes once a majority follows it.
+    pub(crate) fn become_leader(
+        &mut self,
+        (term, voters): (Term, Voters),
+        incarnation: u64,
+        uptime_ms: u64,
+    ) -> Result<(), String> {
+        self.check_promotion(term.epoch)?;
+        let led = self.quorum().lead(self.store(), (term, voters), uptime_ms);
+        led.map_err(|error| error.to_string())?;
+        if let Err(error) = self.disk.replace(Path::new(IDENTITY), &[]) {
+            self.quorum().resign();
+            return Err(error.to_string());
+        }
+        self.store_promotion(term.epoch, Some(incarnation));
+        self.awaited_term = Some(term);
+        Ok(())
+    }
+
+    /// Stops writing. A leader that has not waited too long yet lets a majority get its last records first.
+    pub(crate) fn step_down(&mut self, waited_ms: u64) -> Poll<()> {
+        self.awaited_term = None;
+        self.end_origin();
+        let is_behind = |one: &Arc<Database>| one.committed() < one.last_record();
+        if self.quorum().is_established()
+            && waited_ms < STEP_DOWN_MS
+            && self.databases().any(is_behind)
+        {
+            return Poll::Pending;
+        }
+        self.stop_writing();
+        Poll::Ready(())
+    }
+
+    pub(crate) fn quorum(&self) -> &Quorum {
+        &self.endpoint.quorum
+    }
+
+    /// Returns the store of an instance that runs.
+    pub(crate) fn store(&self) -> &Store {
+        self.store.as_deref().expect("the process runs")
+    }
+
+    /// Whether it has promised a term.
+    pub(crate) fn is_voter(&self) -> bool {
+        self.quorum().promised() > Term::default()
+    }
+
+    /// Whether it cannot vouch for the writes that it has acknowledged.
+    pub(crate) fn is_impaired(&self) -> bool {
+        let has_lost_cache = self.clock.is_none() && !self.layout.is_durable;
+        let is_unfinished = self.disk.bytes(Path::new(UNFINISHED)) == Some(vec![1]);
+        has_lost_cache || is_unfinished || self.quorum().status(0, 0).is_doubtful
+    }
+
+    /// Returns whether new commands run.
+    pub(crate) fn gate(&self, now_ms: u64) -> Gate {
+        if !self.quorum().is_member() || !self.identity.is_writer() {
+            return Gate::Open;
+        }
+        let (is_writable, uptime_ms) = (self.own().is_some(), self.clocks(now_ms).uptime_ms);
+        self.quorum()
+            .gate(is_writable, uptime_ms, QUORUM_TIMEOUT_MS)
+    }
+
+    pub(crate) fn passage(&self, barrier: &Barrier) -> Passage {
+        barrier.passage(self.quorum(), self.store())
     }
 
     /// Stops writing, and takes another role.
@@ -306,7 +432,12 @@ impl Instance {
         self.stop_writing();
     }
 
-    fn stop_writing(&self) {
+    pub(crate) fn stop_writing(&self) {
+        self.quorum().resign();
+        self.end_origin();
+    }
+
+    fn end_origin(&self) {
         self.is_writing.set(false);
         if let Some(store) = &self.store {
             store.end_origin();

@@ -1,13 +1,14 @@
 //! The ledger of acknowledged writes, which must all be found at the end of a run.
 //!
 //! Each origin adds elements to a set of its own. An element is acknowledged when its record is written, or when it is
-//! durable if the client asked for that.
+//! durable if the client asked for that. In quorum mode, it is acknowledged when its barrier opens.
 
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_merge::Origin;
 
+/// An element that was added.
 #[derive(Debug, Clone, Copy)]
-struct Write {
+pub(crate) struct Write {
     lsn: u64,
     life: Origin,
     number: u64,
@@ -73,7 +74,19 @@ impl Ledger {
         let waiting = self.waiting.entry(at).or_default();
         let whole = self.whole.entry(at).or_default();
         whole.extend(waiting.extract_if(.., |write| write.lsn <= written));
-        for write in whole.extract_if(.., |write| write.lsn <= durable) {
+        let synced: Vec<Write> = whole.extract_if(.., |write| write.lsn <= durable).collect();
+        self.acknowledge(synced);
+    }
+
+    /// Takes the unacknowledged writes of an instance, whose replies wait for a majority.
+    pub(crate) fn take_waiting(&mut self, at: usize) -> Vec<Write> {
+        let own = self.waiting.extract_if(.., |(there, _), _| *there == at);
+        own.flat_map(|(_, writes)| writes).collect()
+    }
+
+    /// Makes writes mandatory.
+    pub(crate) fn acknowledge(&mut self, writes: impl IntoIterator<Item = Write>) {
+        for write in writes {
             self.due.entry(write.life).or_default().insert(write.number);
         }
     }
@@ -96,9 +109,8 @@ impl Ledger {
 
     /// Makes all acknowledged writes mandatory, because no more faults follow.
     pub(crate) fn close(&mut self) {
-        for write in std::mem::take(&mut self.whole).into_values().flatten() {
-            self.due.entry(write.life).or_default().insert(write.number);
-        }
+        let whole = std::mem::take(&mut self.whole);
+        self.acknowledge(whole.into_values().flatten());
     }
 
     /// Iterates over the origins that have written.

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tandem_link::handshake::{Held, check_welcome};
 use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, Lane, check_frame, frame_length};
-use tandem_link::receiver::{Switched, control, held_databases, reason_to_redial};
+use tandem_link::receiver::{ReceiveError, Switched, control, held_databases, reason_to_redial};
 use tandem_link::source::{Receiver, Scan, Scanned, SourceSettings, check_not_cloned};
 use tandem_link::{
     FullMode, Hello, Host, Message, ReceiverSession, Refusal, RefuseCode, SourceSession, Welcome,
@@ -59,6 +59,8 @@ pub(crate) struct LinkProgress {
     pub(crate) duplicates: u64,
     /// Parts of chunks.
     pub(crate) parts: u64,
+    /// Set if the receiver had records that its leader lacks: whether only a full resync can discard them.
+    pub(crate) diverged: Option<bool>,
 }
 
 pub(crate) struct Link {
@@ -66,6 +68,8 @@ pub(crate) struct Link {
     pub(crate) receiver: usize,
     pub(crate) source: usize,
     hello: Arc<Hello>,
+    /// Instance id and run in the welcome.
+    pub(crate) met: Option<(String, u64)>,
     to_source: FramePipe,
     to_receiver: FramePipe,
     sending: Option<(Arc<Receiver>, SourceSession)>,
@@ -179,13 +183,14 @@ impl Link {
             port: address(receiver).port,
             password: Vec::new(),
             databases: held_databases(running.store, requested),
-            can_vote: false,
+            can_vote: true,
         };
         let mut link = Self {
             kind,
             receiver,
             source,
             hello: Arc::new(hello.clone()),
+            met: None,
             to_source: FramePipe::default(),
             to_receiver: FramePipe::default(),
             sending: None,
@@ -256,6 +261,10 @@ impl Link {
             let mut rest = &*bytes;
             while let Some((payload, more)) = split_frame(rest)? {
                 self.at_receiver(payload, &mut instances[self.receiver], context)?;
+                // A leader wants nothing from another member, and does not read beyond the welcome.
+                if instances[self.receiver].is_voter() && self.has_handed_over() {
+                    return Err(LinkEnd::Complete);
+                }
                 rest = more;
             }
         }
@@ -327,7 +336,7 @@ impl Link {
                     Held::new(&theirs.origins, &theirs.vv, &own.origins).is_ahead_of(&own.vv)
                 })
         });
-        if is_ahead && source.own().is_some() {
+        if is_ahead && (source.own().is_some() || source.quorum().leading().is_some()) {
             let pull = Pull::InBackground { tries: PULL_TRIES };
             source.pulls.entry(self.receiver).or_insert(pull);
         }
@@ -344,8 +353,15 @@ impl Link {
             }
             let mut out = Vec::new();
             let stepped = session.step(store, now, &mut out);
+            if stepped.is_ok() {
+                session.pulse(now, &mut out)?;
+            }
             self.to_receiver.send(out, context.due());
             stepped?;
+        }
+        let mut out = Vec::new();
+        if session.pulse(now, &mut out)?.is_some() {
+            self.to_receiver.send(out, context.due());
         }
         if receiver.echoes() > 0 {
             let text = format!("{} sends {} its own", source.name, receiver.instance_id);
@@ -452,18 +468,35 @@ impl Link {
         let now = receiver.clocks(context.now_ms);
         let endpoint = tampering::endpoint(receiver, context.sabotage);
         let (host, handshake) = (running(receiver)?, (&*self.hello, &*welcome));
-        let mut session = ReceiverSession::begin(&host, &endpoint, handshake, now)?;
+        let mut begun = ReceiverSession::begin(&host, &endpoint, handshake, now);
+        if let Err(ReceiveError::Diverged { needs_resync }) = begun {
+            self.progress.diverged = Some(needs_resync);
+        }
         let dial = receiver.dials.get_mut(&self.source);
         if let Some(dial) = dial.filter(|dial| dial.kind == self.kind) {
-            (dial.heard_ms, dial.source_id) = (Some(now.uptime_ms), welcome.instance_id.clone());
-            if let Some(status) = session.take_progress().status {
-                (dial.state, dial.reason) = status;
+            if self.progress.diverged == Some(true) {
+                // The server keeps the link, and with it the request, although a new run has begun.
+                dial.under.1 = endpoint.run();
+                dial.requested_resync = Some(FullMode::Overwrite);
+            }
+            if let Ok(session) = &mut begun {
+                (dial.heard_ms, dial.source_id) =
+                    (Some(now.uptime_ms), welcome.instance_id.clone());
+                if let Some(status) = session.take_progress().status {
+                    (dial.state, dial.reason) = status;
+                }
             }
         }
-        self.receiving = Some(session);
+        self.receiving = Some(begun?);
+        self.met = Some((welcome.instance_id.clone(), welcome.run));
         let redial_ms = context.now_ms + REFUSED_RETRY_DELAY_MS;
         self.refused = reason_to_redial(&self.hello, &welcome).map(|reason| (reason, redial_ms));
         Ok(())
+    }
+
+    fn has_handed_over(&self) -> bool {
+        let session = self.receiving.as_ref();
+        self.kind == LinkKind::Handover && session.is_some_and(ReceiverSession::is_complete)
     }
 
     /// Sends acknowledgements, and ends a handover that is complete.
@@ -479,11 +512,11 @@ impl Link {
         let (acks, mut out) = (session.acks(), Vec::new());
         let is_writer = receiver.identity.is_writer();
         acks.tick(&receiver.endpoint, is_writer, now, &mut out);
-        if acks.wants_sync(now) {
+        if acks.wants_sync(now) || session.must_sync() {
             acks.sync();
         }
         self.to_source.send(out, context.due());
-        if self.kind == LinkKind::Handover && session.is_complete() {
+        if self.has_handed_over() {
             return Err(LinkEnd::Complete);
         }
         match &self.refused {

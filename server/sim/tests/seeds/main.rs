@@ -1,8 +1,8 @@
 //! The simulator: seeded worlds of instances over simulated clocks, network and disks. Everything runs step by step,
 //! so a seed always gives the same run.
 //!
-//! Store, links, the planner, the hub's relay plan and the decisions about `-rw`, old requests and expiry are the
-//! product's own code. The loops and sockets around them are simulated here.
+//! Store, links, quorums, the planner, the hub's relay plan and the decisions about `-rw`, old requests and expiry are
+//! the product's own code. The loops and sockets around them are simulated here.
 //!
 //! ```text
 //! planner (reconcile) or relay plan (relay) ─ commands (control) ─┐
@@ -10,15 +10,16 @@
 //! application ─ network ─▶ serving ─▶ instance ─ link (delay, cut) ─▶ instance
 //! workload ──────────────────────────────┘
 //!
-//! disruption: faults, administrator, tampering          checks: checker, ledger, promises
+//! disruption: faults, upheaval, administrator, tampering    checks: checker, ledger, promises, guarantees
 //! ```
 //!
-//! `TANDEM_SIM_SECONDS` bounds the time; `TANDEM_SIM_HUBS` runs this many seeds with a hub instead.
-//! `TANDEM_SIM_SEED` replays one seed and prints what happened.
+//! `TANDEM_SIM_SECONDS` bounds the time; `TANDEM_SIM_HUBS` runs this many seeds with a hub instead, and
+//! `TANDEM_SIM_QUORUMS` this many in quorum mode. `TANDEM_SIM_SEED` replays one seed and prints what happened.
 
 mod administrator;
 mod application;
 mod call;
+mod candidacy;
 mod checker;
 mod client;
 mod commands;
@@ -30,6 +31,7 @@ mod failure;
 mod faults;
 mod finds;
 mod front;
+mod guarantees;
 mod handshake;
 mod history;
 mod hub;
@@ -41,6 +43,7 @@ mod link;
 mod network;
 mod process;
 mod promises;
+mod promotion;
 mod reconcile;
 mod regression;
 mod relay;
@@ -54,7 +57,9 @@ mod sweep;
 mod tampering;
 mod task;
 mod tracker;
+mod upheaval;
 mod upkeep;
+mod witness;
 mod workload;
 mod world;
 
@@ -92,18 +97,25 @@ fn every_seed_converges_and_keeps_acknowledged_writes() {
     let first = number("TANDEM_SIM_FIRST").unwrap_or(1);
     let end = Instant::now() + Duration::from_secs(seconds);
     let hubs = number("TANDEM_SIM_HUBS");
+    let quorums = number("TANDEM_SIM_QUORUMS");
     let mut seed = first;
-    let (mut count, mut count_with_hub) = (0, 0);
+    let (mut count, mut count_with_hub, mut count_of_quorums) = (0, 0, 0);
     let mut failed = Vec::new();
     let mut sum = Report::default();
-    while hubs.map_or(Instant::now() < end, |hubs| count_with_hub < hubs) {
-        let has_hub = settings(seed).has_hub;
-        if hubs.is_some() && !has_hub {
+    while hubs
+        .or(quorums)
+        .map_or(Instant::now() < end, |wanted| count < wanted)
+    {
+        let settings = settings(seed);
+        let (has_hub, is_quorum) = (settings.has_hub, settings.quorum.is_some());
+        let is_left_out = (hubs.is_some() && !has_hub) || (quorums.is_some() && !is_quorum);
+        if is_left_out {
             seed += 1;
             continue;
         }
         count += 1;
         count_with_hub += u64::from(has_hub);
+        count_of_quorums += u64::from(is_quorum);
         match attempt(seed, Sabotage::None) {
             Ok(report) => add(&mut sum, &report),
             Err(failure) => {
@@ -116,7 +128,9 @@ fn every_seed_converges_and_keeps_acknowledged_writes() {
         }
         seed += 1;
     }
-    println!("{count} seeds from {first} on, {count_with_hub} with a hub: {sum:?}");
+    println!(
+        "{count} seeds from {first} on, {count_with_hub} with a hub, {count_of_quorums} in quorum mode: {sum:?}"
+    );
     assert!(
         failed.is_empty(),
         "replay with TANDEM_SIM_SEED={}: {failed:?}",
@@ -154,6 +168,14 @@ fn add(sum: &mut Report, one: &Report) {
     sum.rebuilds += one.rebuilds;
     sum.pauses += one.pauses;
     sum.promotions += one.promotions;
+    sum.failovers += one.failovers;
+    sum.resumptions += one.resumptions;
+    sum.rewinds += one.rewinds;
+    sum.voter_changes += one.voter_changes;
+    sum.mode_changes += one.mode_changes;
+    sum.wipes += one.wipes;
+    sum.released += one.released;
+    sum.uncertain += one.uncertain;
     sum.checkpoints += one.checkpoints;
     sum.purged += one.purged;
     sum.healing_steps += one.healing_steps;

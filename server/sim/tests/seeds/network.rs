@@ -1,6 +1,7 @@
 //! Connections of clients. Like TCP, they delay packets and keep their order, and lose none while both ends run.
 
 use std::collections::{BTreeMap, VecDeque};
+use tandem_link::quorum::Barrier;
 use tandem_link::tenure::Doubt;
 
 /// The machines of the clients, as an end of a connection or of a cut.
@@ -92,6 +93,8 @@ pub(crate) struct Connection {
     pub(crate) doubt: Option<Doubt>,
     /// A reply that waits for the log.
     pub(crate) output: Option<Packet>,
+    /// What that reply also waits for in quorum mode.
+    pub(crate) barrier: Option<Barrier>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -121,6 +124,7 @@ impl Network {
             reviewed_ms: 0,
             doubt: None,
             output: None,
+            barrier: None,
         };
         self.open.insert(self.last, connection);
         self.last

@@ -17,7 +17,9 @@ impl World {
             self.start(at)?;
         }
         let instance = &self.instances[at];
-        let is_able = instance.obstacle().is_none() && instance.pause.is_none();
+        // The leader of a quorum needs its voters; see `tend_quorum`.
+        let is_able =
+            instance.obstacle().is_none() && instance.pause.is_none() && !instance.is_voter();
         if is_able && instance.identity.is_writer() && instance.own().is_none() {
             self.resume(at);
         }
@@ -90,14 +92,18 @@ impl World {
         Ok(())
     }
 
-    /// Pods and hub nodes start without a role. A member of a hub keeps its role, or takes the configured one.
+    /// Pods and hub nodes start without a role, except voters that resume it. A member of a hub keeps its role, or
+    /// takes the configured one.
     fn take_boot_role(&mut self, at: usize) {
         if let Some(operator) = &mut self.operator {
             operator.started(at, self.now_ms);
         }
         let master = self.master_of(self.instances[at].group);
+        let resumes =
+            self.settings.quorum.is_some_and(|it| it.resumes) && self.instances[at].is_voter();
         let identity = &mut self.instances[at].identity;
         match master {
+            None if resumes => {}
             None => identity.role = Role::Waiting,
             Some(_) if identity.epoch > 0 => {}
             Some(master) if master == at => identity.role = Role::Writer,
@@ -107,6 +113,8 @@ impl World {
 
     /// Ends a process. It takes a while until it can start again.
     pub(crate) fn stop(&mut self, at: usize, how: Crash) {
+        let how = self.mitigate(at, how);
+        self.witness.withheld.remove(&at);
         self.links.retain_mut(|link| {
             if link.receiver == at && how == Crash::Process {
                 link.close();
@@ -139,7 +147,11 @@ impl World {
         let instance = &self.instances[at];
         if instance.pause.is_none() {
             // On a full disk, the sync may fail.
-            instance.databases().for_each(|one| drop(one.sync()));
+            let unsynced = instance.databases().filter(|one| one.sync().is_err());
+            if unsynced.count() == 0 && instance.store.is_some() {
+                // After a failure, the next start assumes a crash.
+                drop(instance.quorum().close());
+            }
             self.observe(at);
             self.network.close(at, self.now_ms);
         }

@@ -1,6 +1,6 @@
 //! The operator's loop around the real planner: probe, plan, claim, and turn steps into commands.
 
-use crate::call::{Command, OPERATOR};
+use crate::call::{Command, OPERATOR, Reply};
 use crate::control::COLLECT_MS;
 use crate::failure::Failure;
 use crate::resource::Resource;
@@ -8,6 +8,7 @@ use crate::task::Task;
 use crate::world::World;
 use std::task::{Poll, ready};
 use tandem_plan::Step;
+use tandem_plan::electorate::Electorate;
 use tandem_plan::fleet::FleetPlan;
 use tandem_sim::disk::Crash;
 
@@ -67,9 +68,9 @@ impl World {
             && let Some(outcome) = self.calls.poll(call, now_ms)
         {
             match outcome {
-                Ok(Some(status)) => {
+                Ok(Reply::Status(status)) => {
                     stalls.answered(name, tracked.since_ms, now_ms, &timing);
-                    tracked.answered(status, asked_ms, now_ms);
+                    tracked.answered(*status, asked_ms, now_ms);
                 }
                 _ => tracked.missed += 1,
             }
@@ -105,8 +106,13 @@ impl World {
         for group in &plan.groups {
             if let Some(step) = &group.claim {
                 let (claim, cause) = (&step.claim, group.failover.as_ref().map(|one| &one.cause));
-                self.say(|| format!("claim {} epoch {}: {cause:?}", claim.instance, claim.epoch));
-                resource.claims.insert(group.group.clone(), claim.clone());
+                let voters = claim.electorate.as_ref().map(Electorate::voters);
+                let (holder, epoch) = (&claim.instance, claim.epoch);
+                self.say(|| format!("claim {holder} epoch {epoch}: {cause:?} {voters:?}"));
+                let former = resource.claims.insert(group.group.clone(), claim.clone());
+                let both = former.and_then(|it| it.electorate).zip(voters);
+                let is_changed = both.is_some_and(|(old, new)| old.version < new.version);
+                self.report.voter_changes += u64::from(is_changed);
             }
             for step in &group.steps {
                 self.begin_step(resource, step);
@@ -120,11 +126,13 @@ impl World {
             let outcome = self.calls.poll(call, self.now_ms);
             let outcome = ready!(outcome.map_or(Poll::Pending, Poll::Ready));
             let done = match (outcome, task.awaited.take()) {
-                (Ok(Some(source)), None) => {
-                    task.awaited = Some((source, self.now_ms + CATCH_UP_MS));
+                (Ok(Reply::Status(source)), None) => {
+                    task.awaited = Some((*source, self.now_ms + CATCH_UP_MS));
                     Ok(())
                 }
-                (Ok(Some(own)), Some((source, until_ms))) if !own.has_writes_of(&source) => {
+                (Ok(Reply::Status(own)), Some((source, until_ms)))
+                    if !own.has_writes_of(&source) =>
+                {
                     task.awaited = (self.now_ms < until_ms).then_some((source, until_ms));
                     let behind = || "the last writes have not arrived".to_owned();
                     task.awaited.as_ref().map(drop).ok_or_else(behind)

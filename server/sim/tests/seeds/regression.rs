@@ -5,7 +5,11 @@ use super::attempt;
 use crate::sabotage::Sabotage;
 
 /// Each seed with the bug that it found.
-const FOUND: [(u64, &str); 2] = [
+const FOUND: [(u64, &str); 3] = [
+    (
+        19,
+        "a failover during the change to quorum mode discarded writes of Async mode",
+    ),
     (
         120,
         "an update replaced a former master that still forwarded the clients of -rw",

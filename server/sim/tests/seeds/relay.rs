@@ -1,6 +1,6 @@
 //! The loop of a hub node around the real relay planner: observe all instances, plan, and send the orders.
 
-use crate::call::{CallId, Command};
+use crate::call::{CallId, Command, Reply};
 use crate::dial::{address, index};
 use crate::failure::Failure;
 use crate::hub::{Hub, Phase};
@@ -57,8 +57,8 @@ impl World {
                 asked.retain(|(to, call)| {
                     let outcome = self.calls.poll(*call, now_ms);
                     let is_open = outcome.is_none();
-                    if let Some(Ok(Some(status))) = outcome {
-                        answers.insert(address(*to), status);
+                    if let Some(Ok(Reply::Status(status))) = outcome {
+                        answers.insert(address(*to), *status);
                     }
                     is_open
                 });

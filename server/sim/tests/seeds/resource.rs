@@ -6,7 +6,7 @@ use crate::settings::Settings;
 use crate::tracker::Tracker;
 use std::collections::BTreeMap;
 use tandem_api::{DoubleMaster, DoubleMasterSpec, GroupName, HubCluster};
-use tandem_api::{InstanceName, ServiceName};
+use tandem_api::{InstanceName, ServiceName, SingleMaster, SingleMasterSpec};
 use tandem_plan::fleet::{Edge, Fleet, FleetPlan, GroupKind, GroupSpec};
 use tandem_plan::{Claim, InstanceObservation, Kind as _, Observed, Placement, Process};
 use tandem_plan::{Request, VolumeIdentity};
@@ -55,9 +55,12 @@ pub(crate) struct Resource {
 }
 
 impl Resource {
-    /// Creates a `DoubleMaster` with the default timeouts, and gives it the groups and links of a run.
+    /// Creates a resource with the default timeouts, and gives it the groups and links of a run.
     pub(crate) fn new(settings: &Settings, now_ms: u64) -> Self {
-        let fleet = DoubleMaster::new("sim", DoubleMasterSpec::default()).validate();
+        let fleet = match settings.groups.len() {
+            1 => SingleMaster::new("sim", SingleMasterSpec::default()).validate(),
+            _ => DoubleMaster::new("sim", DoubleMasterSpec::default()).validate(),
+        };
         let mut fleet = fleet.expect("the defaults are valid");
         // The default of ten seconds is longer than most runs.
         fleet.timing.disk_ms = 1_500;
@@ -70,6 +73,7 @@ impl Resource {
                 server_id: index as u32 + 1,
                 is_id_generated: false,
                 replicas: *count as u8 - 1,
+                is_quorum: settings.quorum.is_some() && !is_hub,
                 kind: if is_hub {
                     GroupKind::Hub
                 } else {
@@ -115,6 +119,13 @@ impl Resource {
         if let Some(group) = group {
             self.fleet.groups.remove(group);
         }
+    }
+
+    /// Changes the specification of a group, while all groups are listed.
+    pub(crate) fn edit(&mut self, group: usize, change: impl FnOnce(&mut GroupSpec)) {
+        change(&mut self.groups[group]);
+        self.leave_out(None);
+        (self.last_plan, self.next_round_ms) = (None, 0);
     }
 
     pub(crate) fn index(&self, name: &InstanceName) -> usize {
@@ -176,6 +187,9 @@ impl Resource {
         let observed = self.observe(now_ms);
         let plan = match self.fleet.hub() {
             Some(_) => HubCluster::plan(&self.fleet, &observed, &[], now_ms),
+            None if self.fleet.is_single() => {
+                SingleMaster::plan(&self.fleet, &observed, &[], now_ms)
+            }
             None => DoubleMaster::plan(&self.fleet, &observed, &[], now_ms),
         };
         match plan.violations(&observed).first() {

@@ -1,5 +1,7 @@
 //! Deliberate bugs in the simulated shell, which show that the checkers find them.
 
+use tandem_link::quorum::Rule;
+
 /// A deliberate bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sabotage {
@@ -25,6 +27,8 @@ pub(crate) enum Sabotage {
     NoRwPort,
     /// An instance runs requests that may have waited while it was unreachable.
     NoDoubt,
+    /// Quorum mode lacks one of its rules.
+    Without(Rule),
 }
 
 impl Sabotage {

@@ -3,9 +3,11 @@
 
 use crate::dial::index;
 use crate::failure::Failure;
+use crate::instance::QUORUM_TIMEOUT_MS;
 use crate::network::{Arrival, Connection, Packet, State};
 use crate::sabotage::Sabotage;
 use crate::world::World;
+use tandem_link::quorum::{Gate, Passage};
 use tandem_link::routing::Phase;
 use tandem_link::tenure::{Doubt, WriteVerdict};
 
@@ -95,6 +97,13 @@ impl World {
         connection.replies.send(Packet::Close, self.packet_due());
     }
 
+    /// Replies with an error, and closes the connection.
+    fn refuse(&mut self, connection: &mut Connection) {
+        let due_ms = self.packet_due();
+        connection.replies.send(Packet::Reply(None), due_ms);
+        self.close(connection);
+    }
+
     /// Serves, holds or forwards a new connection.
     fn accept(&mut self, connection: &mut Connection, until_ms: Option<u64>) {
         let (at, uptime_ms) = (connection.to, self.uptime_ms(connection.to));
@@ -166,6 +175,17 @@ impl World {
         if instance.front.is_blocked {
             return Ok(());
         }
+        if let Some(barrier) = &connection.barrier {
+            let is_late = self.uptime_ms(at) >= barrier.at_ms() + QUORUM_TIMEOUT_MS;
+            match instance.passage(barrier) {
+                Passage::Open => connection.barrier = None,
+                Passage::Pending if !is_late => return Ok(()),
+                Passage::Pending | Passage::Void => {
+                    self.refuse(connection);
+                    return Ok(());
+                }
+            }
+        }
         if let Some(reply) = connection.output.take() {
             let is_written = instance.databases().all(|one| one.flush_all().is_ok());
             let reply = if is_written { reply } else { Packet::Close };
@@ -182,14 +202,19 @@ impl World {
             self.review(connection, is_in_doubt);
         }
         if let Some((request, arrival)) = connection.input.filter(|_| is_served) {
+            match self.gate(at) {
+                Gate::Open => {}
+                Gate::Waiting => return Ok(()),
+                Gate::Shut => {
+                    self.refuse(connection);
+                    return Ok(());
+                }
+            }
             match self.judge(connection, is_open) {
                 WriteVerdict::Wait => return Ok(()),
                 WriteVerdict::Discard => {
                     self.report.discarded += 1;
-                    connection
-                        .replies
-                        .send(Packet::Reply(None), self.packet_due());
-                    self.close(connection);
+                    self.refuse(connection);
                     return Ok(());
                 }
                 WriteVerdict::Run => {}
@@ -197,6 +222,7 @@ impl World {
             let reply = self.run_request(at, request, arrival)?;
             (connection.input, connection.has_written) = (None, true);
             connection.output = Some(Packet::Reply(reply));
+            connection.barrier = reply.and_then(|_| self.withhold(at, false, None));
             let instance = &mut self.instances[at];
             instance.front.is_blocked = instance.pause.is_some();
             // Sends the reply, unless the disk has blocked the worker.

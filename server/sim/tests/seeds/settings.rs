@@ -22,6 +22,23 @@ impl Shape {
     }
 }
 
+/// The settings of a world whose groups, except a hub, are quorums. Chances are per step, in a thousand.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct QuorumSettings {
+    /// Whether a restarted instance keeps its role, as on Kubernetes.
+    pub(crate) resumes: bool,
+    /// Whether an instance without a majority or a role puts its checkpoints off.
+    pub(crate) spares_tails: bool,
+    /// Whether instances get only reads at times and while they are cut off, so that their replies depend on the
+    /// lease alone.
+    pub(crate) has_lulls: bool,
+    /// Cuts between an instance and the rest of its group.
+    pub(crate) isolate: usize,
+    pub(crate) wipe: usize,
+    pub(crate) scale: usize,
+    pub(crate) change_mode: usize,
+}
+
 /// One run's settings. Chances are per step, in a thousand.
 #[expect(clippy::struct_excessive_bools, reason = "each is drawn by itself")]
 #[derive(Debug, Clone)]
@@ -29,6 +46,7 @@ pub(crate) struct Settings {
     /// Number of instances in each group.
     pub(crate) groups: Vec<usize>,
     pub(crate) shape: Shape,
+    pub(crate) quorum: Option<QuorumSettings>,
     /// Whether the first group, in the centre of a star, is a hub: clients write nothing there.
     pub(crate) has_hub: bool,
     /// Whether that hub runs without Kubernetes. Otherwise the operator runs the world.
@@ -85,14 +103,55 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Most worlds are about storage and replication. The others are about what an application sees.
-    pub(crate) fn draw(random: &mut Random) -> Self {
+    /// Most worlds are about storage and replication. The others are about what an application sees, or about quorums.
+    pub(crate) fn draw(seed: u64, random: &mut Random) -> Self {
         let rough = Self::rough(random);
+        if seed % 4 == 3 {
+            return rough.for_quorum(random);
+        }
         let is_supported = rough.has_hub || rough.groups.len() == 2;
         match random.below(5) {
             0 if is_supported && !rough.has_relay => rough.for_application().calm(),
             1 | 2 if is_supported => rough.for_application(),
             _ => rough,
+        }
+    }
+
+    /// Whether `INCR` must never return a value twice.
+    pub(crate) fn has_unique_ids(&self) -> bool {
+        self.groups.len() == 1 && !self.flushes && self.quorum.is_some_and(|it| it.change_mode == 0)
+    }
+
+    /// Selects a single group, a pair or a hub, with more failovers and without the faults that destroy data at will.
+    fn for_quorum(self, random: &mut Random) -> Self {
+        let groups = match random.below(8) {
+            0 => vec![1 + random.below(2), 3, 2 + random.below(2)],
+            1 | 2 => vec![3, 2 + random.below(2)],
+            _ => vec![random.pick(&[2, 3, 3, 3, 4, 5, 5])],
+        };
+        let has_hub = groups.len() == 3;
+        let quorum = QuorumSettings {
+            resumes: random.below(4) > 0,
+            spares_tails: random.below(4) > 0,
+            has_lulls: random.below(2) == 0,
+            isolate: random.pick(&[0, 4, 8]),
+            wipe: random.pick(&[0, 5, 15]),
+            scale: random.pick(&[0, 0, 15]),
+            change_mode: random.pick(&[0, 0, 0, 15]),
+        };
+        Self {
+            groups,
+            shape: if has_hub { Shape::Star } else { Shape::Mesh },
+            quorum: Some(quorum),
+            has_hub,
+            has_relay: false,
+            steps: random.pick(&[150, 300]),
+            databases: random.pick(&[1, 1, 1, 1, 2]),
+            fail_over: self.fail_over + 6,
+            damage: 0,
+            remove: 0,
+            overwrite: 0,
+            ..self
         }
     }
 
@@ -164,6 +223,7 @@ impl Settings {
         Self {
             groups,
             shape,
+            quorum: None,
             has_hub,
             has_relay: has_hub && random.below(2) == 0,
             forms_first: random.below(8) > 0,

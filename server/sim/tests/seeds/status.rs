@@ -2,7 +2,7 @@
 
 use crate::dial::{Dial, address};
 use crate::identity::Role;
-use crate::instance::Obstacle;
+use crate::instance::{Obstacle, QUORUM_TIMEOUT_MS};
 use crate::link::Link;
 use crate::world::World;
 use tandem_link::routing::Phase;
@@ -71,7 +71,9 @@ impl World {
                 is_open: front.routing.phase() == Phase::Open,
             }),
             can_vote: true,
-            quorum: None,
+            quorum: instance
+                .is_voter()
+                .then(|| instance.quorum().status(now.uptime_ms, QUORUM_TIMEOUT_MS)),
         }
     }
 

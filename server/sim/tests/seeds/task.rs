@@ -1,6 +1,6 @@
 //! The commands of a step of the planner, as `operator/core/src/act` sends them.
 
-use crate::call::{CallId, Command};
+use crate::call::{CallId, Command, Nomination};
 use std::collections::VecDeque;
 use tandem_api::InstanceName;
 use tandem_link::FullMode;
@@ -75,6 +75,18 @@ fn commands(step: &Step, index: &dyn Fn(&InstanceName) -> usize) -> Option<Vec<C
         Step::Promote {
             epoch,
             collect_from,
+            quorum: Some(quorum),
+            ..
+        } => vec![Command::Lead(Nomination {
+            epoch: *epoch,
+            voters: quorum.voters.clone(),
+            first: quorum.first.as_ref().map(index),
+            from: collect_from.iter().map(index).collect(),
+        })],
+        Step::SetVoters { epoch, voters, .. } => vec![Command::Voters(*epoch, voters.clone())],
+        Step::Promote {
+            epoch,
+            collect_from,
             ..
         } => vec![Command::Promote {
             epoch: *epoch,
@@ -113,7 +125,6 @@ fn commands(step: &Step, index: &dyn Fn(&InstanceName) -> usize) -> Option<Vec<C
         }
         Step::Disconnect { .. } => vec![Command::Disconnect],
         Step::Start { .. }
-        | Step::SetVoters { .. }
         | Step::Restart { .. }
         | Step::Stop { .. }
         | Step::Replace { .. }

@@ -1,11 +1,13 @@
 //! The background tasks of an instance: flushes, syncs, checkpoints, purges and reservations.
 
 use crate::failure::Failure;
+use crate::identity::Role;
 use crate::sabotage::Sabotage;
 use crate::world::World;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tandem_link::Owner;
+use tandem_link::quorum::Gate;
 use tandem_link::reservation_table::Membership;
 use tandem_store::Database;
 use tandem_store::database::Retention;
@@ -45,22 +47,33 @@ impl World {
         self.observe(at);
         // Checkpoints and evictions take most of the time of a run.
         let is_rare = self.is_healing || self.settings.is_for_application;
-        let period = if is_rare { 200 } else { 30 };
-        if self.random.below(period) == 0 || database.wants_checkpoint() {
+        let (period, eviction_period) = match self.settings.quorum {
+            Some(_) if is_rare => (400, 1_000),
+            Some(_) => (80, 300),
+            None if is_rare => (200, 200),
+            None => (30, 30),
+        };
+        let is_open = self.gate(at) == Gate::Open;
+        // The server puts off a checkpoint of records that it may have to discard.
+        let is_adrift = self.instances[at].identity.role == Role::Waiting
+            && database.committed() < database.last_record();
+        let is_put_off =
+            (!is_open || is_adrift) && self.settings.quorum.is_some_and(|it| it.spares_tails);
+        if (self.random.below(period) == 0 && !is_put_off) || database.wants_checkpoint() {
             match database.checkpoint() {
                 Ok(_) => self.report.checkpoints += 1,
                 Err(tandem_store::StoreError::Log(_) | tandem_store::StoreError::Io { .. }) => {}
                 Err(error) => return Err(error.into()),
             }
         }
-        if self.random.below(period) == 0 {
+        if self.random.below(eviction_period) == 0 {
             for index in 0..4096 {
                 database
                     .cells
                     .evict_slice(index / 64, index % 64, usize::MAX);
             }
         }
-        if self.settings.sweeps && self.now_ms.is_multiple_of(8) {
+        if self.settings.sweeps && is_open && self.now_ms.is_multiple_of(8) {
             self.sweep(at, database)?;
         }
         if self.random.below(20) == 0 {

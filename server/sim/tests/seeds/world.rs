@@ -1,7 +1,7 @@
 //! A run of the simulator: the instances take their roles, faults occur for a random number of steps, the world heals,
 //! and the checkers examine the result.
 
-use crate::call::Calls;
+use crate::call::{Calls, OPERATOR};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::history::History;
@@ -14,10 +14,12 @@ use crate::network::Network;
 use crate::resource::Resource;
 use crate::sabotage::Sabotage;
 use crate::settings::Settings;
+use crate::witness::Witness;
 use crate::workload;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::ops::Range;
+use tandem_link::quorum::Gate;
 use tandem_sim::random::Random;
 
 /// Time within which a world without faults has to converge. With the smallest batches, a full resync takes
@@ -25,6 +27,9 @@ use tandem_sim::random::Random;
 const HEALING_MS_MAX: u64 = 300_000;
 /// Interval at which the simulated administrator repairs a world that does not converge.
 const PATIENCE_MS: u64 = 4_000;
+
+/// Time for which an instance gets writes, and then only reads.
+const LULL_MS: u64 = 2_500;
 
 /// Statistics of a run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -51,7 +56,7 @@ pub(crate) struct Report {
     pub(crate) deaths: u64,
     /// Groups that were removed.
     pub(crate) removals: u64,
-    /// Instances that were ordered to discard their data.
+    /// Instances that had to discard all their data.
     pub(crate) overwrites: u64,
     /// Parts of chunks received.
     pub(crate) parts: u64,
@@ -71,6 +76,22 @@ pub(crate) struct Report {
     pub(crate) swept: u64,
     /// Instances promoted.
     pub(crate) promotions: u64,
+    /// Leaders of a quorum that have followed another instance.
+    pub(crate) failovers: u64,
+    /// Leaders that have resumed their epoch after a restart.
+    pub(crate) resumptions: u64,
+    /// Instances that have discarded records without a full resync.
+    pub(crate) rewinds: u64,
+    /// Claims with other voters.
+    pub(crate) voter_changes: u64,
+    /// Changes between quorum mode and Async mode.
+    pub(crate) mode_changes: u64,
+    /// Disks of voters that were wiped.
+    pub(crate) wipes: u64,
+    /// Replies whose barriers have opened.
+    pub(crate) released: u64,
+    /// Replies whose barriers have become void.
+    pub(crate) uncertain: u64,
     /// Checkpoints written.
     pub(crate) checkpoints: u64,
     /// Segments purged.
@@ -105,6 +126,7 @@ pub(crate) struct World {
     /// For each instance, the records and digests that it must have after its next start.
     pub(crate) expected: BTreeMap<usize, (Held, Vec<u128>)>,
     pub(crate) ledger: Ledger,
+    pub(crate) witness: Witness,
     pub(crate) report: Report,
     pub(crate) is_healing: bool,
     trace: Option<String>,
@@ -125,18 +147,23 @@ pub(crate) fn trace(seed: u64, sabotage: Sabotage) -> (String, Result<Report, Fa
 
 /// Returns the settings of a seed without running it.
 pub(crate) fn settings(seed: u64) -> Settings {
-    Settings::draw(&mut Random::new(seed))
+    Settings::draw(seed, &mut Random::new(seed))
 }
 
 impl World {
     fn new(seed: u64, sabotage: Sabotage) -> Self {
         let mut random = Random::new(seed);
-        let settings = Settings::draw(&mut random);
+        let settings = Settings::draw(seed, &mut random);
         let layout = Layout {
             databases: settings.databases,
             segment_bytes: settings.segment_bytes,
             large_bytes: settings.large_bytes,
             full_resyncs_max: settings.full_resyncs_max,
+            is_durable: settings.always,
+            omitted: match sabotage {
+                Sabotage::Without(rule) => Some(rule),
+                _ => None,
+            },
         };
         let mut instances = Vec::new();
         for (group, count) in settings.groups.iter().enumerate() {
@@ -173,6 +200,7 @@ impl World {
             backoff: BTreeMap::new(),
             expected: BTreeMap::new(),
             ledger: Ledger::default(),
+            witness: Witness::default(),
             report,
             is_healing: false,
             trace: None,
@@ -210,6 +238,14 @@ impl World {
         first..first + self.settings.groups[group]
     }
 
+    /// Whether the specification has not scaled an instance away.
+    pub(crate) fn is_desired(&self, at: usize) -> bool {
+        let group = self.instances[at].group;
+        let ordinal = at - self.group(group).start;
+        let mut resource = self.operator.iter();
+        resource.all(|it| ordinal <= usize::from(it.groups[group].replicas))
+    }
+
     pub(crate) fn is_hub(&self, at: usize) -> bool {
         self.settings.has_hub && self.instances[at].group == 0
     }
@@ -244,6 +280,12 @@ impl World {
             instance.disk.die_after(None);
         }
         self.report.healing_steps = self.converge()?;
+        if !(0..self.instances.len()).all(|at| self.is_desired(at)) {
+            for (group, count) in self.settings.groups.clone().into_iter().enumerate() {
+                self.scale(group, count);
+            }
+            self.converge()?;
+        }
         self.check_promises()?;
         self.check()?;
         self.report.moves = self.history.routes.len().saturating_sub(1) as u64;
@@ -255,7 +297,8 @@ impl World {
         let ms = 1 + self.random.below(self.settings.step_ms_max);
         self.pass(ms as u64);
         if !self.is_healing && (!self.settings.is_for_application || self.random.below(8) == 0) {
-            for _ in 0..self.random.below(4) {
+            let commands_max = if self.settings.quorum.is_some() { 7 } else { 4 };
+            for _ in 0..self.random.below(commands_max) {
                 let written = self.client();
                 self.unless_dead(written)?;
             }
@@ -270,6 +313,8 @@ impl World {
         self.move_packets();
         for at in 0..self.instances.len() {
             if self.can_reach(at, at) {
+                self.tend_quorum(at);
+                self.release(at)?;
                 self.confirm(at);
                 let served = self.serve(at);
                 self.unless_dead(served)?;
@@ -288,6 +333,9 @@ impl World {
         }
         self.move_links()?;
         self.end_dead();
+        if self.settings.quorum.is_some() {
+            self.check_leaders()?;
+        }
         Ok(())
     }
 
@@ -301,13 +349,27 @@ impl World {
     }
 
     fn client(&mut self) -> Result<(), Failure> {
-        let at = self.random.below(self.instances.len());
+        let at = match self.settings.quorum {
+            Some(_) => self.pick_instance(),
+            None => self.random.below(self.instances.len()),
+        };
         let group = self.instances[at].group;
         if self.is_leaving(group) || self.instances[at].pause.is_some() {
             return Ok(());
         }
         if self.is_hub(at) {
             return workload::heartbeat(&self.instances[at], self.now_ms);
+        }
+        if let Some(quorum) = self.settings.quorum {
+            if self.gate(at) != Gate::Open {
+                return Ok(());
+            }
+            let is_cut = self.is_cut(at, OPERATOR);
+            let is_quiet = is_cut || (self.now_ms / LULL_MS + at as u64).is_multiple_of(2);
+            let is_lull = quorum.has_lulls && is_quiet;
+            if is_lull || self.random.below(3) == 0 {
+                return self.read_or_take_id(at, !is_lull);
+            }
         }
         let written = workload::act(
             at,
@@ -318,6 +380,7 @@ impl World {
             &mut self.random,
         )?;
         self.report.records += u64::from(written);
+        self.withhold(at, written, None);
         if self.sabotage == Sabotage::AnswerBeforeWritten {
             self.observe(at);
         }
@@ -350,9 +413,10 @@ impl World {
             let (name, obstacle, identity) = (&one.name, one.obstacle(), &one.identity);
             let (role, epoch, members) = (identity.role, identity.epoch, &identity.members);
             let (dials, pulls, held) = (&one.dials, &one.pulls, one.held());
+            let quorum = one.quorum().status(one.clocks(self.now_ms).uptime_ms, 0);
             let _written = writeln!(
                 text,
-                "{name}: {obstacle:?} {role:?} epoch {epoch} {members:?} {dials:?} {pulls:?} {held:?}"
+                "{name}: {obstacle:?} {quorum:?} {role:?} epoch {epoch} {members:?} {dials:?} {pulls:?} {held:?}"
             );
         }
         if let Some(plan) = self.operator.iter().find_map(|one| one.last_plan.as_ref()) {

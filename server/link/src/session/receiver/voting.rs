@@ -105,7 +105,8 @@ pub(super) fn join(
         (Lead::Unknown | Lead::Member | Lead::Async { .. }, _) if promised == Term::default() => {}
         (_, Some(refusal)) => return Err(refusal.clone().into()),
         (Lead::Quorum(term), None) => {
-            let may_discard = quorum.is_member() && !quorum.is_founding() && !quorum.omits(Rule::Discard);
+            let may_discard =
+                quorum.is_member() && !quorum.is_founding() && !quorum.omits(Rule::Discard);
             if !is_replaced && !may_discard && !ahead(store, welcome).is_empty() {
                 let text = "handover first: the primary has to merge writes that were acknowledged in Async mode";
                 return Err(Refusal::new(RefuseCode::HandoverFirst, text).into());
