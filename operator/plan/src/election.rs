@@ -214,11 +214,7 @@ fn check_voters(
             "has an image without quorum mode; update it, or set spec.sync.mode: Async".into(),
         );
     }
-    let answering = input
-        .group
-        .iter()
-        .filter_map(|name| observed.fresh_status(name, timing));
-    if electorate.admits(status, &answering.collect::<Vec<_>>()) {
+    if electorate.admits(status, input.group, observed, timing) {
         return Ok(());
     }
     Err("may lack acknowledged writes that only other voters have (if their volumes are lost, spec.sync.mode: Async \

@@ -14,6 +14,9 @@ use tandem_api::InstanceName;
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::status::quorum::{Ballot, Seats, Voters};
 
+use crate::observed::Observed;
+use crate::timing::Timing;
+
 /// The voters in a claim.
 ///
 /// Invariant: every set of voters that a primary has ever used, and whose writes no later set has inherited, is
@@ -57,10 +60,18 @@ impl Electorate {
         }
     }
 
-    /// Whether the promotion of `candidate` can succeed with these instances, as the server will judge it.
-    pub fn admits(&self, candidate: &InstanceStatus, answering: &[&InstanceStatus]) -> bool {
+    /// Whether the promotion of `candidate` can succeed with the instances of `group` that answer, as the server will
+    /// judge it.
+    pub fn admits(
+        &self,
+        candidate: &InstanceStatus,
+        group: &[InstanceName],
+        observed: &Observed,
+        timing: &Timing,
+    ) -> bool {
         let synced = candidate.ballot().synced;
-        let ballots = answering.iter().map(|status| status.ballot());
+        let ballot = |name| Some(observed.fresh_status(name, timing)?.ballot());
+        let ballots = group.iter().filter_map(ballot);
         let ballots: Vec<Ballot> = ballots.filter(|it| it.synced <= synced).collect();
         self.voters().are_covered_by(&ballots)
     }

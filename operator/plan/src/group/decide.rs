@@ -208,7 +208,7 @@ fn has_exited_source(sources: &[InstanceName], observed: &Observed) -> bool {
     })
 }
 
-/// Continues the promotion of a holder that answers, or holds a new election if its epoch cannot be used.
+/// Continues the promotion of a holder that answers, or holds a new election if it cannot succeed.
 fn continue_promotion(
     group: Group<'_>,
     claim: &Claim,
@@ -240,7 +240,10 @@ fn continue_promotion(
     // the same epoch again.
     let was_used = was_promoted(group, claim, observed);
     let is_outdated = claim.electorate.is_some() && !group.is_quorum;
-    if status.epoch < claim.epoch && status.eligible && !was_used && !is_outdated {
+    // Voters may have lost their volumes since the election. Another one finds a better candidate, or says why not.
+    let has_voters = (claim.electorate.as_ref())
+        .is_none_or(|it| it.admits(status, group.instances, observed, clock.timing));
+    if status.epoch < claim.epoch && status.eligible && has_voters && !was_used && !is_outdated {
         let mut decision = Decision::in_state(opening);
         decision.disruptive = Some(next_promotion_step(group, claim, observed, clock));
         return decision;

@@ -79,8 +79,11 @@ impl<A: PartialEq> Campaign<A> {
 
     /// Explains why the ballots do not suffice.
     pub fn shortfall(&self) -> String {
-        let (answered, usable) = (self.sealed.len(), self.others.len() + 1);
-        let seats = self.voters.current.len();
+        let seats = &self.voters.current;
+        let answered = seats.iter().filter(|id| self.sealed.contains(id)).count();
+        let ballots = self.others.iter().map(|(_, it)| it).chain([&self.own]);
+        let usable = ballots.filter(|it| seats.contains(&it.id)).count();
+        let seats = seats.len();
         format!(
             "{answered} of {seats} voters have answered, and {usable} can vouch for this instance, which is not enough \
              to have every acknowledged write; start the others, or promote the one that is most up to date"

@@ -18,6 +18,7 @@ use tandem_api::{
     InstanceName, ServiceName, SingleMaster, SingleMasterSpec,
 };
 use tandem_plan::claim::FailedPromotion;
+use tandem_plan::electorate::Electorate;
 use tandem_plan::fleet::{Fleet, FleetPlan};
 use tandem_plan::observed::is_writer;
 use tandem_plan::stalls::Allowance;
@@ -75,6 +76,17 @@ struct ClaimFixture {
     from: Option<InstanceName>,
     #[serde(default)]
     passed: Vec<FailedPromotion>,
+    /// The instances that vote with their first data directory, in quorum mode.
+    voters: Option<Vec<InstanceName>>,
+}
+
+fn electorate(voters: &[InstanceName]) -> Electorate {
+    let seats = voters.iter().map(|name| (name.clone(), name.to_string()));
+    Electorate {
+        version: 1,
+        seats: seats.collect(),
+        earlier: Vec::new(),
+    }
 }
 
 fn minute() -> u64 {
@@ -239,7 +251,7 @@ where
                         by_silence: claim.by_silence,
                         from: claim.from,
                         passed: claim.passed,
-                        electorate: None,
+                        electorate: claim.voters.as_deref().map(electorate),
                     },
                 )
             })

@@ -170,3 +170,29 @@ instances:
     );
     assert!(steps(&plan)[0].starts_with("replace sm-a-0"), "{plan}");
 }
+
+#[test]
+fn a_promotion_is_reported_as_blocked_as_soon_as_too_few_voters_are_left() {
+    let plan = |second: &str| {
+        single_plan_of(&format!(
+            "
+spec: {{}}
+claims: {{a: {{epoch: 2, instance: sm-a-2, age: 50, voters: [sm-a-0, sm-a-1, sm-a-2]}}}}
+instances:
+  sm-a-0: {{directory: new-0, members: [1]}}
+  sm-a-1: {second}
+  sm-a-2: {{role: replica, epoch: 1, members: [1], follows: sm-a-0, holds: {{1: 8}}}}
+"
+        ))
+    };
+    let possible = plan("{role: replica, epoch: 1, members: [1], follows: sm-a-0, holds: {1: 9}}");
+    assert!(steps(&possible)[0].starts_with("promote sm-a-2 epoch 2"));
+
+    let hopeless = plan("{directory: new-1, members: [1]}");
+    assert_eq!(steps(&hopeless), [""; 0]);
+    let blocked = hopeless.status.condition("FailoverBlocked").unwrap();
+    assert!(
+        blocked.message.contains("spec.sync.mode: Async"),
+        "{hopeless}"
+    );
+}
