@@ -5,7 +5,7 @@ use tandem_e2e::history::{Checker, OnCluster, Rounds};
 
 #[test]
 #[ignore = "needs a cluster and Go"]
-fn quorum_mode_is_linearizable() {
+fn quorum_mode_is_linearizable_with_two_operators() {
     let stage = Stage::begin("history").unwrap();
     let checker = Checker::build().unwrap();
     let mut runtime = OnCluster::start(&stage).unwrap();

@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use tandem_e2e::client::wait_for;
 use tandem_e2e::process::ScratchDirectory;
 use tandem_e2e::story::local::{Member, Report, send};
-use tandem_e2e::story::{Local, Server, Story};
+use tandem_e2e::story::{Instance, Local, Server, Story};
 
 use super::support::{
     HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, lose_disk, nothing_is_lost, status_json, tandem,
@@ -41,7 +41,7 @@ impl Resource {
         );
         let is_done = |report: &Report| {
             let has_mode = |member: &Member| {
-                let status = member.instance().and_then(|it| it.status());
+                let status = member.instance().and_then(Instance::status);
                 status.is_ok_and(|it| it.quorum.is_some() == (mode == "Quorum"))
             };
             report.is("Ready")

@@ -59,10 +59,10 @@ fn write_alone(primary: &Site, words: &str) {
 }
 
 fn set_aside(site: &Site) -> String {
-    let files = std::fs::read_dir(site.directory().join("db0/set-aside")).unwrap();
-    files
-        .map(|it| std::fs::read_to_string(it.unwrap().path()).unwrap())
-        .collect()
+    let files = std::fs::read_dir(site.directory().join("db0/set-aside"));
+    let read = |file: std::io::Result<std::fs::DirEntry>| std::fs::read_to_string(file?.path());
+    let text = files.and_then(|files| files.map(read).collect());
+    text.expect("files with the records that were set aside")
 }
 
 #[test]
