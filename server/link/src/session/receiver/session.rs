@@ -299,6 +299,12 @@ impl ReceiverSession {
                 lsn,
                 packed,
             } => self.records(host, database, (lsn, packed), now, out),
+            // A database that the source has opened since the handshake is announced with its first origin.
+            Message::Head { database, rows, .. }
+                if rows.is_empty() && !self.databases.contains_key(&database) =>
+            {
+                Ok(())
+            }
             Message::Head {
                 database,
                 lsn,

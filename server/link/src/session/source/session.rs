@@ -8,6 +8,7 @@ use crate::clock::Now;
 use crate::message::{Hello, HelloDatabase, Lead, Message, Verdict, Welcome};
 use crate::reservations::Owner;
 use crate::session::endpoint::{Endpoint, count};
+use crate::session::handshake::Held;
 use crate::session::state::state_of;
 use crate::session::window::Window;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +33,9 @@ pub struct SourceSession {
     reservations: u64,
     /// Present if the receiver is a replica of a leader.
     pulse: Option<Pulse>,
+    /// Databases in which a replica was ahead before this instance became its primary. Only a handshake with a primary
+    /// starts their handover.
+    behind: Vec<Arc<Database>>,
 }
 
 impl std::fmt::Debug for SourceSession {
@@ -68,7 +72,11 @@ impl SourceSession {
             last: 0,
             reservations: 0,
             pulse: term.map(Pulse::new),
+            behind: Vec::new(),
         };
+        let is_early = hello.kind == LinkKind::Replica
+            && hello.can_vote
+            && matches!(welcome.lead, Lead::Unknown | Lead::Member);
         for answer in &welcome.databases {
             if state_of(&answer.verdict) == LinkState::LostPlace {
                 count(&endpoint.served.lost_places);
@@ -78,6 +86,13 @@ impl SourceSession {
             } else if let Some(database) = store.get(answer.number) {
                 let announced = answer.origins.len();
                 session.begin_database(database, &answer.verdict, announced, now)?;
+                let is_ahead = |it: &HelloDatabase| {
+                    it.number == answer.number
+                        && Held::new(&it.origins, &it.vv, &answer.origins).is_ahead_of(&answer.vv)
+                };
+                if is_early && hello.databases.iter().any(is_ahead) {
+                    session.behind.push(Arc::clone(database));
+                }
             }
         }
         Ok(session)
@@ -240,6 +255,9 @@ impl SourceSession {
     /// Appends the messages that are due once a second: the positions of the logs, the reservations
     /// for a replica, and a ping.
     pub fn tick(&mut self, now: Now, out: &mut Vec<u8>) -> Result<(), FeedError> {
+        if self.behind.iter().any(|it| it.own().is_some()) {
+            return Err(FeedError::TermOver);
+        }
         self.receiver.sample_heads(now);
         for feed in self.feeds.values_mut() {
             feed.head(&self.receiver, out)?;
