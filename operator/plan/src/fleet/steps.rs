@@ -263,8 +263,8 @@ fn held_back(step: &Step, observed: &Observed) -> Option<String> {
     })
 }
 
-/// Returns the instances that a scale-down can stop: those that stream from the primary or do not answer. Returns none
-/// while the slot has no primary, because they may have its only data.
+/// Returns the instances that a scale-down can stop: those that stream from the primary, do not answer, or have lost
+/// their seat in a quorum. Returns none while the slot has no primary, because they may have its only data.
 fn stoppable_surplus(
     group: &GroupState<'_>,
     observed: &Observed,
@@ -276,9 +276,12 @@ fn stoppable_surplus(
         let Some(seen) = observed.instances.get(name).filter(|seen| !seen.is_gone()) else {
             continue;
         };
-        let is_taken =
-            group.decision.followers.contains(name) || seen.fresh_status(timing).is_none();
         let electorate = group.claim.and_then(|claim| claim.electorate.as_ref());
+        // An instance that has voted has handed over its writes from Async mode, and the voters have all later ones.
+        let is_taken = group.decision.followers.contains(name)
+            || seen
+                .fresh_status(timing)
+                .is_none_or(|status| electorate.is_some() && status.ballot().synced.epoch > 0);
         let votes =
             electorate.is_some_and(|it| it.seats.contains_key(name) || !it.earlier.is_empty());
         if votes {
