@@ -117,10 +117,16 @@ impl World {
                 if mode == FullMode::Overwrite {
                     overwritten.insert(link.receiver);
                 }
+                if link.kind == LinkKind::Peer {
+                    self.witness.merged.insert(link.receiver);
+                }
                 let (to, from) = (self.name(link.receiver), self.name(link.source));
                 self.say(|| format!("{to} <- {from} switches database {database}: {mode:?}"));
             }
-            if pair && progress.duplicates > 0 {
+            // A handover competes with the link of the replica that it promotes.
+            let receiver = &self.instances[link.receiver];
+            let is_only_link = receiver.pulls.is_empty() && receiver.collected.is_empty();
+            if pair && is_only_link && progress.duplicates > 0 {
                 let text = format!("{} records that were held", progress.duplicates);
                 self.unless_dead(Err(Failure::new("duplicate", text)))?;
             }

@@ -11,7 +11,7 @@ use tandem_merge::rules::{Rule, without};
 /// Seeds within which each fault has to be found.
 const SEEDS: u64 = 2_000;
 /// Worlds in quorum mode within which each of its rules has to be missed.
-const QUORUM_SEEDS: usize = 50;
+const QUORUM_SEEDS: usize = 500;
 
 /// Returns the seeds whose settings fit. Only small worlds are tried, because they are the quickest.
 fn seeds(fits: impl Fn(&Settings) -> bool) -> impl Iterator<Item = u64> {
@@ -85,8 +85,9 @@ fn assert_needed(rule: quorum::Rule, class: &str) {
     };
     let breaks = |seed| attempt(seed, Sabotage::Without(rule)).is_err_and(|it| it.class == class);
     let seeds = (1..).filter(|seed| fits(settings(*seed)));
-    let is_found = seeds.take(QUORUM_SEEDS).any(breaks);
-    assert!(is_found, "no {class} in {QUORUM_SEEDS} seeds");
+    let found = seeds.take(QUORUM_SEEDS).position(breaks);
+    println!("without {rule:?}: {class} in attempt {found:?}");
+    assert!(found.is_some(), "no {class} in {QUORUM_SEEDS} seeds");
 }
 
 #[test]

@@ -10,6 +10,7 @@ use crate::witness::{Records, Reign, Withheld};
 use crate::workload;
 use crate::world::World;
 use tandem_link::quorum::{Barrier, Gate, LEASE_MS, Passage};
+use tandem_merge::Origin;
 use tandem_proto::status::quorum::Term;
 
 impl World {
@@ -66,10 +67,13 @@ impl World {
         let is_current = instance.identity.is_writer() && !is_excused;
         let chronicle = self.witness.groups.get(&instance.group);
         let missed = chronicle.filter(|_| is_current);
+        let is_logged = |origin: Origin| {
+            origin.server_id == instance.identity.server_id || !self.witness.merged.contains(&at)
+        };
         let reply = Withheld {
             barrier: barrier.clone(),
             missed: missed.and_then(|chronicle| chronicle.shown.beyond(&shown)),
-            shown,
+            shown: shown.only(is_logged),
             writes: self.ledger.take_waiting(at),
             id,
         };

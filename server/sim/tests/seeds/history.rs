@@ -53,6 +53,11 @@ pub(crate) struct History {
 }
 
 impl History {
+    /// Whether a later value of the register that a request sets has been acknowledged.
+    pub(crate) fn is_overtaken(&self, request: Request) -> bool {
+        matches!(request, Request::Set { key, value } if self.registers.get(&key).is_some_and(|it| it.0 > value))
+    }
+
     /// Notes a reply that a client has received. Returns false for an id that was handed out before.
     pub(crate) fn acknowledged(&mut self, request: Request, reply: i64, now_ms: u64) -> bool {
         if let Request::Set { key, value } = request {

@@ -5,7 +5,7 @@ use super::attempt;
 use crate::sabotage::Sabotage;
 
 /// Each seed with the bug that it found.
-const FOUND: [(u64, &str); 3] = [
+const FOUND: [(u64, &str); 6] = [
     (
         19,
         "a failover during the change to quorum mode discarded writes of Async mode",
@@ -17,6 +17,18 @@ const FOUND: [(u64, &str); 3] = [
     (
         192,
         "a damaged replica that was ahead of its primary was never repaired",
+    ),
+    (
+        2479,
+        "a scale-down waited for a former voter with a failed disk",
+    ),
+    (
+        3515,
+        "the position of a new database without origins broke the link",
+    ),
+    (
+        20799,
+        "a replica that was ahead connected just before a promotion, and never handed over its writes",
     ),
 ];
 

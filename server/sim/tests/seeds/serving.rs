@@ -141,7 +141,9 @@ impl World {
             if let Some((request, arrival)) = connection.input.take() {
                 is_over |= is_old;
                 if !is_over {
-                    let packet = Packet::Request(request, Some(arrival));
+                    // This instance is to blame only if the retry was acknowledged before it passed the request on.
+                    let arrival = self.history.is_overtaken(request).then_some(arrival);
+                    let packet = Packet::Request(request, arrival);
                     self.network.send(onward, packet, due_ms);
                 }
             }

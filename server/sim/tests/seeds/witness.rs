@@ -82,4 +82,6 @@ pub(crate) struct Witness {
     pub(crate) ids: BTreeSet<i64>,
     /// Instances whose data was not compared with that of another one since they have discarded records.
     pub(crate) rewound: BTreeSet<usize>,
+    /// Instances that have merged a full resync from another group. It bypasses their log, and so the commit point.
+    pub(crate) merged: BTreeSet<usize>,
 }
