@@ -214,7 +214,7 @@ fn check_voters(
             "has an image without quorum mode; update it, or set spec.sync.mode: Async".into(),
         );
     }
-    if electorate.admits(status, input.group, observed, timing) {
+    if electorate.admits(status, observed.fresh_statuses(input.group, timing)) {
         return Ok(());
     }
     Err("may lack acknowledged writes that only other voters have (if their volumes are lost, spec.sync.mode: Async \

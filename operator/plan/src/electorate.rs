@@ -14,9 +14,6 @@ use tandem_api::InstanceName;
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::status::quorum::{Ballot, Seats, Voters};
 
-use crate::observed::Observed;
-use crate::timing::Timing;
-
 /// The voters in a claim.
 ///
 /// Invariant: every set of voters that a primary has ever used, and whose writes no later set has inherited, is
@@ -60,18 +57,14 @@ impl Electorate {
         }
     }
 
-    /// Whether the promotion of `candidate` can succeed with the instances of `group` that answer, as the server will
-    /// judge it.
-    pub fn admits(
+    /// Whether the promotion of `candidate` can succeed with these instances, as the server will judge it.
+    pub fn admits<'a>(
         &self,
         candidate: &InstanceStatus,
-        group: &[InstanceName],
-        observed: &Observed,
-        timing: &Timing,
+        answering: impl Iterator<Item = &'a InstanceStatus>,
     ) -> bool {
         let synced = candidate.ballot().synced;
-        let ballot = |name| Some(observed.fresh_status(name, timing)?.ballot());
-        let ballots = group.iter().filter_map(ballot);
+        let ballots = answering.map(InstanceStatus::ballot);
         let ballots: Vec<Ballot> = ballots.filter(|it| it.synced <= synced).collect();
         self.voters().are_covered_by(&ballots)
     }

@@ -187,6 +187,15 @@ impl Observed {
         self.instances.get(name)?.fresh_status(timing)
     }
 
+    /// Returns the statuses of those of `names` that have answered recently.
+    pub fn fresh_statuses(
+        &self,
+        names: &[InstanceName],
+        timing: &Timing,
+    ) -> impl Iterator<Item = &InstanceStatus> {
+        (names.iter()).filter_map(|name| self.fresh_status(name, timing))
+    }
+
     /// Whether an operator that has just started still waits for the first answers.
     pub fn is_incomplete(&self, timing: &Timing) -> bool {
         let mut all = self.instances.values();

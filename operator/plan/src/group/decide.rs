@@ -241,8 +241,8 @@ fn continue_promotion(
     let was_used = was_promoted(group, claim, observed);
     let is_outdated = claim.electorate.is_some() && !group.is_quorum;
     // Voters may have lost their volumes since the election. Another one finds a better candidate, or says why not.
-    let has_voters = (claim.electorate.as_ref())
-        .is_none_or(|it| it.admits(status, group.instances, observed, clock.timing));
+    let answering = observed.fresh_statuses(group.instances, clock.timing);
+    let has_voters = (claim.electorate.as_ref()).is_none_or(|it| it.admits(status, answering));
     if status.epoch < claim.epoch && status.eligible && has_voters && !was_used && !is_outdated {
         let mut decision = Decision::in_state(opening);
         decision.disruptive = Some(next_promotion_step(group, claim, observed, clock));
