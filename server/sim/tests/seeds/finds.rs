@@ -85,9 +85,8 @@ fn assert_needed(rule: quorum::Rule, class: &str) {
     };
     let breaks = |seed| attempt(seed, Sabotage::Without(rule)).is_err_and(|it| it.class == class);
     let seeds = (1..).filter(|seed| fits(settings(*seed)));
-    let found = seeds.take(QUORUM_SEEDS).position(breaks);
-    println!("without {rule:?}: {class} in attempt {found:?}");
-    assert!(found.is_some(), "no {class} in {QUORUM_SEEDS} seeds");
+    let is_found = seeds.take(QUORUM_SEEDS).any(breaks);
+    assert!(is_found, "no {class} in {QUORUM_SEEDS} seeds");
 }
 
 #[test]
