@@ -121,14 +121,16 @@ pub(super) async fn collect(
     collected
 }
 
-/// Fetches from one instance in the background, unless that is in progress.
+/// Fetches from one instance in the background. If that is in progress, it is repeated afterwards, because it ends with
+/// the records that the instance had at its start.
 pub(super) fn in_background(shared: &Arc<Shared>, target: Target) {
     {
         let mut pulling = shared.pulling.lock();
-        if pulling.contains(&target) {
+        if let Some((_, is_wanted)) = pulling.iter_mut().find(|one| one.0 == target) {
+            *is_wanted = true;
             return;
         }
-        pulling.push(target.clone());
+        pulling.push((target.clone(), false));
     }
     let task = Arc::clone(shared);
     shared.runtime.spawn(async move {
@@ -144,10 +146,13 @@ pub(super) fn in_background(shared: &Arc<Shared>, target: Target) {
             records += more;
             outcome = again;
         }
-        task.pulling.lock().retain(|one| *one != target);
+        let ended = (task.pulling.lock().extract_if(.., |one| one.0 == target)).next();
         match outcome {
             Ok(_) => tracing::info!(%target, records, "handover complete"),
             Err(reason) => tracing::warn!(%target, records, reason, "handover failed"),
+        }
+        if ended.is_some_and(|(_, is_wanted)| is_wanted) && task.instance.is_writable() {
+            in_background(&task, target);
         }
     });
 }

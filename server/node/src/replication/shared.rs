@@ -35,8 +35,8 @@ pub(crate) struct Shared {
     pub(crate) runs: Mutex<Runs>,
     /// Ensures that only one link continues an interrupted full resync.
     pub(crate) unfinished: Slots,
-    /// Instances from which a handover is in progress.
-    pub(crate) pulling: Mutex<Vec<Target>>,
+    /// Instances from which a handover is in progress, and whether another one must follow.
+    pub(crate) pulling: Mutex<Vec<(Target, bool)>>,
     /// Published messages that have arrived.
     pub(crate) seen_messages: Mutex<SeenMessages>,
     /// Number of received records that were present already.

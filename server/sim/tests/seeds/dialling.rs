@@ -65,6 +65,8 @@ impl World {
                 link.close();
             }
         }
+        let instance = &mut self.instances[at];
+        instance.begin_handovers();
         let dials = instance.dials.iter().map(|(to, dial)| (dial.kind, *to));
         let pulls = instance.pulls.keys().map(|to| (LinkKind::Handover, *to));
         for (kind, source) in dials.chain(pulls).collect::<Vec<_>>() {

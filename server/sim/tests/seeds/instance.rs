@@ -24,6 +24,9 @@ use tandem_store::disk::Disk;
 use tandem_store::tree::Engine;
 use tandem_store::{Database, Options, Store};
 
+/// Attempts of a handover in the background.
+const PULL_TRIES: u32 = 5;
+
 /// The records held, by database and origin.
 pub(crate) type Held = BTreeMap<(u32, Origin), Row>;
 
@@ -93,6 +96,8 @@ pub(crate) struct Instance {
     pub(crate) dials: BTreeMap<usize, Dial>,
     /// Its handovers, by source.
     pub(crate) pulls: BTreeMap<usize, Pull>,
+    /// Replicas that were found to be ahead. Their handover begins when no other from them is in progress.
+    pub(crate) ahead: BTreeSet<usize>,
     /// Instance id and run of the sources whose handovers have completed.
     pub(crate) collected: BTreeSet<(String, u64)>,
     /// Its running promotion in quorum mode.
@@ -154,6 +159,7 @@ impl Instance {
             clock: None,
             dials: BTreeMap::new(),
             pulls: BTreeMap::new(),
+            ahead: BTreeSet::new(),
             collected: BTreeSet::new(),
             candidacy: None,
             awaited_term: None,
@@ -281,6 +287,7 @@ impl Instance {
         (self.store, self.pause) = (None, None);
         self.dials.clear();
         self.pulls.clear();
+        self.ahead.clear();
         (self.candidacy, self.awaited_term) = (None, None);
         self.stop_writing();
         if how != Crash::Process {
@@ -479,6 +486,16 @@ impl Instance {
             }
         }
         held
+    }
+
+    /// Begins the handovers from replicas that are ahead. One that is in progress may end before their records.
+    pub(crate) fn begin_handovers(&mut self) {
+        self.ahead.retain(|replica| {
+            let is_busy = self.pulls.contains_key(replica);
+            let pull = Pull::InBackground { tries: PULL_TRIES };
+            self.pulls.entry(*replica).or_insert(pull);
+            is_busy
+        });
     }
 
     /// The instance as the host of its links, while it runs.

@@ -1,7 +1,7 @@
 //! One link: the product's two sessions with two pipes between them, which delay whole frames and keep
 //! their order.
 
-use crate::dial::{Pull, address};
+use crate::dial::address;
 use crate::failure::Failure;
 use crate::handshake::{LinkEnd, answer, running};
 use crate::identity::Role;
@@ -25,9 +25,6 @@ use tandem_store::resync::Source;
 
 /// Delay before a link reconnects after some of its databases were refused.
 const REFUSED_RETRY_DELAY_MS: u64 = 300;
-
-/// Attempts of a handover in the background.
-const PULL_TRIES: u32 = 5;
 
 /// One direction of a link.
 #[derive(Default)]
@@ -337,8 +334,8 @@ impl Link {
                 })
         });
         if is_ahead && (source.own().is_some() || source.quorum().leading().is_some()) {
-            let pull = Pull::InBackground { tries: PULL_TRIES };
-            source.pulls.entry(self.receiver).or_insert(pull);
+            source.ahead.insert(self.receiver);
+            source.begin_handovers();
         }
     }
 

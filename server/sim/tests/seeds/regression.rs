@@ -5,7 +5,7 @@ use super::attempt;
 use crate::sabotage::Sabotage;
 
 /// Each seed with the bug that it found.
-const FOUND: [(u64, &str); 6] = [
+const FOUND: [(u64, &str); 7] = [
     (
         19,
         "a failover during the change to quorum mode discarded writes of Async mode",
@@ -29,6 +29,10 @@ const FOUND: [(u64, &str); 6] = [
     (
         20799,
         "a replica that was ahead connected just before a promotion, and never handed over its writes",
+    ),
+    (
+        9259,
+        "a replica that was ahead connected during an earlier handover, which ended before its writes",
     ),
 ];
 
