@@ -17,10 +17,14 @@ use tandem_store::log::{Class, LogReader};
 
 impl World {
     /// Returns the digest of an instance after everything that expires has expired.
-    pub(crate) fn digest(&self, at: usize) -> Result<Vec<u128>, Failure> {
-        let databases = self.instances[at].databases();
-        let digests = databases.map(|database| Ok(database.digest(NEVER - 1)?.0));
-        digests.collect()
+    pub(crate) fn digest(&self, at: usize) -> Result<Vec<(u32, u128)>, Failure> {
+        let mut digests = Vec::new();
+        for database in self.instances[at].databases() {
+            let (digest, keys) = database.digest(NEVER - 1)?;
+            // Whether an empty database is open makes no difference.
+            digests.extend((keys > 0).then_some((database.number, digest)));
+        }
+        Ok(digests)
     }
 
     /// Whether all desired instances are up, healthy and streaming, and hold the same records.

@@ -47,8 +47,9 @@ pub(crate) struct History {
     ids: BTreeSet<i64>,
     /// The targets of `-rw`, each with the time of the move.
     pub(crate) routes: Vec<(u64, Option<usize>)>,
-    /// The instances that have run requests one after the other, each with the time of the change.
-    pub(crate) writers: Vec<(usize, u64)>,
+    /// The instances that have run requests one after the other, each with the time of the change and the term of its
+    /// route.
+    pub(crate) writers: Vec<(usize, u64, Option<u64>)>,
     pub(crate) reach: BTreeMap<usize, Reach>,
 }
 

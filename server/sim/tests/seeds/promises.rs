@@ -79,14 +79,17 @@ impl World {
     }
 
     /// Fails if two masters take turns with the requests. One change is a move, and a second one a move back.
+    /// More are in order if each has a later route.
     fn check_one_writer(&mut self, at: usize) -> Result<(), Failure> {
         let writers = &mut self.history.writers;
-        if writers.last().is_some_and(|(last, _)| *last == at) {
+        if writers.last().is_some_and(|(last, ..)| *last == at) {
             return Ok(());
         }
-        writers.push((at, self.now_ms));
-        let Some(&[(one, _), (other, since_ms), (third, _), (fourth, _)]) = writers.last_chunk()
-        else {
+        let route = self.instances[at].front.routing.route();
+        writers.push((at, self.now_ms, route.map(|it| it.term)));
+        let turns = writers.last_chunk::<4>();
+        let turns = turns.filter(|turns| !turns.is_sorted_by(|old, new| old.2 < new.2));
+        let Some(&[(one, ..), (other, since_ms, _), (third, ..), (fourth, ..)]) = turns else {
             return Ok(());
         };
         let is_reached = |at| since_ms > self.history.reach[&at].troubled_ms + OVERLAP_MS_MAX;

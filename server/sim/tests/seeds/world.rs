@@ -124,7 +124,7 @@ pub(crate) struct World {
     /// Time of the next attempt, by receiver, source and whether the link is a handover.
     pub(crate) backoff: BTreeMap<(usize, usize, bool), u64>,
     /// For each instance, the records and digests that it must have after its next start.
-    pub(crate) expected: BTreeMap<usize, (Held, Vec<u128>)>,
+    pub(crate) expected: BTreeMap<usize, (Held, Vec<(u32, u128)>)>,
     pub(crate) ledger: Ledger,
     pub(crate) witness: Witness,
     pub(crate) report: Report,
