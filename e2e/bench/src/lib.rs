@@ -7,10 +7,12 @@
 //!                                       └▶ table
 //! ```
 
+pub mod cgroup;
 pub mod check;
 pub mod collections;
 pub mod commands;
 pub mod cores;
+pub mod disk;
 pub mod host;
 pub mod lag;
 pub mod latency;

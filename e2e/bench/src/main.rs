@@ -7,7 +7,7 @@ use clap::Parser;
 use tandem_bench::cores::{self, Side};
 use tandem_bench::table::Table;
 use tandem_bench::{
-    Comparison, Section, Settings, collections, commands, host, lag, latency, memory, queue,
+    Comparison, Section, Settings, collections, commands, disk, host, lag, latency, memory, queue,
     quorum, restart, resync, throughput,
 };
 use tandem_e2e::process::clean_up_on_exit;
@@ -30,8 +30,12 @@ const SECTIONS: [(Section, Run); 9] = [
 fn main() -> Result<()> {
     let settings = Settings::parse();
     ensure!(
-        settings.comparison.is_none() || settings.only.is_empty() && settings.rows.is_empty(),
-        "`quorum` has no sections or rows to select: leave out --only and --rows"
+        settings.comparison.is_none() || settings.only.is_empty(),
+        "`quorum` and `disk` have no sections: leave out --only"
+    );
+    ensure!(
+        !matches!(settings.comparison, Some(Comparison::Quorum)) || settings.rows.is_empty(),
+        "`quorum` has no rows to select: leave out --rows"
     );
     clean_up_on_exit()?;
     let mut table = Table::default();
@@ -39,11 +43,17 @@ fn main() -> Result<()> {
     if !settings.no_pin {
         cores::keep_to(Side::Load)?;
     }
-    if settings.comparison == Some(Comparison::Quorum) {
-        table.begin("baseline", "quorum");
-        return quorum::run(&settings, &mut table);
+    match &settings.comparison {
+        Some(Comparison::Quorum) => {
+            table.begin("baseline", "quorum");
+            return quorum::run(&settings, &mut table);
+        }
+        Some(Comparison::Disk(disk)) => {
+            table.begin("Kvrocks", "Tandem");
+            return disk::run(&settings, disk, &mut table);
+        }
+        None => table.begin("Redis", "Tandem"),
     }
-    table.begin("Redis", "Tandem");
     for (section, run) in SECTIONS {
         if settings.wants(section) {
             match settings.ensure_time() {

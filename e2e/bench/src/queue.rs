@@ -33,7 +33,7 @@ fn measure(settings: &Settings, kind: Kind) -> Result<Vec<f64>> {
     // this run can end before the first one.
     let bound = match kind {
         Kind::Redis => "--auto-aof-rewrite-percentage 100",
-        Kind::Tandem => "--binlog-file-size 16mb --expire-logs-nums 4 --binlog-size-max 64mb",
+        _ => "--binlog-file-size 16mb --expire-logs-nums 4 --binlog-size-max 64mb",
     };
     let more: Vec<String> = bound.split(' ').map(str::to_owned).collect();
     let server = Server::start_on(settings, kind, Fsync::Everysec, ports::free()?, &more)?;

@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tandem_e2e::client::wait_for;
 use tandem_e2e::story::ports;
 
 use super::check::load_keys;
@@ -116,12 +115,7 @@ impl Group {
 
     /// Waits until both replicas have all writes, so that no work is left for the next measurement.
     fn wait_for_replicas(&self) -> Result<()> {
-        wait_for("a write on both replicas", SYNC_TIMEOUT, || {
-            let mut client = self.0[0].client()?;
-            client.ask(["INCR", "probe"])?;
-            let count = client.ask(["WAIT", "2", "1000"])?.as_integer();
-            Ok((count == Some(2)).then_some(()))
-        })
+        self.0[0].wait_for_replicas(2, SYNC_TIMEOUT)
     }
 
     /// Returns the requests per second, and the CPU microseconds that all three servers need for one.

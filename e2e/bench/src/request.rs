@@ -186,6 +186,11 @@ pub enum Order {
         /// The generator.
         random: fastrand::Rng,
     },
+    /// An endless sequence in which the frequency of a number is about its reciprocal.
+    Zipf {
+        /// The exclusive upper bound.
+        below: u64,
+    },
 }
 
 impl Order {
@@ -211,6 +216,7 @@ impl Order {
             }
             Self::Each { .. } => None,
             Self::Random { below, random } => Some(random.u64(..*below)),
+            Self::Zipf { below } => Some((*below as f64).powf(fastrand::f64()) as u64 - 1),
         }
     }
 }

@@ -50,7 +50,7 @@ fn start(settings: &Settings, kind: Kind) -> Result<Server> {
         Kind::Redis => ["--auto-aof-rewrite-percentage", "100"]
             .map(str::to_owned)
             .to_vec(),
-        Kind::Tandem => Vec::new(),
+        _ => Vec::new(),
     };
     Server::start_on(settings, kind, Fsync::Everysec, port, &more)
 }

@@ -1,4 +1,4 @@
-//! A Redis or a Tandem on loopback with a data directory of its own.
+//! A Redis, Kvrocks or Tandem on loopback with a data directory of its own.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -22,6 +22,8 @@ const START_TIMEOUT: Duration = Duration::from_mins(5);
 pub enum Kind {
     /// The system's Redis.
     Redis,
+    /// Kvrocks, which does not sync its log.
+    Kvrocks,
     /// This project's server.
     Tandem,
 }
@@ -74,32 +76,50 @@ impl Server {
         port: u16,
         more: &[String],
     ) -> Result<Self> {
+        Self::start_under(settings, kind, fsync, (port, Vec::new()), more)
+    }
+
+    /// Like [`Self::start_on`], through a command that executes its arguments.
+    pub fn start_under(
+        settings: &Settings,
+        kind: Kind,
+        fsync: Fsync,
+        (port, mut command): (u16, Vec<String>),
+        more: &[String],
+    ) -> Result<Self> {
         let directory = ScratchDirectory::new(settings.dir.as_deref())?;
         let data = directory.path().join("data");
         std::fs::create_dir(&data).context("failed to make a data directory")?;
-        let port_text = port.to_string();
-        let mut command: Vec<String> = match kind {
-            Kind::Redis => vec![settings.redis.display().to_string()],
-            Kind::Tandem => {
-                vec![
-                    settings.tandem_path()?.display().to_string(),
-                    "server".into(),
-                ]
-            }
-        };
-        let data_text = data.display().to_string();
-        let mut add = |pair: [&str; 2]| command.extend(pair.map(str::to_owned));
-        add(["--port", &port_text]);
-        add(["--dir", &data_text]);
-        add(["--appendfsync", fsync.word()]);
-        if kind == Kind::Redis {
-            add(["--bind", "127.0.0.1"]);
-            add(["--appendonly", "yes"]);
-            add(["--save", ""]);
+        let (port_text, data_text) = (port.to_string(), data.display().to_string());
+        let (program, words): (_, &[&str]) = match kind {
             // Disable rewrites during a measurement, and the wait for more replicas. Both settings favour Redis.
-            add(["--auto-aof-rewrite-percentage", "0"]);
-            add(["--repl-diskless-sync-delay", "0"]);
-        } else {
+            Kind::Redis => (
+                settings.redis.clone(),
+                &[
+                    "--appendfsync",
+                    fsync.word(),
+                    "--bind",
+                    "127.0.0.1",
+                    "--appendonly",
+                    "yes",
+                    "--save",
+                    "",
+                    "--auto-aof-rewrite-percentage",
+                    "0",
+                    "--repl-diskless-sync-delay",
+                    "0",
+                ],
+            ),
+            Kind::Kvrocks => (settings.kvrocks_path()?, &["--bind", "127.0.0.1"]),
+            Kind::Tandem => (
+                settings.tandem_path()?,
+                &["server", "--appendfsync", fsync.word()],
+            ),
+        };
+        command.push(program.display().to_string());
+        let place = ["--port", &port_text, "--dir", &data_text];
+        command.extend(words.iter().chain(&place).map(|word| (*word).to_owned()));
+        if kind == Kind::Tandem {
             command.extend(settings.tandem_arg.iter().cloned());
         }
         command.extend(more.iter().cloned());
@@ -149,7 +169,22 @@ impl Server {
         Ok(())
     }
 
-    /// Returns whether this is Redis or Tandem.
+    /// Waits until this many replicas have all writes.
+    pub fn wait_for_replicas(&self, count: i64, timeout: Duration) -> Result<()> {
+        wait_for("a write on the replicas", timeout, || {
+            let mut client = self.client()?;
+            client.ask(["INCR", "probe"])?;
+            let reached = client.ask(["WAIT", &count.to_string(), "1000"])?;
+            Ok((reached.as_integer() == Some(count)).then_some(()))
+        })
+    }
+
+    /// Returns the directory that holds the data.
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
+    /// Returns which server this is.
     pub fn kind(&self) -> Kind {
         self.kind
     }
@@ -183,6 +218,7 @@ impl Server {
     pub fn log_bytes(&self) -> Result<u64> {
         let name = match self.kind {
             Kind::Redis => "appendonlydir",
+            Kind::Kvrocks => bail!("the log of Kvrocks is not measured"),
             Kind::Tandem => "log",
         };
         let data = self.directory.path().join("data");

@@ -29,10 +29,29 @@ pub enum Section {
 }
 
 /// A comparison that runs instead of the sections.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::Subcommand)]
+#[derive(Debug, Clone, clap::Subcommand)]
 pub enum Comparison {
     /// Three instances in quorum mode: writes beside those of --redis with WAIT, and reads beside Async mode
     Quorum,
+    /// Data many times larger than memory, beside Kvrocks; needs root. --rows selects among restart, replica and hash
+    Disk(DiskSettings),
+}
+
+/// The options of [`Comparison::Disk`].
+#[derive(Debug, Clone, clap::Args)]
+pub struct DiskSettings {
+    /// The Kvrocks server [default: Tandem is measured alone]
+    #[arg(long)]
+    pub kvrocks: Option<PathBuf>,
+    /// Memory of each server, including the page cache
+    #[arg(long, default_value_t = 512)]
+    pub memory_mib: u64,
+    /// Bytes of each value
+    #[arg(long, default_value_t = 1000)]
+    pub value_bytes: usize,
+    /// Duration of each measurement after the load
+    #[arg(long, default_value_t = 10)]
+    pub seconds: u64,
 }
 
 /// Redis and Tandem side by side, as one table of ratios.
@@ -84,7 +103,7 @@ pub struct Settings {
     /// Bytes of the values in a full resync; may be repeated
     #[arg(long, default_values_t = [100, 1024])]
     pub resync_value: Vec<usize>,
-    /// Also prints the highest latency of each second of a full resync to standard error
+    /// Also prints progress, and the highest latency of each second of a full resync, to standard error
     #[arg(long)]
     pub verbose: bool,
     /// Rounds per cell; the median is reported
@@ -138,6 +157,15 @@ impl Settings {
     /// Whether a row is selected.
     pub fn wants_row(&self, name: &str) -> bool {
         self.rows.is_empty() || self.rows.iter().any(|start| name.starts_with(start))
+    }
+
+    /// Returns the path of Kvrocks.
+    pub fn kvrocks_path(&self) -> Result<PathBuf> {
+        match &self.comparison {
+            Some(Comparison::Disk(disk)) => disk.kvrocks.clone(),
+            _ => None,
+        }
+        .context("Kvrocks is measured only with `disk --kvrocks FILE`")
     }
 
     /// Returns the path of the server binary. The default is next to this program.

@@ -24,6 +24,11 @@ pub fn cpu_seconds(pid: u32) -> Result<f64> {
     Ok(ticks.iter().sum::<f64>() / TICKS_PER_SECOND)
 }
 
+/// Returns the bytes that a process has caused to be written to disks.
+pub fn written_bytes(pid: u32) -> Result<u64> {
+    field(&format!("/proc/{pid}/io"), "write_bytes")
+}
+
 /// Returns the resident memory of a process in bytes.
 pub fn resident_bytes(pid: u32) -> Result<u64> {
     kib_field(&format!("/proc/{pid}/status"), "VmRSS")
@@ -82,14 +87,17 @@ impl PeakMemory {
     }
 }
 
-fn kib_field(path: &str, field: &str) -> Result<u64> {
+fn kib_field(path: &str, name: &str) -> Result<u64> {
+    Ok(field(path, name)? << 10)
+}
+
+fn field(path: &str, field: &str) -> Result<u64> {
     let text = std::fs::read_to_string(path).with_context(|| format!("failed to read {path}"))?;
     let line = text
         .lines()
         .find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
-    let kib = line.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
-    kib.map(|kib| kib << 10)
-        .with_context(|| format!("no `{field}` in {path}"))
+    let number = line.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
+    number.with_context(|| format!("no `{field}` in {path}"))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ mod bytes;
 mod disk;
 mod kills;
 mod memory;
+mod slow_reads;
 
 pub(crate) use bytes::flip;
 pub(crate) use disk::{ballast, fill, on_small_disk};

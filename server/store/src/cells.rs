@@ -7,12 +7,14 @@ mod evict;
 mod flush;
 mod guards;
 mod key;
+mod read_ahead;
 mod run;
 mod snapshots;
 mod write;
 
 pub(crate) use guards::Guards;
 pub(crate) use key::KeyGuard;
+pub use read_ahead::ReadAhead;
 
 use crate::background::yield_core;
 use crate::counts::{Counts, TreeContents};
@@ -20,6 +22,7 @@ use crate::error::StoreError;
 use crate::hash::{SHARDS, SLICES, SliceId, hash_key, shard_of, slice_of};
 use crate::listener::Listener;
 use crate::prefetch::TableHint;
+use crate::readers::Readers;
 use crate::record_info::RecordInfo;
 use crate::shard::{Bucket, ColdDue, Shard, WARMED};
 use crate::tree::{ReadScope, Stored, Tree};
@@ -39,6 +42,7 @@ pub struct Cells {
     /// One prefetch hint per slice, allocated when the first table becomes large.
     hints: OnceLock<Vec<TableHint>>,
     tree: RwLock<Arc<Tree>>,
+    readers: Arc<Readers>,
     /// The [`OriginSet`] of the origins that may have contributed to a counter since the last complete flush.
     contributors: AtomicU64,
     /// Whether dead contributions to counters may exist.
@@ -77,6 +81,7 @@ impl Cells {
                 .map(|_| Mutex::new(Shard::new(Arc::clone(origins), whole)))
                 .collect(),
             hints: OnceLock::new(),
+            readers: Arc::clone(tree.readers()),
             tree: RwLock::new(tree),
             // The contributors to counters in the tree are unknown.
             contributors: AtomicU64::new(if has_counters { OriginSet::ALL.0 } else { 0 }),

@@ -16,6 +16,7 @@ mod listener;
 pub mod log;
 pub mod manifest;
 mod prefetch;
+mod readers;
 mod record_info;
 pub mod resync;
 mod shard;

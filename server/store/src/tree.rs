@@ -11,6 +11,7 @@ mod compact;
 mod error;
 mod memory;
 mod pages;
+mod row_key;
 mod rows;
 mod scope;
 mod summary;
@@ -18,11 +19,13 @@ mod turnover;
 mod writeback;
 
 pub use error::TreeError;
+pub(crate) use row_key::RowKey;
 pub(crate) use scope::ReadScope;
 pub(crate) use summary::Summary;
 
 use crate::background::yield_core;
 use crate::disk::{Disk, RealDisk};
+use crate::readers::Readers;
 use lsm_tree::checksum::ChecksummedWriter;
 use lsm_tree::config::{CompressionPolicy, PinningPolicy};
 use lsm_tree::{
@@ -31,6 +34,7 @@ use lsm_tree::{
 };
 use memory::MemoryTrees;
 use parking_lot::Mutex;
+use row_key::{HASH_BYTES, PAGE_HASH};
 use rows::Rows;
 use std::io::{self, Write as _};
 use std::ops::Bound;
@@ -41,9 +45,12 @@ use tandem_merge::{DecodeError, Object, PageId, Pages};
 use turnover::Turnover;
 use writeback::Writeback;
 
-/// Resources that all trees of a process share: block cache and open files.
+/// Resources that all trees of a process share: block cache, open files and reading threads.
 #[derive(Clone)]
-pub struct Engine(Backend);
+pub struct Engine {
+    backend: Backend,
+    readers: Arc<Readers>,
+}
 
 #[derive(Clone)]
 enum Backend {
@@ -63,7 +70,7 @@ impl std::fmt::Debug for Engine {
 impl Engine {
     /// Creates an engine with a block cache of `cache_bytes` and at most `files` open tables.
     pub fn new(cache_bytes: u64, files: usize) -> Self {
-        Self(Backend::Files {
+        Self::with(Backend::Files {
             cache: Arc::new(Cache::with_capacity_bytes(cache_bytes)),
             descriptors: Arc::new(DescriptorTable::new(files)),
         })
@@ -71,12 +78,17 @@ impl Engine {
 
     /// Creates an engine for simulations. Its trees are in memory, and live as long as any clone of the engine.
     pub fn memory() -> Self {
-        Self(Backend::Memory(MemoryTrees::default()))
+        Self::with(Backend::Memory(MemoryTrees::default()))
+    }
+
+    fn with(backend: Backend) -> Self {
+        let readers = Arc::default();
+        Self { backend, readers }
     }
 
     /// Lists the directory of a database, including trees.
     pub(crate) fn list(&self, disk: &dyn Disk, directory: &Path) -> io::Result<Vec<PathBuf>> {
-        match &self.0 {
+        match &self.backend {
             Backend::Files { .. } => disk.list(directory),
             Backend::Memory(trees) => Ok(trees.list(directory)),
         }
@@ -84,7 +96,7 @@ impl Engine {
 
     /// Removes a tree that is not open.
     pub(crate) fn remove(&self, directory: &Path) -> io::Result<()> {
-        match &self.0 {
+        match &self.backend {
             Backend::Files { .. } => std::fs::remove_dir_all(directory),
             Backend::Memory(trees) => {
                 trees.remove(directory);
@@ -138,16 +150,6 @@ impl Drop for Tree {
 /// Number of rows between two calls of [`yield_core`].
 const ROWS_PER_PAUSE: usize = 32;
 
-/// Length of the hash in front of each tree key.
-const HASH_BYTES: usize = 8;
-
-fn tree_key(hash: u64, key: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(HASH_BYTES + key.len());
-    out.extend_from_slice(&hash.to_be_bytes());
-    out.extend_from_slice(key);
-    out
-}
-
 /// A key with its encoded state, as returned by a scan.
 #[derive(Debug, Clone)]
 pub struct Stored {
@@ -179,7 +181,7 @@ impl Stored {
 impl Tree {
     /// Opens an existing tree. Fails if its version files are missing or damaged.
     pub fn open(engine: &Engine, directory: &Path) -> Result<Self, TreeError> {
-        if matches!(engine.0, Backend::Files { .. }) {
+        if matches!(engine.backend, Backend::Files { .. }) {
             check_version(directory).map_err(|source| TreeError {
                 verb: "open",
                 directory: directory.to_path_buf(),
@@ -267,9 +269,20 @@ impl Tree {
         if self.is_empty() {
             return Ok(None);
         }
-        let found = self.rows.get().map(|rows| rows.get(&tree_key(hash, key)));
+        let row = RowKey::of_key(hash, key);
+        let found = self.rows.get().map(|rows| rows.get(&row));
         let found = found.transpose().map_err(|e| self.error("read", e))?;
         Ok(found.flatten())
+    }
+
+    /// Brings a row into the cache. A failure is left to the lookup that needs the row.
+    pub(crate) fn warm(&self, row: &RowKey) {
+        drop(self.rows.get().map(|rows| rows.get(row)));
+    }
+
+    /// Returns the threads that read ahead.
+    pub(crate) fn readers(&self) -> &Arc<Readers> {
+        &self.engine.readers
     }
 
     /// Decodes a state from this tree. The leaves of a large object are read on demand.
@@ -293,7 +306,7 @@ impl Tree {
         let Some(Rows::Files { tree, .. }) = self.rows.get() else {
             return Vec::new();
         };
-        let rows = tree.range(pages::HASH.to_be_bytes().., SeqNo::MAX, None);
+        let rows = tree.range(PAGE_HASH.to_be_bytes().., SeqNo::MAX, None);
         let keys = rows.map(|row| row.key().expect("reads"));
         keys.map(|key| pages::number_of(&key))
             .filter(|number| *number > 0)
@@ -432,19 +445,22 @@ fn check_version(directory: &Path) -> io::Result<()> {
 }
 
 fn open_rows(engine: &Engine, directory: &Path) -> Result<(Rows, bool), TreeError> {
-    match &engine.0 {
+    match &engine.backend {
         Backend::Memory(trees) => {
             let tree = trees.open(directory);
             let empty = tree.is_empty();
             Ok((Rows::Memory(tree), empty))
         }
-        Backend::Files { cache, descriptors } => open_files(cache, descriptors, directory),
+        Backend::Files { cache, descriptors } => {
+            open_files(cache, descriptors, &engine.readers, directory)
+        }
     }
 }
 
 fn open_files(
     cache: &Arc<Cache>,
     descriptors: &Arc<DescriptorTable>,
+    readers: &Arc<Readers>,
     directory: &Path,
 ) -> Result<(Rows, bool), TreeError> {
     let fail = |source| TreeError {
@@ -473,7 +489,7 @@ fn open_files(
     sequence.fetch_max(highest);
     visible.fetch_max(highest);
     let empty = tree.table_count() == 0;
-    Ok((Rows::files(tree, visible), empty))
+    Ok((Rows::files(tree, visible, readers), empty))
 }
 
 enum Ingestion<'t> {
@@ -508,7 +524,7 @@ impl Sink<'_> {
     /// Writes the next page, or removes it for `None`. Pages must follow all keys.
     pub(crate) fn put_page(&mut self, page: PageId, leaf: Option<&[u8]>) -> Result<(), TreeError> {
         self.turnover.note(leaf);
-        self.put(pages::HASH, &page.get().to_be_bytes(), leaf)
+        self.put(PAGE_HASH, &page.get().to_be_bytes(), leaf)
     }
 
     /// Writes the next key with its state, or a tombstone for `None`.

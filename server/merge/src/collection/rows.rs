@@ -19,7 +19,7 @@ pub(crate) use redot::Redot;
 
 use super::leaf::{Leaf, LeafRow, SHARED_BYTES};
 use super::order::{Order, Target};
-use super::pages::{Page, Pages};
+use super::pages::{Page, PageId, Pages};
 use std::sync::Arc;
 
 /// A tree of sorted elements. All calls on one tree must use the same [`Order`].
@@ -163,6 +163,14 @@ impl Rows {
     #[inline]
     pub(crate) fn memory(&self, target: &Target<'_>) -> &[u8] {
         self.leaf_node(target).held()
+    }
+
+    /// Returns the page of the target's leaf, unless the leaf is in memory.
+    pub(crate) fn missing_page(&self, target: &Target<'_>) -> Option<PageId> {
+        match self.leaf_node(target) {
+            Node::Page(page) if page.held().is_empty() => Some(page.id),
+            _ => None,
+        }
     }
 
     #[inline]

@@ -3,6 +3,8 @@
 use super::general::General;
 use super::{Object, Repr};
 use crate::collection::order::Target;
+use crate::collection::pages::PageId;
+use crate::collection::rows::Rows;
 use crate::effect::Kind;
 use crate::position::Side;
 
@@ -32,12 +34,26 @@ impl Object {
     /// Empty for other objects.
     #[inline]
     pub fn element_memory(&self, wanted: Wanted<'_>, before: usize) -> &[u8] {
+        let found = self.locate(wanted, before);
+        found.map_or(&[], |(rows, target)| rows.memory(&target))
+    }
+
+    /// Returns the page that would have an element, unless it is in memory.
+    pub fn missing_page(&self, wanted: Wanted<'_>) -> Option<PageId> {
+        let (rows, target) = self.locate(wanted, 0)?;
+        rows.missing_page(&target)
+    }
+
+    #[inline]
+    fn locate<'o: 'n, 'n>(
+        &'o self,
+        wanted: Wanted<'n>,
+        before: usize,
+    ) -> Option<(&'o Rows, Target<'n>)> {
         let Repr::General(general) = &self.0 else {
-            return &[];
+            return None;
         };
-        let Some(table) = general.tables.first() else {
-            return &[];
-        };
+        let table = general.tables.first()?;
         let name = match (wanted, table.kind) {
             (Wanted::Named(name), Kind::Hash | Kind::Set | Kind::Zset) => Some(name),
             (Wanted::Popped(side), Kind::Zset) if table.shown().is_tree() => {
@@ -45,6 +61,6 @@ impl Object {
             }
             _ => None,
         };
-        name.map_or(&[], |name| table.shown().memory(&Target::named(name)))
+        Some((table.shown(), Target::named(name?)))
     }
 }

@@ -21,6 +21,8 @@ pub enum Message {
     Reply(Ticket, Vec<u8>, Vec<Write>),
     /// The encoded command of a blocked client, to be run again from the start.
     Repeat(Ticket, Vec<u8>),
+    /// The keys of a client's next commands were read from the disk.
+    Loaded(Ticket),
     /// A published message and its subscribers.
     Publication(Arc<Publication>, Arc<Vec<Ticket>>),
     /// A `MONITOR` line for a client.

@@ -1,20 +1,22 @@
-//! Processes all commands of a connection that have been received: parses them, prefetches the
-//! memory of their keys, then runs them in order.
+//! Processes all commands of a connection that have been received: parses them, fetches their
+//! keys from the disk or into the processor's cache, then runs them in order.
 
 use super::connection::{Connection, Hold};
-use crate::base::inbox::Inbox;
+use crate::base::inbox::{Inbox, Message};
 use crate::base::log_limiter::LogLimiter;
 use crate::commands;
 use crate::commands::Flow;
 use crate::state::lookup::Lookup;
 use crate::state::server::Server;
 use crate::state::turn::Turn;
+use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Instant;
 use tandem_config::CommandNames;
 use tandem_proto::ProtocolError;
 use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
 use tandem_store::Database;
+use tandem_store::cells::ReadAhead;
 
 /// Largest number of commands per batch: about as many cache misses as a core can handle at a time.
 const COMMANDS_MAX: usize = 16;
@@ -52,9 +54,15 @@ impl Batch {
         if !self.parse(connection, limits, turn.request_bytes_max, &server.names) {
             return false;
         }
-        if self.count > 1 {
-            let number = connection.session.database;
-            if let Some(database) = server.instance.store.get(number) {
+        if let Some(database) = server.instance.store.get(connection.session.database) {
+            if connection.loaded > 0 {
+                self.count = self.count.min(connection.loaded);
+            } else if let Some(ahead) = database.cells.read_ahead()
+                && self.begin_loading(ahead, connection, inbox)
+            {
+                return false;
+            }
+            if self.count > 1 {
                 self.fetch(database, connection.parts().0);
             }
         }
@@ -185,6 +193,34 @@ impl Batch {
             }
         }
         self.count > 0
+    }
+
+    /// Holds the connection while other threads read the keys of its commands. Returns false if all are in memory.
+    #[cold]
+    fn begin_loading(
+        &self,
+        mut ahead: ReadAhead<'_>,
+        connection: &mut Connection,
+        inbox: &Arc<Inbox>,
+    ) -> bool {
+        let (mut input, session, _) = connection.parts();
+        for command in &self.commands[..self.count] {
+            let args = command.args.view(input);
+            if let Some(spec) = command.lookup.spec.filter(|_| !args.is_empty()) {
+                let words: SmallVec<[&[u8]; 8]> = args.iter().collect();
+                for key in spec.keys_in(&words) {
+                    ahead.add(key, command.lookup.element(args));
+                }
+            }
+            input = &input[command.length..];
+        }
+        if ahead.is_empty() || !session.login.is_valid() {
+            return false;
+        }
+        let (inbox, ticket) = (Arc::clone(inbox), session.ticket());
+        ahead.start(move || inbox.send(Message::Loaded(ticket)));
+        (connection.hold, connection.loaded) = (Hold::Loading, self.count);
+        true
     }
 
     /// Prefetches the memory of all keys.

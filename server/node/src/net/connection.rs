@@ -33,6 +33,8 @@ pub(crate) enum Hold {
     AwaitingReply,
     /// The next command waits for the end of a pause.
     Paused,
+    /// The next commands wait for their keys to be read from the disk.
+    Loading,
 }
 
 /// Input buffer, with `consumed` ≤ `filled` ≤ length. Each worker has a buffer that its connections
@@ -87,6 +89,8 @@ pub(crate) struct Connection {
     pub hold: Hold,
     /// Keys and timeout of a blocked command.
     pub wait: Option<Wait>,
+    /// Number of the next commands for which the disk was read ahead.
+    pub loaded: usize,
     /// Whether a script of the client runs on another thread.
     pub runs_script: bool,
     /// Whether to close the connection after all replies were sent.
@@ -128,6 +132,7 @@ impl Connection {
             session,
             hold: Hold::Open,
             wait: None,
+            loaded: 0,
             runs_script: false,
             closing: false,
             leaving: false,
@@ -153,14 +158,13 @@ impl Connection {
         self.hold != Hold::Open || self.is_withheld || self.withheld.start().is_some()
     }
 
-    /// Whether the client has closed its end while one of its writes awaits a verdict. The connection must stay open
-    /// until then, and must not provoke a reset by sending earlier replies.
+    /// Whether the client has closed its end while its commands await a verdict or the disk. The connection must stay
+    /// open until they have run, and must not provoke a reset by sending earlier replies.
     #[inline]
-    pub(crate) fn awaits_verdict(&self, server: &Server) -> bool {
-        self.hold == Hold::Paused
-            && self.has_closed()
-            && self.session.doubt.is_some()
-            && server.paused().is_none()
+    pub(crate) fn has_commands_left(&self, server: &Server) -> bool {
+        let awaits_verdict = || self.session.doubt.is_some() && server.paused().is_none();
+        self.has_closed()
+            && (self.hold == Hold::Loading || (self.hold == Hold::Paused && awaits_verdict()))
     }
 
     /// Applies changes of the user and writes waiting invalidations. Called between commands.
@@ -222,7 +226,7 @@ impl Connection {
     pub(crate) fn is_abandoned(&self, server: &Server, after: Duration) -> bool {
         self.is_held()
             && self.closed_at.is_some_and(|at| at.elapsed() >= after)
-            && !self.awaits_verdict(server)
+            && !self.has_commands_left(server)
     }
 
     /// Whether the connection has been idle for too long. `timeout` is that of all clients; zero for none.
@@ -305,8 +309,7 @@ impl Connection {
 
     /// Whether the client has received all replies and no further request was read.
     pub(crate) fn is_between_commands(&self) -> bool {
-        let is_held = matches!(self.hold, Hold::AwaitingReply | Hold::Paused);
-        !is_held
+        self.hold == Hold::Open
             && self.session.transaction.is_none()
             && self.input.pending().is_empty()
             && !self.is_readable()
@@ -407,10 +410,11 @@ impl Connection {
         held > 0 && held >= self.wanted
     }
 
-    /// Removes processed bytes.
+    /// Removes a processed request of this size.
     #[inline]
     pub(crate) fn consume(&mut self, count: usize) {
         self.input.consumed += count;
+        self.loaded = self.loaded.saturating_sub(1);
         debug_assert!(self.input.consumed <= self.input.filled);
         self.wanted = 0;
     }

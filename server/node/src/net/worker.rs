@@ -175,6 +175,15 @@ impl Worker {
                         self.again.push(ticket.slot);
                     }
                 }
+                Message::Loaded(ticket) => {
+                    let connection = self.connections.get_mut(ticket.slot);
+                    if let Some(connection) = connection
+                        .filter(|one| one.session.ticket() == ticket && one.hold == Hold::Loading)
+                    {
+                        connection.hold = Hold::Open;
+                        self.again.push(ticket.slot);
+                    }
+                }
                 Message::Rerouted => self.dismiss_rw_clients(),
                 Message::Publication(publication, listeners) => {
                     self.deliver(&publication, &listeners);
@@ -461,7 +470,7 @@ impl Worker {
 
     fn send(&mut self, slot: usize) {
         let connection = self.connections.get_mut(slot);
-        let Some(connection) = connection.filter(|one| !one.awaits_verdict(&self.server)) else {
+        let Some(connection) = connection.filter(|one| !one.has_commands_left(&self.server)) else {
             return;
         };
         // The only place where replies are sent, so none is sent before the log contains its writes, and a majority the

@@ -46,7 +46,12 @@ pub(super) struct Replay {
     pub(super) retired: Vec<Arc<Tree>>,
     replayed: u64,
     repair: Repair,
+    /// Entries that wait until there are enough to read their keys in parallel.
+    delayed: Vec<(Class, Vec<u8>)>,
 }
+
+/// Number of entries that are delayed, and the size of an entry that ends the delay.
+const DELAYED_MAX: (usize, usize) = (256, 64 << 10);
 
 impl Replay {
     pub(super) fn new(
@@ -62,6 +67,7 @@ impl Replay {
             retired: Vec::new(),
             replayed: 0,
             repair,
+            delayed: Vec::new(),
         }
     }
 
@@ -75,14 +81,37 @@ impl Replay {
         }
     }
 
+    /// Takes the next entry. [`apply_delayed`](Self::apply_delayed) must follow the last one.
     pub(super) fn entry(&mut self, entry: Entry<'_>, origins: &Origins) -> Result<(), StoreError> {
         self.learn(origins);
-        if entry.class == Class::Head {
-            let head = SegmentHead::decode(entry.payload)?;
+        if self.cells.read_ahead().is_some()
+            && self.delayed.len() < DELAYED_MAX.0
+            && entry.payload.len() < DELAYED_MAX.1
+        {
+            self.delayed.push((entry.class, entry.payload.to_vec()));
+            return Ok(());
+        }
+        self.apply_delayed()?;
+        self.apply(entry.class, entry.payload)
+    }
+
+    pub(super) fn apply_delayed(&mut self) -> Result<(), StoreError> {
+        let delayed = std::mem::take(&mut self.delayed);
+        if let Some(mut ahead) = self.cells.read_ahead() {
+            let records = delayed.iter().filter(|(class, _)| *class == Class::Record);
+            records.for_each(|(_, record)| ahead.add_record(record));
+            ahead.wait();
+        }
+        (delayed.iter()).try_for_each(|(class, payload)| self.apply(*class, payload))
+    }
+
+    fn apply(&mut self, class: Class, payload: &[u8]) -> Result<(), StoreError> {
+        if class == Class::Head {
+            let head = SegmentHead::decode(payload)?;
             self.add_missing(&head.vv);
             return Ok(());
         }
-        let (header, effects) = RecordHeader::decode(entry.payload)?;
+        let (header, effects) = RecordHeader::decode(payload)?;
         if self.admit(&header)? == Admission::Skip {
             return Ok(());
         }
@@ -376,8 +405,6 @@ fn replay_log(
             })
         },
     );
-    match (scanned, failed) {
-        (_, Some(error)) => Err(error),
-        (scanned, None) => scanned.map_err(StoreError::io("recover the log")),
-    }
+    failed.map_or_else(|| replay.apply_delayed(), Err)?;
+    scanned.map_err(StoreError::io("recover the log"))
 }

@@ -75,6 +75,7 @@ impl Database {
                 replay.entry(entry, &origins)?;
             }
         }
+        replay.apply_delayed()?;
         Ok(replay
             .retired
             .is_empty()

@@ -1,15 +1,13 @@
 //! Pages: the leaves of large collections, stored by number after the rows of all keys.
 
 use super::error::TreeError;
+use super::row_key::{PAGE_HASH, RowKey};
 use super::rows::{Result, Rows};
 use super::scope::report;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use tandem_merge::{PageId, Pages, is_leaf};
-
-/// Replaces the key hash in the rows of pages. No key has this hash.
-pub(super) const HASH: u64 = u64::MAX;
 
 /// Returns the page loader of a tree. It reports failures to the current [`ReadScope`](super::ReadScope).
 pub(super) fn loader(rows: &Arc<OnceLock<Rows>>, directory: &Path) -> Arc<Pages> {
@@ -24,8 +22,7 @@ pub(super) fn loader(rows: &Arc<OnceLock<Rows>>, directory: &Path) -> Arc<Pages>
 }
 
 fn read(rows: &OnceLock<Rows>, page: PageId) -> Result<Arc<[u8]>> {
-    let mut key = [0xff; 16];
-    key[8..].copy_from_slice(&page.get().to_be_bytes());
+    let key = RowKey::of_page(page);
     let stored = rows.get().map(|rows| rows.get(&key)).transpose()?.flatten();
     match stored {
         Some(leaf) if is_leaf(&leaf) => Ok(Arc::from(&*leaf)),
@@ -40,7 +37,7 @@ fn read(rows: &OnceLock<Rows>, page: PageId) -> Result<Arc<[u8]>> {
 /// Returns the page number in a row key, or 0 for other rows.
 pub(super) fn number_of(key: &[u8]) -> u64 {
     match key.split_first_chunk::<8>() {
-        Some((&[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff], rest)) => {
+        Some((hash, rest)) if *hash == PAGE_HASH.to_be_bytes() => {
             rest.try_into().map_or(0, u64::from_be_bytes)
         }
         _ => 0,

@@ -1,10 +1,13 @@
 //! The storage of a tree's rows: files of the LSM engine, or memory.
 
 use super::memory::MemoryTree;
+use super::row_key::RowKey;
+use crate::readers::Readers;
 use lsm_tree::table::filter::standard_bloom::Builder;
 use lsm_tree::{AbstractTree, AnyTree, Guard, SeqNo, SequenceNumberCounter, Slice};
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// A result with an error of the engine.
 pub(super) type Result<T> = std::result::Result<T, lsm_tree::Error>;
@@ -22,6 +25,7 @@ pub(super) enum Rows {
         read: RwLock<Arc<Read>>,
         /// Serialises replacements of `read`, so that an older version never replaces a newer one.
         renewing: Mutex<()>,
+        readers: Arc<Readers>,
     },
     Memory(MemoryTree),
 }
@@ -43,13 +47,18 @@ fn reader(tree: &AnyTree, visible: &SequenceNumberCounter) -> Arc<Read> {
 }
 
 impl Rows {
-    pub(super) fn files(tree: AnyTree, visible: SequenceNumberCounter) -> Self {
+    pub(super) fn files(
+        tree: AnyTree,
+        visible: SequenceNumberCounter,
+        readers: &Arc<Readers>,
+    ) -> Self {
         let read = RwLock::new(reader(&tree, &visible));
         Self::Files {
             tree,
             visible,
             read,
             renewing: Mutex::default(),
+            readers: Arc::clone(readers),
         }
     }
 
@@ -60,6 +69,7 @@ impl Rows {
             visible,
             read,
             renewing,
+            ..
         } = self
         {
             let _one_at_a_time = renewing.lock();
@@ -70,11 +80,15 @@ impl Rows {
         }
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Slice>> {
+    pub(super) fn get(&self, RowKey(key): &RowKey) -> Result<Option<Slice>> {
         match self {
-            Self::Files { read, .. } => {
+            Self::Files { read, readers, .. } => {
                 let read = Arc::clone(&read.read());
-                read(key)
+                let begun = Instant::now();
+                let row = read(key)?;
+                // The filters answer for a missing key. If that takes long, the cause is rarely the disk.
+                readers.note(row.as_ref().map_or(Duration::ZERO, |_| begun.elapsed()));
+                Ok(row)
             }
             Self::Memory(tree) => Ok(tree.get(key)),
         }

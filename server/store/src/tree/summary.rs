@@ -8,7 +8,8 @@
 //! ```
 
 use super::error::TreeError;
-use super::{Sink, Tree, pages};
+use super::row_key::PAGE_HASH;
+use super::{Sink, Tree};
 use crate::counts::Counts;
 use std::io;
 use tandem_merge::codec::{Reader, put_varint};
@@ -58,9 +59,9 @@ impl Summary {
 impl Tree {
     /// Returns the summary; `None` if no checkpoint has written to this tree.
     pub(crate) fn summary(&self) -> Result<Option<Summary>, TreeError> {
-        let row = self.get(pages::HASH, &KEY)?;
-        let origins = self.get(pages::HASH, &ORIGINS_KEY)?;
-        let lsn = self.get(pages::HASH, &LAST_RECORD_KEY)?;
+        let row = self.get(PAGE_HASH, &KEY)?;
+        let origins = self.get(PAGE_HASH, &ORIGINS_KEY)?;
+        let lsn = self.get(PAGE_HASH, &LAST_RECORD_KEY)?;
         let summary = row
             .map(|row| Summary::decode(&row, origins.as_deref(), lsn.as_deref()))
             .transpose();
@@ -80,11 +81,11 @@ impl Sink<'_> {
             put_varint(&mut row, dot.origin.0.into());
             put_varint(&mut row, dot.sequence);
         }
-        self.put(pages::HASH, &KEY, Some(row))?;
+        self.put(PAGE_HASH, &KEY, Some(row))?;
         let mut origins = Vec::new();
         summary.origins.encode(&mut origins);
-        self.put(pages::HASH, &ORIGINS_KEY, Some(origins))?;
+        self.put(PAGE_HASH, &ORIGINS_KEY, Some(origins))?;
         let lsn = summary.last_record.to_le_bytes();
-        self.put(pages::HASH, &LAST_RECORD_KEY, Some(lsn.to_vec()))
+        self.put(PAGE_HASH, &LAST_RECORD_KEY, Some(lsn.to_vec()))
     }
 }

@@ -391,6 +391,13 @@ impl ReceiverSession {
             return self.full_records(host, number, (lsn, packed), now, out);
         }
         let database = Arc::clone(&incoming.database);
+        if let Some(mut ahead) = database.cells.read_ahead() {
+            let mut records = PackedRecords::new(packed);
+            while let Ok(Some(record)) = records.next_record() {
+                ahead.add_record(record);
+            }
+            ahead.wait();
+        }
         let view = &incoming.view;
         let mut records = PackedRecords::new(packed);
         let (mut applied, mut duplicates, mut end) = (0, 0, 0);

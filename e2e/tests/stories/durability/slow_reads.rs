@@ -1,0 +1,145 @@
+//! A disk that is slow to read. strace delays each read of one process.
+
+use std::net::Shutdown;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use tandem_e2e::client::{Client, wait_for};
+use tandem_e2e::process::ServerProcess;
+use tandem_e2e::story::load::Load;
+use tandem_e2e::story::{Server, wait_until_equal};
+use tandem_proto::Value;
+use tandem_proto::status::{LinkKind, LinkState};
+
+const TIMEOUT: Duration = Duration::from_mins(1);
+/// A delay that outlasts the test.
+const HELD: &str = "600s";
+const FIELDS: usize = 2000;
+
+/// Starts a server with one I/O thread, whose keys and large hash are only on its disk.
+fn cold_server() -> Result<(Server, Load)> {
+    let mut server = Server::start(&[("io-threads", "1")])?;
+    let load = Load::new("k", 0..2000).with_value_bytes(5000);
+    load.write(server.instance(), 4)?;
+    let mut client = Client::connect(server.instance().address())?;
+    for index in 0..FIELDS {
+        client.ask(["HSET", "hash", &load.key(index), &load.value(index)[..500]])?;
+    }
+    empty_caches(&mut server)?;
+    Ok((server, load))
+}
+
+fn empty_caches(server: &mut Server) -> Result<()> {
+    server.instance().ask::<()>(&["SAVE"])?;
+    server.stop()?;
+    server.start_again()
+}
+
+/// Delays all reads until the result is dropped. The log is named after the delay.
+fn delay_reads(server: &Server, delay: &str) -> Result<ServerProcess> {
+    let inject = format!("--inject=pread64:delay_enter={delay}");
+    let log = server.directory().join(delay);
+    ServerProcess::trace(server.id(), &["--trace=pread64", &inject], &log)
+}
+
+/// Lets the server notice a slow disk by reading a key, and then holds all reads until the result is dropped.
+fn hold_reads(server: &Server, key: &str) -> Result<ServerProcess> {
+    let slow = delay_reads(server, "50ms")?;
+    server.instance().ask::<String>(&["GET", key])?;
+    drop(slow);
+    delay_reads(server, HELD)
+}
+
+/// Waits until this many reads are held at the same time.
+fn wait_for_reads(server: &Server, count: usize) -> Result<()> {
+    wait_for(&format!("{count} parallel reads"), TIMEOUT, || {
+        let calls = std::fs::read_to_string(server.directory().join(HELD))?;
+        Ok((calls.matches("pread64(").count() >= count).then_some(()))
+    })
+}
+
+fn send(server: &Server, commands: &[&[&str]]) -> Result<Client> {
+    let mut client = Client::connect(server.instance().address())?;
+    for command in commands {
+        client.queue(command);
+    }
+    client.flush()?;
+    Ok(client)
+}
+
+fn bulk(text: &str) -> Value {
+    Value::Bulk(text.as_bytes().to_vec())
+}
+
+#[test]
+#[ignore = "needs strace"]
+fn commands_that_wait_for_the_disk_delay_no_other_client_and_keep_their_order() -> Result<()> {
+    let (server, load) = cold_server()?;
+    let instance = server.instance();
+    instance.ask::<usize>(&["HLEN", "hash"])?;
+    let key: Vec<String> = (0..8).map(|index| load.key(index * 100)).collect();
+    let held = hold_reads(&server, &key[0])?;
+    let mut pipeline = send(
+        &server,
+        &[
+            &["GET", &key[1]],
+            &["SET", &key[1], "new"],
+            &["GET", &key[1]],
+            &["GET", &key[2]],
+        ],
+    )?;
+    let mut several = send(&server, &[&["MGET", &key[3], &key[4]]])?;
+    let script = "return redis.call('GET', KEYS[1])";
+    let mut script = send(&server, &[&["EVAL", script, "1", &key[5]]])?;
+    let mut field = send(&server, &[&["HGET", "hash", &key[6]]])?;
+    wait_for_reads(&server, 6)?;
+    assert_eq!(instance.ask::<String>(&["GET", &key[0]])?, load.value(0));
+    drop(held);
+
+    let value = |index: usize| bulk(&load.value(index * 100));
+    let replies = [(); 4].map(|()| pipeline.read().unwrap());
+    assert_eq!(
+        replies,
+        [value(1), Value::Simple("OK".into()), bulk("new"), value(2)]
+    );
+    assert_eq!(several.read()?, Value::Array(vec![value(3), value(4)]));
+    assert_eq!(script.read()?, value(5));
+    assert_eq!(field.read()?, bulk(&load.value(600)[..500]));
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs strace"]
+fn the_writes_of_a_client_that_has_left_wait_for_the_disk() -> Result<()> {
+    let (server, load) = cold_server()?;
+    let instance = server.instance();
+    let _slow = delay_reads(&server, "50ms")?;
+    instance.ask::<String>(&["GET", &load.key(1000)])?;
+    let keys: Vec<String> = (0..100).map(|index| load.key(index)).collect();
+    let commands: Vec<[&str; 2]> = keys.iter().map(|key| ["DEL", key]).collect();
+    let commands: Vec<&[&str]> = commands.iter().map(|words| &words[..]).collect();
+    send(&server, &commands)?
+        .stream()
+        .shutdown(Shutdown::Both)?;
+    wait_for("all removals", TIMEOUT, || {
+        Ok((instance.keys()? == 1901).then_some(()))
+    })
+}
+
+#[test]
+#[ignore = "needs strace"]
+fn a_replica_reads_the_keys_of_its_records_in_parallel() -> Result<()> {
+    let (primary, load) = cold_server()?;
+    let mut replica = Server::start(&[("replicaof", &format!("127.0.0.1 {}", primary.port()))])?;
+    let both = [primary.instance(), replica.instance()];
+    wait_until_equal(&both, TIMEOUT)?;
+    empty_caches(&mut replica)?;
+    both[1].wait_for_links(LinkKind::Replica, LinkState::Streaming, 1)?;
+    let held = hold_reads(&replica, &load.key(0))?;
+    let keys: Vec<String> = (1..9).map(|index| load.key(index * 100)).collect();
+    let words = ["DEL"].into_iter().chain(keys.iter().map(String::as_str));
+    ensure!(both[0].ask::<usize>(&words.collect::<Vec<_>>())? == 8);
+    wait_for_reads(&replica, 8)?;
+    drop(held);
+    wait_until_equal(&both, TIMEOUT).map(drop)
+}

@@ -1,0 +1,111 @@
+//! Reads the rows that commands or records are about to need, in parallel and without a lock.
+//!
+//! This only fills the block cache. The command then looks its keys up as always, so a row that has changed meanwhile,
+//! or that could not be read, needs no handling here, and the memory stays within the size of the cache.
+
+use super::Cells;
+use crate::hash::{hash_key, shard_of, slice_of};
+use crate::readers::Task;
+use crate::tree::{ReadScope, RowKey};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+use tandem_merge::{CellId, Effect, EffectReader, RecordHeader, Wanted};
+
+/// A list of rows that are not in memory.
+#[derive(Debug)]
+pub struct ReadAhead<'c> {
+    cells: &'c Cells,
+    rows: Vec<RowKey>,
+    /// How long to wait for a shard before its key is left out. A script may hold the lock for long.
+    patience: Duration,
+}
+
+impl Cells {
+    /// Begins an empty list, unless lookups are so fast that another thread would gain nothing.
+    #[inline]
+    pub fn read_ahead(&self) -> Option<ReadAhead<'_>> {
+        self.readers.is_disk_slow().then(|| ReadAhead {
+            cells: self,
+            rows: Vec::new(),
+            patience: Duration::from_millis(10),
+        })
+    }
+}
+
+impl ReadAhead<'_> {
+    /// Adds a key. If it is in memory, adds the leaf of the `wanted` element instead.
+    pub fn add(&mut self, key: &[u8], wanted: Option<Wanted<'_>>) {
+        let hash = hash_key(key);
+        let Some(shard) = self.cells.shards[shard_of(hash)].try_lock_for(self.patience) else {
+            self.patience = Duration::ZERO;
+            return;
+        };
+        let missing = ReadScope::run(|scope| match shard.find(scope, hash, key) {
+            Some(object) => object.missing_page(wanted?).map(RowKey::of_page),
+            None if shard.is_whole(slice_of(hash)) => None,
+            None => Some(RowKey::of_key(hash, key)),
+        });
+        self.rows.extend(missing.ok().flatten());
+    }
+
+    /// Adds what a record changes. Ignores an invalid one, which fails when it is applied.
+    pub fn add_record(&mut self, record: &[u8]) {
+        let Ok((_, effects)) = RecordHeader::decode(record) else {
+            return;
+        };
+        let mut reader = EffectReader::new(effects);
+        while let Ok(Some(effect)) = reader.next_effect() {
+            let wanted = match effect {
+                Effect::Put {
+                    cell: CellId::Element(_, name),
+                    ..
+                }
+                | Effect::Remove {
+                    cell: CellId::Element(_, name),
+                    ..
+                }
+                | Effect::Add { element: name, .. } => Some(Wanted::Named(name)),
+                _ => None,
+            };
+            if let Some(key) = effect.key() {
+                self.add(key, wanted);
+            }
+        }
+    }
+
+    /// Whether there is nothing to read.
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    /// Begins to read. Any thread may call `done` afterwards.
+    pub fn start(mut self, done: impl FnOnce() + Send + Sync + 'static) {
+        let shared = Arc::new((self.cells.tree(), OnDrop(Some(done))));
+        self.rows.dedup();
+        let task = |row: RowKey| -> Task {
+            let shared = Arc::clone(&shared);
+            Box::new(move || shared.0.warm(&row))
+        };
+        (self.cells.readers).start(self.rows.into_iter().map(task).collect());
+    }
+
+    /// Reads, and waits until that is done.
+    pub fn wait(mut self) {
+        self.rows.dedup();
+        if self.rows.len() > 1 {
+            let (sender, ended) = mpsc::channel::<()>();
+            self.start(move || drop(sender));
+            ended.recv().ok();
+        }
+    }
+}
+
+struct OnDrop<F: FnOnce()>(Option<F>);
+
+impl<F: FnOnce()> Drop for OnDrop<F> {
+    fn drop(&mut self) {
+        if let Some(done) = self.0.take() {
+            done();
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Threads that read from the disk in parallel, and the gauge that tells when they are needed.
+//!
+//! The default seccomp profiles of container runtimes forbid `io_uring`, so the depth of the disk's queue comes from
+//! threads. They cost two context switches per read, which is more than a read from the page cache.
+
+use crate::background::lower_priority;
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// Number of reads that the disk gets at a time.
+const THREADS_MAX: usize = 32;
+/// Time after which a thread without work ends.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Time that a lookup in the page cache does not exceed.
+const USUAL_US: u64 = 25;
+/// Excess above which the disk counts as slow: about two reads from a local SSD.
+const SLOW_US: u64 = 200;
+/// Largest excess. A thousand fast lookups undo it.
+const EXCESS_US_MAX: u64 = 1000 * USUAL_US;
+
+thread_local! {
+    /// Longest time that counts for one lookup of this thread.
+    static NOTED_MAX: Cell<Duration> = const { Cell::new(Duration::MAX) };
+}
+
+pub(crate) type Task = Box<dyn FnOnce() + Send>;
+
+/// The readers of a process.
+#[derive(Default)]
+pub(crate) struct Readers {
+    /// Microseconds by which the recent lookups together took longer than usual.
+    excess_us: AtomicU64,
+    state: Mutex<State>,
+    signal: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    /// The tasks that are left of each caller. Callers take turns, so that a long `MGET` delays no other client.
+    queue: VecDeque<std::vec::IntoIter<Task>>,
+    threads: usize,
+}
+
+impl std::fmt::Debug for Readers {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Readers")
+            .field("excess_us", &self.excess_us)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Readers {
+    /// Whether lookups have recently waited for the disk.
+    #[inline]
+    pub(crate) fn is_disk_slow(&self) -> bool {
+        self.excess_us.load(Ordering::Relaxed) > SLOW_US
+    }
+
+    /// Notes how long a lookup took.
+    pub(crate) fn note(&self, took: Duration) {
+        let took = took.min(NOTED_MAX.get());
+        let update = |old: u64| {
+            let new = (old + took.as_micros() as u64).saturating_sub(USUAL_US);
+            Some(new.min(EXCESS_US_MAX)).filter(|new| *new != old)
+        };
+        let excess = &self.excess_us;
+        (excess.fetch_update(Ordering::Relaxed, Ordering::Relaxed, update)).ok();
+    }
+
+    /// Runs the tasks in parallel. Drops them if no thread can be started.
+    pub(crate) fn start(self: &Arc<Self>, tasks: Vec<Task>) {
+        let count = tasks.len().min(THREADS_MAX);
+        let mut state = self.state.lock();
+        state.queue.push_back(tasks.into_iter());
+        for _ in 0..count {
+            if !self.signal.notify_one() && state.threads < THREADS_MAX {
+                let readers = Arc::clone(self);
+                let thread = std::thread::Builder::new().name("tandem-read".to_owned());
+                state.threads += usize::from(thread.spawn(move || readers.work()).is_ok());
+            }
+        }
+        if state.threads == 0 {
+            state.queue.clear();
+        }
+    }
+
+    fn work(&self) {
+        // Clients whose keys are in memory come first.
+        lower_priority();
+        // A reader often waits for a core, which must not look like a slow disk for ever.
+        NOTED_MAX.set(Duration::from_micros(20 * USUAL_US));
+        let mut state = self.state.lock();
+        loop {
+            if let Some(mut tasks) = state.queue.pop_front() {
+                let task = tasks.next();
+                if tasks.len() > 0 {
+                    state.queue.push_back(tasks);
+                }
+                MutexGuard::unlocked(&mut state, || task.map(|task| task()));
+            } else if self.signal.wait_for(&mut state, IDLE_TIMEOUT).timed_out()
+                && state.queue.is_empty()
+            {
+                state.threads -= 1;
+                return;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::mpsc::channel;
+
+    const DEADLINE: Duration = Duration::from_mins(1);
+
+    #[test]
+    fn the_disk_is_slow_until_lookups_have_been_fast_for_a_while() {
+        let readers = Readers::default();
+        let note = |count, us| (0..count).for_each(|_| readers.note(Duration::from_micros(us)));
+        note(10_000, 10);
+        note(1, 100);
+        assert!(!readers.is_disk_slow());
+        note(1, 60_000_000);
+        note(500, 5);
+        assert!(readers.is_disk_slow());
+        note(1_000, 5);
+        assert!(!readers.is_disk_slow());
+    }
+
+    #[test]
+    fn tasks_run_in_parallel_and_a_long_list_does_not_delay_a_short_one() {
+        let readers = Arc::new(Readers::default());
+        let (begins, begun) = channel();
+        // Each task runs until the sender that it hands out is dropped.
+        let task = |caller: &'static str| -> Task {
+            let begins = begins.clone();
+            Box::new(move || {
+                let (end, ended) = channel::<()>();
+                drop(begins.send((caller, end)));
+                ended.recv().ok();
+            })
+        };
+        let next = || begun.recv_timeout(DEADLINE).unwrap();
+        readers.start((0..1000).map(|_| task("long")).collect());
+        let mut running: Vec<_> = (0..THREADS_MAX).map(|_| next()).collect();
+        readers.start(vec![task("short")]);
+        running.truncate(THREADS_MAX - 2);
+        assert!([next(), next()].iter().any(|task| task.0 == "short"));
+    }
+}

@@ -1,0 +1,22 @@
+//! The keys of a tree's rows.
+
+use tandem_merge::PageId;
+
+/// Length of the hash in front of each key.
+pub(super) const HASH_BYTES: usize = 8;
+/// Replaces the key hash in the rows of pages. No key has this hash.
+pub(super) const PAGE_HASH: u64 = u64::MAX;
+
+/// The key of a row that holds an object or a page.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct RowKey(pub(super) Vec<u8>);
+
+impl RowKey {
+    pub(crate) fn of_key(hash: u64, key: &[u8]) -> Self {
+        Self([&hash.to_be_bytes(), key].concat())
+    }
+
+    pub(crate) fn of_page(page: PageId) -> Self {
+        Self::of_key(PAGE_HASH, &page.get().to_be_bytes())
+    }
+}
