@@ -1,4 +1,4 @@
-//! Throughput of the commands of each family. Each case has fresh servers, and both get the same
+//! Throughput of the commands of each family. Each case has fresh servers, and all get the same
 //! number of requests, so their collections have the same size.
 
 use anyhow::{Context, Result, ensure};
@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use super::check::load_each;
 use super::load::Load;
 use super::request::{Order, Requests};
-use super::server::{Fsync, KINDS, Server};
+use super::server::{Fsync, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Row, Table};
 use super::usage::cpu_seconds;
@@ -26,6 +26,9 @@ enum Access {
 }
 
 const SET: &str = "SET key:############ ????????????????????";
+const MSET: &str = "MSET a:######## ?????????? b:######## ?????????? c:######## ?????????? \
+                    d:######## ??????????";
+const RPUSH: &str = "RPUSH k:### ???? ???? ???? ???? ???? ???? ???? ???? ???? ????";
 const SMALL_HSET: &str = "HSET hsh:0000000##### field~ ??????????";
 const EVAL: &str = "EVAL return(redis.call('set',KEYS[1],ARGV[1])) 1 key:############ ??????????";
 /// Adds an element to one hash.
@@ -43,11 +46,13 @@ pub const XADD: &str = "XADD k * name ?????????? size 1~~";
 const CASES: &[(&str, &str, Access)] = &[
     ("SET", SET, Update),
     ("GET", SET, Read("GET key:############")),
+    ("MSET of 4", MSET, Update),
     ("INCR", "INCR cnt:############", Update),
     ("HSET, hashes of 10 fields", SMALL_HSET, Update),
     ("HSET, one hash", HSET, Update),
     ("HGET", HSET, Read("HGET k f#########")),
     ("LPUSH", LPUSH, Add),
+    ("RPUSH of 10", RPUSH, Add),
     ("LPOP", LPUSH, Take("LPOP k")),
     ("LRANGE of 10", LPUSH, Read("LRANGE k 0 9")),
     ("SADD", SADD, Add),
@@ -100,16 +105,20 @@ fn measure(
             ELEMENTS + settings.pipeline.iter().map(cell_size).sum::<u64>(),
         ),
     };
-    let [redis, tandem] = KINDS.map(|kind| {
+    let start = |settings: &Settings, kind| {
         let server = Server::start(settings, kind, Fsync::Everysec)?;
         load_each(&server, &Requests::parse(fill), 0..next)?;
         if fill == XADD {
             server.client()?.ask(["XGROUP", "CREATE", "k", "g", "0"])?;
         }
         anyhow::Ok(server)
-    });
-    let (redis, tandem, requests) = (redis?, tandem?, Requests::parse(command));
-    let cpu = || anyhow::Ok((cpu_seconds(redis.id())?, cpu_seconds(tandem.id())?));
+    };
+    let mut servers = vec![start(settings, Kind::Tandem)?];
+    for settings in settings.of_each_baseline() {
+        servers.push(start(&settings, Kind::Redis)?);
+    }
+    let requests = Requests::parse(command);
+    let cpu = || -> Result<Vec<f64>> { servers.iter().map(|one| cpu_seconds(one.id())).collect() };
     for &pipeline in &settings.pipeline {
         let (count_max, mut pairs) = (round_size(settings, pipeline), Vec::new());
         // CPU time is measured across all rounds, to include background work between them.
@@ -133,14 +142,17 @@ fn measure(
                 ensure!(report.nulls == 0, "{} gave empty replies", server.name());
                 Ok(report.rate())
             };
-            pairs.push((rate(&redis)?, rate(&tandem)?));
+            let rates = servers.iter().map(rate).collect::<Result<Vec<f64>>>()?;
+            pairs.push((rates[1..].iter().copied().fold(0.0, f64::max), rates[0]));
         }
         let (after, scale) = (cpu()?, 1e6 / cell_size(&pipeline) as f64);
+        let used = |at: usize| (after[at] - before[at]) * scale;
+        let least = (1..servers.len()).map(used).fold(f64::MAX, f64::min);
         table.add(&Row {
             measure: format!("{name}, pipeline {pipeline}, /s"),
             better: Better::Higher,
             pairs,
-            cpu_us: vec![((after.0 - before.0) * scale, (after.1 - before.1) * scale)],
+            cpu_us: vec![(least, used(0))],
             reference: Vec::new(),
         });
     }

@@ -17,6 +17,8 @@ pub fn header(settings: &Settings) -> String {
     };
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
     let unknown = || "unknown".to_owned();
+    let baselines = settings.of_each_baseline();
+    let baselines = baselines.map(|one| version(&one.redis).unwrap_or_else(unknown));
     format!(
         "- commit: {}{changed}\n- processor: {}, {cores} cores; kernel {}\n- Redis: {}\n\
          - Tandem: `{}`, {}\n- load: {} random keys, one thread, 50 connections; up to {} ms a cell, \
@@ -24,7 +26,7 @@ pub fn header(settings: &Settings) -> String {
         commit.unwrap_or_else(unknown),
         cpu_model().unwrap_or_else(unknown),
         output("uname", &["-r"]).unwrap_or_else(unknown),
-        version(&settings.redis).unwrap_or_else(unknown),
+        baselines.collect::<Vec<_>>().join("; "),
         tandem.file_name().unwrap_or_default().display(),
         version(&tandem).unwrap_or_else(|| "version unknown".into()),
         settings.key_count(),

@@ -37,6 +37,11 @@ fn main() -> Result<()> {
         !matches!(settings.comparison, Some(Comparison::Quorum)) || settings.rows.is_empty(),
         "`quorum` has no rows to select: leave out --rows"
     );
+    ensure!(
+        settings.peer.is_empty()
+            || (settings.comparison.is_none() && settings.wants(Section::Commands)),
+        "only section `commands` has several baselines: leave out --peer"
+    );
     clean_up_on_exit()?;
     let mut table = Table::default();
     writeln!(std::io::stdout(), "{}", host::header(&settings))?;

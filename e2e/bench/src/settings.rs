@@ -70,6 +70,9 @@ pub struct Settings {
     /// The Redis or Valkey server
     #[arg(long, default_value = "/usr/bin/redis-server")]
     pub redis: PathBuf,
+    /// Another Redis or Valkey server; may be repeated. In section `commands`, the fastest one is the baseline
+    #[arg(long)]
+    pub peer: Vec<PathBuf>,
     /// The reference load generator
     #[arg(long, default_value = "/usr/bin/redis-benchmark")]
     pub redis_benchmark: PathBuf,
@@ -157,6 +160,16 @@ impl Settings {
     /// Whether a row is selected.
     pub fn wants_row(&self, name: &str) -> bool {
         self.rows.is_empty() || self.rows.iter().any(|start| name.starts_with(start))
+    }
+
+    /// Returns the settings for --redis, and for each --peer in its place.
+    pub fn of_each_baseline(&self) -> impl Iterator<Item = Self> {
+        std::iter::once(&self.redis)
+            .chain(&self.peer)
+            .map(|redis| Self {
+                redis: redis.clone(),
+                ..self.clone()
+            })
     }
 
     /// Returns the path of Kvrocks.
