@@ -1,28 +1,26 @@
 //! One Lua interpreter with its sandbox, for one thread.
 
+mod call;
 mod native;
 mod state;
+mod stop;
 
 use crate::calls::keep_callers;
 use crate::host::Host;
 use crate::library::{Function, Library, LibraryError};
 use crate::module::cjson;
-use crate::number::general;
 use crate::script::{Digest, Script, code};
 use crate::{ScriptFlags, memory, reply};
 use mlua::chunk::ChunkMode;
-use mlua::{
-    FromLua, HookTriggers, Lua, LuaOptions, LuaString, StdLib, Table, Value, Variadic, VmState,
-};
+use mlua::{Lua, LuaOptions, LuaString, StdLib, Table, Value};
 use state::State;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::rc::Rc;
+use stop::install_hook;
 use tandem_proto::{Protocol, Reply};
 
-/// Number of instructions between two checks whether the script must stop.
-const CHECK_INSTRUCTIONS: u32 = 100_000;
 /// Most compiled scripts in the cache.
 const SCRIPTS_MAX: usize = 1000;
 /// Most loaded libraries in the cache.
@@ -46,9 +44,10 @@ pub struct Machine {
     /// Runs a script or a function; see `sandbox.lua`.
     run: mlua::Function,
     load: mlua::Function,
+    /// Runs a command of a script.
+    call: mlua::Function,
     /// Compiled scripts by their digests.
-    scripts: Table,
-    script_count: usize,
+    scripts: BTreeMap<Digest, mlua::Function>,
     /// The functions of each library, by their names.
     libraries: BTreeMap<String, (Digest, Table)>,
 }
@@ -56,31 +55,9 @@ pub struct Machine {
 impl std::fmt::Debug for Machine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Machine")
-            .field("scripts", &self.script_count)
+            .field("scripts", &self.scripts.len())
             .field("libraries", &self.libraries.len())
             .finish_non_exhaustive()
-    }
-}
-
-/// An argument of a command: a string, or a number with all its digits. The error becomes the reply to the script.
-struct CommandArgument(Result<Vec<u8>, &'static str>);
-
-impl FromLua for CommandArgument {
-    fn from_lua(value: Value, lua: &Lua) -> mlua::Result<Self> {
-        Ok(Self(match value {
-            Value::String(text) => {
-                let text = text.as_bytes();
-                let copy = memory::admit_argument(lua, text.len()).then(|| text.to_vec());
-                copy.ok_or("ERR not enough memory for the arguments of the command")
-            }
-            // From 10^17 on, `%.17g` writes an exponent.
-            Value::Integer(number) if number.unsigned_abs() < 100_000_000_000_000_000 => {
-                Ok(itoa::Buffer::new().format(number).as_bytes().to_vec())
-            }
-            Value::Integer(number) => Ok(general(number as f64, 17).into_bytes()),
-            Value::Number(number) => Ok(general(number, 17).into_bytes()),
-            _ => Err("ERR Lua redis lib command arguments must be strings or integers"),
-        }))
     }
 }
 
@@ -122,12 +99,12 @@ impl Machine {
         lua.set_globals(globals)?;
         install_hook(&lua, &state)?;
         Ok(Self {
-            scripts: lua.create_table()?,
+            scripts: BTreeMap::new(),
+            call: call::create(&lua, &state)?,
             lua,
             state,
             run,
             load,
-            script_count: 0,
             libraries: BTreeMap::new(),
         })
     }
@@ -149,13 +126,8 @@ impl Machine {
     }
 
     /// Forgets all compiled scripts.
-    ///
-    /// # Errors
-    /// Fails if the memory limit is exceeded.
-    pub fn forget_scripts(&mut self) -> Result<(), mlua::Error> {
-        self.scripts = self.lua.create_table()?;
-        self.script_count = 0;
-        Ok(())
+    pub fn forget_scripts(&mut self) {
+        self.scripts.clear();
     }
 
     /// Returns the memory use of the interpreter.
@@ -176,17 +148,15 @@ impl Machine {
             let reason = message(&error);
             format!("Error compiling script (new function): {reason}")
         };
-        let name = String::from_utf8_lossy(&script.digest);
-        if let Ok(Some(compiled)) = self.scripts.raw_get(&*name) {
-            return Ok(compiled);
+        if let Some(compiled) = self.scripts.get(&script.digest) {
+            return Ok(compiled.clone());
         }
         self.release_memory();
         let compiled = compile(&self.lua, script.code(), "@user_script").map_err(text)?;
-        if self.script_count == SCRIPTS_MAX {
-            self.forget_scripts().map_err(text)?;
+        if self.scripts.len() == SCRIPTS_MAX {
+            self.forget_scripts();
         }
-        self.scripts.raw_set(&*name, &compiled).map_err(text)?;
-        self.script_count += 1;
+        self.scripts.insert(script.digest, compiled.clone());
         Ok(compiled)
     }
 
@@ -250,13 +220,8 @@ impl Machine {
         state.cjson.set(cjson::Settings::default());
         let ran = (|| {
             let (keys, arguments) = (list(&self.lua, keys)?, list(&self.lua, arguments)?);
-            let mut encoded = Vec::new();
-            let (is_ok, result): (bool, Value) = self.lua.scope(|scope| {
-                let call = scope.create_function_mut(|lua, words: Variadic<CommandArgument>| {
-                    run_command(lua, &state, &words, host, &mut encoded)
-                })?;
-                self.run.call((call, body, keys, arguments, is_function))
-            })?;
+            let words = (&self.call, body, keys, arguments, is_function);
+            let (is_ok, result): (bool, Value) = call::with_host(host, || self.run.call(words))?;
             if is_ok {
                 reply::write_result(&result, state.protocol.get(), state.bytes_max, reply)
             } else {
@@ -334,36 +299,6 @@ impl Machine {
     }
 }
 
-/// Runs a command of a script. Returns its reply, and whether that is an error.
-fn run_command(
-    lua: &Lua,
-    state: &Rc<State>,
-    words: &[CommandArgument],
-    host: &mut dyn Host,
-    encoded: &mut Vec<u8>,
-) -> mlua::Result<(Value, bool)> {
-    memory::forget_arguments(lua);
-    let args: Result<Vec<&[u8]>, _> = words.iter().map(|word| word.0.as_deref()).collect();
-    if state.is_dry_run.take() {
-        let is_allowed = args.ok().and_then(|args| host.allows(&args));
-        return Ok((is_allowed.map_or(Value::Nil, Value::Boolean), false));
-    }
-    encoded.clear();
-    let protocol = state.protocol.get();
-    let mut refuse = |reason| {
-        Reply::new(encoded, protocol).error(reason);
-        reply::read(lua, encoded, protocol)
-    };
-    match args {
-        Err(reason) => refuse(*reason),
-        Ok(args) if args.is_empty() => {
-            refuse("ERR Please specify at least one argument for this redis lib call")
-        }
-        Ok(args) if host.call(&args, protocol, encoded) => reply::read(lua, encoded, protocol),
-        Ok(_) => Err(stop(lua, state)?),
-    }
-}
-
 fn compile(lua: &Lua, code: &[u8], name: &str) -> mlua::Result<mlua::Function> {
     let chunk = lua.load(code).set_name(name).set_mode(ChunkMode::Text);
     let compiled = chunk.into_function()?;
@@ -375,36 +310,6 @@ fn compile(lua: &Lua, code: &[u8], name: &str) -> mlua::Result<mlua::Function> {
             .into_function(),
         None => Ok(compiled),
     }
-}
-
-/// Installs the hook that polls whether the script must stop.
-fn install_hook(lua: &Lua, state: &Rc<State>) -> mlua::Result<()> {
-    let state = Rc::clone(state);
-    let triggers = HookTriggers::new().every_nth_instruction(CHECK_INSTRUCTIONS);
-    lua.set_global_hook(triggers, move |lua, _| {
-        if (state.must_stop)() {
-            Err(stop(lua, &state)?)
-        } else {
-            Ok(VmState::Continue)
-        }
-    })
-}
-
-/// Stops the running script. Returns the error to raise.
-fn stop(lua: &Lua, state: &Rc<State>) -> mlua::Result<mlua::Error> {
-    state.is_stopped.set(true);
-    fail_always(lua)?;
-    Ok(mlua::Error::runtime("stopped"))
-}
-
-/// Makes every further instruction fail, so that a script cannot catch the error and continue. This applies to the
-/// current coroutine. Other coroutines follow when their own hook runs next.
-fn fail_always(lua: &Lua) -> mlua::Result<()> {
-    let triggers = HookTriggers::new().every_nth_instruction(1);
-    lua.set_global_hook(triggers, |lua, _| {
-        fail_always(lua)?;
-        Err(mlua::Error::runtime("stopped"))
-    })
 }
 
 fn list(lua: &Lua, words: &[&[u8]]) -> mlua::Result<Table> {

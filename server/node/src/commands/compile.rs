@@ -34,8 +34,7 @@ pub(super) fn add(
 ) -> Result<Arc<KnownScript>, String> {
     let flushes = server.scripts.flushes();
     if interpreter.flushes != flushes {
-        let forgotten = interpreter.machine.forget_scripts();
-        forgotten.map_err(|error| format!("ERR {error}"))?;
+        interpreter.machine.forget_scripts();
         interpreter.flushes = flushes;
     }
     let script = Script::parse(body).map_err(|reason| format!("ERR {reason}"))?;

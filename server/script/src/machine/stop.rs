@@ -1,0 +1,38 @@
+//! Stops a running script.
+
+use super::state::State;
+use mlua::{HookTriggers, Lua, VmState};
+use std::rc::Rc;
+
+/// Number of instructions between two checks whether the script must stop.
+const CHECK_INSTRUCTIONS: u32 = 100_000;
+
+/// Installs the hook that polls whether the script must stop.
+pub(super) fn install_hook(lua: &Lua, state: &Rc<State>) -> mlua::Result<()> {
+    let state = Rc::clone(state);
+    let triggers = HookTriggers::new().every_nth_instruction(CHECK_INSTRUCTIONS);
+    lua.set_global_hook(triggers, move |lua, _| {
+        if (state.must_stop)() {
+            Err(stop(lua, &state)?)
+        } else {
+            Ok(VmState::Continue)
+        }
+    })
+}
+
+/// Stops the running script. Returns the error to raise.
+pub(super) fn stop(lua: &Lua, state: &Rc<State>) -> mlua::Result<mlua::Error> {
+    state.is_stopped.set(true);
+    fail_always(lua)?;
+    Ok(mlua::Error::runtime("stopped"))
+}
+
+/// Makes every further instruction fail, so that a script cannot catch the error and continue. This applies to the
+/// current coroutine. Other coroutines follow when their own hook runs next.
+fn fail_always(lua: &Lua) -> mlua::Result<()> {
+    let triggers = HookTriggers::new().every_nth_instruction(1);
+    lua.set_global_hook(triggers, |lua, _| {
+        fail_always(lua)?;
+        Err(mlua::Error::runtime("stopped"))
+    })
+}
