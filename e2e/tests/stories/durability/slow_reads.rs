@@ -1,6 +1,5 @@
 //! A disk that is slow to read. strace delays each read of one process.
 
-use std::net::Shutdown;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -118,9 +117,12 @@ fn the_writes_of_a_client_that_has_left_wait_for_the_disk() -> Result<()> {
     let keys: Vec<String> = (0..100).map(|index| load.key(index)).collect();
     let commands: Vec<[&str; 2]> = keys.iter().map(|key| ["DEL", key]).collect();
     let commands: Vec<&[&str]> = commands.iter().map(|words| &words[..]).collect();
-    send(&server, &commands)?
-        .stream()
-        .shutdown(Shutdown::Both)?;
+    let client = send(&server, &commands)?;
+    // Any reply that has arrived by then stays unread, so that the close resets the connection.
+    wait_for("the first removals", TIMEOUT, || {
+        Ok((instance.keys()? < 1980).then_some(()))
+    })?;
+    drop(client);
     wait_for("all removals", TIMEOUT, || {
         Ok((instance.keys()? == 1901).then_some(()))
     })

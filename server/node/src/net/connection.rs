@@ -158,13 +158,14 @@ impl Connection {
         self.hold != Hold::Open || self.is_withheld || self.withheld.start().is_some()
     }
 
-    /// Whether the client has closed its end while its commands await a verdict or the disk. The connection must stay
-    /// open until they have run, and must not provoke a reset by sending earlier replies.
+    /// Whether the client has closed its end while one of its writes awaits a verdict. The connection must stay open
+    /// until then, and must not provoke a reset by sending earlier replies.
     #[inline]
-    pub(crate) fn has_commands_left(&self, server: &Server) -> bool {
-        let awaits_verdict = || self.session.doubt.is_some() && server.paused().is_none();
-        self.has_closed()
-            && (self.hold == Hold::Loading || (self.hold == Hold::Paused && awaits_verdict()))
+    pub(crate) fn awaits_verdict(&self, server: &Server) -> bool {
+        self.hold == Hold::Paused
+            && self.has_closed()
+            && self.session.doubt.is_some()
+            && server.paused().is_none()
     }
 
     /// Applies changes of the user and writes waiting invalidations. Called between commands.
@@ -226,7 +227,8 @@ impl Connection {
     pub(crate) fn is_abandoned(&self, server: &Server, after: Duration) -> bool {
         self.is_held()
             && self.closed_at.is_some_and(|at| at.elapsed() >= after)
-            && !self.has_commands_left(server)
+            && self.hold != Hold::Loading
+            && !self.awaits_verdict(server)
     }
 
     /// Whether the connection has been idle for too long. `timeout` is that of all clients; zero for none.
@@ -289,7 +291,9 @@ impl Connection {
         let is_wanted = if self.wait.is_some() {
             !self.is_input_full(bytes_max)
         } else {
-            self.may_run() && !(self.is_input_full(READ_BYTES) && self.worth_parsing())
+            // Commands that have waited for the disk run first, because a failed read would discard them.
+            let has_enough = self.loaded > 0 || self.is_input_full(READ_BYTES);
+            self.may_run() && !(has_enough && self.worth_parsing())
         };
         self.is_readable() && is_wanted
     }

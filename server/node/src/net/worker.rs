@@ -470,7 +470,7 @@ impl Worker {
 
     fn send(&mut self, slot: usize) {
         let connection = self.connections.get_mut(slot);
-        let Some(connection) = connection.filter(|one| !one.has_commands_left(&self.server)) else {
+        let Some(connection) = connection.filter(|one| !one.awaits_verdict(&self.server)) else {
             return;
         };
         // The only place where replies are sent, so none is sent before the log contains its writes, and a majority the
@@ -503,6 +503,10 @@ impl Worker {
                 connection.drop_replies();
                 connection.closing = true;
             }
+        }
+        if connection.hold == Hold::Loading && !connection.closing {
+            // The client may have left. A failed send would discard the commands that wait for the disk.
+            return;
         }
         let outcome = connection.send();
         connection.session.unsent = connection.unsent();
