@@ -1,6 +1,7 @@
 //! Disk faults and crashes: no acknowledged write is lost, and no damaged data is served.
 
 mod bytes;
+mod cold_set;
 mod disk;
 mod kills;
 mod memory;

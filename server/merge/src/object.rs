@@ -13,6 +13,7 @@ mod packed;
 mod part;
 mod prefetch;
 mod small;
+mod stub;
 mod summary;
 mod table;
 mod unordered;

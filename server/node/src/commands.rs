@@ -42,6 +42,7 @@ mod transaction;
 mod wait;
 mod waiters;
 
+pub(crate) use data::access;
 pub use data::flush_stats;
 pub use flow::{Flow, Job, Wait};
 

@@ -8,6 +8,7 @@ mod flush;
 mod guards;
 mod key;
 mod read_ahead;
+mod replace;
 mod run;
 mod snapshots;
 mod write;
@@ -15,6 +16,7 @@ mod write;
 pub(crate) use guards::Guards;
 pub(crate) use key::KeyGuard;
 pub use read_ahead::ReadAhead;
+pub(crate) use replace::is_replacement;
 
 use crate::background::yield_core;
 use crate::counts::{Counts, TreeContents};
@@ -187,6 +189,7 @@ impl Cells {
         let mut guards = Guards {
             list: SmallVec::new(),
             surveyed: None,
+            stub: None,
         };
         while wanted != 0 {
             let at = wanted.trailing_zeros() as usize;
@@ -206,6 +209,7 @@ impl Cells {
         Guards {
             list: self.shards.iter().map(Mutex::lock).enumerate().collect(),
             surveyed: None,
+            stub: None,
         }
     }
 
@@ -301,10 +305,16 @@ impl Cells {
                 }
                 self.note(&effect, record.dot.origin);
                 let hash = hash_key(key);
+                let stub = guards.stub.take();
                 let Some(shard) = guards.shard_mut(hash) else {
                     continue;
                 };
-                let bucket = shard.bucket(hash, key);
+                let bucket = match stub {
+                    None => shard.bucket(hash, key),
+                    Some(stub) => {
+                        self.admit_replaced(shard, (hash, key), &stub, (&effect, record.context))?
+                    }
+                };
                 self.announce(shard, (hash, key), &effect);
                 shard.apply(scope, (hash, key), bucket, &effect, record)?;
             }

@@ -31,7 +31,7 @@ pub use apply::{Applied, OriginMap};
 pub(crate) use apply::{is_at_writer_state, lock_effects};
 pub use begin::Repair;
 pub use forget::{Dropped, Ended, Found};
-pub use key::{KeyView, LockedKey};
+pub use key::{Access, KeyView, LockedKey};
 pub use keyspace::CURSOR_SHIFT;
 pub use locked::Locked;
 pub use open::OpenReport;

@@ -26,7 +26,7 @@ mod sync_point;
 pub mod tree;
 mod unsaved;
 
-pub use database::{Database, KeyView, Locked, LockedKey, LockedView, Options, Receipt};
+pub use database::{Access, Database, KeyView, Locked, LockedKey, LockedView, Options, Receipt};
 pub use error::{ResyncError, StoreError};
 pub use listener::Listener;
 pub use store::{SYSTEM, Store};

@@ -4,16 +4,19 @@
 //! ```text
 //! hash of the key u64 | key                state
 //! 2^64 - 1            | 0                  summary of the last checkpoint
+//! 2^64 - 1            | 0 | 1 u8 | key     stub of a long string
 //! 2^64 - 1            | number of a page   leaf of a large collection
 //! ```
 
 mod compact;
 mod error;
+mod files;
 mod memory;
 mod pages;
 mod row_key;
 mod rows;
 mod scope;
+mod stubs;
 mod summary;
 mod turnover;
 mod writeback;
@@ -21,22 +24,19 @@ mod writeback;
 pub use error::TreeError;
 pub(crate) use row_key::RowKey;
 pub(crate) use scope::ReadScope;
+pub(crate) use stubs::Stubs;
 pub(crate) use summary::Summary;
 
 use crate::background::yield_core;
-use crate::disk::{Disk, RealDisk};
+use crate::disk::Disk;
 use crate::readers::Readers;
-use lsm_tree::checksum::ChecksummedWriter;
-use lsm_tree::config::{CompressionPolicy, PinningPolicy};
-use lsm_tree::{
-    AbstractTree, Cache, CompressionType, Config, DescriptorTable, Guard, SeqNo,
-    SequenceNumberCounter, Slice,
-};
+use files::{check_version, open_files};
+use lsm_tree::{AbstractTree, Cache, DescriptorTable, Guard, SeqNo, Slice};
 use memory::MemoryTrees;
 use parking_lot::Mutex;
 use row_key::{HASH_BYTES, PAGE_HASH};
 use rows::Rows;
-use std::io::{self, Write as _};
+use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -115,6 +115,9 @@ pub struct Tree {
     engine: Engine,
     directory: PathBuf,
     empty: AtomicBool,
+    has_stubs: AtomicBool,
+    /// False if an earlier build has written to a tree with stubs. They are then neither used nor written.
+    keeps_stubs: AtomicBool,
     /// Number of ingested runs.
     version: AtomicU64,
     /// Held during a compaction.
@@ -210,6 +213,8 @@ impl Tree {
             engine: engine.clone(),
             directory: directory.to_path_buf(),
             empty: AtomicBool::new(true),
+            has_stubs: AtomicBool::new(false),
+            keeps_stubs: AtomicBool::new(true),
             version: AtomicU64::new(0),
             compacting: Mutex::new(()),
             turnover: Mutex::default(),
@@ -269,15 +274,14 @@ impl Tree {
         if self.is_empty() {
             return Ok(None);
         }
-        let row = RowKey::of_key(hash, key);
-        let found = self.rows.get().map(|rows| rows.get(&row));
-        let found = found.transpose().map_err(|e| self.error("read", e))?;
-        Ok(found.flatten())
+        self.row(&RowKey::of_key(hash, key))
     }
 
-    /// Brings a row into the cache. A failure is left to the lookup that needs the row.
-    pub(crate) fn warm(&self, row: &RowKey) {
-        drop(self.rows.get().map(|rows| rows.get(row)));
+    /// Returns the value of a row.
+    pub(crate) fn row(&self, row: &RowKey) -> Result<Option<Slice>, TreeError> {
+        let found = self.rows.get().map(|rows| rows.get(row));
+        let found = found.transpose().map_err(|e| self.error("read", e))?;
+        Ok(found.flatten())
     }
 
     /// Returns the threads that read ahead.
@@ -415,35 +419,6 @@ impl Tree {
     }
 }
 
-/// Checks the two files that list the tables of a tree. Without them the engine would start empty, and with a damaged
-/// list it would delete the tables that are not listed.
-///
-/// ```text
-/// current = number of the version u64 | checksum of v<number> u128 | 0
-/// ```
-fn check_version(directory: &Path) -> io::Result<()> {
-    let bad = |path: &Path, what: &str| {
-        let text = format!("`{}` {what}", path.display());
-        io::Error::new(io::ErrorKind::InvalidData, text)
-    };
-    let read = |path: &Path| RealDisk.read(path)?.ok_or_else(|| bad(path, "is missing"));
-    let current = directory.join("current");
-    let bytes = read(&current)?;
-    let parts = bytes.split_first_chunk::<8>().and_then(|(number, rest)| {
-        let (checksum, kind) = rest.split_first_chunk::<16>()?;
-        (kind == [0]).then_some((u64::from_le_bytes(*number), u128::from_le_bytes(*checksum)))
-    });
-    let (number, checksum) = parts.ok_or_else(|| bad(&current, "is damaged"))?;
-    let version = directory.join(format!("v{number}"));
-    let mut sum = ChecksummedWriter::new(io::sink());
-    sum.write_all(&read(&version)?)?;
-    if sum.checksum().into_u128() == checksum {
-        Ok(())
-    } else {
-        Err(bad(&version, "is damaged, or `current` beside it"))
-    }
-}
-
 fn open_rows(engine: &Engine, directory: &Path) -> Result<(Rows, bool), TreeError> {
     match &engine.backend {
         Backend::Memory(trees) => {
@@ -455,41 +430,6 @@ fn open_rows(engine: &Engine, directory: &Path) -> Result<(Rows, bool), TreeErro
             open_files(cache, descriptors, &engine.readers, directory)
         }
     }
-}
-
-fn open_files(
-    cache: &Arc<Cache>,
-    descriptors: &Arc<DescriptorTable>,
-    readers: &Arc<Readers>,
-    directory: &Path,
-) -> Result<(Rows, bool), TreeError> {
-    let fail = |source| TreeError {
-        verb: "open",
-        directory: directory.to_path_buf(),
-        source,
-    };
-    let sequence = SequenceNumberCounter::default();
-    let visible = SequenceNumberCounter::default();
-    let tree = Config::new(directory, sequence.clone(), visible.clone())
-        .use_cache(Arc::clone(cache))
-        .use_descriptor_table(Some(Arc::clone(descriptors)))
-        // Partition indexes and filters at all levels. During a compaction, an unpartitioned index pins every block
-        // that was read, because it refers to the last key of each. An unpartitioned filter of 600 KB per table evicts
-        // everything else from a small cache.
-        .index_block_partitioning_policy(PinningPolicy::all(true))
-        .filter_block_partitioning_policy(PinningPolicy::all(true))
-        .data_block_compression_policy(CompressionPolicy::new([
-            CompressionType::None,
-            CompressionType::None,
-            CompressionType::Lz4,
-        ]))
-        .open()
-        .map_err(fail)?;
-    let highest = tree.get_highest_seqno().map_or(0, |seqno| seqno + 1);
-    sequence.fetch_max(highest);
-    visible.fetch_max(highest);
-    let empty = tree.table_count() == 0;
-    Ok((Rows::files(tree, visible, readers), empty))
 }
 
 enum Ingestion<'t> {
@@ -525,6 +465,11 @@ impl Sink<'_> {
     pub(crate) fn put_page(&mut self, page: PageId, leaf: Option<&[u8]>) -> Result<(), TreeError> {
         self.turnover.note(leaf);
         self.put(PAGE_HASH, &page.get().to_be_bytes(), leaf)
+    }
+
+    /// Notes that a row of about this size replaces an older one.
+    pub(crate) fn note_replaced(&mut self, bytes: usize) {
+        self.turnover.replaced_bytes += bytes as u64;
     }
 
     /// Writes the next key with its state, or a tombstone for `None`.

@@ -84,6 +84,12 @@ impl Object {
     }
 }
 
+/// Decodes the state of a string or counter without copying its value. The result has an empty key.
+pub(super) fn stored_scalar(state: &[u8]) -> Option<Scalar<'_>> {
+    let rest = state.strip_prefix(&[PACKED])?;
+    decode_scalar(&[], &mut Reader::new(rest), &Some).ok()
+}
+
 fn encode_scalar(scalar: &Scalar<'_>, out: &mut Vec<u8>) {
     let Scalar {
         born,

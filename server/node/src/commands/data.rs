@@ -13,7 +13,7 @@ use tandem_merge::{EffectWriter, Stamp};
 use tandem_proto::command::{CommandId, CommandSpec};
 use tandem_proto::reply::Reply;
 use tandem_store::hash::{KEY_BYTES_MAX, hash_key};
-use tandem_store::{Database, Locked, LockedView, Receipt, StoreError};
+use tandem_store::{Access, Database, Locked, LockedView, Receipt, StoreError};
 
 /// Number of bytes read or written above which a command does not count as quick.
 const QUICK_BYTES_MAX: usize = 64 << 10;
@@ -24,6 +24,19 @@ const QUICK_ARGS_MAX: usize = 64;
 pub(super) fn database(server: &Server, number: u32) -> Result<&Arc<Database>, StoreError> {
     let found = server.instance.store.database(number)?;
     found.ok_or(StoreError::NoDatabase(number))
+}
+
+/// Returns what a command with `count` words probably does with its key. Keyspace events depend on the old value.
+/// The fast path declines forms such as `SET k v NX GET`, whose key is then locked again and read.
+#[inline]
+pub(crate) fn access(server: &Server, spec: &CommandSpec, count: usize) -> Access {
+    use CommandId::{PSetEx, Set, SetEx};
+    let replaces = matches!((spec.id, count), (Set, 3 | 5) | (SetEx | PSetEx, _));
+    if replaces && !server.frontend.notifier.is_on() {
+        Access::Replace
+    } else {
+        Access::Any
+    }
 }
 
 /// Runs a command on its keys.
@@ -44,7 +57,7 @@ pub(super) fn run(
         return several(server, session, database, spec, args, reply, turn);
     };
     let hash = turn.lookup.hash.unwrap_or_else(|| hash_key(key));
-    let mut locked = database.lock_key(hash, key, turn.now)?;
+    let mut locked = database.lock_key(hash, key, access(server, spec, args.len()), turn.now)?;
     turn.effects.clear();
     let notifier = &server.frontend.notifier;
     let (mut before, start) = (None, reply.written().len());
@@ -72,8 +85,8 @@ pub(super) fn run(
             let bytes = reply.written().len() - start + effects.bytes().len();
             let is_small = bytes < QUICK_BYTES_MAX && args.len() <= QUICK_ARGS_MAX;
             turn.is_quick = is_small && !locked.has_waited();
-        } else if spec.id == CommandId::Move {
-            // The command also locks a key in another database.
+        } else if spec.id == CommandId::Move || locked.is_unread() {
+            // The command also locks a key in another database, or needs the value after all.
             return false;
         } else {
             let mut draft = view.draft();

@@ -15,8 +15,8 @@ use std::time::Instant;
 use tandem_config::CommandNames;
 use tandem_proto::ProtocolError;
 use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
-use tandem_store::Database;
 use tandem_store::cells::ReadAhead;
+use tandem_store::{Access, Database};
 
 /// Largest number of commands per batch: about as many cache misses as a core can handle at a time.
 const COMMANDS_MAX: usize = 16;
@@ -58,7 +58,7 @@ impl Batch {
             if connection.loaded > 0 {
                 self.count = self.count.min(connection.loaded);
             } else if let Some(ahead) = database.cells.read_ahead()
-                && self.begin_loading(ahead, connection, inbox)
+                && self.begin_loading(server, ahead, connection, inbox)
             {
                 return false;
             }
@@ -199,6 +199,7 @@ impl Batch {
     #[cold]
     fn begin_loading(
         &self,
+        server: &Server,
         mut ahead: ReadAhead<'_>,
         connection: &mut Connection,
         inbox: &Arc<Inbox>,
@@ -209,7 +210,10 @@ impl Batch {
             if let Some(spec) = command.lookup.spec.filter(|_| !args.is_empty()) {
                 let words: SmallVec<[&[u8]; 8]> = args.iter().collect();
                 for key in spec.keys_in(&words) {
-                    ahead.add(key, command.lookup.element(args));
+                    match commands::access(server, spec, args.len()) {
+                        Access::Any => ahead.add(key, command.lookup.element(args)),
+                        Access::Replace => ahead.add_replaced(key),
+                    }
                 }
             }
             input = &input[command.length..];

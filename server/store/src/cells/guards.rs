@@ -2,6 +2,7 @@
 
 use crate::hash::{SHARDS, shard_of};
 use crate::shard::Shard;
+use lsm_tree::Slice;
 use parking_lot::MutexGuard;
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -13,6 +14,8 @@ pub(crate) struct Guards<'c> {
     pub(super) list: SmallVec<[(usize, MutexGuard<'c, Shard>); 2]>,
     /// The sorted keys that may survive a flush, if a survey has found them in advance.
     pub(crate) surveyed: Option<Box<[Vec<u8>]>>,
+    /// The stub of the only key, if its string was not read.
+    pub(super) stub: Option<Slice>,
 }
 
 impl<'c> Guards<'c> {
@@ -23,6 +26,7 @@ impl<'c> Guards<'c> {
         Self {
             list,
             surveyed: None,
+            stub: None,
         }
     }
 }

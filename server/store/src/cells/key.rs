@@ -1,12 +1,13 @@
 //! The fast path for one key: prefetching, locking and applying effects with a single lookup.
 
-use super::Cells;
+use super::{Cells, Guards};
 use crate::error::StoreError;
 use crate::hash::{SHARDS, SLICES, shard_of, slice_of, table_hash};
 use crate::prefetch::{TableHint, prefetch_address, prefetch_objects};
 use crate::record_info::RecordInfo;
 use crate::shard::{Bucket, Shard};
 use crate::tree::ReadScope;
+use lsm_tree::Slice;
 use parking_lot::MutexGuard;
 use smallvec::SmallVec;
 use tandem_merge::{EffectReader, Object, Wanted};
@@ -19,26 +20,46 @@ pub(crate) struct KeyGuard<'c> {
     pub(crate) bucket: Option<Bucket>,
     /// Whether locking had to wait for another thread or to read the tree.
     pub(crate) has_waited: bool,
+    /// The stub of a string that was not read. The key then has no bucket.
+    pub(crate) stub: Option<Slice>,
+}
+
+impl<'c> KeyGuard<'c> {
+    /// Keeps the lock for a command or record in general.
+    pub(crate) fn widen(self, hash: u64) -> Guards<'c> {
+        let mut guards = Guards::one(hash, self.shard);
+        guards.stub = self.stub;
+        guards
+    }
 }
 
 impl Cells {
     /// Locks the shard of one key, and loads its object if it is not in memory.
     #[inline]
     pub(crate) fn lock_key(&self, hash: u64, key: &[u8]) -> Result<KeyGuard<'_>, StoreError> {
+        let mut guard = self.lock_resident(hash, key);
+        if guard.bucket.is_none() {
+            let (bucket, is_read) = self.load_unlocking(&mut guard.shard, hash, key)?;
+            guard.bucket = bucket;
+            guard.has_waited |= is_read;
+        }
+        Ok(guard)
+    }
+
+    /// Locks the shard of one key, and looks for its object only in memory.
+    #[inline]
+    pub(super) fn lock_resident(&self, hash: u64, key: &[u8]) -> KeyGuard<'_> {
         let mutex = &self.shards[shard_of(hash)];
-        let (mut shard, has_waited) = match mutex.try_lock() {
+        let (shard, has_waited) = match mutex.try_lock() {
             Some(shard) => (shard, false),
             None => (mutex.lock(), true),
         };
-        let (bucket, is_read) = match shard.bucket(hash, key) {
-            None => self.load_unlocking(&mut shard, hash, key)?,
-            resident => (resident, false),
-        };
-        Ok(KeyGuard {
+        KeyGuard {
+            bucket: shard.bucket(hash, key),
             shard,
-            bucket,
-            has_waited: has_waited || is_read,
-        })
+            has_waited,
+            stub: None,
+        }
     }
 
     #[inline]
@@ -82,7 +103,12 @@ impl Cells {
     #[inline]
     pub(crate) fn apply_key(
         &self,
-        KeyGuard { shard, bucket, .. }: &mut KeyGuard<'_>,
+        KeyGuard {
+            shard,
+            bucket,
+            stub,
+            ..
+        }: &mut KeyGuard<'_>,
         (hash, key): (u64, &[u8]),
         effects: &[u8],
         record: RecordInfo<'_>,
@@ -94,6 +120,10 @@ impl Cells {
                     effect.key() == Some(key),
                     "an effect on a key that is not locked"
                 );
+                if let Some(stub) = stub.take() {
+                    let by = (&effect, record.context);
+                    *bucket = self.admit_replaced(shard, (hash, key), &stub, by)?;
+                }
                 self.note(&effect, record.dot.origin);
                 self.announce(shard, (hash, key), &effect);
                 *bucket = shard.apply(scope, (hash, key), *bucket, &effect, record)?;

@@ -3,10 +3,10 @@
 //! This only fills the block cache. The command then looks its keys up as always, so a row that has changed meanwhile,
 //! or that could not be read, needs no handling here, and the memory stays within the size of the cache.
 
-use super::Cells;
+use super::{Cells, is_replacement};
 use crate::hash::{hash_key, shard_of, slice_of};
 use crate::readers::Task;
-use crate::tree::{ReadScope, RowKey};
+use crate::tree::{ReadScope, RowKey, Tree};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tandem_merge::{CellId, Effect, EffectReader, RecordHeader, Wanted};
@@ -15,9 +15,26 @@ use tandem_merge::{CellId, Effect, EffectReader, RecordHeader, Wanted};
 #[derive(Debug)]
 pub struct ReadAhead<'c> {
     cells: &'c Cells,
-    rows: Vec<RowKey>,
+    rows: Vec<Lookup>,
     /// How long to wait for a shard before its key is left out. A script may hold the lock for long.
     patience: Duration,
+}
+
+/// A row, and a stub that makes it unnecessary.
+#[derive(Debug, PartialEq, Eq)]
+struct Lookup {
+    row: RowKey,
+    stub: Option<RowKey>,
+}
+
+impl Lookup {
+    /// Brings the stub or the row into the cache.
+    fn run(&self, tree: &Tree) {
+        let is_found = |row| matches!(tree.row(row), Ok(Some(_)));
+        if !self.stub.as_ref().is_some_and(is_found) {
+            is_found(&self.row);
+        }
+    }
 }
 
 impl Cells {
@@ -35,17 +52,30 @@ impl Cells {
 impl ReadAhead<'_> {
     /// Adds a key. If it is in memory, adds the leaf of the `wanted` element instead.
     pub fn add(&mut self, key: &[u8], wanted: Option<Wanted<'_>>) {
+        let row = self.missing(key, wanted);
+        self.rows.extend(row.map(|row| Lookup { row, stub: None }));
+    }
+
+    /// Adds a key that is about to be replaced with a string.
+    pub fn add_replaced(&mut self, key: &[u8]) {
+        if let Some(row) = self.missing(key, None) {
+            let stub = (self.cells.tree().may_have_stub(key)).then(|| RowKey::of_stub(key));
+            self.rows.push(Lookup { row, stub });
+        }
+    }
+
+    fn missing(&mut self, key: &[u8], wanted: Option<Wanted<'_>>) -> Option<RowKey> {
         let hash = hash_key(key);
         let Some(shard) = self.cells.shards[shard_of(hash)].try_lock_for(self.patience) else {
             self.patience = Duration::ZERO;
-            return;
+            return None;
         };
         let missing = ReadScope::run(|scope| match shard.find(scope, hash, key) {
             Some(object) => object.missing_page(wanted?).map(RowKey::of_page),
             None if shard.is_whole(slice_of(hash)) => None,
             None => Some(RowKey::of_key(hash, key)),
         });
-        self.rows.extend(missing.ok().flatten());
+        missing.ok().flatten()
     }
 
     /// Adds what a record changes. Ignores an invalid one, which fails when it is applied.
@@ -54,6 +84,8 @@ impl ReadAhead<'_> {
             return;
         };
         let mut reader = EffectReader::new(effects);
+        let mut after_first = reader.clone();
+        let is_single = after_first.next_effect().is_ok() && after_first.next_effect() == Ok(None);
         while let Ok(Some(effect)) = reader.next_effect() {
             let wanted = match effect {
                 Effect::Put {
@@ -67,8 +99,10 @@ impl ReadAhead<'_> {
                 | Effect::Add { element: name, .. } => Some(Wanted::Named(name)),
                 _ => None,
             };
-            if let Some(key) = effect.key() {
-                self.add(key, wanted);
+            match effect.key() {
+                Some(key) if is_single && is_replacement(&effect) => self.add_replaced(key),
+                Some(key) => self.add(key, wanted),
+                None => {}
             }
         }
     }
@@ -82,9 +116,9 @@ impl ReadAhead<'_> {
     pub fn start(mut self, done: impl FnOnce() + Send + Sync + 'static) {
         let shared = Arc::new((self.cells.tree(), OnDrop(Some(done))));
         self.rows.dedup();
-        let task = |row: RowKey| -> Task {
+        let task = |lookup: Lookup| -> Task {
             let shared = Arc::clone(&shared);
-            Box::new(move || shared.0.warm(&row))
+            Box::new(move || lookup.run(&shared.0))
         };
         (self.cells.readers).start(self.rows.into_iter().map(task).collect());
     }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! shard locked   encode small objects, clone large ones in constant time
-//! no lock        write the run: keys and states, tombstones of replaced pages, new pages
+//! no lock        write the run: keys and states, stubs, tombstones of replaced pages, new pages
 //! shard locked   mark the new leaves as evictable, unless they have changed meanwhile
 //! ```
 //!
@@ -17,7 +17,7 @@ use crate::flags;
 use crate::hash::{SHARDS, SLICES, SliceId, hash_key, shard_of};
 use crate::shard::{LARGE_BYTES, Shard, begin_flush};
 use crate::span::Span;
-use crate::tree::{ReadScope, Sink, Summary, Tree, TreeError};
+use crate::tree::{ReadScope, Sink, Stubs, Summary, Tree, TreeError};
 use lsm_tree::Slice;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,6 +28,9 @@ const SETTLED_MAX: usize = 256;
 /// Number of times per collection that a run frees the leaves that were changed after it had written them. Under
 /// random writes, that is soon most of them.
 const RELEASES: usize = 16;
+/// A string gets a stub from this fraction of the size of a large collection on, by default 512 bytes. The stubs of
+/// shorter ones would not stay in memory when the values do not.
+const STUB_DIVISOR: usize = 128;
 
 /// Leaves of large collections that a run writes and removes.
 #[derive(Default)]
@@ -116,6 +119,7 @@ impl Cells {
         tree.pages().reset_changed();
         let copies = self.begin_run();
         let result = tree.ingest(|scope, sink| {
+            let mut stubs = Stubs::new(tree, self.large_bytes / STUB_DIVISOR);
             let mut arena = Vec::new();
             let mut spans: Vec<Span> = Vec::new();
             for id in SliceId::all() {
@@ -136,6 +140,10 @@ impl Cells {
                     if let Some(object) = &span.large {
                         state = Some(leaves.encode(tree, (span.hash, &key), object)?);
                     }
+                    if span.was_stored {
+                        sink.note_replaced(key.len() + state.as_deref().map_or(0, <[u8]>::len));
+                    }
+                    stubs.note(&key, state.as_deref());
                     sink.put(span.hash, &key, state)?;
                 }
             }
@@ -152,6 +160,7 @@ impl Cells {
                 origins,
                 last_record: last_record.load(Ordering::Acquire),
             })?;
+            stubs.write(sink)?;
             leaves.write(sink, &self.snapshots)?;
             seal()
         });
@@ -182,10 +191,13 @@ impl Cells {
             {
                 continue;
             }
+            let was_stored = object.flags() & flags::IN_TREE != 0;
             grown += begin_flush(object);
             cleaned += object.heap_bytes();
             let hash = hash_key(object.key());
-            spans.push(Span::copy(hash, object, self.large_bytes, arena));
+            let mut span = Span::copy(hash, object, self.large_bytes, arena);
+            span.was_stored = was_stored;
+            spans.push(span);
         }
         for one in early {
             let copy = |object| Span::copy(one.hash, object, self.large_bytes, arena);

@@ -2,7 +2,7 @@
 
 use super::Database;
 use super::survey::Survey;
-use crate::cells::Guards;
+use crate::cells::{Guards, is_replacement};
 use crate::error::StoreError;
 use crate::hash::hash_key;
 use crate::record_info::RecordInfo;
@@ -196,7 +196,9 @@ pub(crate) fn lock_effects<'c>(
     let mut reader = EffectReader::new(effects);
     let mut keys: smallvec::SmallVec<[&[u8]; 4]> = smallvec::SmallVec::new();
     let (mut whole, mut has_watermarks) = (false, false);
+    let mut only_replaces = true;
     while let Some(effect) = reader.next_effect()? {
+        only_replaces &= is_replacement(&effect);
         has_watermarks |= !effect.watermarks().is_empty();
         effect.watermarks().for_each(|_, _, _| {})?;
         if let Effect::Copy { source, .. } = effect {
@@ -216,6 +218,10 @@ pub(crate) fn lock_effects<'c>(
         return Ok((guards, has_watermarks));
     }
     let guards = match keys.as_slice() {
+        [key] if only_replaces => {
+            let hash = hash_key(key);
+            cells.lock_to_replace(hash, key)?.widen(hash)
+        }
         [key] => cells.lock_one(hash_key(key), key)?,
         _ => cells.lock_keys(keys.into_iter())?,
     };

@@ -88,6 +88,7 @@ fn resume(
     is_old: bool,
 ) -> Result<ReplayStart, TreeError> {
     let tree = Arc::new(Tree::open(engine, &directory.join(&manifest.tree))?);
+    tree.look_for_stubs(manifest.keeps_stubs);
     if is_old {
         tracing::info!(directory = %directory.display(), "converting the data of an earlier version");
         manifest.counts = upgrade::convert(&tree, &manifest.history.origins)?;
@@ -146,6 +147,7 @@ fn empty(
         stamp: 0,
         serve_from: from,
         hollow: false,
+        keeps_stubs: true,
     };
     Ok(ReplayStart {
         manifest,

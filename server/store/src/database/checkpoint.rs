@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Number of sorted runs above which writers are throttled, so that compactions keep up.
-const RUNS_SLOW: usize = 16;
+const RUNS_SLOW: usize = 32;
 /// Number of sorted runs above which the next checkpoint waits for a compaction.
 const RUNS_WAIT: usize = 64;
 
@@ -181,6 +181,7 @@ impl Database {
             stamp,
             serve_from,
             hollow: self.lacks_most_data(),
+            keeps_stubs: tree.keeps_stubs(),
         };
         self.store_manifest(&manifest, &tree)?;
         self.cells.flushed();

@@ -1,7 +1,7 @@
 //! The fast path for commands on a single key, whose object is looked up only once.
 
 use super::{Database, Locked, Receipt};
-use crate::cells::{Guards, KeyGuard};
+use crate::cells::KeyGuard;
 use crate::cold::ColdObjects;
 use crate::error::StoreError;
 use crate::hash::hash_key;
@@ -31,6 +31,15 @@ pub struct KeyView<'v> {
     now: Stamp,
 }
 
+/// What a command does with its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Access {
+    /// Anything.
+    Any,
+    /// It replaces the key with a string, whatever it was. See [`LockedKey::is_unread`].
+    Replace,
+}
+
 impl Database {
     /// Locks one key, whose hash is known, for a command that accesses no other key.
     #[inline]
@@ -38,9 +47,13 @@ impl Database {
         &'d self,
         hash: u64,
         key: &'k [u8],
+        access: Access,
         now: Stamp,
     ) -> Result<LockedKey<'d, 'k>, StoreError> {
-        let guard = self.cells.lock_key(hash, key)?;
+        let guard = match access {
+            Access::Any => self.cells.lock_key(hash, key)?,
+            Access::Replace => self.cells.lock_to_replace(hash, key)?,
+        };
         Ok(LockedKey {
             database: self,
             guard,
@@ -53,11 +66,12 @@ impl Database {
 }
 
 impl<'d> LockedKey<'d, '_> {
-    /// Converts this into a [`Locked`] without releasing the lock.
+    /// Converts this into a [`Locked`] without releasing the lock. The key must not be unread.
     pub fn widen(self) -> Locked<'d> {
+        assert!(!self.is_unread(), "a key that exists never appears absent");
         Locked {
             database: self.database,
-            guards: Guards::one(self.hash, self.guard.shard),
+            guards: self.guard.widen(self.hash),
             own: self.own,
             now: self.now,
             cold: ColdObjects::default(),
@@ -68,6 +82,12 @@ impl<'d> LockedKey<'d, '_> {
     #[inline]
     pub fn number(&self) -> u32 {
         self.database.number
+    }
+
+    /// Whether the key appears absent although it is a string, because it was locked with [`Access::Replace`].
+    #[inline]
+    pub fn is_unread(&self) -> bool {
+        self.guard.stub.is_some()
     }
 
     /// Whether locking had to wait for another thread or to read the tree.

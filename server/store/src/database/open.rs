@@ -50,8 +50,10 @@ pub(super) struct Replay {
     delayed: Vec<(Class, Vec<u8>)>,
 }
 
-/// Number of entries that are delayed, and the size of an entry that ends the delay.
-const DELAYED_MAX: (usize, usize) = (256, 64 << 10);
+/// Number of entries that are delayed, so that their keys can be read in parallel.
+const DELAYED_MAX: usize = 256;
+/// Size of an entry that ends the delay.
+const DELAYED_BYTES_MAX: usize = 64 << 10;
 
 impl Replay {
     pub(super) fn new(
@@ -85,8 +87,8 @@ impl Replay {
     pub(super) fn entry(&mut self, entry: Entry<'_>, origins: &Origins) -> Result<(), StoreError> {
         self.learn(origins);
         if self.cells.read_ahead().is_some()
-            && self.delayed.len() < DELAYED_MAX.0
-            && entry.payload.len() < DELAYED_MAX.1
+            && self.delayed.len() < DELAYED_MAX
+            && entry.payload.len() < DELAYED_BYTES_MAX
         {
             self.delayed.push((entry.class, entry.payload.to_vec()));
             return Ok(());

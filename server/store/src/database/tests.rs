@@ -77,7 +77,9 @@ fn a_command_gets_an_error_instead_of_its_reply_and_effects() {
         damage_first_page(&site.database, leaf);
         let (database, now) = (&site.database, stamp_of_ms(site.clock));
         let head = database.commit().head();
-        let key = database.lock_key(hash_key(KEY), KEY, now).expect("locks");
+        let key = database
+            .lock_key(hash_key(KEY), KEY, crate::Access::Any, now)
+            .expect("locks");
         assert_page_error(key.read(|view| count_fields(&view.draft())));
         let locked = key.widen();
         assert_page_error(locked.read(|view| count_fields(&view.draft())));

@@ -3,6 +3,9 @@
 //! The engine's levelled strategy only considers the sizes of levels. A tombstone is tiny and a page is never
 //! overwritten, so that strategy alone would keep removed pages forever. The tree is therefore rewritten when half of
 //! it is garbage.
+//!
+//! Keys are ordered by hash, so each run overlaps the whole tree, and merging it rewrites a whole level. Runs therefore
+//! pile up for as long as they leave little garbage.
 
 use super::Tree;
 use super::error::TreeError;
@@ -13,7 +16,9 @@ use lsm_tree::compaction::Leveled;
 use std::sync::Arc;
 
 /// Number of sorted runs above which the tree is compacted.
-const RUNS_MAX: usize = 4;
+const RUNS_MAX: u8 = 16;
+/// The same, if the runs have replaced a quarter of the tree, or if the volume is nearly full.
+const RUNS_WITH_GARBAGE_MAX: u8 = 4;
 /// Minimum amount of garbage for a major compaction.
 const GARBAGE_BYTES_MIN: u64 = if cfg!(test) { 32 << 10 } else { 32 << 20 };
 /// Target size of a table, as in the levelled strategy.
@@ -29,15 +34,26 @@ impl Tree {
         let garbage = self.turnover.lock().garbage_bytes(tree);
         let live = tree.disk_space().saturating_sub(garbage);
         let is_major = garbage >= live.max(GARBAGE_BYTES_MIN) && live < free_bytes;
-        if !is_major && tree.l0_run_count() <= RUNS_MAX {
+        let replaced = self.turnover.lock().replaced_bytes;
+        let runs_max = if replaced < (tree.disk_space() / 4).min(free_bytes / 8) {
+            RUNS_MAX
+        } else {
+            RUNS_WITH_GARBAGE_MAX
+        };
+        let runs = tree.l0_run_count();
+        if !is_major && runs <= runs_max.into() {
             return Ok(());
         }
         let _writeback = Writeback::begin(&self.directory);
         let compacted = if is_major {
             tree.major_compact(TABLE_BYTES, visible.get())
         } else {
-            tree.compact(Arc::new(Leveled::default()), visible.get())
+            let strategy = Leveled::default().with_l0_threshold(runs_max);
+            tree.compact(Arc::new(strategy), visible.get())
         };
+        if is_major || tree.l0_run_count() < runs {
+            self.turnover.lock().replaced_bytes -= replaced;
+        }
         // The engine would keep the replaced tables until its next compaction. Readers hold the version that they use.
         let released = tree
             .get_version_history_lock()

@@ -6,14 +6,20 @@ use tandem_merge::PageId;
 pub(super) const HASH_BYTES: usize = 8;
 /// Replaces the key hash in the rows of pages. No key has this hash.
 pub(super) const PAGE_HASH: u64 = u64::MAX;
+/// Precedes the key in the row of a stub, which thus sorts between the summary and the first page.
+pub(super) const STUB_PREFIX: [u8; 9] = [0, 0, 0, 0, 0, 0, 0, 0, 1];
 
-/// The key of a row that holds an object or a page.
+/// The key of a row that holds an object, a stub or a page.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct RowKey(pub(super) Vec<u8>);
 
 impl RowKey {
     pub(crate) fn of_key(hash: u64, key: &[u8]) -> Self {
         Self([&hash.to_be_bytes(), key].concat())
+    }
+
+    pub(crate) fn of_stub(key: &[u8]) -> Self {
+        Self([&PAGE_HASH.to_be_bytes()[..], &STUB_PREFIX, key].concat())
     }
 
     pub(crate) fn of_page(page: PageId) -> Self {

@@ -5,13 +5,15 @@ use lsm_tree::{AbstractTree, AnyTree};
 /// Size of a page that is assumed until one was written.
 const PAGE_BYTES: u64 = 4 << 10;
 
-/// Pages that this process has written and removed.
+/// What this process has written and removed.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Turnover {
     written: u64,
     written_bytes: u64,
     /// Removed pages that may still take space.
     removed: u64,
+    /// Estimated size of the rows that the runs since the last compaction have replaced.
+    pub(super) replaced_bytes: u64,
 }
 
 impl Turnover {
@@ -20,12 +22,14 @@ impl Turnover {
         self.written += u64::from(leaf.is_some());
         self.written_bytes += leaf.map_or(0, <[u8]>::len) as u64;
         self.removed += u64::from(leaf.is_none());
+        self.replaced_bytes += leaf.map_or(PAGE_BYTES, |_| 0);
     }
 
     pub(super) fn add(&mut self, other: Self) {
         self.written += other.written;
         self.written_bytes += other.written_bytes;
         self.removed += other.removed;
+        self.replaced_bytes += other.replaced_bytes;
     }
 
     /// Estimates the bytes that tombstones hide. Pages are counted separately, because they may be much larger than

@@ -50,6 +50,7 @@ fn a_record_at_the_size_limit_is_accepted_and_a_larger_one_changes_nothing() {
         .lock_key(
             tandem_store::hash::hash_key(b"big"),
             b"big",
+            tandem_store::Access::Any,
             stamp_of_ms(2_000),
         )
         .unwrap();

@@ -1,0 +1,70 @@
+//! Replaces a string that is not in memory, without reading its value.
+//!
+//! The key is locked with only its stub, and appears absent. The stand-in for the string enters the shard directly
+//! before the `SET` is applied to it, so nothing else ever sees the stand-in.
+
+use super::{Cells, KeyGuard};
+use crate::error::StoreError;
+use crate::hash::slice_of;
+use crate::shard::{Bucket, Shard};
+use lsm_tree::Slice;
+use parking_lot::MutexGuard;
+use std::sync::Arc;
+use tandem_merge::{Context, Effect, Object};
+
+impl Cells {
+    /// Like [`lock_key`](Self::lock_key), but reads only the stub of a key that has one.
+    #[inline]
+    pub(crate) fn lock_to_replace(
+        &self,
+        hash: u64,
+        key: &[u8],
+    ) -> Result<KeyGuard<'_>, StoreError> {
+        let mut guard = self.lock_resident(hash, key);
+        if guard.bucket.is_none() && !guard.shard.is_whole(slice_of(hash)) {
+            guard.has_waited = true;
+            guard.stub = self.read_stub(&mut guard.shard, hash, key);
+            if guard.stub.is_none() {
+                guard.bucket = self.load_unlocking(&mut guard.shard, hash, key)?.0;
+            }
+        }
+        Ok(guard)
+    }
+
+    /// Returns the stub of a key that is not in memory. Releases the lock meanwhile.
+    fn read_stub(&self, shard: &mut MutexGuard<'_, Shard>, hash: u64, key: &[u8]) -> Option<Slice> {
+        let tree = Some(self.tree()).filter(|tree| tree.may_have_stub(key))?;
+        let version = tree.version();
+        let stub = MutexGuard::unlocked(shard, || tree.stub(key)).ok()?;
+        let is_current = Arc::ptr_eq(&tree, &self.tree()) && tree.version() == version;
+        stub.filter(|_| is_current && shard.bucket(hash, key).is_none())
+    }
+
+    /// Prepares a key that was locked with its stub for an effect. Reads the string after all, unless the effect removes
+    /// all of it.
+    #[cold]
+    pub(super) fn admit_replaced(
+        &self,
+        shard: &mut Shard,
+        (hash, key): (u64, &[u8]),
+        stub: &[u8],
+        (effect, context): (&Effect<'_>, Context<'_>),
+    ) -> Result<Option<Bucket>, StoreError> {
+        if is_replacement(effect)
+            && let Some(stand_in) = Object::from_stub(key, stub, context)
+        {
+            return Ok(Some(shard.admit(hash, stand_in)));
+        }
+        self.load_cold(shard, hash, key)?;
+        Ok(shard.bucket(hash, key))
+    }
+}
+
+/// Whether the stub of a string can be enough to apply an effect to it.
+#[inline]
+pub(crate) fn is_replacement(effect: &Effect<'_>) -> bool {
+    matches!(effect, Effect::SetString { watermarks, .. } if watermarks.is_empty())
+}
+
+#[cfg(test)]
+mod tests;

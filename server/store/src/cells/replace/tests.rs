@@ -1,0 +1,164 @@
+//! `SET` of keys that are not in memory.
+
+use crate::counts::Counts;
+use crate::database::{Access, Database};
+use crate::disk::RealDisk;
+use crate::hash::hash_key;
+use crate::manifest::Manifest;
+use crate::resync::tests::world::{LATE_MS, Link, Site, copy_directory, evict_all, name, open};
+use tandem_merge::stamp::stamp_of_ms;
+use tandem_merge::{Draft, EffectWriter, Kind, NEVER, Number, Stamp, direct};
+
+const KEY: &[u8] = b"key-1";
+const VALUE: &[u8] = b"long enough for a stub";
+
+/// Runs `SET`. Returns whether the old value stayed unread.
+fn replace(site: &mut Site, key: &[u8], value: &[u8], deadline: Stamp) -> bool {
+    site.clock += 3;
+    let (now, mut effects) = (stamp_of_ms(site.clock), EffectWriter::default());
+    let locked = (site.database).lock_key(hash_key(key), key, Access::Replace, now);
+    let mut locked = locked.unwrap();
+    let is_unread = locked.is_unread();
+    let set = locked.read(|view| {
+        let (object, origins) = (view.present(), view.origins());
+        direct::set_string(object, key, value, deadline, origins, &mut effects);
+    });
+    set.unwrap();
+    locked.commit(&effects).unwrap();
+    is_unread
+}
+
+fn cool(database: &Database) {
+    while !database.checkpoint().unwrap() {}
+    evict_all(database);
+}
+
+fn assert_exact_counts(database: &Database, what: &str) {
+    let mut found = Counts::default();
+    let visited = database.cells.visit_all(|_, object| {
+        found += Counts::of(object);
+        true
+    });
+    visited.unwrap();
+    assert_eq!(database.cells.counts(), found, "{what}");
+}
+
+#[test]
+fn a_string_is_replaced_unread_and_counted_once() {
+    let mut site = Site::new(1, 1).write_as_master();
+    assert!(!replace(&mut site, KEY, VALUE, NEVER));
+    let late = stamp_of_ms(LATE_MS);
+    for (number, deadline) in [late, late, NEVER, NEVER].into_iter().enumerate() {
+        cool(&site.database);
+        let value = format!("value number {number}");
+        assert!(replace(&mut site, KEY, value.as_bytes(), deadline));
+        let expires = i64::from(deadline != NEVER);
+        assert_eq!(site.database.cells.counts(), Counts { keys: 1, expires });
+        assert_eq!(site.string("key-1"), Some(value));
+    }
+}
+
+#[test]
+fn a_lock_without_a_write_leaves_the_string() {
+    let mut site = Site::new(1, 1).write_as_master();
+    replace(&mut site, KEY, VALUE, NEVER);
+    cool(&site.database);
+    let locked = (site.database).lock_key(hash_key(KEY), KEY, Access::Replace, 0);
+    assert!(locked.unwrap().is_unread());
+    assert_eq!(site.string("key-1").unwrap().as_bytes(), VALUE);
+}
+
+#[test]
+fn a_key_that_is_no_plain_string_any_more_is_read_even_after_a_restart() {
+    let changes: [fn(&mut Draft<'_>); 3] = [
+        |draft| assert!(draft.delete(KEY)),
+        |draft| assert!(draft.add(KEY, Kind::String, &[], Number::Int(1)).is_ok()),
+        |draft| {
+            draft.delete(KEY);
+            draft.put(KEY, Kind::Hash, b"field", VALUE);
+        },
+    ];
+    for change in changes {
+        let mut site = Site::new(1, 1).write_as_master();
+        replace(&mut site, KEY, b"1000000000", NEVER);
+        cool(&site.database);
+        let copy = tempfile::tempdir().unwrap();
+        copy_directory(site.directory.path(), copy.path());
+        site.database = open(copy.path());
+        site.origin.incarnation += 1;
+        site = site.write_as_master();
+        assert!(site.database.cells.tree().stub(KEY).unwrap().is_some());
+        site.command(change);
+        cool(&site.database);
+        assert!(!replace(&mut site, KEY, VALUE, NEVER));
+        assert_exact_counts(&site.database, "");
+    }
+}
+
+#[test]
+fn stubs_are_not_trusted_after_an_earlier_build_has_written_a_checkpoint() {
+    let mut site = Site::new(1, 1).write_as_master();
+    replace(&mut site, KEY, VALUE, NEVER);
+    cool(&site.database);
+    let copy = tempfile::tempdir().unwrap();
+    copy_directory(site.directory.path(), copy.path());
+    let (mut manifest, _) = Manifest::load(&RealDisk, copy.path())
+        .unwrap()
+        .unwrap()
+        .unwrap();
+    manifest.keeps_stubs = false;
+    manifest.store(&RealDisk, copy.path()).unwrap();
+    for _ in 0..2 {
+        site.database = open(copy.path());
+        site.origin.incarnation += 1;
+        site = site.write_as_master();
+        assert!(!replace(&mut site, KEY, VALUE, NEVER));
+        cool(&site.database);
+    }
+}
+
+#[test]
+fn a_received_set_keeps_a_stored_write_that_it_has_not_seen() {
+    let [mut a, mut b] = [1, 2].map(|id| Site::new(id, 1).write_as_master());
+    replace(&mut a, KEY, b"the earlier write", NEVER);
+    replace(&mut b, KEY, b"the later write", NEVER);
+    cool(&b.database);
+    Link::new(&a.database, 0).apply(&b.database, u64::MAX);
+    assert_eq!(b.string("key-1").unwrap(), "the later write");
+}
+
+#[test]
+fn masters_that_replace_cold_keys_converge_with_exact_counts() {
+    let mut unread = 0;
+    for seed in 0..4 {
+        let mut sites = [1, 2].map(|id| Site::new(id, seed).write_as_master());
+        let mut links = [0, 1].map(|at| Link::new(&sites[at].database, 0));
+        for at in [0, 1].repeat(12) {
+            let site = &mut sites[at];
+            site.keys = 12;
+            site.act_often(10);
+            cool(&site.database);
+            for _ in 0..4 {
+                let key = name(site.random.u64(..site.keys));
+                let deadline = [NEVER, stamp_of_ms(site.clock + 50)][site.random.usize(..2)];
+                unread += usize::from(replace(site, key.as_bytes(), VALUE, deadline));
+            }
+            links[1 - at].apply(&site.database, site.random.u64(..40));
+        }
+        for at in [0, 1] {
+            links[1 - at].apply(&sites[at].database, u64::MAX);
+        }
+        assert_eq!(sites[0].digest(), sites[1].digest(), "seed {seed}");
+        for site in &sites {
+            site.database.flush_all().unwrap();
+            let copy = tempfile::tempdir().unwrap();
+            copy_directory(site.directory.path(), copy.path());
+            let again = open(copy.path());
+            let digest = again.digest(stamp_of_ms(LATE_MS)).unwrap();
+            assert_eq!(digest, site.digest(), "seed {seed}");
+            assert_exact_counts(&site.database, &format!("seed {seed}"));
+            assert_exact_counts(&again, &format!("seed {seed}, after a crash"));
+        }
+    }
+    assert!(unread > 50, "only {unread} keys stayed unread");
+}
