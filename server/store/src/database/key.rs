@@ -31,12 +31,12 @@ pub struct KeyView<'v> {
     now: Stamp,
 }
 
-/// What a command does with its key.
+/// The way in which a command accesses its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    /// Anything.
+    /// The command may read the old value.
     Any,
-    /// It replaces the key with a string, whatever it was. See [`LockedKey::is_unread`].
+    /// The command overwrites the key with a string. See [`LockedKey::is_unread`].
     Replace,
 }
 

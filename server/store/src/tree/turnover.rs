@@ -5,7 +5,7 @@ use lsm_tree::{AbstractTree, AnyTree};
 /// Size of a page that is assumed until one was written.
 const PAGE_BYTES: u64 = 4 << 10;
 
-/// What this process has written and removed.
+/// Counts of the pages and rows that this process has written, replaced and removed.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Turnover {
     written: u64,
