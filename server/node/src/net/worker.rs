@@ -1,24 +1,23 @@
 //! An I/O thread with its connections and its event loop.
 
-use super::admit::admit;
+mod messages;
+
 use super::batch::Batch;
 use super::connection::{Connection, Hold, Input};
 use super::stall::StallWatch;
 use super::withheld::Barriers;
-use crate::base::inbox::{INBOX, Inbox, ListenerKind, Message, Ticket};
-use crate::base::publication::Publication;
+use crate::base::inbox::{INBOX, Inbox, Ticket};
 use crate::base::writes::{Write, WriteStatus};
 use crate::commands;
 use crate::commands::Wait;
 use crate::state::server::Server;
 use crate::state::turn::Turn;
-use crate::state::turn_boundary::{begin_turn, write_logs};
+use crate::state::turn_boundary::{begin_turn, read_clocks, write_logs};
 use mio::{Events, Poll};
 use slab::Slab;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tandem_link::quorum::Gate;
 use tandem_link::tenure::WriteVerdict;
@@ -160,144 +159,6 @@ impl Worker {
         }
     }
 
-    fn drain_inbox(&mut self) -> bool {
-        let mut stop = false;
-        let messages = self.inbox.take();
-        // Runs first, so that no message is delivered to a user who has lost access to its channel.
-        self.review_users();
-        for message in messages {
-            match message {
-                Message::Connection(socket, listener_kind) => self.admit(socket, listener_kind),
-                Message::Reply(ticket, reply, writes) => self.unblock(ticket, &reply, writes),
-                Message::Repeat(ticket, request) => {
-                    if let Some(connection) = self.resume(ticket) {
-                        connection.prepend(&request);
-                        self.again.push(ticket.slot);
-                    }
-                }
-                Message::Loaded(ticket) => {
-                    let connection = self.connections.get_mut(ticket.slot);
-                    if let Some(connection) = connection
-                        .filter(|one| one.session.ticket() == ticket && one.hold == Hold::Loading)
-                    {
-                        connection.hold = Hold::Open;
-                        self.again.push(ticket.slot);
-                    }
-                }
-                Message::Rerouted => self.dismiss_rw_clients(),
-                Message::Publication(publication, listeners) => {
-                    self.deliver(&publication, &listeners);
-                }
-                Message::MonitorLine(ticket, line) => self.show(ticket, &line),
-                Message::Invalidated(ticket) => {
-                    if let Some(connection) = self.connections.get_mut(ticket.slot) {
-                        connection.catch_up(&self.server);
-                        self.sending.push(ticket.slot);
-                    }
-                }
-                Message::Kill(id) => {
-                    let found = self.connections.iter().find(|(_, c)| c.session.id == id);
-                    if let Some(slot) = found.map(|(slot, _)| slot) {
-                        self.close(slot);
-                    }
-                }
-                Message::Disconnect => {
-                    let all = self
-                        .connections
-                        .iter_mut()
-                        .map(|(_, connection)| connection);
-                    all.for_each(|one| one.leaving |= one.session.has_written);
-                }
-                Message::Echo(count) => {
-                    count.fetch_add(1, Ordering::Release);
-                }
-                Message::Stop => stop = true,
-            }
-        }
-        stop
-    }
-
-    /// Applies changes of users to idle connections, too.
-    fn review_users(&mut self) {
-        let generation = self.server.frontend.users.generation();
-        if std::mem::replace(&mut self.reviewed, generation) != generation {
-            for (slot, connection) in &mut self.connections {
-                connection.catch_up(&self.server);
-                self.sending.push(slot);
-            }
-        }
-    }
-
-    fn admit(&mut self, socket: std::net::TcpStream, listener_kind: ListenerKind) {
-        let entry = self.connections.vacant_entry();
-        let slot = entry.key();
-        let worker = (&self.inbox, self.poll.registry());
-        if let Some(connection) = admit(&self.server, socket, listener_kind, worker, slot) {
-            entry.insert(connection);
-            self.serve(slot);
-        }
-    }
-
-    /// Ends the connections to the `rw-port` if this instance is not its holder any more.
-    fn dismiss_rw_clients(&mut self) {
-        let instance = &self.server.instance;
-        if instance.routing.is_open() {
-            return;
-        }
-        let mut blocked = Vec::new();
-        let all = self.connections.iter_mut();
-        for (slot, connection) in all.filter(|(_, one)| one.session.is_rw) {
-            connection.leaving = true;
-            // A blocked client that is not in the table has a reply on its way.
-            if connection.wait.is_some()
-                && self
-                    .server
-                    .frontend
-                    .blocked
-                    .take(connection.session.id)
-                    .is_some()
-            {
-                blocked.push(slot);
-            } else {
-                self.again.push(slot);
-            }
-        }
-        for slot in blocked {
-            self.close(slot);
-        }
-    }
-
-    /// Sends a message to its subscribers.
-    fn deliver(&mut self, publication: &Publication, listeners: &[Ticket]) {
-        for ticket in listeners {
-            let connection = self.connections.get_mut(ticket.slot);
-            let Some(connection) = connection.filter(|one| one.session.ticket() == *ticket) else {
-                continue;
-            };
-            let session = &connection.session;
-            if let Some(subscriptions) = &session.subscriptions {
-                if connection.unsent() == 0 {
-                    self.sending.push(ticket.slot);
-                }
-                let reply = publication.reply_for(subscriptions, session.protocol);
-                connection.output.extend_from_slice(reply);
-                connection.session.shown.get_or_insert(self.turn.generation);
-            }
-        }
-    }
-
-    /// Sends a command to a client that has sent `MONITOR`.
-    fn show(&mut self, ticket: Ticket, line: &[u8]) {
-        let connection = self.connections.get_mut(ticket.slot);
-        if let Some(connection) = connection.filter(|one| one.session.ticket() == ticket) {
-            if connection.unsent() == 0 {
-                self.sending.push(ticket.slot);
-            }
-            connection.session.touch_at(self.turn.clock);
-            connection.output.extend_from_slice(line);
-        }
-    }
-
     fn unblock(&mut self, ticket: Ticket, reply: &[u8], writes: Vec<Write>) {
         let Some(connection) = self.resume(ticket) else {
             return;
@@ -379,8 +240,10 @@ impl Worker {
             self.close(slot);
             return;
         }
-        // After the read, so that a request sees all changes that were acknowledged before it.
+        // After the read, so that a request sees all changes that were acknowledged before it, and no TTL begins before
+        // its request was sent.
         connection.catch_up(&self.server);
+        read_clocks(&self.server, &mut self.turn);
         let unsent = connection.unsent();
         connection.session.touch_at(self.turn.clock);
         while connection.may_run() && connection.worth_parsing() {

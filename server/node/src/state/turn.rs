@@ -35,7 +35,7 @@ pub struct Turn {
     pub(crate) touched: SmallVec<[(u32, u64); 2]>,
     /// Replies to blocked clients, sent after the log was written.
     pub answers: Vec<Answer>,
-    /// Current time, read once per turn.
+    /// Current time, read after the requests have arrived.
     pub now: Stamp,
     /// Unix milliseconds of the wall clock, read at the same time.
     pub wall_ms: u64,

@@ -5,10 +5,16 @@ use super::turn::Turn;
 use crate::base::machine::uptime_ms;
 use std::time::Instant;
 
-/// Reads the clocks and the settings for a turn.
-pub(crate) fn begin_turn(server: &Server, turn: &mut Turn) {
+/// Reads the time that the next commands see.
+#[inline]
+pub(crate) fn read_clocks(server: &Server, turn: &mut Turn) {
     let present = server.instance.clock.present();
     (turn.now, turn.wall_ms) = (present.now, present.wall_ms);
+}
+
+/// Reads the clocks and the settings for a turn.
+pub(crate) fn begin_turn(server: &Server, turn: &mut Turn) {
+    read_clocks(server, turn);
     turn.writer_tag = server.instance.writer_tag();
     turn.clock = Instant::now();
     // Read before anything that depends on the role, so that a later change voids the replies of the turn.

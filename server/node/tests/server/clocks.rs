@@ -1,8 +1,9 @@
 //! A TTL lasts for the requested time, however clocks are set.
 
 use crate::support::{Client, Site, converged, pair_on, star_on, until};
+use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use tandem_merge::steady::Reading;
 use tandem_node::base::machine::{Clocks, Machine, SystemClocks};
 use tandem_proto::value::Value;
@@ -158,6 +159,49 @@ fn a_member_whose_clock_is_ahead_raises_an_alarm_and_wins_only_until_it_is_corre
     until("the later write wins", || {
         winner_of_conflict(&mut hub) == "later"
     });
+}
+
+/// Clocks that pause an I/O thread directly after it has read them, while a test holds `gate`.
+#[derive(Default)]
+struct Pausing {
+    time: Time,
+    gate: Mutex<()>,
+    has_paused: AtomicBool,
+}
+
+impl Clocks for Pausing {
+    fn read(&self) -> Reading {
+        let reading = self.time.read();
+        if std::thread::current().name() == Some("tandem-io") && self.gate.is_locked() {
+            self.has_paused.store(true, Ordering::SeqCst);
+            drop(self.gate.lock());
+        }
+        reading
+    }
+
+    fn boot_id(&self) -> String {
+        self.time.boot_id()
+    }
+}
+
+#[test]
+fn a_ttl_does_not_begin_before_its_request_was_sent() {
+    let clocks = Arc::new(Pausing::default());
+    let mut site = Site::prepare(&["--io-threads", "1"]);
+    site.begin_on(Machine {
+        clocks: clocks.clone(),
+        ..Machine::default()
+    });
+    let mut client = site.client();
+    client.ok(&["SET", "other", "1"]);
+    let gate = clocks.gate.lock();
+    client.send(b"SET lock 1 ");
+    until("a turn begins", || clocks.has_paused.load(Ordering::SeqCst));
+    clocks.time.pass(100_000);
+    client.send(b"PX 60000\r\n");
+    drop(gate);
+    assert_eq!(client.reply(), Value::Simple("OK".into()));
+    assert!(exists(&mut client, "lock"));
 }
 
 #[test]
