@@ -166,6 +166,28 @@ fn a_promotion_collects_a_write_that_only_another_replica_has() {
 }
 
 #[test]
+fn empty_voters_in_a_full_resync_can_replace_their_primary() {
+    let source = Site::start(&[]);
+    let mut client = source.client();
+    for key in 0..200 {
+        let value: String = (0..1000).map(|_| fastrand::alphanumeric()).collect();
+        client.ok(&["SET", &key.to_string(), &value]);
+    }
+    let Value::Bulk(backup) = client.call(&["TANDEM", "BACKUP", "0"]) else {
+        panic!("a backup");
+    };
+    let [mut old, second, third] = group(&["--throttle-bytes-per-second", "1000"]);
+    let mut restoring = old.client();
+    restoring.ask(&[&b"TANDEM"[..], b"RESTORE", b"0", b"0", &backup]);
+    until("both voters resync", || {
+        second.database(0).is_resyncing() && third.database(0).is_resyncing()
+    });
+    old.end();
+    second.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    set(&second, "acknowledged");
+}
+
+#[test]
 fn an_instance_that_has_lost_its_disk_does_not_make_a_majority() {
     let [mut old, mut lagging, mut wiped] = group(&[]);
     lagging.end();

@@ -19,6 +19,7 @@ use tandem_merge::codec::Reader;
 use tandem_merge::record::peek;
 use tandem_merge::{History, SparseVector};
 use tandem_proto::status::LinkState;
+use tandem_proto::status::quorum::Term;
 use tandem_store::resync::{Chunk, FullResync, Mode};
 use tandem_store::{Database, StoreError};
 
@@ -69,7 +70,8 @@ impl ReceiverSession {
             ));
         }
         let history = History::decode(&mut Reader::new(history)).map_err(StoreError::from)?;
-        if mode == FullMode::Replace {
+        // A voter that has caught up before is only behind. A promotion may need its ballot.
+        if mode == FullMode::Replace && self.endpoint.quorum.synced() == Term::default() {
             mark_unfinished_if_empty(host)?;
         }
         let kept = match mode {
