@@ -43,8 +43,6 @@ pub struct Manifest {
     pub serve_from: u64,
     /// Whether most of the data was lost with a damaged file.
     pub hollow: bool,
-    /// Whether the stubs in the tree are up to date. Earlier builds ignore stubs, and drop this field.
-    pub keeps_stubs: bool,
 }
 
 /// Name of the file.
@@ -72,7 +70,7 @@ impl Manifest {
         let mut history = Vec::new();
         self.history.encode(&mut history);
         put_prefixed(&mut out, &history);
-        out.extend([self.hollow, self.keeps_stubs].map(u8::from));
+        out.push(u8::from(self.hollow));
         let crc = crc32c::crc32c(&out);
         out.extend_from_slice(&crc.to_le_bytes());
         out
@@ -103,9 +101,8 @@ impl Manifest {
         let serve_from = reader.varint("serve position")?;
         let mut history = Reader::new(reader.prefixed("history")?);
         let history = History::decode(&mut history)?;
-        // Older manifests lack these fields.
+        // Older manifests lack this field.
         let hollow = reader.rest().len() > CRC_BYTES && reader.byte("hollow")? != 0;
-        let keeps_stubs = reader.rest().len() > CRC_BYTES && reader.byte("stubs")? != 0;
         Ok(Self {
             tree,
             replay_from,
@@ -115,7 +112,6 @@ impl Manifest {
             stamp,
             serve_from,
             hollow,
-            keeps_stubs,
         })
     }
 

@@ -419,8 +419,13 @@ impl Shard {
     }
 
     /// Caches an object from the tree whose key is not in memory. The counts already include it.
-    pub(crate) fn admit(&mut self, hash: u64, mut object: Object) -> Bucket {
-        let flags = flags::IN_TREE | flags::LOADED | flags::TOUCHED | flags::KNOWN;
+    pub(crate) fn admit(&mut self, hash: u64, object: Object) -> Bucket {
+        self.admit_as(hash, object, flags::LOADED)
+    }
+
+    /// Like [`admit`](Self::admit), with other flags in place of [`flags::LOADED`].
+    pub(crate) fn admit_as(&mut self, hash: u64, mut object: Object, flags: u8) -> Bucket {
+        let flags = flags | flags::IN_TREE | flags::TOUCHED | flags::KNOWN;
         object.set_flags(flags | tree_flags(&object));
         if object.is_large(usize::MAX) {
             self.paged.entry(hash).or_default();

@@ -10,6 +10,7 @@
 
 mod compact;
 mod error;
+mod fetched;
 mod files;
 mod memory;
 mod pages;
@@ -35,7 +36,7 @@ use lsm_tree::{AbstractTree, Cache, DescriptorTable, Guard, SeqNo, Slice};
 use memory::MemoryTrees;
 use parking_lot::Mutex;
 use row_key::{HASH_BYTES, PAGE_HASH};
-use rows::Rows;
+use rows::{Purpose, Rows};
 use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -279,9 +280,15 @@ impl Tree {
 
     /// Returns the value of a row.
     pub(crate) fn row(&self, row: &RowKey) -> Result<Option<Slice>, TreeError> {
-        let found = self.rows.get().map(|rows| rows.get(row));
+        let found = self.rows.get().map(|rows| rows.get(row, Purpose::Use));
         let found = found.transpose().map_err(|e| self.error("read", e))?;
         Ok(found.flatten())
+    }
+
+    /// Reads a row that is needed soon. Returns whether it was found.
+    pub(crate) fn read_ahead(&self, row: &RowKey) -> bool {
+        let found = self.rows.get().map(|it| it.get(row, Purpose::ReadAhead));
+        matches!(found, Some(Ok(Some(_))))
     }
 
     /// Returns the threads that read ahead.

@@ -7,6 +7,10 @@ use std::ops::AddAssign;
 /// changed, or read to be changed, since the last checkpoint.
 const WRITTEN_PER_CHANGED: u64 = 8;
 
+/// Number of reads from the tree that a replay may take. A lower bound would make runs so small that compactions cost
+/// more than the writes.
+const REPLAY_READS_MAX: usize = 25_000;
+
 /// Heap bytes of objects that cannot be evicted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Unsaved {
@@ -14,6 +18,8 @@ pub struct Unsaved {
     pub dirty: usize,
     /// The part of `dirty` that was read from the tree since the last checkpoint.
     pub read: usize,
+    /// Number of objects in `read`. A replay has to read them again.
+    pub loaded: usize,
     /// Bytes of objects that a checkpoint is writing.
     pub flushing: usize,
     /// Bytes of leaves that were copied on write while a checkpoint shared them.
@@ -30,6 +36,7 @@ impl Unsaved {
             self.dirty += after;
             if flags & flags::LOADED != 0 {
                 self.read += after;
+                self.loaded += 1;
             } else if before > 0 {
                 // The first patch of a string doubles its memory, and adds little to the log.
                 self.read += after.saturating_sub(before);
@@ -49,6 +56,11 @@ impl Unsaved {
         self.read += bytes;
     }
 
+    /// Whether a restart would wait long for the disk, however short the log is.
+    pub fn is_slow_to_replay(&self) -> bool {
+        self.loaded > REPLAY_READS_MAX
+    }
+
     /// Whether a checkpoint is worth its cost in order to free memory: more than `max` bytes are dirty, and the write
     /// amplification is acceptable. Otherwise a large object with frequent small changes would be rewritten for each of
     /// them. `logged` is the growth of the log since the last checkpoint, in bytes.
@@ -62,6 +74,7 @@ impl AddAssign for Unsaved {
     fn add_assign(&mut self, other: Self) {
         self.dirty += other.dirty;
         self.read += other.read;
+        self.loaded += other.loaded;
         self.flushing += other.flushing;
         self.copied += other.copied;
     }

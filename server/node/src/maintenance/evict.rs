@@ -82,6 +82,9 @@ fn write_dirty(instance: &Instance, budget: usize, small: &mut Checkpoints) -> (
         is_writing |= database.is_checkpointing();
         dirty += unsaved.dirty;
         flushing += unsaved.flushing;
+        if unsaved.is_slow_to_replay() {
+            checkpoint(database);
+        }
         if unsaved.is_worth_writing(0, database.unsaved_log()) {
             worthy.push((unsaved.dirty, database));
         }

@@ -539,3 +539,24 @@ fn segments_older_than_the_configured_retention_are_removed() {
         segments().starts_with(&all[2..])
     });
 }
+
+#[test]
+fn many_writes_to_keys_on_the_disk_start_a_checkpoint_although_the_log_is_short() {
+    let mut site = Site::start(&[]);
+    let write = |site: &Site| {
+        let mut client = site.client();
+        for batch in 0..30 {
+            let pairs = (0..1000).flat_map(|key| [format!("{batch}:{key}"), "1".to_owned()]);
+            client.ok(&["MSET".to_owned()]
+                .into_iter()
+                .chain(pairs)
+                .collect::<Vec<_>>());
+        }
+    };
+    write(&site);
+    site.client().ok(&["SAVE"]);
+    site.restart();
+    let before = site.database(0).log.written();
+    write(&site);
+    until("a checkpoint", || site.database(0).replay_from() > before);
+}

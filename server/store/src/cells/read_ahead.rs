@@ -1,7 +1,7 @@
 //! Reads the rows that commands or records are about to need, in parallel and without a lock.
 //!
-//! This only fills the block cache. The command then looks its keys up as always, so a row that has changed meanwhile,
-//! or that could not be read, needs no handling here, and the memory stays within the size of the cache.
+//! This only fills the tree's caches. The command then looks its keys up as always, so a row that has changed meanwhile,
+//! or that could not be read, needs no handling here, and the memory stays within the size of the caches.
 
 use super::{Cells, is_replacement};
 use crate::hash::{hash_key, shard_of, slice_of};
@@ -30,9 +30,8 @@ struct Lookup {
 impl Lookup {
     /// Brings the stub or the row into the cache.
     fn run(&self, tree: &Tree) {
-        let is_found = |row| matches!(tree.row(row), Ok(Some(_)));
-        if !self.stub.as_ref().is_some_and(is_found) {
-            is_found(&self.row);
+        if !self.stub.as_ref().is_some_and(|stub| tree.read_ahead(stub)) {
+            tree.read_ahead(&self.row);
         }
     }
 }

@@ -35,9 +35,9 @@ impl Cells {
     fn read_stub(&self, shard: &mut MutexGuard<'_, Shard>, hash: u64, key: &[u8]) -> Option<Slice> {
         let tree = Some(self.tree()).filter(|tree| tree.may_have_stub(key))?;
         let version = tree.version();
-        let stub = MutexGuard::unlocked(shard, || tree.stub(key)).ok()?;
+        let (_, stub) = MutexGuard::unlocked(shard, || tree.stub(key)).ok()??;
         let is_current = Arc::ptr_eq(&tree, &self.tree()) && tree.version() == version;
-        stub.filter(|_| is_current && shard.bucket(hash, key).is_none())
+        (is_current && shard.bucket(hash, key).is_none()).then_some(stub)
     }
 
     /// Prepares a key that was locked with its stub for an effect. Reads the string after all, unless the effect removes
@@ -53,7 +53,7 @@ impl Cells {
         if is_replacement(effect)
             && let Some(stand_in) = Object::from_stub(key, stub, context)
         {
-            return Ok(Some(shard.admit(hash, stand_in)));
+            return Ok(Some(shard.admit_as(hash, stand_in, 0)));
         }
         self.load_cold(shard, hash, key)?;
         Ok(shard.bucket(hash, key))

@@ -140,10 +140,11 @@ impl Cells {
                     if let Some(object) = &span.large {
                         state = Some(leaves.encode(tree, (span.hash, &key), object)?);
                     }
+                    let old_bytes = stubs.note(&key, state.as_deref());
                     if span.was_stored {
-                        sink.note_replaced(key.len() + state.as_deref().map_or(0, <[u8]>::len));
+                        let bytes = old_bytes.or(state.as_deref().map(<[u8]>::len));
+                        sink.note_replaced(key.len() + bytes.unwrap_or(0));
                     }
-                    stubs.note(&key, state.as_deref());
                     sink.put(span.hash, &key, state)?;
                 }
             }
@@ -159,6 +160,7 @@ impl Cells {
                 copies,
                 origins,
                 last_record: last_record.load(Ordering::Acquire),
+                keeps_stubs: tree.keeps_stubs(),
             })?;
             stubs.write(sink)?;
             leaves.write(sink, &self.snapshots)?;
@@ -211,7 +213,7 @@ impl Cells {
             }
         }
         if id.slice == 0 {
-            shard.unsaved.read = 0;
+            (shard.unsaved.read, shard.unsaved.loaded) = (0, 0);
         }
         shard.unsaved.drop_dirty(cleaned);
         shard.unsaved.flushing += cleaned;

@@ -88,7 +88,6 @@ fn resume(
     is_old: bool,
 ) -> Result<ReplayStart, TreeError> {
     let tree = Arc::new(Tree::open(engine, &directory.join(&manifest.tree))?);
-    tree.look_for_stubs(manifest.keeps_stubs);
     if is_old {
         tracing::info!(directory = %directory.display(), "converting the data of an earlier version");
         manifest.counts = upgrade::convert(&tree, &manifest.history.origins)?;
@@ -96,6 +95,7 @@ fn resume(
     let mut copies = Vec::new();
     // After a crash between a run and its manifest, the tree is newer.
     if let Some(summary) = tree.summary()? {
+        tree.look_for_stubs(summary.keeps_stubs);
         (manifest.counts, copies) = (summary.counts, summary.copies);
         for (_, origin) in summary.origins.iter() {
             manifest.history.origins.intern(origin);
@@ -147,7 +147,6 @@ fn empty(
         stamp: 0,
         serve_from: from,
         hollow: false,
-        keeps_stubs: true,
     };
     Ok(ReplayStart {
         manifest,

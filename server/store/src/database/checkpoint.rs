@@ -181,7 +181,6 @@ impl Database {
             stamp,
             serve_from,
             hollow: self.lacks_most_data(),
-            keeps_stubs: tree.keeps_stubs(),
         };
         self.store_manifest(&manifest, &tree)?;
         self.cells.flushed();

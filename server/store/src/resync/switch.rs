@@ -64,7 +64,6 @@ impl FullResync {
             stamp: database.commit().clock.last,
             serve_from: database.serve_from(),
             hollow: database.lacks_most_data(),
-            keeps_stubs: tree.keeps_stubs(),
         };
 
         // The manifest may name the new tree from here on, even if storing it fails.
@@ -155,7 +154,6 @@ impl FullResync {
             stamp: commit.clock.last,
             serve_from: commit.head(),
             hollow: false,
-            keeps_stubs: tree.keeps_stubs(),
         };
         self.is_named = true;
         upkeep.tree_changed = true;

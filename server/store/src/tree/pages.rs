@@ -2,7 +2,7 @@
 
 use super::error::TreeError;
 use super::row_key::{PAGE_HASH, RowKey};
-use super::rows::{Result, Rows};
+use super::rows::{Purpose, Result, Rows};
 use super::scope::report;
 use std::io;
 use std::path::Path;
@@ -23,7 +23,11 @@ pub(super) fn loader(rows: &Arc<OnceLock<Rows>>, directory: &Path) -> Arc<Pages>
 
 fn read(rows: &OnceLock<Rows>, page: PageId) -> Result<Arc<[u8]>> {
     let key = RowKey::of_page(page);
-    let stored = rows.get().map(|rows| rows.get(&key)).transpose()?.flatten();
+    let stored = rows
+        .get()
+        .map(|rows| rows.get(&key, Purpose::Use))
+        .transpose()?
+        .flatten();
     match stored {
         Some(leaf) if is_leaf(&leaf) => Ok(Arc::from(&*leaf)),
         stored => {

@@ -1,5 +1,6 @@
 //! The storage of a tree's rows: files of the LSM engine, or memory.
 
+use super::fetched::Fetched;
 use super::memory::MemoryTree;
 use super::row_key::RowKey;
 use crate::readers::Readers;
@@ -12,8 +13,23 @@ use std::time::{Duration, Instant};
 /// A result with an error of the engine.
 pub(super) type Result<T> = std::result::Result<T, lsm_tree::Error>;
 
-/// Reads a row of one version of a tree.
-type Read = dyn Fn(&[u8]) -> Result<Option<Slice>> + Send + Sync;
+/// Searches a row by its key and the key's hash.
+type Search = dyn Fn(&[u8], u64) -> Result<Option<Slice>> + Send + Sync;
+
+/// One version of a tree.
+pub(super) struct Version {
+    search: Box<Search>,
+    fetched: Fetched,
+}
+
+/// Who looks up a row.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// The caller needs it.
+    Use,
+    /// Another thread will need it soon.
+    ReadAhead,
+}
 
 /// The rows of one tree.
 pub(super) enum Rows {
@@ -22,7 +38,7 @@ pub(super) enum Rows {
         visible: SequenceNumberCounter,
         /// Reads the current version. The engine's own lookup blocks while the next version is synced, which commands
         /// must not wait for.
-        read: RwLock<Arc<Read>>,
+        read: RwLock<Arc<Version>>,
         /// Serialises replacements of `read`, so that an older version never replaces a newer one.
         renewing: Mutex<()>,
         readers: Arc<Readers>,
@@ -30,12 +46,11 @@ pub(super) enum Rows {
     Memory(MemoryTree),
 }
 
-/// Returns a lookup function for the current version. It skips the memtables, which stay empty because all rows are
-/// ingested as sorted runs.
-fn reader(tree: &AnyTree, visible: &SequenceNumberCounter) -> Arc<Read> {
+/// Returns the current version. Its search skips the memtables, which stay empty because all rows are ingested as
+/// sorted runs.
+fn reader(tree: &AnyTree, visible: &SequenceNumberCounter) -> Arc<Version> {
     let (version, seqno) = (tree.current_version(), visible.get());
-    Arc::new(move |key| {
-        let hash = Builder::get_hash(key);
+    let search: Box<Search> = Box::new(move |key, hash| {
         let runs = version.iter_levels().flat_map(|level| level.iter());
         for table in runs.filter_map(|run| run.get_for_key(key)) {
             if let Some(row) = table.get(key, seqno, hash)? {
@@ -43,7 +58,9 @@ fn reader(tree: &AnyTree, visible: &SequenceNumberCounter) -> Arc<Read> {
             }
         }
         Ok(None)
-    })
+    });
+    let fetched = Fetched::default();
+    Arc::new(Version { search, fetched })
 }
 
 impl Rows {
@@ -80,14 +97,22 @@ impl Rows {
         }
     }
 
-    pub(super) fn get(&self, RowKey(key): &RowKey) -> Result<Option<Slice>> {
+    pub(super) fn get(&self, RowKey(key): &RowKey, purpose: Purpose) -> Result<Option<Slice>> {
         match self {
             Self::Files { read, readers, .. } => {
-                let read = Arc::clone(&read.read());
+                let (version, hash) = (Arc::clone(&read.read()), Builder::get_hash(key));
+                if purpose == Purpose::Use
+                    && let Some((_, row)) = version.fetched.take(hash, key)
+                {
+                    return Ok(row);
+                }
                 let begun = Instant::now();
-                let row = read(key)?;
+                let row = (version.search)(key, hash)?;
                 // The filters answer for a missing key. If that takes long, the cause is rarely the disk.
                 readers.note(row.as_ref().map_or(Duration::ZERO, |_| begun.elapsed()));
+                if purpose == Purpose::ReadAhead {
+                    version.fetched.put(hash, key, row.as_deref());
+                }
                 Ok(row)
             }
             Self::Memory(tree) => Ok(tree.get(key)),

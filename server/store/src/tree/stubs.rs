@@ -3,6 +3,10 @@
 //! A stub takes a few bytes beside its key. The stubs are stored together and in the order of the keys, so they stay in
 //! the page cache when the values do not. A string need not have a stub, but a stub always describes the newest state
 //! of its key: each checkpoint writes or removes it in the same run. Other runs are written only to new trees.
+//!
+//! ```text
+//! size of the state u32 | what `Object::stub_of` returns
+//! ```
 
 use super::error::TreeError;
 use super::row_key::{PAGE_HASH, RowKey, STUB_PREFIX};
@@ -13,11 +17,12 @@ use tandem_merge::Object;
 
 /// Key of a row that exists if the tree has ever had a stub.
 const MARK_KEY: [u8; 11] = [0; 11];
+const SIZE_BYTES: usize = size_of::<u32>();
 /// Longest key that gets a stub.
 const STUB_KEY_BYTES_MAX: usize = 128;
 
 impl Tree {
-    /// Finds out whether there may be stubs. Called once for an existing tree, with what its manifest says of them.
+    /// Finds out whether there may be stubs. Called once for an existing tree, with what its summary says of them.
     pub(crate) fn look_for_stubs(&self, are_kept: bool) {
         let has_none = matches!(self.get(PAGE_HASH, &MARK_KEY), Ok(None));
         (self.has_stubs).store(are_kept && !has_none, Ordering::Release);
@@ -35,13 +40,15 @@ impl Tree {
         self.has_stubs.load(Ordering::Acquire) && key.len() <= STUB_KEY_BYTES_MAX
     }
 
-    /// Returns the stub of a key.
-    pub(crate) fn stub(&self, key: &[u8]) -> Result<Option<Slice>, TreeError> {
-        if self.may_have_stub(key) {
-            self.row(&RowKey::of_stub(key))
-        } else {
-            Ok(None)
+    /// Returns the size of the state of a key, and its stub.
+    pub(crate) fn stub(&self, key: &[u8]) -> Result<Option<(usize, Slice)>, TreeError> {
+        if !self.may_have_stub(key) {
+            return Ok(None);
         }
+        Ok(self.row(&RowKey::of_stub(key))?.and_then(|row| {
+            let size = u32::from_le_bytes(*row.first_chunk()?);
+            Some((size as usize, row[SIZE_BYTES..].into()))
+        }))
     }
 }
 
@@ -62,15 +69,22 @@ impl<'t> Stubs<'t> {
         }
     }
 
-    /// Notes the state that the run has for a key; `None` if it removes the key.
-    pub(crate) fn note(&mut self, key: &Slice, state: Option<&[u8]>) {
-        let is_long = |state: &&[u8]| state.len() >= self.state_bytes_min;
-        let state = state.filter(|state| is_long(state) && key.len() <= STUB_KEY_BYTES_MAX);
-        let stub = state.and_then(Object::stub_of).map(Slice::from);
-        // A stub that cannot be read is removed, too.
-        if stub.is_some() || !matches!(self.tree.stub(key), Ok(None)) {
-            self.changed.push((key.clone(), stub));
+    /// Notes the state that the run has for a key; `None` if it removes the key. If the key loses its stub, returns the
+    /// size of its old state.
+    pub(crate) fn note(&mut self, key: &Slice, state: Option<&[u8]>) -> Option<usize> {
+        if let Some(state) = state
+            && state.len() >= self.state_bytes_min
+            && key.len() <= STUB_KEY_BYTES_MAX
+            && let Some(stub) = Object::stub_of(state)
+        {
+            let row = [&(state.len() as u32).to_le_bytes(), &stub[..]].concat();
+            self.changed.push((key.clone(), Some(row.into())));
+            return None;
         }
+        // A stub that cannot be read is removed, too.
+        let old = self.tree.stub(key).transpose()?;
+        self.changed.push((key.clone(), None));
+        old.ok().map(|(size, _)| size)
     }
 
     /// Writes the stubs. Must follow the summary and precede all pages.

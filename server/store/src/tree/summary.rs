@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! keys i64 | keys with an expiry i64 | (origin, sequence) of each record with copies
-//! table of origins, in a row of its own
+//! table of origins | 1 if the stubs are up to date, in a row of its own
 //! LSN of the last record u64, in a row of its own
 //! ```
 
@@ -30,6 +30,8 @@ pub(crate) struct Summary {
     pub(crate) origins: Origins,
     /// The tree has no effect of a record after this LSN. `u64::MAX` in the trees of earlier releases.
     pub(crate) last_record: u64,
+    /// Whether the stubs are up to date. Earlier releases ignore stubs, and rewrite the row without this field.
+    pub(crate) keeps_stubs: bool,
 }
 
 impl Summary {
@@ -46,12 +48,14 @@ impl Summary {
                 sequence: reader.varint("sequence")?,
             });
         }
-        let origins = origins.map(|row| Origins::decode(&mut Reader::new(row)));
+        let mut second = origins.map(Reader::new);
+        let origins = second.as_mut().map(Origins::decode);
         Ok(Self {
             counts,
             copies,
             origins: origins.transpose()?.unwrap_or_default(),
             last_record: lsn.map_or(Ok(u64::MAX), |row| Reader::new(row).fixed64("lsn"))?,
+            keeps_stubs: second.is_some_and(|reader| reader.rest() == [1]),
         })
     }
 }
@@ -84,6 +88,7 @@ impl Sink<'_> {
         self.put(PAGE_HASH, &KEY, Some(row))?;
         let mut origins = Vec::new();
         summary.origins.encode(&mut origins);
+        origins.push(summary.keeps_stubs.into());
         self.put(PAGE_HASH, &ORIGINS_KEY, Some(origins))?;
         let lsn = summary.last_record.to_le_bytes();
         self.put(PAGE_HASH, &LAST_RECORD_KEY, Some(lsn.to_vec()))

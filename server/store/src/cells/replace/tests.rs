@@ -2,10 +2,9 @@
 
 use crate::counts::Counts;
 use crate::database::{Access, Database};
-use crate::disk::RealDisk;
 use crate::hash::hash_key;
-use crate::manifest::Manifest;
 use crate::resync::tests::world::{LATE_MS, Link, Site, copy_directory, evict_all, name, open};
+use crate::tree::{Stubs, Summary};
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Draft, EffectWriter, Kind, NEVER, Number, Stamp, direct};
 
@@ -59,6 +58,16 @@ fn a_string_is_replaced_unread_and_counted_once() {
 }
 
 #[test]
+fn a_string_that_loses_its_stub_counts_as_garbage_with_its_old_size() {
+    let mut site = Site::new(1, 1).write_as_master();
+    replace(&mut site, KEY, &[b'v'; 900], NEVER);
+    cool(&site.database);
+    let tree = site.database.cells.tree();
+    let old_bytes = Stubs::new(&tree, 512).note(&KEY.into(), Some(b"short"));
+    assert!(old_bytes.is_some_and(|bytes| bytes > 900), "{old_bytes:?}");
+}
+
+#[test]
 fn a_lock_without_a_write_leaves_the_string() {
     let mut site = Site::new(1, 1).write_as_master();
     replace(&mut site, KEY, VALUE, NEVER);
@@ -100,14 +109,19 @@ fn stubs_are_not_trusted_after_an_earlier_build_has_written_a_checkpoint() {
     let mut site = Site::new(1, 1).write_as_master();
     replace(&mut site, KEY, VALUE, NEVER);
     cool(&site.database);
+    // That build has crashed between its run and its manifest.
+    let tree = site.database.cells.tree();
+    let summary = Summary {
+        keeps_stubs: false,
+        ..tree.summary().unwrap().unwrap()
+    };
+    let ingested = tree.ingest(|_, sink| {
+        sink.put(0, b"gone", None::<&[u8]>)?;
+        sink.put_summary(&summary)
+    });
+    ingested.unwrap();
     let copy = tempfile::tempdir().unwrap();
     copy_directory(site.directory.path(), copy.path());
-    let (mut manifest, _) = Manifest::load(&RealDisk, copy.path())
-        .unwrap()
-        .unwrap()
-        .unwrap();
-    manifest.keeps_stubs = false;
-    manifest.store(&RealDisk, copy.path()).unwrap();
     for _ in 0..2 {
         site.database = open(copy.path());
         site.origin.incarnation += 1;

@@ -1,0 +1,51 @@
+//! Rows that were read ahead, on their way to the command that needs them. Without this, the command would search the
+//! filters of all runs a second time.
+
+use lsm_tree::Slice;
+use parking_lot::Mutex;
+use std::sync::OnceLock;
+
+const SLOTS: usize = 512;
+/// Largest row that is kept. For a larger one, the search is a small part of the cost.
+const ROW_BYTES_MAX: usize = 4 << 10;
+
+/// The key of a row, and its value if it exists.
+type Slot = Mutex<Option<(Slice, Option<Slice>)>>;
+
+/// Results of lookups in one version of a tree. A result may be displaced by another one.
+#[derive(Default)]
+pub(super) struct Fetched(OnceLock<Box<[Slot]>>);
+
+impl Fetched {
+    pub(super) fn put(&self, hash: u64, key: &[u8], value: Option<&[u8]>) {
+        if key.len() + value.map_or(0, <[u8]>::len) <= ROW_BYTES_MAX {
+            let slots = (self.0).get_or_init(|| (0..SLOTS).map(|_| Slot::default()).collect());
+            // The value is copied, so that it does not keep its whole block in memory.
+            *slots[hash as usize % SLOTS].lock() = Some((key.into(), value.map(Slice::from)));
+        }
+    }
+
+    pub(super) fn take(&self, hash: u64, key: &[u8]) -> Option<(Slice, Option<Slice>)> {
+        let mut slot = self.0.get()?[hash as usize % SLOTS].lock();
+        slot.take_if(|(kept, _)| **kept == *key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tree::{Engine, RowKey, Tree, TreeError};
+
+    #[test]
+    fn a_row_that_was_read_ahead_is_not_used_after_a_newer_run() -> Result<(), TreeError> {
+        let directory = tempfile::tempdir().unwrap();
+        let tree = Tree::create(&Engine::new(1 << 20, 8), directory.path())?;
+        for value in [Some(&b"old"[..]), Some(b"new"), None] {
+            tree.read_ahead(&RowKey::of_key(1, b"k"));
+            tree.ingest(|_, sink| sink.put(1, b"k", value))?;
+            assert_eq!(tree.get(1, b"k")?.as_deref(), value);
+            assert_eq!(tree.read_ahead(&RowKey::of_key(1, b"k")), value.is_some());
+            assert_eq!(tree.get(1, b"k")?.as_deref(), value);
+        }
+        Ok(())
+    }
+}
