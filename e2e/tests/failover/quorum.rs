@@ -119,6 +119,15 @@ fn a_restore_is_complete_when_a_majority_has_it() {
     let single = Resource::start("SingleMaster", "replicas: 2");
     let old = single.change("", "Quorum").primary("a").unwrap().clone();
     let rw = single.local.service("rw").unwrap();
+    // A replica that has never caught up cannot stand in for a lost disk.
+    let are_in_sync = || {
+        Ok(rw
+            .status()?
+            .leader()
+            .filter(|it| it.in_sync.len() == 3)
+            .map(drop))
+    };
+    wait_for("all voters", HEAL_TIMEOUT, are_in_sync).unwrap();
     for (verb, server) in [("backup", source.instance()), ("restore", rw)] {
         let output = tandem(
             &[verb, "--server", &server.address().to_string()],

@@ -7,9 +7,9 @@ use std::ops::AddAssign;
 /// changed, or read to be changed, since the last checkpoint.
 const WRITTEN_PER_CHANGED: u64 = 8;
 
-/// Number of reads from the tree that a replay may take. A lower bound would make runs so small that compactions cost
-/// more than the writes.
-const REPLAY_READS_MAX: usize = 25_000;
+/// Number of objects that may be read from the tree and changed between two checkpoints. A lower limit would make runs
+/// so small that compactions cost more than the writes.
+const LOADED_MAX: usize = 25_000;
 
 /// Heap bytes of objects that cannot be evicted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -56,9 +56,9 @@ impl Unsaved {
         self.read += bytes;
     }
 
-    /// Whether a restart would wait long for the disk, however short the log is.
-    pub fn is_slow_to_replay(&self) -> bool {
-        self.loaded > REPLAY_READS_MAX
+    /// Whether a restart would wait long for the disk, although the `logged` bytes may be few.
+    pub fn is_slow_to_replay(&self, logged: u64) -> bool {
+        logged > 0 && self.loaded > LOADED_MAX
     }
 
     /// Whether a checkpoint is worth its cost in order to free memory: more than `max` bytes are dirty, and the write

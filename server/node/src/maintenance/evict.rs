@@ -6,7 +6,7 @@
 //!                                       writers slow down, the more the further it is exceeded
 //! ```
 
-use super::upkeep::{Checkpoints, checkpoint};
+use super::upkeep::{Checkpoints, checkpoint, is_checkpoint_safe};
 use crate::base::memory;
 use crate::instance::Instance;
 use crate::stats::Stats;
@@ -82,7 +82,9 @@ fn write_dirty(instance: &Instance, budget: usize, small: &mut Checkpoints) -> (
         is_writing |= database.is_checkpointing();
         dirty += unsaved.dirty;
         flushing += unsaved.flushing;
-        if unsaved.is_slow_to_replay() {
+        if unsaved.is_slow_to_replay(database.unsaved_log())
+            && is_checkpoint_safe(instance, database)
+        {
             checkpoint(database);
         }
         if unsaved.is_worth_writing(0, database.unsaved_log()) {

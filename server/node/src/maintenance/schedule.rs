@@ -75,8 +75,7 @@ impl Scheduler<'_> {
             self.checkpointed = Instant::now();
         }
         for database in instance.store.opened() {
-            // A checkpoint of records that stay uncommitted would cost a full resync.
-            let is_due = is_due && (instance.gate() == Gate::Open && !is_adrift(server, database));
+            let is_due = is_due && upkeep::is_checkpoint_safe(instance, database);
             if database.wants_checkpoint()
                 || (is_due && database.unsaved_log() > SHORT_REPLAY_BYTES)
             {
@@ -149,12 +148,6 @@ impl Scheduler<'_> {
             .store(rate, Ordering::Relaxed);
         self.commands = commands;
     }
-}
-
-/// Whether an instance without a role has records that are not committed.
-fn is_adrift(server: &Server, database: &Database) -> bool {
-    database.committed() < database.last_record()
-        && server.instance.meta().role == StoredRole::Waiting
 }
 
 /// Returns the LSN from which receivers need a database's log.

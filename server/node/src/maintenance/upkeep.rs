@@ -2,11 +2,13 @@
 
 use crate::base::machine::wall_ms;
 use crate::instance::Instance;
+use crate::instance::identity::StoredRole;
 use crate::state::upkeep::Upkeep;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tandem_link::quorum::Gate;
 use tandem_merge::stamp::ms_of;
 use tandem_store::Database;
 use tandem_store::background::lower_priority;
@@ -36,6 +38,13 @@ impl Upkeep {
             tracing::info!(skew_ms, "clock skew is within its limit again");
         }
     }
+}
+
+/// Whether an optional checkpoint may begin. One of records that stay uncommitted would cost a full resync.
+pub(super) fn is_checkpoint_safe(instance: &Instance, database: &Database) -> bool {
+    let is_adrift = database.committed() < database.last_record()
+        && instance.meta().role == StoredRole::Waiting;
+    instance.gate() == Gate::Open && !is_adrift
 }
 
 /// Starts a checkpoint in a separate thread, unless one is in progress.

@@ -29,8 +29,10 @@ impl std::fmt::Debug for Transfer {
 impl Transfer {
     /// Returns the next piece of a backup, and an empty one at its end. Blocks.
     pub(crate) fn read(&mut self, instance: &Instance, number: u32) -> Result<Bytes> {
+        let is_awaited = |one: &Arc<Database>| one.is_resyncing() && one.last_record() == 0;
+        let is_filling = !instance.is_writable() && instance.store.opened().any(is_awaited);
         ensure!(
-            !instance.meta().unfinished_resync,
+            !instance.meta().unfinished_resync && !is_filling,
             "this instance has not received all data yet; back up its primary"
         );
         ensure!(

@@ -182,6 +182,8 @@ fn empty_voters_in_a_full_resync_can_replace_their_primary() {
     until("both voters resync", || {
         second.database(0).is_resyncing() && third.database(0).is_resyncing()
     });
+    let refusal = second.client().error(&["TANDEM", "BACKUP", "0"]);
+    assert!(refusal.contains("has not received all data"), "{refusal}");
     old.end();
     second.client().ok(&["REPLICAOF", "NO", "ONE"]);
     set(&second, "acknowledged");

@@ -56,7 +56,7 @@ impl Voters {
                 others.count()
             };
             // If all have answered, no other instance can have what one of them has lost.
-            absent(Ballot::has_all_it_acknowledged) < majority_of(seats.len())
+            absent(|it| it.is_complete && !it.is_doubtful) < majority_of(seats.len())
                 || absent(|_| true) == 0
         };
         self.earlier.iter().chain([&self.current]).all(covers)
@@ -82,13 +82,6 @@ pub struct Ballot {
     pub lease_holder: String,
     /// Milliseconds until that lease ends.
     pub lease_left_ms: u64,
-}
-
-impl Ballot {
-    /// A voter acknowledges nothing before it is synced for the first time.
-    fn has_all_it_acknowledged(&self) -> bool {
-        self.synced == Term::default() || (self.is_complete && !self.is_doubtful)
-    }
 }
 
 /// State of an instance in quorum mode.
@@ -132,27 +125,10 @@ mod tests {
             id: id.to_lowercase().collect(),
             is_doubtful: id.is_uppercase(),
             is_complete: true,
-            synced: Term { epoch: 1, round: 0 },
             ..Ballot::default()
         };
         let ballots: Vec<Ballot> = ballots.chars().map(ballot).collect();
         voters.are_covered_by(&ballots)
-    }
-
-    #[test]
-    fn a_voter_in_its_first_full_resync_has_lost_nothing() {
-        let voters = Voters {
-            current: ["a", "b", "c"].map(String::from).into(),
-            ..Voters::default()
-        };
-        let ballot = |id: &str, epoch, is_complete| Ballot {
-            id: id.into(),
-            synced: Term { epoch, round: 0 },
-            is_complete,
-            ..Ballot::default()
-        };
-        assert!(voters.are_covered_by(&[ballot("a", 1, true), ballot("b", 0, false)]));
-        assert!(!voters.are_covered_by(&[ballot("a", 1, true), ballot("b", 1, false)]));
     }
 
     #[test]
