@@ -415,17 +415,13 @@ local function run_script(host, body, keys, arguments, is_function)
   run = host
   local is_done, result
   if is_function then
-    rawset(globals, 'KEYS', nil)
-    rawset(globals, 'ARGV', nil)
+    globals.KEYS, globals.ARGV = nil, nil
     is_done, result = xpcall(function() return body(keys, arguments) end, locate)
   else
-    rawset(globals, 'KEYS', keys)
-    rawset(globals, 'ARGV', arguments)
+    globals.KEYS, globals.ARGV = keys, arguments
     is_done, result = xpcall(body, locate)
   end
-  run = nil
-  rawset(globals, 'KEYS', nil)
-  rawset(globals, 'ARGV', nil)
+  run, globals.KEYS, globals.ARGV = nil, nil, nil
   return is_done, result
 end
 

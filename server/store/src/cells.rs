@@ -183,6 +183,11 @@ impl Cells {
         keys: impl Iterator<Item = &'k [u8]>,
     ) -> Result<Guards<'_>, StoreError> {
         let hashed: SmallVec<[(u64, &[u8]); 8]> = keys.map(|key| (hash_key(key), key)).collect();
+        if hashed.len() > 1 {
+            // The cache misses of the keys then overlap.
+            let first = hashed.iter().take(WARMED).map(|(hash, _)| (*hash, None));
+            self.prefetch(&first.collect::<SmallVec<[_; 8]>>());
+        }
         let mut wanted = hashed
             .iter()
             .fold(0u64, |set, (hash, _)| set | 1 << shard_of(*hash));

@@ -111,13 +111,15 @@ pub(super) fn run(
             if is_changed(watched, views) {
                 return Ok(None);
             }
-            let drafts = views.iter().map(|view| (view.number(), view.draft()));
+            // `collect` would sort the drafts in a vector first.
+            let mut drafts = BTreeMap::new();
+            drafts.extend(views.iter().map(|view| (view.number(), view.draft())));
             let mut running = AtomicRun {
                 server,
                 session,
                 turn,
                 needs: &needs,
-                drafts: drafts.collect(),
+                drafts,
                 views,
                 outbox: Vec::new(),
                 is_transaction,
