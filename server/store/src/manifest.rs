@@ -79,10 +79,7 @@ impl Manifest {
     /// Decodes a manifest of the current or the previous format.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
-        let Some((body, crc)) = bytes.split_last_chunk::<CRC_BYTES>() else {
-            return Err(reader.error("manifest checksum"));
-        };
-        if crc32c::crc32c(body) != u32::from_le_bytes(*crc) {
+        if !is_intact(bytes) {
             return Err(reader.error("manifest checksum"));
         }
         if reader.bytes(MAGIC.len(), "manifest magic")? != MAGIC
@@ -130,7 +127,14 @@ impl Manifest {
         let Some(bytes) = disk.read(&path)? else {
             return Ok(Ok(None));
         };
-        let is_old = bytes.get(MAGIC.len()) == Some(&FORMAT_UNORDERED);
+        let format = bytes.get(MAGIC.len()).copied().unwrap_or(0);
+        if u64::from(format) > FORMAT && is_intact(&bytes) {
+            // Recovery would replace a damaged manifest, and remove its tree.
+            let path = path.display();
+            let text = format!("`{path}` is from a later release; start that release again");
+            return Err(io::Error::new(io::ErrorKind::Unsupported, text));
+        }
+        let is_old = format == FORMAT_UNORDERED;
         let decoded = Self::decode(&bytes).map(|manifest| Some((manifest, is_old)));
         Ok(decoded.map_err(|error| format!("`{}` is damaged: {error}", path.display())))
     }
@@ -138,5 +142,30 @@ impl Manifest {
     /// Replaces the manifest on disk atomically and durably.
     pub fn store(&self, disk: &dyn Disk, directory: &Path) -> io::Result<()> {
         disk.replace(&Self::path(directory), &self.encode())
+    }
+}
+
+fn is_intact(bytes: &[u8]) -> bool {
+    let parts = bytes.split_last_chunk::<CRC_BYTES>();
+    parts.is_some_and(|(body, crc)| crc32c::crc32c(body) == u32::from_le_bytes(*crc))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::RealDisk;
+
+    #[test]
+    fn a_later_format_is_not_taken_for_damage() {
+        let directory = tempfile::tempdir().unwrap();
+        let load = |bytes: &[u8]| {
+            std::fs::write(Manifest::path(directory.path()), bytes).unwrap();
+            Manifest::load(&RealDisk, directory.path())
+        };
+        let mut bytes = [&MAGIC[..], b"\x04fields"].concat();
+        assert!(load(&bytes).unwrap().unwrap_err().contains("damaged"));
+        bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
+        let error = load(&bytes).unwrap_err();
+        assert!(error.to_string().contains("later release"), "{error}");
     }
 }
