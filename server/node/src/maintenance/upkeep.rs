@@ -47,9 +47,9 @@ pub(super) fn is_checkpoint_safe(instance: &Instance, database: &Database) -> bo
     instance.gate() == Gate::Open && !is_adrift
 }
 
-/// Starts a checkpoint in a separate thread, unless one is in progress.
+/// Starts a checkpoint in a separate thread, unless one is in progress or has just failed.
 pub fn checkpoint(database: &Arc<Database>) {
-    if database.is_checkpointing() {
+    if !database.is_ready_for_checkpoint() {
         return;
     }
     let writing = Arc::clone(database);
@@ -81,7 +81,7 @@ impl Checkpoints {
 
     /// Replaces the queue with these databases, which are checkpointed in order.
     pub(super) fn begin<'d>(&mut self, databases: impl Iterator<Item = &'d Arc<Database>>) {
-        let waiting = databases.filter(|one| !one.is_checkpointing());
+        let waiting = databases.filter(|one| one.is_ready_for_checkpoint());
         *self.queue.lock() = waiting.cloned().collect();
         for _ in Arc::strong_count(&self.queue)..=Self::THREADS {
             let queue = Arc::clone(&self.queue);

@@ -18,11 +18,14 @@ use crate::manifest::Manifest;
 use crate::tree::Tree;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 /// Number of sorted runs above which writers are throttled, so that compactions keep up.
 const RUNS_SLOW: usize = 32;
 /// Number of sorted runs above which the next checkpoint waits for a compaction.
 const RUNS_WAIT: usize = 64;
+/// Pause after a failed checkpoint. Each attempt encodes all dirty objects.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 impl Database {
     /// Keeps an old tree until a manifest no longer names it. May be called with shards locked.
@@ -94,6 +97,13 @@ impl Database {
         self.upkeep.is_locked()
     }
 
+    /// Whether no checkpoint is being written, and none has just failed.
+    pub fn is_ready_for_checkpoint(&self) -> bool {
+        let is_rested = |at: Instant| at.elapsed() >= RETRY_PAUSE;
+        let upkeep = self.upkeep.try_lock();
+        upkeep.is_some_and(|upkeep| upkeep.failed_at.is_none_or(is_rested))
+    }
+
     /// Writes a checkpoint. Returns false if a flush replaced the tree meanwhile; the caller should then retry.
     pub fn checkpoint(&self) -> Result<bool, StoreError> {
         let mut upkeep = self.upkeep.lock();
@@ -102,6 +112,7 @@ impl Database {
         if is_forced && !matches!(done, Ok(true)) {
             self.needs_checkpoint.store(true, Ordering::Release);
         }
+        upkeep.failed_at = done.is_err().then(Instant::now);
         if !done? {
             return Ok(false);
         }

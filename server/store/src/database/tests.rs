@@ -191,7 +191,9 @@ fn a_logged_record_that_cannot_be_applied_stops_writes_checkpoints_and_scans() {
         assert_page_error(database.apply(record, map, &mut |_| {}));
     });
     assert!(database.log.is_poisoned());
+    assert!(database.is_ready_for_checkpoint());
     assert!(database.checkpoint().is_err());
+    assert!(!database.is_ready_for_checkpoint(), "retries are paused");
     let scans = [
         Source::begin(&database).map(drop),
         running.next_chunk(1 << 16, &mut Vec::new()).map(drop),

@@ -3,6 +3,7 @@
 use crate::counts::Counts;
 use crate::tree::Tree;
 use std::sync::Arc;
+use std::time::Instant;
 
 /// State under the checkpoint lock, which serialises all writers of the manifest.
 ///
@@ -21,4 +22,6 @@ pub(crate) struct Upkeep {
     pub(crate) retired: Vec<Arc<Tree>>,
     /// Whether the manifest names a tree other than the current one.
     pub(crate) tree_changed: bool,
+    /// When the last checkpoint ended, if it failed.
+    pub(crate) failed_at: Option<Instant>,
 }
