@@ -78,9 +78,10 @@ pub struct Config {
     pub dir: PathBuf,
     /// Number of databases.
     pub databases: u32,
-    /// Memory for caches and buffers in bytes; 0 for the default. Keys are never removed to save
-    /// memory.
+    /// Memory for caches and buffers in bytes; 0 for the default.
     pub maxmemory: u64,
+    /// How much data is kept, and which keys are evicted.
+    pub eviction: crate::Eviction,
     /// When the log is synced.
     pub appendfsync: AppendFsync,
     /// Size at which a new log file begins, in bytes.
@@ -272,6 +273,7 @@ impl Default for Config {
             dir: PathBuf::from("./tandem-data"),
             databases: 16,
             maxmemory: 0,
+            eviction: crate::Eviction::default(),
             appendfsync: AppendFsync::EverySec,
             binlog_file_size: 100 * MIB,
             expire_logs_days: 7,

@@ -21,6 +21,8 @@ impl EventClasses {
     pub const ZSET: Self = Self(1 << 5);
     /// `x`: removal of expired keys.
     pub const EXPIRED: Self = Self(1 << 6);
+    /// `e`: eviction of keys.
+    pub const EVICTED: Self = Self(1 << 7);
     /// `t`: commands on streams.
     pub const STREAM: Self = Self(1 << 8);
     /// `n`: creation of keys.
@@ -32,8 +34,7 @@ impl EventClasses {
     /// `m`: reads of missing keys.
     pub const MISS: Self = Self(1 << 13);
 
-    /// Letters in the order in which Redis shows them. Evictions (`e`) and modules (`d`) do not exist
-    /// here.
+    /// Letters in the order in which Redis shows them. Modules (`d`) do not exist here.
     const LETTERS: [char; 14] = [
         'g', '$', 'l', 's', 'h', 'z', 'x', 'e', 't', 'd', 'n', 'K', 'E', 'm',
     ];

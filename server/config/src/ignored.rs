@@ -148,17 +148,11 @@ static GROUPS: &[Group] = &[
         &[],
         "unixsocketgroup",
     ),
-    warned(
-        "keys are never evicted; `maxmemory` limits caches and buffers, so give the keys of a \
-         cache an expiry time",
-        &[("maxmemory-policy", "noeviction")],
-        "",
-    ),
     ignored(
-        "keys are never evicted; `maxmemory` limits caches and buffers",
-        &[("maxmemory-clients", "0"), ("maxmemory-samples", "0")],
+        "the primary evicts keys in the background, and never clients",
+        &[("maxmemory-clients", "0")],
         "maxmemory-eviction-tenacity replica-ignore-maxmemory slave-ignore-maxmemory \
-         lfu-log-factor lfu-decay-time delete-on-evict force-eviction-percent",
+         delete-on-evict force-eviction-percent",
     ),
     ignored(
         "memory is always freed in the background",

@@ -23,6 +23,7 @@ mod config;
 pub mod deployment;
 mod error;
 mod events;
+mod eviction;
 mod ignored;
 mod include;
 mod keys;
@@ -45,6 +46,7 @@ pub use choices::{AppendFsync, AuthClients, BootRole, LogLevel, OnLostPlace, Sup
 pub use config::{Config, DoubleMasterPeer};
 pub use error::{ConfigError, Origin, SetError};
 pub use events::EventClasses;
+pub use eviction::{Eviction, EvictionOrder, EvictionPolicy};
 pub use keys::{applies_live, primary_name};
 pub use load::{KeyRefusal, TakeKey, is_key};
 pub use output::{OutputBufferLimit, OutputBufferLimits};

@@ -366,8 +366,8 @@ fn keys_are_shown_in_every_spelling() {
         [
             "maxmemory",
             "maxmemory-policy",
-            "maxmemory-clients",
-            "maxmemory-samples"
+            "maxmemory-samples",
+            "maxmemory-clients"
         ]
     );
     assert_eq!(names("save"), ["save"]);
@@ -445,7 +445,6 @@ fn config_set_rejects_keys_without_effect() {
     for (key, held, other) in [
         ("save", "", "60 1"),
         ("appendonly", "yes", "no"),
-        ("maxmemory-policy", "noeviction", "allkeys-lru"),
         ("replica-read-only", "yes", "no"),
     ] {
         assert_eq!(

@@ -39,6 +39,7 @@ mod store_errors;
 mod tandem;
 mod throttling;
 mod transaction;
+mod uses;
 mod wait;
 mod waiters;
 
@@ -47,6 +48,7 @@ pub use data::flush_stats;
 pub use flow::{Flow, Job, Wait};
 
 use crate::state::clients::SlotKind;
+use crate::state::eviction::OUT_OF_MEMORY;
 use crate::state::server::Server;
 use crate::state::session::{FULL, Login, Session};
 use crate::state::turn::Turn;
@@ -281,6 +283,10 @@ fn admit_now(
             reply.error(&refusal);
             return Admission::Refused;
         }
+        if server.eviction.is_full() && spec.flags.contains(Flags::DENYOOM) {
+            reply.error(OUT_OF_MEMORY);
+            return Admission::Refused;
+        }
         if server.instance.catalog.is_in_use()
             && duplication::refuses_write(server, session, spec.id, reply)
         {
@@ -341,6 +347,7 @@ fn dispatch(
     turn: &mut Turn,
 ) -> Flow {
     let start = reply.written().len();
+    uses::count(server, session, session.database, (spec, args), turn);
     let done = if spec.flags.contains(Flags::BLOCKING) {
         blocking::run(server, session, spec, args, reply, turn)
     } else if tandem_execute::is_data_command(spec.id) {
@@ -348,6 +355,9 @@ fn dispatch(
     } else {
         run_non_data(server, session, spec, args, reply, turn)
     };
+    if spec.id == CommandId::Object {
+        uses::show(server, session.database, args, turn.now, (reply, start));
+    }
     done.unwrap_or_else(|error| {
         reply.rewind(start);
         refuse(&error, reply);

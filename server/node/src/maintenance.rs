@@ -1,5 +1,6 @@
 //! Background tasks: eviction, checkpoints, purging, expiry, heartbeats and checks of the role.
 
+mod cache;
 pub(crate) mod evict;
 pub mod log_space;
 pub(crate) mod role_check;

@@ -2,6 +2,7 @@
 
 pub mod accept_health;
 pub mod clients;
+pub(crate) mod eviction;
 pub mod failover;
 pub mod functions;
 pub mod interpreter;

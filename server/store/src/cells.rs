@@ -28,6 +28,7 @@ use crate::readers::Readers;
 use crate::record_info::RecordInfo;
 use crate::shard::{Bucket, ColdDue, Shard, WARMED};
 use crate::tree::{ReadScope, Stored, Tree};
+use crate::usage::Usage;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use smallvec::SmallVec;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -61,6 +62,8 @@ pub struct Cells {
     /// The counts of the last report.
     reported: Mutex<Counts>,
     copies: Mutex<run::Copies>,
+    /// Size and use of the keys, if this is a cache.
+    pub usage: Usage,
 }
 
 /// How long a report waits for shards that are in use.
@@ -95,6 +98,7 @@ impl Cells {
             snapshots: snapshots::Snapshots::default(),
             reported: Mutex::default(),
             copies: Mutex::default(),
+            usage: Usage::new(large_bytes),
         };
         // The counts of the tree are not known per slice, so each slice is walked once if there may be any garbage.
         let due = if counts.expires > 0 || has_counters {
@@ -119,6 +123,7 @@ impl Cells {
         if let Some(listener) = self.listener.get() {
             listener.replaced();
         }
+        self.usage.reset();
         std::mem::replace(&mut *self.tree.write(), tree)
     }
 
@@ -159,6 +164,21 @@ impl Cells {
                 && shard.has_ended(hash))
         {
             listener.changed(hash, key);
+        }
+    }
+
+    /// Updates the index of uses after a write.
+    #[inline]
+    fn note_use(
+        &self,
+        scope: &ReadScope,
+        shard: &Shard,
+        (hash, key): (u64, &[u8]),
+        record: RecordInfo<'_>,
+    ) {
+        if self.usage.is_on() {
+            let object = shard.find(scope, hash, key);
+            self.usage.note(hash, object, record.stamp, true);
         }
     }
 
@@ -322,6 +342,7 @@ impl Cells {
                 };
                 self.announce(shard, (hash, key), &effect);
                 shard.apply(scope, (hash, key), bucket, &effect, record)?;
+                self.note_use(scope, shard, (hash, key), record);
             }
             Ok(old_tree)
         })

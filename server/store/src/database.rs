@@ -9,6 +9,7 @@ mod checkpoint;
 mod closed;
 mod committed;
 mod empty;
+mod evict_keys;
 mod forget;
 mod key;
 mod keyspace;

@@ -25,6 +25,7 @@ pub mod store;
 mod sync_point;
 pub mod tree;
 mod unsaved;
+pub mod usage;
 
 pub use database::{Access, Database, KeyView, Locked, LockedKey, LockedView, Options, Receipt};
 pub use error::{ResyncError, StoreError};

@@ -231,6 +231,13 @@ impl Shard {
             .map(Bucket)
     }
 
+    /// Returns the key with this hash, if it is in memory.
+    pub(crate) fn key_of(&self, hash: u64) -> Option<&[u8]> {
+        let has_it = |object: &Object| crate::hash::hash_key(object.key()) == hash;
+        let found = self.table(hash)?.find(table_hash(hash), has_it);
+        found.map(Object::key)
+    }
+
     /// Returns the object in a bucket that [`Shard::bucket`] or [`Shard::apply`] returned for this hash.
     #[inline]
     pub(crate) fn at<'s>(

@@ -116,7 +116,7 @@ const fn live_with_alias(
 }
 
 /// Keys that apply live, besides those of the operator.
-pub const LIVE_KEYS: [LiveKey; 32] = [
+pub const LIVE_KEYS: [LiveKey; 37] = [
     live("acl-pubsub-default", "resetchannels"),
     live("acllog-max-len", "128"),
     live("appendfsync", "everysec"),
@@ -134,6 +134,11 @@ pub const LIVE_KEYS: [LiveKey; 32] = [
     live("max-clock-skew", "10"),
     live("maxclients", "10000"),
     live("maxmemory", "0"),
+    live("maxmemory-policy", "noeviction"),
+    live("maxmemory-samples", "5"),
+    live("maxdata", "0"),
+    live("lfu-log-factor", "10"),
+    live("lfu-decay-time", "1"),
     live_with_alias("min-replicas-max-lag", "min-slaves-max-lag", "10"),
     live("quorum-timeout", "3000"),
     live("notify-keyspace-events", ""),

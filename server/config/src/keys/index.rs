@@ -8,6 +8,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Key> {
         .iter()
         .chain(process::KEYS)
         .chain(super::quorum::KEYS)
+        .chain(super::eviction::KEYS)
 }
 
 /// Returns the primary name of a key with any of its names.

@@ -20,7 +20,7 @@ pub(crate) fn object(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -
     match subcommand.to_ascii_lowercase().as_slice() {
         b"encoding" => reply.bulk(encoding(key, kind, draft).as_bytes()),
         b"refcount" => reply.integer(1),
-        // Access times are not tracked, because keys are never deleted for being idle.
+        // The server replaces these two replies if it counts the uses of keys.
         b"idletime" => reply.integer(0),
         _ => return Err(Refusal::NoFrequency),
     }

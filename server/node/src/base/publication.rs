@@ -4,6 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use tandem_proto::reply::{Protocol, Reply};
 
+/// Shard channel in which instances tell each other which keys were used. Releases without eviction deliver these
+/// messages to nobody.
+pub(crate) const USES_CHANNEL: &[u8] = b"\0tandem:uses";
+
 /// Kind of a subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Topic {

@@ -348,7 +348,18 @@ impl AtomicRun<'_, '_, '_, '_> {
             let shown = notifier.snapshot(step.spec, step.args, draft)?;
             Some((shown, draft.changes()))
         });
+        let command = (step.spec, step.args);
+        super::uses::count(self.server, self.session, step.database, command, self.turn);
         self.dispatch(step, reply)?;
+        if step.spec.id == CommandId::Object {
+            super::uses::show(
+                self.server,
+                step.database,
+                step.args,
+                self.turn.now,
+                (reply, start),
+            );
+        }
         if let Some((before, draft)) = before.zip(self.drafts.get(&step.database)) {
             let events = events_of(step, &before, draft, &reply.written()[start..]);
             self.outbox.extend(events.into_iter().map(Outgoing::event));

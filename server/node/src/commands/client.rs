@@ -55,10 +55,18 @@ pub(super) fn run(server: &Server, session: &mut Session, args: &[&[u8]], reply:
             b"skip" => session.replies = Replies::SkipNext,
             _ => reply.error(SYNTAX),
         },
-        (b"no-evict" | b"no-touch", [mode]) => match mode.to_ascii_lowercase().as_slice() {
-            b"on" | b"off" => reply.ok(),
-            _ => reply.error(SYNTAX),
-        },
+        (flag @ (b"no-evict" | b"no-touch"), [mode]) => {
+            match mode.to_ascii_lowercase().as_slice() {
+                mode @ (b"on" | b"off") => {
+                    // Clients are never evicted.
+                    if flag == b"no-touch" {
+                        session.is_no_touch = mode == b"on";
+                    }
+                    reply.ok();
+                }
+                _ => reply.error(SYNTAX),
+            }
+        }
         _ => write_help(CommandId::Client.spec(), reply),
     }
 }

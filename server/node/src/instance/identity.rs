@@ -107,6 +107,10 @@ pub struct Meta {
     /// Whether a full resync has discarded data and is not complete. The instance cannot be
     /// promoted.
     pub unfinished_resync: bool,
+    /// Whether `maxmemory` may bound the data. Releases without eviction ignored `maxmemory-policy`, so their data may
+    /// be far larger than a forgotten line in the configuration allows.
+    #[serde(default)]
+    pub may_evict: bool,
     /// Latest known holder of the `rw-port`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub route: Option<Route>,

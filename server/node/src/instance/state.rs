@@ -90,7 +90,7 @@ impl Instance {
         let standing = StandingFile::new(Arc::clone(&machine.disk), directory);
         let file = MetaFile::new(machine.disk, directory);
         super::deployment::enter(&file)?;
-        let meta = if let Some(meta) = file.load()? {
+        let mut meta = if let Some(meta) = file.load()? {
             meta
         } else {
             let own = config.server_id;
@@ -118,11 +118,14 @@ impl Instance {
                 clock: None,
                 databases: Vec::new(),
                 unfinished_resync: false,
+                may_evict: store.selectable().all(|one| one.cells.keys() == 0),
                 route: None,
             };
             file.store(&meta)?;
             meta
         };
+        // A policy that is set later is meant.
+        meta.may_evict |= config.eviction.policy.order().is_none() || config.eviction.maxdata > 0;
         let latest = |database: &Arc<Database>| {
             let commit = database.commit();
             commit.history.latest_stamp(|group| group == meta.server_id)

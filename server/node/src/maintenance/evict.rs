@@ -6,9 +6,11 @@
 //!                                       writers slow down, the more the further it is exceeded
 //! ```
 
+use super::cache::Cache;
 use super::upkeep::{Checkpoints, checkpoint, is_checkpoint_safe};
 use crate::base::memory;
 use crate::instance::Instance;
+use crate::state::server::Server;
 use crate::stats::Stats;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -26,11 +28,14 @@ const PERIOD_OVER: Duration = Duration::from_millis(10);
 const PERIOD_MEASURE: Duration = Duration::from_secs(1);
 
 /// Runs until stopped.
-pub(crate) fn run(instance: &Instance, stats: &Stats) {
-    let (mut hand, mut period) = (0, PERIOD);
+pub(crate) fn run(server: &Server) {
+    let (instance, stats) = (&*server.instance, &server.stats);
+    let mut cache = Cache::new(server);
+    let (mut hand, mut period) = (0, Duration::ZERO);
     let mut small = Checkpoints::default();
     let mut measure_at = Instant::now();
     while instance.pressure.rest(period) {
+        let round = cache.round();
         let begun = Instant::now();
         if begun >= measure_at {
             measure(instance, stats);
@@ -40,6 +45,7 @@ pub(crate) fn run(instance: &Instance, stats: &Stats) {
         let budget = memory::object_bytes(total);
         let target = memory::eviction_target(total, memory::resident_bytes());
         let (held, writing) = write_dirty(instance, budget as usize, &mut small);
+        let held = held + round.index_bytes as usize;
         instance.pressure.begin_check(held as u64, budget);
         let held = evict(instance, stats, (held, target as usize), &mut hand);
         // While the process is too large, objects that wait for a checkpoint get less room, too.
@@ -48,7 +54,11 @@ pub(crate) fn run(instance: &Instance, stats: &Stats) {
         let lag = databases.map(|one| one.compaction_lag()).max();
         let lag = lag.unwrap_or_default();
         instance.pressure.found(held as u64, budget, lag);
-        period = if held as u64 > budget || writing > 0 {
+        instance.pressure.await_eviction(round.lag);
+        period = if round.has_work {
+            // The check of the memory takes at most half of the time.
+            begun.elapsed()
+        } else if held as u64 > budget || writing > 0 {
             // If few objects can be evicted, the search takes long, so pauses get longer.
             PERIOD_OVER.max(2 * begun.elapsed())
         } else {

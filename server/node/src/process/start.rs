@@ -319,7 +319,7 @@ fn serve(
     let keeping = spawn("tandem-upkeep", move || schedule::run(&scheduler))?;
     let evictor = Arc::clone(&server);
     let evicting = spawn("tandem-memory", move || {
-        evict::run(&evictor.instance, &evictor.stats);
+        evict::run(&evictor);
     })?;
     let taker = Arc::clone(&server);
     let take = move |socket, listener_kind| forward::accept(&taker, socket, listener_kind);

@@ -7,7 +7,7 @@ use super::seen_messages::Name;
 use super::shared::Shared;
 use super::upstream::Upstream;
 use crate::base::machine::now;
-use crate::base::publication::Topic;
+use crate::base::publication::{Topic, USES_CHANNEL};
 use crate::instance::identity::StoredRole;
 use crate::notify::unblock::serve_received;
 use smallvec::SmallVec;
@@ -181,8 +181,13 @@ impl Applier {
         if !seen_messages.is_new(name) {
             return;
         }
-        let pubsub = &self.shared.frontend.pubsub;
-        pubsub.publish(topic, message.0, message.1);
+        if (topic, message.0) != (Topic::ShardChannel, USES_CHANNEL) {
+            let pubsub = &self.shared.frontend.pubsub;
+            pubsub.publish(topic, message.0, message.1);
+        } else if let Some(used) = self.store().get(database) {
+            let now = self.shared.instance.clock.now();
+            used.cells.usage.add_uses(message.1, now);
+        }
         let from = self.upstream.status().server_id;
         publish::forward(&self.shared, name, database, topic, message, Some(from));
     }

@@ -170,8 +170,11 @@ fn about_memory(server: &Server, out: &mut String) {
     field(out, "memory_available_source", available.file.display());
     // Memory of removed keys is freed at once.
     field(out, "lazyfree_pending_objects", 0);
-    // Keys are never removed to save memory.
-    field(out, "maxmemory_policy", "noeviction");
+    let eviction = server.instance.config.read().eviction;
+    field(out, "maxmemory_policy", eviction.policy.name());
+    field(out, "maxdata", eviction.maxdata);
+    let data_bytes = &server.eviction.data_bytes;
+    field(out, "used_data", data_bytes.load(Ordering::Relaxed));
     let is_short = u8::from(pressure.is_short());
     field(out, "writers_wait_for_memory", is_short);
 }
@@ -244,7 +247,7 @@ fn about_stats(server: &Server, out: &mut String) {
     field(out, "sync_partial_err", lost);
     field(out, "expired_keys", get(&stats.expired));
     field(out, "migrate_cached_sockets", 0);
-    field(out, "evicted_keys", 0);
+    field(out, "evicted_keys", get(&stats.evicted_keys));
     field(out, "evicted_objects", get(&stats.evicted));
     field(out, "keyspace_hits", get(&stats.hits));
     field(out, "keyspace_misses", get(&stats.misses));

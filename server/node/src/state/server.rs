@@ -21,6 +21,7 @@ use crate::notify::Frontend;
 use crate::notify::monitor::Monitors;
 use crate::notify::tracking::Tracker;
 use crate::replication::{Links, heartbeats};
+use crate::state::eviction::EvictionState;
 use crate::stats::Stats;
 use crate::stats::latency::{Latency, LatencyEvent};
 use crate::stats::slowlog::Slowlog;
@@ -67,6 +68,7 @@ pub struct Server {
     /// State of `CLIENT PAUSE`.
     pub pause: Pause,
     pub(crate) rate_limits: RateLimits,
+    pub(crate) eviction: EvictionState,
     /// State of `FAILOVER`.
     pub failover: Failover,
     /// Whether expired keys are removed (`DEBUG SET-ACTIVE-EXPIRE`).
@@ -106,6 +108,7 @@ impl Server {
             tracker: Arc::default(),
             pause: Pause::default(),
             rate_limits: RateLimits::default(),
+            eviction: EvictionState::default(),
             failover: Failover::default(),
             sweeping: AtomicBool::new(true),
             links: OnceLock::new(),

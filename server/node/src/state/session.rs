@@ -114,6 +114,8 @@ pub struct Session {
     pub tracking: Option<Arc<Tracking>>,
     /// Whether `CLIENT CACHING` applies to the current command.
     pub has_opted: bool,
+    /// Whether reads leave the idle time and frequency of keys alone (`CLIENT NO-TOUCH`).
+    pub is_no_touch: bool,
     pub mailbox: Arc<Mailbox>,
     pub transaction: Option<Transaction>,
     pub watched: Watches,
@@ -180,6 +182,7 @@ impl Session {
             reviewed,
             tracking: None,
             has_opted: false,
+            is_no_touch: false,
             mailbox: client.mailbox,
             transaction: None,
             watched: Watches::new(),
@@ -424,6 +427,7 @@ impl Session {
         self.transaction = None;
         self.watched.clear();
         self.name.clear();
+        self.is_no_touch = false;
         self.replies = Replies::On;
     }
 }

@@ -63,6 +63,8 @@ pub struct Stats {
     pub expired: AtomicU64,
     /// Objects that were evicted from memory. They remain on disk.
     pub evicted: AtomicU64,
+    /// Keys that a cache has removed to make room.
+    pub evicted_keys: AtomicU64,
     pub input_bytes: AtomicU64,
     pub output_bytes: AtomicU64,
     /// Commands in the last second.
@@ -103,6 +105,7 @@ impl Stats {
             &self.misses,
             &self.expired,
             &self.evicted,
+            &self.evicted_keys,
             &self.input_bytes,
             &self.output_bytes,
         ] {

@@ -64,12 +64,12 @@ fn harmless_keys_share_a_warning_and_others_have_their_own() {
     let config = load(
         "bind ::1\nlocale-collate \"\"\nsave 1 1\nsave 9 9\narray-slice-size 4096\n\
          rdb-version-check strict\nreplica-weighting-factor 2\nrocksdb-ttl-second : 86400 * 7;\n\
-         wash-data: true\nmaxmemory-policy allkeys-lru\n",
+         wash-data: true\nsyslog-enabled yes\n",
     );
     let [own, shared] = config.warnings.as_slice() else {
         panic!("{:?}", config.warnings);
     };
-    assert!(own.contains("line 10: `maxmemory-policy` has no effect: "));
+    assert!(own.contains("line 10: `syslog-enabled` has no effect: "));
     assert_eq!(
         shared,
         "these keys are not needed and have no effect: save, array-slice-size, rdb-version-check, \

@@ -11,6 +11,7 @@ mod client_expectations;
 mod clocks;
 mod commands;
 mod encrypted;
+mod eviction;
 mod failover;
 mod files;
 mod gate;

@@ -219,8 +219,8 @@ subcommands! { MODULE:
 
 subcommands! { OBJECT:
     "encoding" 3 "2.2.3" "key" "Returns the encoding that Redis would use for the value.",
-    "freq" 3 "4.0.0" "key" "Returns an error: the frequency of accesses is not kept.",
-    "idletime" 3 "2.2.3" "key" "Returns 0: the time of the last access is not kept.",
+    "freq" 3 "4.0.0" "key" "Returns how often a key is used, under an LFU policy.",
+    "idletime" 3 "2.2.3" "key" "Returns the seconds since a key was used; 0 without an eviction policy.",
     "refcount" 3 "2.2.3" "key" "Returns 1: values are never shared.",
 }
 

@@ -59,6 +59,7 @@ impl Cells {
                 shard.join(scope, hash, copy, Object::adopt);
                 shard.paged.entry(hash).or_default();
             }
+            self.note_use(scope, shard, (hash, key), record);
         }
         Ok(())
     }

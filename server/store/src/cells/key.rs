@@ -128,6 +128,7 @@ impl Cells {
                 self.announce(shard, (hash, key), &effect);
                 *bucket = shard.apply(scope, (hash, key), *bucket, &effect, record)?;
             }
+            self.note_use(scope, shard, (hash, key), record);
             Ok(())
         })
     }

@@ -159,6 +159,13 @@ impl Pressure {
         self.looked.notify_all();
     }
 
+    /// Lowers the write rate after a check, if the eviction of keys is behind by `lag`, from 0 to 1. Writers never
+    /// stop, because a lowered bound can take long to reach.
+    pub(crate) fn await_eviction(&self, lag: f64) {
+        let rate = rate((lag * 875.0) as u64, 1_000);
+        self.rate.fetch_min(rate, Ordering::Relaxed);
+    }
+
     /// Ends a check and sets the write rate. `lag` is the compaction backlog and its limit.
     pub(crate) fn found(&self, held: u64, budget: u64, lag: (usize, usize)) {
         self.held.store(held, Ordering::Relaxed);

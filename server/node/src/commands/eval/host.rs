@@ -23,6 +23,8 @@ pub(super) struct ScriptHost<'h, 'r, 'q, 'l, 'd> {
     growth: Growth,
     /// Why the script was stopped.
     pub(super) stop: Option<Stop>,
+    /// Whether commands that add data are rejected. That ends with the first write, so that a script is not torn.
+    is_full: bool,
 }
 
 impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
@@ -32,6 +34,7 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
         invocation: &Invocation<'h>,
     ) -> Self {
         Self {
+            is_full: running.server.eviction.is_full() && !invocation.has_flags,
             running,
             database,
             is_read_only: invocation.is_read_only,
@@ -72,6 +75,10 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
             if let Err(refusal) = crate::commands::quorum::check_write(server, spec) {
                 return Some(refusal);
             }
+            if self.is_full && spec.flags.contains(Flags::DENYOOM) {
+                return Some(crate::state::eviction::OUT_OF_MEMORY.to_owned());
+            }
+            self.is_full = false;
             self.running.session.mark_writer(server);
         }
         None

@@ -88,6 +88,8 @@ pub(super) struct Invocation<'q> {
     pub(super) arguments: &'q [&'q [u8]],
     /// Whether writes are forbidden, by the script's flags or by a `_RO` command.
     pub(super) is_read_only: bool,
+    /// Whether it declares flags, and so was checked against a full cache before it began.
+    pub(super) has_flags: bool,
 }
 
 impl<'q> Invocation<'q> {
@@ -130,12 +132,16 @@ impl<'q> Invocation<'q> {
         }
         if flags.is_some() && !says_so {
             server.accepts_writes()?;
+            if server.eviction.is_full() && !has(ScriptFlags::ALLOW_OOM) {
+                return Err(crate::state::eviction::OUT_OF_MEMORY.to_owned());
+            }
             if is_ro_command {
                 let refusal = "ERR Can not execute a script with write flag using *_ro command.";
                 return Err(refusal.to_owned());
             }
         }
         Ok(Self {
+            has_flags: flags.is_some(),
             body,
             keys,
             arguments,

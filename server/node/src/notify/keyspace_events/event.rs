@@ -19,6 +19,8 @@ impl Event {
     pub const EXPIRE: Self = Self::new(EventClasses::GENERIC, "expire");
     /// An expired key was removed.
     pub const EXPIRED: Self = Self::new(EventClasses::EXPIRED, "expired");
+    /// A cache has removed a key to make room.
+    pub const EVICTED: Self = Self::new(EventClasses::EVICTED, "evicted");
     /// Expired fields of a hash were removed.
     pub const FIELDS_EXPIRED: Self = Self::new(EventClasses::HASH, "hexpired");
     /// A read found no key.

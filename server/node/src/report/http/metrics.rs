@@ -174,6 +174,11 @@ fn clients(server: &Server, page: &mut Page<'_>) -> Result {
             &stats.expired,
         ),
         (
+            "tandem_evicted_keys",
+            "Keys that were removed to make room.",
+            &stats.evicted_keys,
+        ),
+        (
             "tandem_cache_evictions",
             "Evictions from the in-memory cache. The keys stay on disk.",
             &stats.evicted,

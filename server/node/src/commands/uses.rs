@@ -1,0 +1,79 @@
+//! Counts the uses of keys for a cache, and shows them in `OBJECT`.
+
+use crate::state::server::Server;
+use crate::state::session::Session;
+use crate::state::turn::Turn;
+use std::sync::atomic::Ordering;
+use tandem_config::EvictionOrder;
+use tandem_merge::Stamp;
+use tandem_proto::command::{CommandId, CommandSpec, Flags};
+use tandem_proto::reply::Reply;
+use tandem_store::hash::hash_key;
+use tandem_store::usage::FREQUENCY_NEW;
+
+const NO_IDLE_TIME: &str = "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when \
+    switching between policies at runtime LRU and LFU data will take some time to adjust.";
+
+/// Counts a use of each key of a command that is about to run.
+#[inline]
+pub(super) fn count(
+    server: &Server,
+    session: &Session,
+    database: u32,
+    (spec, args): (&CommandSpec, &[&[u8]]),
+    turn: &mut Turn,
+) {
+    if server.eviction.counts_reads.load(Ordering::Relaxed)
+        && is_use(session, spec)
+        && let Some(database) = server.instance.store.get(database)
+    {
+        for key in spec.keys_in(args) {
+            let usage = &database.cells.usage;
+            usage.touch(hash_key(key), turn.now, turn.random.f64());
+        }
+    }
+}
+
+/// Whether a command uses its keys, and does not merely inspect them. The commands of a script count one by one.
+fn is_use(session: &Session, spec: &CommandSpec) -> bool {
+    use CommandId as Id;
+    match spec.id {
+        Id::Touch => true,
+        Id::Type | Id::Exists | Id::Object | Id::Memory => false,
+        Id::Ttl | Id::PTtl | Id::ExpireTime | Id::PExpireTime => false,
+        id => {
+            let is_on_data =
+                tandem_execute::is_data_command(id) || spec.flags.contains(Flags::BLOCKING);
+            is_on_data && !session.is_no_touch
+        }
+    }
+}
+
+/// Replaces the reply to `OBJECT IDLETIME` or `FREQ` of an existing key, which begins at `start`, if uses are counted.
+#[cold]
+pub(super) fn show(
+    server: &Server,
+    database: u32,
+    args: &[&[u8]],
+    now: Stamp,
+    (reply, start): (&mut Reply<'_>, usize),
+) {
+    let (&[_, subcommand, key], Some(b':' | b'-')) = (args, reply.written().get(start)) else {
+        return;
+    };
+    let is_lfu = server.instance.config.read().eviction.policy.order() == Some(EvictionOrder::Lfu);
+    let known = server.instance.store.get(database);
+    let known = known.and_then(|database| database.cells.usage.of(hash_key(key), now));
+    let (idle_ms, frequency) = known.unwrap_or((0, FREQUENCY_NEW));
+    let answer = match (subcommand.to_ascii_lowercase().as_slice(), is_lfu) {
+        (b"idletime", false) => Ok((idle_ms / 1_000) as i64),
+        (b"idletime", true) => Err(NO_IDLE_TIME),
+        (b"freq", true) => Ok(frequency.into()),
+        _ => return,
+    };
+    reply.rewind(start);
+    match answer {
+        Ok(number) => reply.integer(number),
+        Err(text) => reply.error(text),
+    }
+}

@@ -1,0 +1,325 @@
+//! Keeps the data of a cache within its bound. An eviction is an ordinary removal, so only a writer evicts, and the
+//! others apply its records.
+//!
+//! All masters hold the same data, and would each remove the whole excess. So the one with the lowest server id evicts,
+//! and the others only when it has not kept up:
+//!
+//! ```text
+//! data   ── bound: the first master evicts ── +1/16: the second ── +1/12: the third ── +1/8: writers slow down
+//! ```
+
+use crate::base::log_limiter::LogLimiter;
+use crate::base::machine::uptime_ms;
+use crate::base::memory;
+use crate::base::publication::{Topic, USES_CHANNEL};
+use crate::notify::keyspace_events::{Event, KeyEvent};
+use crate::state::server::Server;
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+use tandem_config::{Eviction, EvictionOrder, EvictionPolicy};
+use tandem_link::quorum::Gate;
+use tandem_merge::Stamp;
+use tandem_store::usage::{Counting, KeyUse, Totals};
+use tandem_store::{Database, StoreError};
+
+/// Time after which a round starts no more work.
+const ROUND: Duration = Duration::from_millis(10);
+/// Largest number of keys that one record removes.
+const BATCH_KEYS: usize = 64;
+/// Bytes of the memory budget per key. The index then takes less than half of the budget.
+const BUDGET_PER_KEY: u64 = 128;
+/// Time for which a master leaves an excess to the first one.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// Interval at which other instances are told which keys were used.
+const PERIOD_SHARE: Duration = Duration::from_millis(100);
+/// Interval at which large collections are measured.
+const PERIOD_MEASURE: Duration = Duration::from_secs(1);
+
+/// Result of a round.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Round {
+    /// Memory of the indexes.
+    pub(super) index_bytes: u64,
+    /// Whether the next round should begin at once.
+    pub(super) has_work: bool,
+    /// How far eviction is behind the writers, from 0 to 1.
+    pub(super) lag: f64,
+}
+
+/// The settings of one round.
+struct Limits {
+    eviction: Eviction,
+    bytes: Option<u64>,
+    keys: u64,
+}
+
+impl Limits {
+    fn counting(&self) -> Counting {
+        Counting {
+            log_factor: self.eviction.lfu_log_factor,
+            decay_minutes: self.eviction.lfu_decay_minutes,
+        }
+    }
+
+    fn is_volatile(&self) -> bool {
+        matches!(self.eviction.policy, EvictionPolicy::Volatile(_))
+    }
+
+    /// Returns the size of the data as a multiple of what is allowed.
+    fn fill(&self, totals: Totals) -> f64 {
+        self.bytes.map_or(0.0, |bytes| {
+            let by_keys = totals.keys as f64 / self.keys as f64;
+            by_keys.max(totals.bytes as f64 / bytes as f64)
+        })
+    }
+
+    /// Returns the number of keys that the policy may evict.
+    fn candidates(&self, totals: Totals) -> u64 {
+        match self.eviction.policy {
+            EvictionPolicy::NoEviction => 0,
+            EvictionPolicy::AllKeys(_) => totals.keys,
+            EvictionPolicy::Volatile(_) => totals.expiring,
+        }
+    }
+
+    /// Returns a rank that is lowest for the key to evict first.
+    fn worth(&self, key: &KeyUse, now: Stamp) -> (u32, Reverse<u64>) {
+        let idle = Reverse(key.idle_ms(now));
+        match self.eviction.policy.order() {
+            Some(EvictionOrder::Lru | EvictionOrder::Lrm) => (0, idle),
+            Some(EvictionOrder::Lfu) => (key.frequency(now, self.counting()).into(), idle),
+            Some(EvictionOrder::Ttl) => (key.deadline(), idle),
+            Some(EvictionOrder::Random) | None => (fastrand::u32(..), idle),
+        }
+    }
+}
+
+/// Evicts keys, a round at a time.
+pub(super) struct Cache<'s> {
+    server: &'s Server,
+    /// Since when the data exceeds its bound.
+    over_since: Option<Instant>,
+    shared: Instant,
+    measured: Instant,
+    /// Whether the log says that the policy is not applied.
+    has_warned: bool,
+    failures: LogLimiter,
+}
+
+impl<'s> Cache<'s> {
+    pub(super) fn new(server: &'s Server) -> Self {
+        Self {
+            server,
+            over_since: None,
+            shared: Instant::now(),
+            measured: Instant::now(),
+            has_warned: false,
+            failures: LogLimiter::new(),
+        }
+    }
+
+    /// Runs a round.
+    pub(super) fn round(&mut self) -> Round {
+        let (state, store) = (&self.server.eviction, &self.server.instance.store);
+        let limits = self.limits();
+        for database in store.selectable() {
+            let counting = limits.as_ref().map(Limits::counting);
+            database.cells.usage.configure(counting);
+        }
+        let order = limits.as_ref().and_then(|it| it.eviction.policy.order());
+        let counts_reads = order.is_some_and(|order| order != EvictionOrder::Lrm);
+        state.counts_reads.store(counts_reads, Ordering::Relaxed);
+        let Some(limits) = limits else {
+            state.is_full.store(false, Ordering::Relaxed);
+            state.data_bytes.store(0, Ordering::Relaxed);
+            return Round::default();
+        };
+        self.share_uses();
+        let has_work = self.work(&limits).unwrap_or_else(|error| {
+            if let Some(omitted) = self.failures.admit() {
+                let error = &error as &dyn std::error::Error;
+                tracing::warn!(error, omitted, "failed to evict keys, retrying");
+            }
+            false
+        });
+        let own = totals(self.writable());
+        let (fill, can_evict) = (limits.fill(own), limits.candidates(own) > 0);
+        let is_full = fill > 1.0 && !can_evict;
+        state.is_full.store(is_full, Ordering::Relaxed);
+        let all = totals(store.selectable());
+        state.data_bytes.store(all.bytes, Ordering::Relaxed);
+        let lag = ((fill - 1.125) * 4.0).clamp(0.0, 1.0);
+        Round {
+            index_bytes: all.index_bytes,
+            has_work,
+            lag: if can_evict { lag } else { 0.0 },
+        }
+    }
+
+    /// Returns the settings; `None` if no index is needed.
+    fn limits(&mut self) -> Option<Limits> {
+        let instance = &self.server.instance;
+        let (eviction, maxmemory) = {
+            let config = instance.config.read();
+            (config.eviction, config.maxmemory)
+        };
+        let limits = Limits {
+            eviction,
+            bytes: eviction.bound(maxmemory),
+            keys: (memory::total_bytes(maxmemory) / BUDGET_PER_KEY).max(1),
+        };
+        if eviction.maxdata > 0 {
+            return Some(limits);
+        }
+        eviction.policy.order()?;
+        if !instance.meta().may_evict {
+            if !std::mem::replace(&mut self.has_warned, true) {
+                tracing::warn!(
+                    "`maxmemory-policy` is not applied, because this data was stored without a bound; set `maxdata` \
+                     to the size that should be kept"
+                );
+            }
+            return None;
+        }
+        // Without a bound, the index only serves `OBJECT`, and nothing would limit its memory.
+        let keys = |one: &Arc<Database>| one.cells.reported_counts().keys.max(0) as u64;
+        let fits = || instance.store.selectable().map(keys).sum::<u64>() <= limits.keys;
+        (limits.bytes.is_some() || fits()).then_some(limits)
+    }
+
+    /// Iterates over the databases that no other cluster has taken over.
+    fn writable(&self) -> impl Iterator<Item = &'s Arc<Database>> + use<'s> {
+        let databases = self.server.instance.store.selectable();
+        databases.filter(|one| one.check_open().is_ok())
+    }
+
+    /// Tells replicas and other masters which keys were used here, so that they keep them.
+    fn share_uses(&mut self) {
+        if self.shared.elapsed() < PERIOD_SHARE {
+            return;
+        }
+        self.shared = Instant::now();
+        for database in self.server.instance.store.selectable() {
+            let uses = database.cells.usage.take_uses();
+            if let Some(links) = self.server.links().filter(|_| !uses.is_empty()) {
+                links.publish(database.number, Topic::ShardChannel, (USES_CHANNEL, &uses));
+            }
+        }
+    }
+
+    /// Evicts keys and completes the indexes. Returns whether time ran out.
+    fn work(&mut self, limits: &Limits) -> Result<bool, StoreError> {
+        let (instance, end) = (&self.server.instance, Instant::now() + ROUND);
+        if self.measured.elapsed() >= PERIOD_MEASURE {
+            self.measured = Instant::now();
+            for database in instance.store.selectable() {
+                database.measure_large(instance.clock.now())?;
+            }
+        }
+        let allowed = self.allowed_fill(limits.fill(totals(self.writable())));
+        while self.may_evict() && self.evict_batch(limits, allowed)? {
+            if Instant::now() >= end {
+                return Ok(true);
+            }
+        }
+        if totals(instance.store.selectable()).keys > limits.keys + limits.keys / 4 {
+            return Ok(false);
+        }
+        for database in instance.store.selectable() {
+            while database.index_more(instance.clock.now())? {
+                if Instant::now() >= end {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether this instance may remove keys now.
+    fn may_evict(&self) -> bool {
+        let (server, instance) = (self.server, &self.server.instance);
+        server.accepts_writes().is_ok()
+            && server.paused().is_none()
+            && instance.gate() == Gate::Open
+            && !instance.tenure.has_lapsed(uptime_ms())
+    }
+
+    /// Returns the fill above which this master evicts.
+    fn allowed_fill(&mut self, fill: f64) -> f64 {
+        let instance = &self.server.instance;
+        let since = self.over_since.unwrap_or_else(Instant::now);
+        self.over_since = (fill > 1.0).then_some(since);
+        let meta = instance.meta();
+        let mut masters = meta.groups();
+        masters.extend(
+            self.writable()
+                .flat_map(|one| instance.members_of(one.number)),
+        );
+        match masters
+            .range(..meta.server_id)
+            .filter(|id| **id != 0)
+            .count() as f64
+        {
+            0.0 => 1.0,
+            _ if since.elapsed() < PATIENCE => f64::INFINITY,
+            rank => 1.0 + rank / (rank + 1.0) / 8.0,
+        }
+    }
+
+    /// Evicts the least valuable keys of a sample. Returns false if there is nothing to do.
+    fn evict_batch(&self, limits: &Limits, allowed: f64) -> Result<bool, StoreError> {
+        let (server, mut left) = (self.server, totals(self.writable()));
+        let candidates = limits.candidates(left);
+        if limits.fill(left) <= allowed || candidates == 0 {
+            return Ok(false);
+        }
+        // Redis also compares with the best keys of earlier samples. Twice as many keys make up for that.
+        let size = 2 * BATCH_KEYS as u64 * u64::from(limits.eviction.samples.clamp(1, 64));
+        let (now, mut sample) = (server.instance.clock.now(), Vec::new());
+        for database in self.writable() {
+            let usage = &database.cells.usage;
+            let share = (size * limits.candidates(usage.totals())).div_ceil(candidates);
+            let keys = usage.sample(share as usize, limits.is_volatile());
+            sample.extend(keys.into_iter().map(|key| (database, key)));
+        }
+        sample.sort_by_cached_key(|(_, key)| limits.worth(key, now));
+        let is_needed = |(_, key): &(_, KeyUse)| {
+            let is_over = limits.fill(left) > allowed;
+            left.keys = left.keys.saturating_sub(1);
+            left.bytes = left.bytes.saturating_sub(key.bytes());
+            is_over
+        };
+        let chosen = sample.into_iter().take(BATCH_KEYS).take_while(is_needed);
+        let mut chosen: Vec<_> = chosen.collect();
+        chosen.sort_by_key(|(database, _)| database.number);
+        for batch in chosen.chunk_by(|one, other| one.0.number == other.0.number) {
+            let (database, hashes) = (batch[0].0, batch.iter().map(|(_, key)| key.hash));
+            let done = database.evict_keys(hashes, limits.is_volatile(), now, |keys| {
+                let evicted = &server.stats.evicted_keys;
+                evicted.fetch_add(keys.len() as u64, Ordering::Relaxed);
+                server
+                    .frontend
+                    .notifier
+                    .publish(keys.iter().map(|key| KeyEvent {
+                        database: database.number,
+                        event: Event::EVICTED,
+                        key,
+                    }));
+            });
+            let flushed = database.flush_all();
+            server.log_grew();
+            done.and(flushed)?;
+        }
+        Ok(!chosen.is_empty())
+    }
+}
+
+fn totals<'d>(databases: impl Iterator<Item = &'d Arc<Database>>) -> Totals {
+    let mut totals = Totals::default();
+    for database in databases {
+        totals += database.cells.usage.totals();
+    }
+    totals
+}

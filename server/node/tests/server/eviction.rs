@@ -1,0 +1,231 @@
+//! A cache: `maxmemory-policy` and `maxdata`.
+
+use super::support::{Client, Site, converged, pair, primary_with_replica, until};
+use std::ops::Range;
+use tandem_proto::value::Value;
+
+const BOUND: u64 = 1 << 20;
+/// Number of keys from `fill` that fit within the bound, roughly.
+const FITTING: i64 = 950;
+
+fn policy(name: &str) -> [&str; 4] {
+    ["--maxmemory-policy", name, "--maxdata", "1mb"]
+}
+
+fn number(site: &Site, section: &str, field: &str) -> u64 {
+    let shown = site.client().info(section, field).expect("a field");
+    shown.parse().expect("a number")
+}
+
+fn fill(client: &mut Client, prefix: &str, range: Range<u32>, options: &[&str]) {
+    let value = "v".repeat(1_000);
+    for n in range {
+        client.ok(&[&["SET", &format!("{prefix}{n}"), &value], options].concat());
+    }
+}
+
+fn kept(client: &mut Client, prefix: &str, range: Range<u32>) -> i64 {
+    let exists = |n| client.integer(&["EXISTS", &format!("{prefix}{n}")]);
+    range.map(exists).sum()
+}
+
+fn wait_for_index(site: &Site, bytes: u64) {
+    until("the keys are indexed", || {
+        number(site, "memory", "used_data") >= bytes
+    });
+}
+
+fn wait_for_bound(site: &Site) {
+    until("the data is within its bound", || {
+        let keys = site.client().integer(&["DBSIZE"]);
+        keys <= FITTING + 30 && number(site, "memory", "used_data") <= BOUND
+    });
+}
+
+/// Waits until all keys so far are older than the next use.
+fn let_age(client: &mut Client, key: &str) {
+    until("the key has aged", || {
+        client.integer(&["OBJECT", "IDLETIME", key]) >= 1
+    });
+}
+
+#[test]
+fn keys_in_use_stay_and_a_replica_agrees() {
+    for name in ["allkeys-lru", "allkeys-lfu"] {
+        let (primary, replica) = primary_with_replica(&policy(name));
+        let mut client = primary.client();
+        fill(&mut client, "hot", 0..50, &[]);
+        wait_for_index(&primary, 50_000);
+        for round in 0..20 {
+            for n in 0..50 {
+                assert_ne!(
+                    client.call(&["GET", &format!("hot{n}")]),
+                    Value::Null,
+                    "{name}"
+                );
+            }
+            fill(&mut client, "cold", round * 100..(round + 1) * 100, &[]);
+            wait_for_bound(&primary);
+        }
+        converged(&primary, &replica);
+        let keys = client.integer(&["DBSIZE"]);
+        assert!(keys > FITTING - 50, "{name} keeps only {keys} keys");
+        until("every eviction is counted", || {
+            let evicted = number(&primary, "stats", "evicted_keys") as i64;
+            evicted == 2_050 - client.integer(&["DBSIZE"])
+        });
+        assert_eq!(number(&replica, "stats", "evicted_keys"), 0);
+    }
+}
+
+#[test]
+fn volatile_policies_never_evict_a_key_without_an_expiry() {
+    for name in ["lru", "lrm", "lfu", "random", "ttl"] {
+        let site = Site::start(&policy(&format!("volatile-{name}")));
+        let mut client = site.client();
+        fill(&mut client, "lasting", 0..500, &["EX", "100"]);
+        for n in 0..500 {
+            assert_eq!(client.integer(&["PERSIST", &format!("lasting{n}")]), 1);
+        }
+        fill(&mut client, "late", 0..100, &["EX", "9000"]);
+        fill(&mut client, "soon", 0..700, &["EX", "1000"]);
+        wait_for_bound(&site);
+        assert_eq!(kept(&mut client, "lasting", 0..500), 500, "{name}");
+        assert!(name != "ttl" || kept(&mut client, "late", 0..100) == 100);
+    }
+}
+
+#[test]
+fn a_full_cache_without_candidates_only_accepts_removals() {
+    for name in ["noeviction", "volatile-lru"] {
+        let site = Site::start(&policy(name));
+        let mut client = site.client();
+        client.ok(&["SET", "large", &"v".repeat(2 << 20)]);
+        let is_refused = |client: &mut Client, words: &[&str]| {
+            let reply = client.call(words);
+            reply.as_error().is_some_and(|text| text.contains("OOM "))
+        };
+        until("it is full", || is_refused(&mut client, &["SET", "k", "v"]));
+        let script = |head| format!("{head}return redis.call('SET', 'k', 'v')");
+        assert!(is_refused(&mut client, &["EVAL", &script(""), "0"]));
+        assert!(is_refused(&mut client, &["EVAL", &script("#!lua\n"), "0"]));
+        client.ok(&["EVAL", &script("#!lua flags=allow-oom\n"), "0"]);
+        assert_eq!(client.integer(&["DEL", "large"]), 1);
+        until("there is room", || {
+            !is_refused(&mut client, &["SET", "k", "v"])
+        });
+    }
+}
+
+#[test]
+fn keys_on_disk_and_large_collections_are_evicted_after_a_restart() {
+    let mut site = Site::start(&[]);
+    let mut client = site.client();
+    fill(&mut client, "k", 0..1_500, &[]);
+    client.ok(&["SELECT", "3"]);
+    for n in 0..2_000 {
+        client.integer(&["HSET", "large", &format!("f{n}"), &"v".repeat(1_000)]);
+    }
+    client.ok(&["DEBUG", "CHECKPOINT"]);
+    site.configure(&["--maxmemory-policy", "allkeys-random", "--maxdata", "100mb"]);
+    site.restart();
+    wait_for_index(&site, 3_300_000);
+    let mut listener = site.client();
+    listener.ok(&["CONFIG", "SET", "notify-keyspace-events", "Ee"]);
+    listener.call(&["SUBSCRIBE", "__keyevent@3__:evicted"]);
+    site.client().ok(&["CONFIG", "SET", "maxdata", "1mb"]);
+    assert!(listener.next_line().contains("large"));
+    wait_for_bound(&site);
+    site.client().ok(&["FLUSHALL"]);
+    until("nothing counts", || {
+        number(&site, "memory", "used_data") == 0
+    });
+}
+
+#[test]
+fn two_masters_evict_once_and_keep_what_the_other_reads() {
+    let (one, two) = pair(&policy("allkeys-lru"));
+    let (mut writer, mut reader) = (one.client(), two.client());
+    fill(&mut writer, "hot", 0..50, &[]);
+    fill(&mut writer, "cold", 0..800, &[]);
+    converged(&one, &two);
+    wait_for_index(&one, 900_000);
+    wait_for_index(&two, 900_000);
+    let_age(&mut writer, "cold799");
+    for n in 0..50 {
+        let key = format!("hot{n}");
+        until("the other master knows of the read", || {
+            reader.call(&["GET", &key]);
+            writer.integer(&["OBJECT", "IDLETIME", &key]) == 0
+        });
+    }
+    for round in 0..12 {
+        fill(&mut reader, "new", round * 40..(round + 1) * 40, &[]);
+        converged(&one, &two);
+        wait_for_bound(&one);
+    }
+    converged(&one, &two);
+    assert_eq!(kept(&mut reader, "hot", 0..50), 50);
+    assert!(reader.integer(&["DBSIZE"]) > FITTING - 50);
+    assert_eq!(number(&two, "stats", "evicted_keys"), 0);
+}
+
+#[test]
+fn the_second_master_evicts_while_the_first_is_away() {
+    let (mut one, two) = pair(&policy("allkeys-lru"));
+    one.end();
+    let mut client = two.client();
+    fill(&mut client, "k", 0..1_500, &[]);
+    until("it evicts", || {
+        client.integer(&["DBSIZE"]) < FITTING * 9 / 8
+    });
+}
+
+#[test]
+fn object_shows_uses_but_is_not_one() {
+    let site = Site::start(&policy("allkeys-lru"));
+    let mut client = site.client();
+    client.ok(&["SET", "k", "v"]);
+    let_age(&mut client, "k");
+    client.ok(&["CLIENT", "NO-TOUCH", "ON"]);
+    client.call(&["GET", "k"]);
+    assert!(client.integer(&["OBJECT", "IDLETIME", "k"]) >= 1);
+    client.ok(&["CLIENT", "NO-TOUCH", "OFF"]);
+    client.ok(&[
+        "CONFIG",
+        "SET",
+        "maxmemory-policy",
+        "allkeys-lfu",
+        "lfu-decay-time",
+        "0",
+    ]);
+    assert_eq!(client.integer(&["OBJECT", "FREQ", "k"]), 5);
+    let script = "redis.call('GET', KEYS[1]) return redis.call('OBJECT', 'FREQ', KEYS[1])";
+    assert_eq!(client.integer(&["EVAL", script, "1", "k"]), 6);
+    assert!(client.error(&["OBJECT", "IDLETIME", "k"]).contains("LFU"));
+    assert_eq!(client.call(&["OBJECT", "FREQ", "none"]), Value::Null);
+}
+
+#[test]
+fn data_of_a_release_without_eviction_is_kept_until_maxdata_is_set() {
+    let mut site = Site::start(&[]);
+    fill(&mut site.client(), "k", 0..3_000, &[]);
+    site.end();
+    let file = site
+        .directory()
+        .join(tandem_config::deployment::IDENTITY_FILE);
+    let mut identity: serde_json::Value =
+        serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+    identity
+        .as_object_mut()
+        .unwrap()
+        .remove("may_evict")
+        .unwrap();
+    std::fs::write(&file, identity.to_string()).unwrap();
+    site.configure(&["--maxmemory-policy", "allkeys-lru", "--maxmemory", "2mb"]);
+    site.begin();
+    site.client().ok(&["DEBUG", "SLEEP", "0.5"]);
+    assert_eq!(site.client().integer(&["DBSIZE"]), 3_000);
+    site.client().ok(&["CONFIG", "SET", "maxdata", "1mb"]);
+    wait_for_bound(&site);
+}

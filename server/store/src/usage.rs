@@ -1,0 +1,384 @@
+//! The size and the use of every key of a database, from which a cache chooses the keys to evict.
+//!
+//! The index is advisory and only in memory. It is empty until it is switched on, and a scan fills it while writes keep
+//! it current. It identifies keys by their hash, so whoever evicts a key first looks at the key itself. Its locks are
+//! taken last.
+
+use crate::hash::{SHARDS, shard_of, table_hash};
+use hashbrown::HashTable;
+use parking_lot::{Mutex, RwLock};
+use std::sync::atomic::{AtomicBool, Ordering};
+use tandem_merge::stamp::ms_of;
+use tandem_merge::{NEVER, Object, Stamp};
+
+/// Frequency of a new key. It is above 0, so that the key has time to be used.
+pub const FREQUENCY_NEW: u8 = 5;
+/// Bytes that a key counts in addition to its object: its slots here and in its shard.
+const KEY_OVERHEAD: usize = 64;
+/// Number of buckets that a sample reads under one lock.
+const BUCKETS_PER_LOCK: usize = 256;
+/// Number of buckets after which a sample that has found anything ends.
+const BUCKETS_PER_SAMPLE: usize = 1 << 16;
+/// Largest number of uses per shard that wait to be shared.
+const UNSHARED_MAX: usize = 1_024;
+
+/// How uses are counted.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Counting {
+    /// The larger it is, the more uses it takes to raise a frequency.
+    pub log_factor: u32,
+    /// Minutes without a use that lower a frequency by one; 0 for never.
+    pub decay_minutes: u32,
+}
+
+/// What is known about one key.
+#[derive(Debug, Clone, Copy)]
+pub struct KeyUse {
+    /// Hash of the key.
+    pub hash: u64,
+    bytes: u32,
+    /// Second of the expiry; 0 for none.
+    deadline: u32,
+    /// Millisecond of the last use, little-endian.
+    used: [u8; 6],
+    /// Logarithm of the number of uses, as of the last one.
+    frequency: u8,
+    /// Whether the hash is in [`Table::unshared`].
+    is_unshared: bool,
+}
+
+impl KeyUse {
+    /// Returns the bytes that the key counts.
+    pub fn bytes(&self) -> u64 {
+        self.bytes.into()
+    }
+
+    /// Returns the second at which the key expires; 0 if it does not.
+    pub fn deadline(&self) -> u32 {
+        self.deadline
+    }
+
+    /// Returns the milliseconds since the last use.
+    pub fn idle_ms(&self, now: Stamp) -> u64 {
+        ms_of(now).saturating_sub(self.used_ms())
+    }
+
+    /// Returns the frequency after its decay.
+    pub fn frequency(&self, now: Stamp, counting: Counting) -> u8 {
+        let period_ms = u64::from(counting.decay_minutes) * 60_000;
+        let periods = self.idle_ms(now).checked_div(period_ms).unwrap_or(0);
+        self.frequency.saturating_sub(periods.min(255) as u8)
+    }
+
+    fn used_ms(&self) -> u64 {
+        let mut bytes = [0; 8];
+        bytes[..6].copy_from_slice(&self.used);
+        u64::from_le_bytes(bytes)
+    }
+
+    fn use_at(&mut self, now: Stamp, counting: Counting) {
+        self.frequency = self.frequency(now, counting);
+        let ms = ms_of(now).max(self.used_ms());
+        self.used.copy_from_slice(&ms.to_le_bytes()[..6]);
+    }
+}
+
+/// Sums over the keys of an index.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Totals {
+    /// Number of keys.
+    pub keys: u64,
+    /// Number of keys with an expiry.
+    pub expiring: u64,
+    /// Size of the keys with their values.
+    pub bytes: u64,
+    /// Memory of the index itself.
+    pub index_bytes: u64,
+}
+
+impl std::ops::AddAssign for Totals {
+    fn add_assign(&mut self, other: Self) {
+        self.keys += other.keys;
+        self.expiring += other.expiring;
+        self.bytes += other.bytes;
+        self.index_bytes += other.index_bytes;
+    }
+}
+
+/// The keys of one shard.
+#[derive(Debug, Default)]
+struct Table {
+    keys: HashTable<KeyUse>,
+    bytes: u64,
+    expiring: u64,
+    /// Keys that were used since other instances were last told.
+    unshared: Vec<u64>,
+    /// Large collections that have changed since they were measured.
+    unmeasured: std::collections::BTreeSet<u64>,
+    counting: Counting,
+}
+
+impl Table {
+    fn find(&mut self, hash: u64) -> Option<&mut KeyUse> {
+        self.keys.find_mut(table_hash(hash), |one| one.hash == hash)
+    }
+
+    fn take(&mut self, hash: u64) -> Option<KeyUse> {
+        let entry = self
+            .keys
+            .find_entry(table_hash(hash), |one| one.hash == hash);
+        let (old, _) = entry.ok()?.remove();
+        self.bytes -= old.bytes();
+        self.expiring -= u64::from(old.deadline != 0);
+        Some(old)
+    }
+
+    fn put(&mut self, key: KeyUse) {
+        self.bytes += key.bytes();
+        self.expiring += u64::from(key.deadline != 0);
+        self.keys
+            .insert_unique(table_hash(key.hash), key, |one| table_hash(one.hash));
+    }
+}
+
+/// Progress of the scan that fills an index.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Scan {
+    /// Number of times that the index was emptied.
+    round: u64,
+    /// Hash at which the scan continues; `None` after its end.
+    pub(crate) from: Option<u64>,
+}
+
+/// The index of one database.
+#[derive(Debug)]
+pub struct Usage {
+    is_on: AtomicBool,
+    tables: Vec<Mutex<Table>>,
+    scan: RwLock<Scan>,
+    /// Table and bucket at which the next sample begins. Samples move through all keys, so none is drawn twice early.
+    hand: Mutex<(usize, usize)>,
+    /// Size above which a collection may be partly on disk.
+    large_bytes: usize,
+}
+
+impl Usage {
+    pub(crate) fn new(large_bytes: usize) -> Self {
+        Self {
+            is_on: AtomicBool::new(false),
+            tables: (0..SHARDS).map(|_| Mutex::default()).collect(),
+            scan: RwLock::default(),
+            hand: Mutex::default(),
+            large_bytes,
+        }
+    }
+
+    /// Whether the index is kept.
+    #[inline]
+    pub fn is_on(&self) -> bool {
+        self.is_on.load(Ordering::Relaxed)
+    }
+
+    /// Switches the index on, or with `None` off. Only one thread may call this.
+    pub fn configure(&self, counting: Option<Counting>) {
+        if self.is_on.swap(counting.is_some(), Ordering::Relaxed) != counting.is_some() {
+            self.reset();
+        }
+        if let Some(counting) = counting {
+            for table in &self.tables {
+                table.lock().counting = counting;
+            }
+        }
+    }
+
+    /// Empties the index, and starts its scan again.
+    pub(crate) fn reset(&self) {
+        let mut scan = self.scan.write();
+        for table in &self.tables {
+            let mut table = table.lock();
+            *table = Table {
+                counting: table.counting,
+                ..Table::default()
+            };
+        }
+        *scan = Scan {
+            round: scan.round + 1,
+            from: self.is_on().then_some(0),
+        };
+    }
+
+    pub(crate) fn scan(&self) -> Scan {
+        *self.scan.read()
+    }
+
+    /// Moves the scan on, unless the index was emptied since `before`.
+    pub(crate) fn advance(&self, before: Scan, from: Option<u64>) {
+        let mut scan = self.scan.write();
+        if *scan == before {
+            scan.from = from;
+        }
+    }
+
+    /// Records the state of a key, whose shard is locked. A write counts as a use; a scan only adds unknown keys.
+    pub(crate) fn note(&self, hash: u64, object: Option<&Object>, now: Stamp, is_write: bool) {
+        let mut table = self.tables[shard_of(hash)].lock();
+        if !is_write && table.find(hash).is_some() {
+            return;
+        }
+        let old = table.take(hash);
+        let Some(object) = object.filter(|object| object.has_content()) else {
+            return;
+        };
+        let mut key = old.unwrap_or(KeyUse {
+            hash,
+            bytes: 0,
+            deadline: 0,
+            used: [0; 6],
+            frequency: 0,
+            is_unshared: false,
+        });
+        key.use_at(now, table.counting);
+        if old.is_none() {
+            key.frequency = FREQUENCY_NEW;
+        }
+        let bytes = counted(object.heap_bytes());
+        if object.is_large(self.large_bytes) {
+            key.bytes = key.bytes.max(bytes);
+            table.unmeasured.insert(hash);
+        } else {
+            key.bytes = bytes;
+        }
+        key.deadline = match object.deadline() {
+            0 | NEVER => 0,
+            deadline => (ms_of(deadline) / 1_000).clamp(1, u32::MAX.into()) as u32,
+        };
+        table.put(key);
+    }
+
+    /// Returns the large collections whose size may have changed.
+    pub(crate) fn take_unmeasured(&self) -> Vec<u64> {
+        let take = |table: &Mutex<Table>| std::mem::take(&mut table.lock().unmeasured);
+        self.tables.iter().flat_map(take).collect()
+    }
+
+    /// Sets the size of a known key.
+    pub(crate) fn resize(&self, hash: u64, bytes: usize) {
+        let mut table = self.tables[shard_of(hash)].lock();
+        if let Some(key) = table.take(hash) {
+            let bytes = counted(bytes);
+            table.put(KeyUse { bytes, ..key });
+        }
+    }
+
+    /// Removes a key that no longer exists or has expired.
+    pub(crate) fn forget(&self, hash: u64) {
+        self.tables[shard_of(hash)].lock().take(hash);
+    }
+
+    /// Counts a use by a client. `chance` is random, from 0 to 1.
+    pub fn touch(&self, hash: u64, now: Stamp, chance: f64) {
+        let mut table = self.tables[shard_of(hash)].lock();
+        let (counting, has_room) = (table.counting, table.unshared.len() < UNSHARED_MAX);
+        let Some(key) = table.find(hash) else {
+            return;
+        };
+        key.use_at(now, counting);
+        let earned = f64::from(key.frequency.saturating_sub(FREQUENCY_NEW));
+        if chance * (earned * f64::from(counting.log_factor) + 1.0) < 1.0 {
+            key.frequency = key.frequency.saturating_add(1);
+        }
+        if has_room && !std::mem::replace(&mut key.is_unshared, true) {
+            table.unshared.push(hash);
+        }
+    }
+
+    /// Returns the idle milliseconds and the frequency of a key.
+    pub fn of(&self, hash: u64, now: Stamp) -> Option<(u64, u8)> {
+        let mut table = self.tables[shard_of(hash)].lock();
+        let counting = table.counting;
+        let key = table.find(hash)?;
+        Some((key.idle_ms(now), key.frequency(now, counting)))
+    }
+
+    /// Encodes the keys that were used since the last call: for each, its hash in little-endian and its frequency.
+    pub fn take_uses(&self) -> Vec<u8> {
+        let mut uses = Vec::new();
+        for table in &self.tables {
+            let mut table = table.lock();
+            for hash in std::mem::take(&mut table.unshared) {
+                if let Some(key) = table.find(hash) {
+                    key.is_unshared = false;
+                    uses.extend(hash.to_le_bytes());
+                    uses.push(key.frequency);
+                }
+            }
+        }
+        uses
+    }
+
+    /// Counts the result of [`take_uses`](Self::take_uses) on another instance.
+    pub fn add_uses(&self, uses: &[u8], now: Stamp) {
+        for [hash @ .., frequency] in uses.as_chunks::<9>().0 {
+            let hash = u64::from_le_bytes(*hash);
+            let mut table = self.tables[shard_of(hash)].lock();
+            let counting = table.counting;
+            if let Some(key) = table.find(hash) {
+                key.use_at(now, counting);
+                key.frequency = key.frequency.max(*frequency);
+            }
+        }
+    }
+
+    /// Returns the sums over the keys that are known so far.
+    pub fn totals(&self) -> Totals {
+        let mut totals = Totals::default();
+        for table in &self.tables {
+            let table = table.lock();
+            totals += Totals {
+                keys: table.keys.len() as u64,
+                expiring: table.expiring,
+                bytes: table.bytes,
+                index_bytes: table.keys.allocation_size() as u64,
+            };
+        }
+        totals
+    }
+
+    /// Returns the next `count` keys, or fewer if they are hard to find. None is returned twice.
+    pub fn sample(&self, count: usize, only_expiring: bool) -> Vec<KeyUse> {
+        let (mut found, mut read, mut passed) = (Vec::new(), 0, 0);
+        let mut hand = self.hand.lock();
+        let first_bucket = hand.1;
+        while found.len() < count && (found.is_empty() || read < BUCKETS_PER_SAMPLE) {
+            let table = self.tables[hand.0].lock();
+            let is_useless = only_expiring && table.expiring == 0;
+            let size = if is_useless {
+                0
+            } else {
+                table.keys.num_buckets()
+            };
+            let end = if passed == SHARDS {
+                size.min(first_bucket)
+            } else {
+                size
+            };
+            let buckets = hand.1..end.min(hand.1 + BUCKETS_PER_LOCK);
+            let keys = buckets.clone().filter_map(|at| table.keys.get_bucket(at));
+            found.extend(keys.filter(|key| !only_expiring || key.deadline != 0));
+            read += buckets.len();
+            hand.1 = buckets.end;
+            if hand.1 >= end {
+                if passed == SHARDS {
+                    break;
+                }
+                (*hand, passed) = (((hand.0 + 1) % SHARDS, 0), passed + 1);
+            }
+        }
+        found
+    }
+}
+
+/// Returns the size that a key with an object of this size counts.
+fn counted(bytes: usize) -> u32 {
+    u32::try_from(bytes + KEY_OVERHEAD).unwrap_or(u32::MAX)
+}
