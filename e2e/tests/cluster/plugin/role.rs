@@ -19,8 +19,8 @@ const USER: &str = "plugin-user";
 fn bind_roles(stage: &Stage) -> Result<()> {
     let block = PAGE
         .split("```yaml\n")
-        .nth(1)
-        .and_then(|rest| rest.split("```").next());
+        .filter_map(|rest| rest.split("```").next())
+        .find(|block| block.contains("kind: Role\n"));
     stage.apply(block.context("the page has no Role")?)?;
     for role in ["tandem-plugin", "tandem-plugin-operator"] {
         let binding = json!({
