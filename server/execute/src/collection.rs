@@ -1,9 +1,16 @@
 //! Code that all collection types share.
 
 use crate::refusal::Refusal;
+use std::borrow::Cow;
 use std::ops::Range;
 use tandem_merge::{Draft, Kind, score};
-use tandem_proto::Reply;
+use tandem_proto::{Reply, number};
+
+/// Most members that Redis stores in an intset (`set-max-intset-entries`).
+const INTSET_ENTRIES: usize = 512;
+
+/// The name and value of an element.
+type Element<'d> = (&'d [u8], Cow<'d, [u8]>);
 
 /// Description of a hash, set or sorted set, for the commands that these types have in common.
 #[derive(Debug)]
@@ -56,6 +63,45 @@ impl Collection {
                 .elements(key, self.kind)
                 .all(|(name, value)| fits(name) && fits(&value))
     }
+
+    /// Returns all elements if Redis would store them as a listpack or an intset. Applications rely on the order that
+    /// these have: fields by insertion, integers by value, and members of a sorted set by score.
+    pub(crate) fn small<'d>(&self, draft: &'d Draft<'_>, key: &[u8]) -> Option<Vec<Element<'d>>> {
+        let stored = || draft.elements(key, self.kind);
+        let names = stored().map(|(name, _)| name);
+        if self.kind == Kind::Set && is_intset(draft.element_count(key, self.kind), names) {
+            let mut members: Vec<_> = stored().collect();
+            members.sort_by_cached_key(|(name, _)| number::parse_i64(name));
+            return Some(members);
+        }
+        self.is_listpack(draft, key).then(|| match self.values {
+            Values::None => stored().collect(),
+            Values::Bytes => draft.by_insertion(key),
+            Values::Scores => {
+                let mut members: Vec<_> = stored().collect();
+                members.sort_unstable_by(|one, other| {
+                    // Adding zero makes both zeros equal.
+                    let by_score = (score(&one.1) + 0.0).total_cmp(&(score(&other.1) + 0.0));
+                    by_score.then_with(|| one.0.cmp(other.0))
+                });
+                members
+            }
+        })
+    }
+
+    /// Calls `each` with all names and values: in the order of [`Self::small`], or else as they are stored.
+    pub(crate) fn visit(&self, draft: &Draft<'_>, key: &[u8], mut each: impl FnMut(&[u8], &[u8])) {
+        let each = |(name, value): Element<'_>| each(name, &value);
+        match self.small(draft, key) {
+            Some(elements) => elements.into_iter().for_each(each),
+            None => draft.elements(key, self.kind).for_each(each),
+        }
+    }
+}
+
+/// Whether Redis would store a set of these `count` members as an intset.
+pub(crate) fn is_intset<'m>(count: usize, mut members: impl Iterator<Item = &'m [u8]>) -> bool {
+    count <= INTSET_ENTRIES && members.all(|member| number::parse_i64(member).is_some())
 }
 
 /// Resolves the inclusive range from `start` to `stop` among `count` elements. Negative indexes count from the end.

@@ -117,10 +117,10 @@ pub(crate) fn hmget(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) ->
 pub(crate) fn hgetall(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
     is_hash(draft, args[1])?;
     reply.map(draft.element_count(args[1], Kind::Hash));
-    for (field, value) in draft.elements(args[1], Kind::Hash) {
+    HASH.visit(draft, args[1], |field, value| {
         reply.bulk(field);
-        reply.bulk(&value);
-    }
+        reply.bulk(value);
+    });
     Ok(())
 }
 
@@ -128,9 +128,7 @@ pub(crate) fn hgetall(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) 
 pub(crate) fn hkeys(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
     is_hash(draft, args[1])?;
     reply.array(draft.element_count(args[1], Kind::Hash));
-    for (field, _) in draft.elements(args[1], Kind::Hash) {
-        reply.bulk(field);
-    }
+    HASH.visit(draft, args[1], |field, _| reply.bulk(field));
     Ok(())
 }
 
@@ -138,9 +136,7 @@ pub(crate) fn hkeys(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) ->
 pub(crate) fn hvals(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
     is_hash(draft, args[1])?;
     reply.array(draft.element_count(args[1], Kind::Hash));
-    for (_, value) in draft.elements(args[1], Kind::Hash) {
-        reply.bulk(&value);
-    }
+    HASH.visit(draft, args[1], |_, value| reply.bulk(value));
     Ok(())
 }
 

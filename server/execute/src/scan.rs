@@ -2,32 +2,52 @@
 //! valid across writes and on every instance.
 //!
 //! ```text
-//! 0 ─────── elements by hash ────────▶ 2^53      a cursor is the hash of the next element; 0 starts and ends a scan
+//! 0 ─────── elements by hash ────────▶ 2^31      a cursor is the upper bits of the next hash; 0 starts and ends a scan
 //! ```
 //! An element that exists from the first call to the last is returned at least once.
 
 use crate::argument::{integer, is};
 use crate::collection::{Collection, Values, holds};
 use crate::refusal::{Done, Refusal};
-use tandem_merge::{Draft, name_hash, score};
+use tandem_merge::{Draft, NAME_HASH_BITS, name_hash, score};
 use tandem_proto::{Reply, glob, number};
 
 /// Default of COUNT.
 const COUNT_DEFAULT: usize = 10;
+/// Width of a cursor. It fits a signed 32-bit integer, and the 14 digits with which Lua prints a number.
+const CURSOR_BITS: u32 = 31;
+/// Number of low hash bits that a cursor omits.
+const CURSOR_SHIFT: u32 = NAME_HASH_BITS - CURSOR_BITS;
+
+/// The name and value of an element.
+type Pair<'e> = (&'e [u8], &'e [u8]);
 
 /// Options after the cursor.
 struct ScanOptions<'a> {
     pattern: Option<&'a [u8]>,
     count: usize,
+    /// The values that the reply includes.
+    values: Values,
 }
 
 impl<'a> ScanOptions<'a> {
-    fn parse(mut options: &[&'a [u8]]) -> Result<Self, Refusal> {
+    fn parse(values: Values, mut options: &[&'a [u8]]) -> Result<Self, Refusal> {
         let mut parsed = Self {
             pattern: None,
             count: COUNT_DEFAULT,
+            values,
         };
         while let [name, rest @ ..] = options {
+            if is(name, "novalues") && values != Values::Bytes {
+                return Err(Refusal::Message(
+                    "NOVALUES option can only be used in HSCAN",
+                ));
+            }
+            if is(name, "novalues") || (is(name, "noscores") && values == Values::Scores) {
+                parsed.values = Values::None;
+                options = rest;
+                continue;
+            }
             let [value, rest @ ..] = rest else {
                 return Err(Refusal::Syntax);
             };
@@ -47,13 +67,16 @@ impl<'a> ScanOptions<'a> {
         Ok(parsed)
     }
 
-    fn matches(&self, name: &[u8]) -> bool {
-        self.pattern
-            .is_none_or(|pattern| glob::matches(pattern, name))
+    fn matching<'e>(&self, elements: impl Iterator<Item = Pair<'e>>) -> Vec<Pair<'e>> {
+        let matches = |name| {
+            self.pattern
+                .is_none_or(|pattern| glob::matches(pattern, name))
+        };
+        elements.filter(|(name, _)| matches(name)).collect()
     }
 }
 
-/// `HSCAN | SSCAN | ZSCAN key cursor [MATCH pattern] [COUNT count]`
+/// `HSCAN | SSCAN | ZSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES | NOSCORES]`
 pub(crate) fn scan(
     collection: &Collection,
     args: &[&[u8]],
@@ -66,29 +89,43 @@ pub(crate) fn scan(
         answer(collection.values, 0, &[], reply);
         return Ok(());
     }
-    let options = ScanOptions::parse(&args[3..])?;
+    let options = ScanOptions::parse(collection.values, &args[3..])?;
+    // Redis returns a small collection in one call.
+    if let Some(elements) = collection.small(draft, key) {
+        let all = elements.iter().map(|(name, value)| (*name, &**value));
+        answer(options.values, 0, &options.matching(all), reply);
+        return Ok(());
+    }
     let elements = draft.by_hash(key, kind);
-    // Redis returns a whole listpack in one call.
-    let (start, end) = if collection.is_listpack(draft, key) {
-        (0, elements.len())
-    } else {
-        let start = elements.partition_point(|name, _| name_hash(name) < cursor);
-        let last = elements.at(start.saturating_add(options.count - 1));
-        // Include all elements with the same hash as the last one, because a cursor cannot separate them.
-        let end = last.map_or(elements.len(), |(last, _)| {
-            let last = name_hash(last);
-            elements.partition_point(|name, _| name_hash(name) <= last)
-        });
-        (start, end)
-    };
-    let next = elements.at(end).map_or(0, |(name, _)| name_hash(name));
-    let range = elements.range(start..end);
-    let found: Vec<_> = range.filter(|(name, _)| options.matches(name)).collect();
-    answer(collection.values, next, &found, reply);
+    let from = first_hash(cursor);
+    let start = elements.partition_point(|name, _| name_hash(name) < from);
+    let last = elements.at(start.saturating_add(options.count - 1));
+    // Include all elements with the same cursor as the last one, because no cursor separates them.
+    let end = last.map_or(elements.len(), |(last, _)| {
+        let last = cursor_of(last);
+        elements.partition_point(|name, _| cursor_of(name) <= last)
+    });
+    let next = elements.at(end).map_or(0, |(name, _)| cursor_of(name));
+    let found = options.matching(elements.range(start..end));
+    answer(options.values, next, &found, reply);
     Ok(())
 }
 
-fn answer(values: Values, next: u64, found: &[(&[u8], &[u8])], reply: &mut Reply<'_>) {
+fn cursor_of(name: &[u8]) -> u64 {
+    name_hash(name) >> CURSOR_SHIFT
+}
+
+/// Returns the hash at which a scan continues. A longer cursor is a whole hash, as earlier builds return it, so a scan
+/// can continue across an upgrade.
+fn first_hash(cursor: u64) -> u64 {
+    if cursor >> CURSOR_BITS == 0 {
+        cursor << CURSOR_SHIFT
+    } else {
+        cursor
+    }
+}
+
+fn answer(values: Values, next: u64, found: &[Pair<'_>], reply: &mut Reply<'_>) {
     reply.array(2);
     reply.bulk(itoa::Buffer::new().format(next).as_bytes());
     let has_values = values != Values::None;
@@ -102,3 +139,6 @@ fn answer(values: Values, next: u64, found: &[(&[u8], &[u8])], reply: &mut Reply
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

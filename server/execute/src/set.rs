@@ -5,11 +5,11 @@ pub(crate) mod commands;
 pub(crate) mod fast;
 pub(crate) mod pop;
 
-use crate::collection::{Collection, Values, holds};
+use crate::collection::{Collection, Values, holds, is_intset};
 use crate::env::Env;
 use crate::refusal::{Done, Refusal};
 use tandem_merge::{Draft, Kind};
-use tandem_proto::{Reply, number};
+use tandem_proto::Reply;
 
 /// Sets, with the limits of `set-max-listpack-entries` and `set-max-listpack-value`.
 pub(crate) const SET: Collection = Collection {
@@ -18,8 +18,6 @@ pub(crate) const SET: Collection = Collection {
     listpack_bytes: 64,
     values: Values::None,
 };
-/// Most members that Redis stores in an intset (`set-max-intset-entries`).
-const INTEGERS_MAX: usize = 512;
 
 /// Whether the key holds a set. Fails if it has another type.
 pub(crate) fn is_set(draft: &Draft<'_>, key: &[u8]) -> Result<bool, Refusal> {
@@ -28,10 +26,8 @@ pub(crate) fn is_set(draft: &Draft<'_>, key: &[u8]) -> Result<bool, Refusal> {
 
 /// Returns the encoding that Redis would use.
 pub(crate) fn encoding(draft: &Draft<'_>, key: &[u8]) -> &'static str {
-    let mut members = draft.elements(key, Kind::Set);
-    if draft.element_count(key, Kind::Set) <= INTEGERS_MAX
-        && members.all(|(member, _)| number::parse_i64(member).is_some())
-    {
+    let members = draft.elements(key, Kind::Set).map(|(member, _)| member);
+    if is_intset(draft.element_count(key, Kind::Set), members) {
         "intset"
     } else if SET.is_listpack(draft, key) {
         "listpack"
@@ -105,9 +101,7 @@ pub(crate) fn scard(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) ->
 pub(crate) fn smembers(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
     is_set(draft, args[1])?;
     reply.set(draft.element_count(args[1], Kind::Set));
-    for (member, _) in draft.elements(args[1], Kind::Set) {
-        reply.bulk(member);
-    }
+    SET.visit(draft, args[1], |member, _| reply.bulk(member));
     Ok(())
 }
 

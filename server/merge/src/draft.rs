@@ -10,6 +10,7 @@ mod addition;
 mod copy;
 pub mod direct;
 mod fields;
+mod insertion;
 mod list;
 mod net;
 mod ordered;

@@ -20,7 +20,7 @@ mod unordered;
 mod view;
 
 pub use crate::cell::counter::Entry;
-pub use crate::collection::order::{name_hash, score};
+pub use crate::collection::order::{NAME_HASH_BITS, name_hash, score};
 pub use crate::collection::pages::{PageId, Pages};
 pub use disk::{NewPage, is_leaf, is_paged};
 pub use merge::merge_objects;

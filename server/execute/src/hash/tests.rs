@@ -50,7 +50,7 @@ fn hscan_returns_every_field_once_while_nothing_changes() {
         let (mut cursor, mut seen, mut calls) = (0, BTreeSet::new(), 0);
         loop {
             let (next, fields) = scan(&mut site, cursor, options);
-            assert!(next < 1 << 53, "cursor {next}");
+            assert!(next < 1 << 31, "cursor {next}");
             for (field, value) in fields {
                 assert_eq!(field, format!("field:{value}"));
                 assert!(seen.insert(field), "a field is returned twice");

@@ -2,10 +2,11 @@
 
 use super::{has_member, is_set};
 use crate::argument::{NUMKEYS, integer_from, is};
+use crate::collection::is_intset;
 use crate::refusal::{Done, Refusal};
 use std::collections::HashSet;
 use tandem_merge::{Draft, Kind};
-use tandem_proto::Reply;
+use tandem_proto::{Reply, number};
 
 /// An operation on several sets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +26,10 @@ pub(crate) fn answer(
     draft: &Draft<'_>,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let members = members(operation, &args[1..], draft)?;
+    let mut members = members(operation, &args[1..], draft)?;
+    if is_intset(members.len(), members.iter().copied()) {
+        members.sort_by_cached_key(|member| number::parse_i64(member));
+    }
     reply.set(members.len());
     for member in members {
         reply.bulk(member);

@@ -8,12 +8,12 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 const SEED: (u64, u64) = (0x7461_6e64_656d_0002, 0x6873_6361_6e2d_6f72);
-/// Width of a name's hash. With 53 bits, clients that parse a cursor as a float do not round it.
-const HASH_BITS: u32 = 53;
+/// Width of a name's hash. Stored collections are sorted by it, so it must never change.
+pub const NAME_HASH_BITS: u32 = 53;
 
-/// Returns the hash that orders a name within a hash, set or sorted set. It is below 2^53, and serves as a scan cursor.
+/// Returns the hash that orders a name within a hash, set or sorted set. Its upper bits are a scan cursor.
 pub fn name_hash(name: &[u8]) -> u64 {
-    SipHasher13::new_with_keys(SEED.0, SEED.1).hash(name) >> (u64::BITS - HASH_BITS)
+    SipHasher13::new_with_keys(SEED.0, SEED.1).hash(name) >> (u64::BITS - NAME_HASH_BITS)
 }
 
 /// Returns the score that an element of a sorted set has as its value.

@@ -125,6 +125,9 @@ impl<'a> ScanRequest<'a> {
         };
         let mut words = args[2..].iter();
         while let Some(word) = words.next() {
+            if word.eq_ignore_ascii_case(b"novalues") {
+                return Err("ERR NOVALUES option can only be used in HSCAN");
+            }
             let value = words.next().ok_or("ERR syntax error")?;
             match word.to_ascii_lowercase().as_slice() {
                 b"match" => request.pattern = Some(value),

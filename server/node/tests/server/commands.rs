@@ -308,6 +308,7 @@ fn a_scan_sees_every_key_once_also_in_steps_inside_transactions() {
                     .filter_map(|key| key.as_str().map(ToOwned::to_owned)),
             );
             cursor = parts[0].as_str().expect("a cursor").to_owned();
+            assert!(cursor.parse::<i32>().is_ok(), "cursor {cursor}");
             if cursor == "0" {
                 break;
             }
@@ -318,6 +319,22 @@ fn a_scan_sees_every_key_once_also_in_steps_inside_transactions() {
         seen.dedup();
         assert_eq!(seen.len(), 1000);
     }
+}
+
+#[test]
+fn a_scan_continues_from_the_48_bit_cursor_of_an_earlier_build() {
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    for n in 0..100 {
+        client.ok(&["SET", &format!("key:{n}"), "v"]);
+    }
+    let first = ask(&mut client, "SCAN 0");
+    let cursor = first.as_elements().expect("a cursor and keys")[0].as_str();
+    let cursor: u64 = cursor.expect("a cursor").parse().expect("a number");
+    let rest = ask(&mut client, &format!("SCAN {} COUNT 100", cursor << 17));
+    assert_eq!(rest, ask(&mut client, &format!("SCAN {cursor} COUNT 100")));
+    let keys = rest.as_elements().expect("a cursor and keys")[1].as_elements();
+    assert_eq!(keys.expect("keys").len(), 90);
 }
 
 #[test]

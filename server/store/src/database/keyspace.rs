@@ -14,12 +14,22 @@ const UNSEEN_MAX: usize = 1_000;
 const DRAWN: usize = 16;
 const DRAWS: usize = 8;
 
-/// Number of low hash bits that a cursor omits. Keys that share the upper 48 bits are returned in the same step.
-pub const CURSOR_SHIFT: u32 = 16;
+/// Number of low hash bits that a cursor omits. Keys that share the upper 31 bits are returned in the same step. A
+/// cursor therefore fits a signed 32-bit integer, and the 14 digits with which Lua prints a number.
+pub const CURSOR_SHIFT: u32 = 33;
+/// Number of low hash bits that the cursors of earlier builds omit.
+const LONG_CURSOR_SHIFT: u32 = 16;
+
+/// Returns the hash at which a scan continues. Accepts the longer cursors of earlier builds, so a scan can continue
+/// across an upgrade.
+pub fn first_hash(cursor: u64) -> u64 {
+    let short = cursor.checked_mul(1 << CURSOR_SHIFT);
+    short.unwrap_or_else(|| cursor.saturating_mul(1 << LONG_CURSOR_SHIFT))
+}
 
 impl Database {
     /// Runs one step of `SCAN`. Calls `each` with the objects from `cursor` on, in order of their hash, until it has
-    /// reported `count` of them as visible or many as invisible. Returns the next cursor, which is below 2^48, or 0 at
+    /// reported `count` of them as visible or many as invisible. Returns the next cursor, which is below 2^31, or 0 at
     /// the end. An object that exists during the whole scan is always visited, and the scan keeps no state.
     pub fn scan(
         &self,
@@ -27,7 +37,7 @@ impl Database {
         count: usize,
         mut each: impl FnMut(&Object) -> bool,
     ) -> Result<u64, StoreError> {
-        let from = cursor.checked_shl(CURSOR_SHIFT).unwrap_or(u64::MAX);
+        let from = first_hash(cursor);
 
         let (mut seen, mut unseen, mut last, mut next) = (0, 0, 0u64, None);
         for id in SliceId::of(from).onwards() {

@@ -1,8 +1,8 @@
 //! Fields that expire converge, all commands agree on which exist, and sweeps free them (merge-model.md, rule 20).
 
 use crate::world::{SITES, World, list};
-use tandem_merge::Object;
 use tandem_merge::stamp::stamp_of_ms;
+use tandem_merge::{Draft, Object};
 use tandem_proto::value::Value;
 
 const WORLDS: u64 = 2_000;
@@ -46,6 +46,21 @@ fn sweep(world: &mut World, at: usize) {
     assert_eq!(observe(world, at), before, "{}", world.story);
 }
 
+/// Checks that sites with the same records return the fields in the same order.
+fn check_order(world: &World) {
+    let now = stamp_of_ms(world.now_ms);
+    let drafts = world.sites.each_ref().map(|site| {
+        let data = &site.data;
+        Draft::new(&data.objects, &data.history.origins, None, now)
+    });
+    let orders = drafts.each_ref().map(|draft| draft.by_insertion(b"h"));
+    assert!(
+        orders.iter().all(|one| *one == orders[0]),
+        "{orders:?}{}",
+        world.story
+    );
+}
+
 fn run(seed: u64) {
     let mut world = World::new(seed);
     for _ in 0..STEPS {
@@ -65,6 +80,7 @@ fn run(seed: u64) {
         world.run(at, &line);
     }
     world.converge();
+    check_order(&world);
     world.now_ms += 100;
     let at = world.random.usize(..SITES);
     sweep(&mut world, at);

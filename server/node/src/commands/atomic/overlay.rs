@@ -7,7 +7,7 @@ use tandem_merge::{Draft, Kind};
 use tandem_proto::command::CommandId;
 use tandem_proto::glob;
 use tandem_proto::reply::Reply;
-use tandem_store::database::CURSOR_SHIFT;
+use tandem_store::database::{CURSOR_SHIFT, first_hash};
 use tandem_store::hash::hash_key;
 use tandem_store::{LockedView, StoreError};
 
@@ -131,7 +131,7 @@ impl Overlay<'_, '_> {
                 return Ok(());
             }
         };
-        let from = request.cursor.checked_shl(CURSOR_SHIFT).unwrap_or(u64::MAX);
+        let from = first_hash(request.cursor);
         let (mut seen, mut last, mut next) = (0usize, 0u64, 0u64);
         let mut found = FoundKeys::for_reply(reply);
         self.each_from(from, |hash, key, kind| {

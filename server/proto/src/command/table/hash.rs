@@ -60,7 +60,7 @@ macro_rules! hash_commands {
             "Adds a float to a field of a hash.",
         HScan "hscan" -3 [READONLY] [at(1, Read)]
             "2.8.0" "O(1) per call, O(N) for a whole hash of N fields"
-            "key cursor [MATCH pattern] [COUNT count]"
+            "key cursor [MATCH pattern] [COUNT count] [NOVALUES]"
             "Iterates over the fields of a hash with a cursor.",
         HRandField "hrandfield" -2 [READONLY] [at(1, Read)]
             "6.2.0" "O(N) for N fields returned"

@@ -140,7 +140,7 @@ macro_rules! zset_commands {
             "Returns random members of a sorted set.",
         ZScan "zscan" -3 [READONLY] [at(1, Read)]
             "2.8.0" "O(1) per call, O(N) for a whole sorted set of N members"
-            "key cursor [MATCH pattern] [COUNT count]"
+            "key cursor [MATCH pattern] [COUNT count] [NOSCORES]"
             "Iterates over the members of a sorted set with a cursor.",
     } } };
 }
