@@ -323,6 +323,8 @@ for name, module in next, {
 } do
   globals[name] = protect(module)
 end
+-- Valkey's name for the same table.
+globals.server = globals.redis
 setmetatable(globals, { __index = missing })
 getmetatable('').__metatable = false
 
@@ -396,7 +398,8 @@ function loading.register_function(...)
 end
 setmetatable(loading, { __index = missing })
 
-local load_globals = setmetatable({ redis = protect(loading) }, { __index = missing })
+local shown_loading = protect(loading)
+local load_globals = setmetatable({ redis = shown_loading, server = shown_loading }, { __index = missing })
 
 -- Running -------------------------------------------------------------------------------------------------
 

@@ -46,6 +46,26 @@ fn a_protected_call_returns_more_values_than_its_frame_holds() {
 }
 
 #[test]
+fn server_is_another_name_for_redis() {
+    let mut machine = machine(u32::MAX);
+    let body = "return server == redis and server.call('ping')";
+    assert_eq!(run(&mut machine, body).1, "+OK\r\n");
+    for body in ["server.call = nil", "server = {}"] {
+        let (_, reply) = run(&mut machine, body);
+        assert!(reply.contains("readonly table"), "{body}: {reply}");
+    }
+    let code =
+        b"#!lua name=a\nserver.register_function('f', function() return server.call('ping') end)";
+    let library = machine.load(code).expect("a library");
+    let mut encoded = Vec::new();
+    let mut reply = Reply::new(&mut encoded, Protocol::Resp2);
+    machine.call(&library, "f", (&[], &[]), &mut AlwaysOk, &mut reply);
+    assert_eq!(encoded, b"+OK\r\n");
+    let refusal = machine.load(b"#!lua name=b\nserver.call('ping')").err();
+    assert!(format!("{refusal:?}").contains("nonexistent global variable 'call'"));
+}
+
+#[test]
 fn scripts_reach_no_environment_but_their_own() {
     let mut machine = machine(u32::MAX);
     for name in [
