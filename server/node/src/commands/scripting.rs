@@ -53,7 +53,7 @@ pub(super) fn kill(server: &Server, is_function: bool, reply: &mut Reply<'_>) {
     }
 }
 
-/// `SCRIPT DEBUG | EXISTS | FLUSH | KILL | LOAD`
+/// `SCRIPT DEBUG | EXISTS | FLUSH | KILL | LOAD | SHOW`
 pub(super) fn run(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>, turn: &mut Turn) {
     match (args[1].to_ascii_lowercase().as_slice(), &args[2..]) {
         (b"debug", [mode]) if mode.eq_ignore_ascii_case(b"no") => reply.ok(),
@@ -84,6 +84,13 @@ pub(super) fn run(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>, turn: 
             match added {
                 Ok(known) => reply.bulk(&known.script.digest),
                 Err(refusal) => reply.error(&refusal),
+            }
+        }
+        (b"show", [named]) => {
+            let digest = named.to_ascii_lowercase().try_into().ok();
+            match digest.and_then(|digest| server.scripts.find(&digest)) {
+                Some(known) => reply.bulk(&known.script.body),
+                None => reply.error("NOSCRIPT No matching script."),
             }
         }
         _ => write_help(CommandId::Script.spec(), reply),

@@ -492,3 +492,21 @@ fn server_threads_have_enough_stack_for_the_deepest_script() {
         return nest(192)";
     assert_eq!(site.client().call(&["EVAL", script, "0"]), bulk("4500"));
 }
+
+#[test]
+fn script_show_returns_the_source_until_a_flush() {
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    let body = "#!lua flags=no-writes\nreturn server.call('ping')";
+    let digest = client.text(&["SCRIPT", "LOAD", body]);
+    assert_eq!(client.text(&["EVALSHA", &digest, "0"]), "PONG");
+    assert_eq!(
+        client.text(&["SCRIPT", "SHOW", &digest.to_uppercase()]),
+        body
+    );
+    client.ok(&["SCRIPT", "FLUSH"]);
+    for unknown in [&digest, "abc"] {
+        let refusal = client.error(&["SCRIPT", "SHOW", unknown]);
+        assert_eq!(refusal, "NOSCRIPT No matching script.");
+    }
+}
