@@ -1,18 +1,19 @@
 //! `CLIENT` and its subcommands.
 
+mod filter;
+
 use super::caching;
 use crate::auth::login::check_text;
+use crate::base::inbox::Message;
 use crate::notify::tracking::Tracking;
-use crate::state::clients::Client;
 use crate::state::pause::Paused;
 use crate::state::server::Server;
 use crate::state::session::{Replies, Session};
+use filter::{Action, SYNTAX};
 use std::time::Duration;
 use tandem_proto::command::{CommandId, write_help};
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::Reply;
-
-const SYNTAX: &str = "ERR syntax error";
 
 pub(super) fn run(server: &Server, session: &mut Session, args: &[&[u8]], reply: &mut Reply<'_>) {
     let sub = args[1].to_ascii_lowercase();
@@ -28,6 +29,17 @@ pub(super) fn run(server: &Server, session: &mut Session, args: &[&[u8]], reply:
             Err(refusal) => reply.error(&refusal),
         },
         (b"setinfo", [what, value]) => set_info(server, session, what, value, reply),
+        (b"capa", capabilities) => {
+            // As in Valkey, a client may announce capabilities that the server does not know.
+            if capabilities
+                .iter()
+                .any(|one| one.eq_ignore_ascii_case(b"redirect"))
+            {
+                let clients = &server.clients;
+                clients.update(session.id, |client| client.follows_redirects = true);
+            }
+            reply.ok();
+        }
         (b"info", _) => reply.verbatim(*b"txt", session.describe(server).as_bytes()),
         (b"list", filters) => list(server, session, filters, reply),
         (b"tracking", [switch, options @ ..]) => {
@@ -45,7 +57,7 @@ pub(super) fn run(server: &Server, session: &mut Session, args: &[&[u8]], reply:
             server.end_pause();
             reply.ok();
         }
-        (b"kill", words) => kill(server, session.id, words, reply),
+        (b"kill", words) => kill(server, session, words, reply),
         (b"reply", [mode]) => match mode.to_ascii_lowercase().as_slice() {
             b"on" => {
                 session.replies = Replies::On;
@@ -139,25 +151,12 @@ fn set_info(server: &Server, session: &Session, what: &[u8], value: &[u8], reply
     reply.ok();
 }
 
-/// CLIENT LIST [TYPE type] [ID id ...]
+/// CLIENT LIST [filter value ...]
 fn list(server: &Server, session: &Session, filters: &[&[u8]], reply: &mut Reply<'_>) {
-    session.show();
-    let mut clients = server.clients.list();
-    match filters {
-        [] => {}
-        [option, kind] if option.eq_ignore_ascii_case(b"type") => match of_type(kind) {
-            Ok(is_meant) => clients.retain(|(_, client)| is_meant(client)),
-            Err(refusal) => return reply.error(&refusal),
-        },
-        [option, ids @ ..] if option.eq_ignore_ascii_case(b"id") && !ids.is_empty() => {
-            let ids: Option<Vec<i64>> = ids.iter().map(|id| parse_i64(id)).collect();
-            let Some(ids) = ids else {
-                return reply.error("ERR Invalid client ID");
-            };
-            clients.retain(|(id, _)| ids.contains(&(*id as i64)));
-        }
-        _ => return reply.error(SYNTAX),
-    }
+    let clients = match filter::select(server, session, Action::List, filters) {
+        Ok(clients) => clients,
+        Err(refusal) => return reply.error(&refusal),
+    };
     let text: String = clients
         .iter()
         .map(|(id, client)| client.line(*id, server.frontend.blocked.get(*id).is_some()))
@@ -165,73 +164,21 @@ fn list(server: &Server, session: &Session, filters: &[&[u8]], reply: &mut Reply
     reply.verbatim(*b"txt", text.as_bytes());
 }
 
-/// Returns a filter for a client type. There are no replicas among clients, because links have
-/// their own port.
-fn of_type(kind: &[u8]) -> Result<fn(&Client) -> bool, String> {
-    match kind.to_ascii_lowercase().as_slice() {
-        b"normal" => Ok(|client| !client.is_listening()),
-        b"pubsub" => Ok(Client::is_listening),
-        b"master" | b"slave" | b"replica" => Ok(|_| false),
-        _ => {
-            let kind = String::from_utf8_lossy(kind);
-            Err(format!("ERR Unknown client type '{kind}'"))
-        }
-    }
-}
-
 /// CLIENT KILL ip:port, or CLIENT KILL filter value [filter value ...]
-fn kill(server: &Server, own: u64, words: &[&[u8]], reply: &mut Reply<'_>) {
-    let mut clients = server.clients.list();
-    let end = |(_, client): &(u64, Client)| client.address.peer.to_string();
-    if let [address] = words {
-        clients.retain(|one| end(one).as_bytes() == *address);
-        if clients.is_empty() {
-            return reply.error("ERR No such client");
-        }
-        close(&clients);
-        return reply.ok();
-    }
-    let (filters, []) = words.as_chunks::<2>() else {
-        return reply.error(SYNTAX);
+fn kill(server: &Server, session: &Session, words: &[&[u8]], reply: &mut Reply<'_>) {
+    let is_address = words.len() == 1;
+    let by_address = [b"addr", words[0], b"skipme", b"no"];
+    let filters = if is_address { &by_address } else { words };
+    let clients = match filter::select(server, session, Action::Kill, filters) {
+        Ok(clients) => clients,
+        Err(refusal) => return reply.error(&refusal),
     };
-    let mut skips_own = true;
-    for [filter, value] in filters {
-        match filter.to_ascii_lowercase().as_slice() {
-            b"id" => match parse_i64(value) {
-                Some(wanted) if wanted > 0 => clients.retain(|(id, _)| *id == wanted as u64),
-                _ => return reply.error("ERR client-id should be greater than 0"),
-            },
-            b"addr" => clients.retain(|one| end(one).as_bytes() == *value),
-            b"laddr" => clients.retain(|(_, client)| {
-                let local = client.address.local;
-                local.is_some_and(|local| local.to_string().as_bytes() == *value)
-            }),
-            b"skipme" => match value.to_ascii_lowercase().as_slice() {
-                b"yes" => skips_own = true,
-                b"no" => skips_own = false,
-                _ => return reply.error(SYNTAX),
-            },
-            b"type" => match of_type(value) {
-                Ok(is_meant) => clients.retain(|(_, client)| is_meant(client)),
-                Err(refusal) => return reply.error(&refusal),
-            },
-            b"user" if server.frontend.users.find(value).is_some() => {
-                clients.retain(|(_, client)| client.user.as_bytes() == *value);
-            }
-            b"user" => {
-                let value = String::from_utf8_lossy(value);
-                return reply.error_display(format_args!("ERR No such user '{value}'"));
-            }
-            _ => return reply.error(SYNTAX),
-        }
+    for (id, client) in &clients {
+        client.inbox.send(Message::Kill(*id));
     }
-    clients.retain(|(id, _)| !(skips_own && *id == own));
-    close(&clients);
-    reply.integer(clients.len() as i64);
-}
-
-fn close(clients: &[(u64, Client)]) {
-    for (id, client) in clients {
-        client.inbox.send(crate::base::inbox::Message::Kill(*id));
+    match (is_address, clients.len()) {
+        (true, 0) => reply.error("ERR No such client"),
+        (true, _) => reply.ok(),
+        (false, count) => reply.integer(count as i64),
     }
 }

@@ -44,6 +44,8 @@ pub struct Client {
     pub tracking: Option<Arc<Tracking>>,
     /// Name of the user.
     pub user: String,
+    /// Whether the client has sent `CLIENT CAPA redirect`.
+    pub follows_redirects: bool,
 }
 
 /// Connection state that the worker updates after each turn, for readers on other threads.
@@ -95,6 +97,12 @@ impl Live {
         self.command.store(named.number() as u32 + 1, Relaxed);
     }
 
+    /// Returns the time since the last command.
+    pub fn idle(&self) -> Duration {
+        let last = Duration::from_millis(self.last_ms.load(Relaxed));
+        self.since.elapsed().saturating_sub(last)
+    }
+
     /// Returns the last command as `config|get`, empty before the first.
     pub fn command(&self) -> String {
         let number = self.command.load(Relaxed).checked_sub(1);
@@ -116,7 +124,7 @@ impl Client {
     }
 
     /// Returns the field `flags` of `CLIENT LIST`.
-    fn flags(&self, is_blocked: bool) -> String {
+    pub fn flags(&self, is_blocked: bool) -> String {
         let tracking = self.tracking.as_ref();
         let flags = [
             ('P', self.is_listening()),
@@ -138,7 +146,6 @@ impl Client {
     pub fn line(&self, id: u64, is_blocked: bool) -> String {
         let live = &self.live;
         let age = live.since.elapsed();
-        let idle_ms = (age.as_millis() as u64).saturating_sub(live.last_ms.load(Relaxed));
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let (buffered, unsent) = (live.buffered.load(Relaxed), live.unsent.load(Relaxed));
         let queued_bytes = live.queued_bytes.load(Relaxed);
@@ -155,7 +162,7 @@ impl Client {
             self.address.descriptor,
             text(&self.name),
             age.as_secs(),
-            idle_ms / 1000,
+            live.idle().as_secs(),
             self.flags(is_blocked),
             live.database.load(Relaxed),
             live.subscriptions[0].load(Relaxed),
@@ -266,6 +273,7 @@ impl Clients {
             mailbox: Mailbox::new(inbox, Ticket { slot, client: id }),
             tracking: None,
             user: DEFAULT_USER.to_owned(),
+            follows_redirects: false,
         };
         if slot_kind == SlotKind::Administrator {
             table.administrators.insert(id, (false, live.since));

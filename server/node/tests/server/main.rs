@@ -8,6 +8,7 @@ mod against_redis;
 mod basics;
 mod blocking;
 mod client_expectations;
+mod client_filters;
 mod clocks;
 mod commands;
 mod encrypted;
