@@ -4,11 +4,11 @@
 /// Commands and subcommands, separated by spaces.
 const COMMANDS: &str = "\
     arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset \
-    arnext arop arring arscan arseek arset client|capa client|import-source cluster|cancelslotmigrations \
+    arnext arop arring arscan arseek arset client|import-source cluster|cancelslotmigrations \
     cluster|flushslot cluster|getslotmigrations cluster|migrateslots cluster|migration \
     cluster|slot-stats cluster|syncslots clusterscan commandlog delex delifeq digest hgetdel hgetex \
-    host: hotkeys increx migrate module|load module|loadex module|unload msetex pfselftest post psync \
-    replconf restore-asking script|show sentinel sflush stralgo sync trimslots vadd vcard vdim vemb \
+    host: hotkeys increx module|load module|loadex module|unload msetex pfselftest post psync \
+    replconf restore-asking sentinel sflush stralgo sync trimslots vadd vcard vdim vemb \
     vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xackdel xcfgset xdelex \
     xidmprecord xnack \
     expiremember expirememberat pexpirememberat replping rreplay \

@@ -92,11 +92,12 @@ pub fn execute(
 
 /// Whether [`execute`] knows the command.
 pub fn is_data_command(id: CommandId) -> bool {
-    use CommandId::{Keys, Memory, RandomKey, Scan, Wait, WaitAof};
+    use CommandId::{Keys, Memory, Migrate, RandomKey, Scan, Wait, WaitAof};
     let group = id.spec().group;
     group.is_typed()
         || id == Memory
-        || group == Group::Generic && !matches!(id, Scan | Keys | RandomKey | Wait | WaitAof)
+        || group == Group::Generic
+            && !matches!(id, Scan | Keys | Migrate | RandomKey | Wait | WaitAof)
 }
 
 #[cfg(test)]

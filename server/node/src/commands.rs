@@ -27,6 +27,7 @@ mod functions;
 mod keyspace;
 mod latency;
 mod memory;
+mod migrate;
 mod pause;
 mod pubsub;
 mod quorum;
@@ -98,9 +99,13 @@ pub fn run(
         }
         Admission::Delayed(wait) => {
             session.postpone_command();
-            return Flow::RetryAfter(wait);
+            return Flow::RetryAfter(Box::pin(async move {
+                tokio::time::sleep(wait).await;
+                Vec::new()
+            }));
         }
         Admission::Refused => {
+            session.migration = None;
             if spec.is_some_and(|spec| spec.id == CommandId::Exec) {
                 session.transaction = None;
                 session.watched.clear();
@@ -127,7 +132,11 @@ pub fn run(
                 caching::begin(server, session, named.spec, &args);
             }
             let flow = dispatch(server, session, named.spec, &args, &mut reply, turn);
-            accounting::ran(server, session, named, &args, turn);
+            if matches!(flow, Flow::RetryAfter(_)) {
+                session.postpone_command();
+            } else {
+                accounting::ran(server, session, named, &args, turn);
+            }
             if reply.written().get(before) == Some(&b'-') {
                 turn.counts.failed(named.number());
             }
@@ -143,8 +152,10 @@ pub fn run(
     if output.get(before) == Some(&b'-') {
         server.stats.commands.answered_error(&output[before..]);
     }
-    if !matches!(flow, Flow::Spawn(_) | Flow::Blocked(_) | Flow::AwaitReply)
-        && !session.takes_reply()
+    if !matches!(
+        flow,
+        Flow::Spawn(_) | Flow::Blocked(_) | Flow::AwaitReply | Flow::RetryAfter(_)
+    ) && !session.takes_reply()
     {
         let is_message = session.transaction.is_none()
             && output.get(before) != Some(&b'-')
@@ -384,6 +395,7 @@ fn run_non_data(
         Id::Eval | Id::EvalRo | Id::EvalSha | Id::EvalShaRo | Id::FCall | Id::FCallRo => {
             eval::run(server, session, spec, args, reply, turn)
         }
+        Id::Migrate => migrate::run(server, session, args, reply, turn),
         Id::Script => {
             scripting::run(server, args, reply, turn);
             Ok(Flow::Next)

@@ -1,7 +1,7 @@
 //! Control flow of a connection.
 
 use std::pin::Pin;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// A command that is blocked on keys.
 #[derive(Debug)]
@@ -34,8 +34,8 @@ pub enum Flow {
     Abort,
     /// Repeats the command after the end of a pause. It had no effect so far.
     RetryAfterPause,
-    /// Repeats the command after this time. It had no effect so far.
-    RetryAfter(Duration),
+    /// Repeats the command after a job, whose reply is empty. The command has changed no data so far.
+    RetryAfter(Job),
 }
 
 impl std::fmt::Debug for Flow {

@@ -96,13 +96,9 @@ impl Batch {
                 connection.hold = Hold::Paused;
                 return false;
             }
-            if let Flow::RetryAfter(wait) = flow {
+            if let Flow::RetryAfter(job) = flow {
                 connection.hold = Hold::AwaitingReply;
-                let timer = async move {
-                    tokio::time::sleep(wait).await;
-                    Vec::new()
-                };
-                server.spawn_job(Box::pin(timer), ticket, Arc::clone(inbox));
+                server.spawn_job(job, ticket, Arc::clone(inbox));
                 return false;
             }
             connection.consume(command.length);

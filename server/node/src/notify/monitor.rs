@@ -54,7 +54,10 @@ impl Monitors {
 /// Whether a command is shown. Administrative commands and those with passwords are not.
 pub fn is_shown(spec: &CommandSpec) -> bool {
     !spec.flags.contains(Flags::ADMIN)
-        && !matches!(spec.id, CommandId::Auth | CommandId::Hello)
+        && !matches!(
+            spec.id,
+            CommandId::Auth | CommandId::Hello | CommandId::Migrate
+        )
         && spec.group != Group::Scripting
 }
 

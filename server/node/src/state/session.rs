@@ -13,9 +13,9 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tandem_link::tenure::Doubt;
 use tandem_proto::command::{Flags, Named};
@@ -41,6 +41,24 @@ pub struct Watched {
     pub was_shown: bool,
     /// Set when the key is changed.
     pub changed: Arc<AtomicBool>,
+}
+
+/// A `MIGRATE` that waits for its target.
+#[derive(Debug)]
+pub struct Migration {
+    /// The keys to remove, watched since their dump.
+    pub watched: Watches,
+    /// Set when the exchange with the target has ended.
+    pub delivery: Arc<OnceLock<Delivery>>,
+}
+
+/// Outcome of the exchange with the target of `MIGRATE`.
+#[derive(Debug, Default)]
+pub struct Delivery {
+    /// The keys that the target has stored.
+    pub acknowledged: Vec<Vec<u8>>,
+    /// The error to reply with, unless it has stored all.
+    pub failure: Option<String>,
 }
 
 /// State of `CLIENT REPLY`.
@@ -119,6 +137,8 @@ pub struct Session {
     pub mailbox: Arc<Mailbox>,
     pub transaction: Option<Transaction>,
     pub watched: Watches,
+    /// Set only between the two runs of one `MIGRATE`.
+    pub migration: Option<Box<Migration>>,
     /// `None` if there are none.
     pub subscriptions: Option<Box<Subscriptions>>,
     /// Whether the client has sent a successful write.
@@ -186,6 +206,7 @@ impl Session {
             mailbox: client.mailbox,
             transaction: None,
             watched: Watches::new(),
+            migration: None,
             subscriptions: None,
             has_written: false,
             is_rw: false,
@@ -347,6 +368,7 @@ impl Session {
             mailbox: Arc::clone(&self.mailbox),
             transaction: None,
             watched: Watches::new(),
+            migration: None,
             subscriptions: None,
             writes: Writes::default(),
             transfer: None,

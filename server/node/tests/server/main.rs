@@ -21,6 +21,7 @@ mod info;
 mod keyspace_events;
 mod large;
 mod limits;
+mod migrate;
 mod monitor;
 mod pair;
 mod passwords;

@@ -156,6 +156,7 @@ fn write_info(named: Named, reply: &mut Reply<'_>) {
 fn write_key_specifications(keys: &[KeySpec], reply: &mut Reply<'_>) {
     let count = |keys: &KeySpec| match keys.position {
         KeyPosition::AfterKeyword { words, .. } => words.len(),
+        KeyPosition::KeyOrList { .. } => 2,
         KeyPosition::Range { .. }
         | KeyPosition::Counted { .. }
         | KeyPosition::FirstHalf { .. }
@@ -185,6 +186,12 @@ fn write_key_specifications(keys: &[KeySpec], reply: &mut Reply<'_>) {
             KeyPosition::FirstHalf { word, from } => {
                 let numbers = [("lastkey", -1), ("keystep", 1), ("limit", 2)];
                 write_key_specification(*access, (from, Some(word)), "range", numbers, reply);
+            }
+            KeyPosition::KeyOrList { index, word, from } => {
+                for (begin, last) in [(at(index), 0), ((from, Some(word)), -1)] {
+                    let numbers = [("lastkey", last), ("keystep", 1), ("limit", 0)];
+                    write_key_specification(*access, begin, "range", numbers, reply);
+                }
             }
             KeyPosition::Indirect => write_unknown_keys(*access, reply),
         }

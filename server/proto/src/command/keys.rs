@@ -7,6 +7,7 @@
 //! pairs(1)                  MSET key value key value
 //! counted(1)                ZUNION 2 key key WITHSCORES
 //! after_keyword(["STORE"])  GEORADIUS key 15 37 2 km STORE key
+//! key_or_list(3, "KEYS")    MIGRATE host port "" 0 1000 KEYS key key
 //! indirect()                SORT key BY weight_*
 //! first_half("STREAMS", 1)  XREAD STREAMS key key id id
 //! ```
@@ -90,6 +91,15 @@ pub enum KeyPosition {
         /// Index at which the search starts.
         from: u8,
     },
+    /// At `index`, unless that argument is empty and the keys follow a keyword.
+    KeyOrList {
+        /// Index of the single key.
+        index: u8,
+        /// The keyword.
+        word: &'static str,
+        /// Index at which the search starts.
+        from: u8,
+    },
     /// Not among the arguments: their names are derived from the contents of other keys.
     Indirect,
 }
@@ -158,6 +168,19 @@ pub(super) const fn first_half(word: &'static str, from: u8, access: Access) -> 
     }
 }
 
+/// One key, or an empty argument in its place and all arguments after a keyword. The search starts at `from`.
+pub(super) const fn key_or_list(
+    index: u8,
+    word: &'static str,
+    from: u8,
+    access: Access,
+) -> KeySpec {
+    KeySpec {
+        position: KeyPosition::KeyOrList { index, word, from },
+        access,
+    }
+}
+
 /// Keys whose names are derived from the contents of other keys.
 pub(super) const fn indirect(access: Access) -> KeySpec {
     KeySpec {
@@ -199,6 +222,19 @@ fn find_streams(word: &str, args: &[&[u8]]) -> usize {
     args.len().min(at + 1)
 }
 
+/// Returns the index after `word` in `args[from..]`. Skips a user or password with that name.
+fn find_list(word: &str, from: usize, args: &[&[u8]]) -> Option<usize> {
+    let mut at = from;
+    while !args.get(at)?.eq_ignore_ascii_case(word.as_bytes()) {
+        at += match args[at].to_ascii_lowercase().as_slice() {
+            b"auth" => 2,
+            b"auth2" => 3,
+            _ => 1,
+        };
+    }
+    Some(at + 1)
+}
+
 impl KeySpec {
     /// Returns the indexes of these keys in `args`. Invalid arguments may yield none.
     #[inline]
@@ -226,6 +262,13 @@ impl KeySpec {
             KeyPosition::FirstHalf { word, .. } => {
                 let first = find_streams(word, args);
                 (first, first + (args.len() - first) / 2, 1)
+            }
+            KeyPosition::KeyOrList { index, word, from } => {
+                let index = usize::from(index);
+                match find_list(word, from.into(), args) {
+                    Some(first) if args[index].is_empty() => (first, args.len(), 1),
+                    _ => (index, args.len().min(index + 1), 1),
+                }
             }
             KeyPosition::Indirect => (0, 0, 1),
         };
@@ -275,6 +318,9 @@ pub(super) const fn legacy_range(keys: &[KeySpec]) -> ((u8, i8, u8), bool) {
             } if found.2 == 0 || found.1 == first as i8 - 1 => {
                 let begin = if found.2 == 0 { first } else { found.0 };
                 found = (begin, last, 1);
+            }
+            KeyPosition::KeyOrList { index, .. } => {
+                (found, leaves_out) = ((index, index as i8, 1), true);
             }
             _ => leaves_out = true,
         }

@@ -104,15 +104,27 @@ subcommands! { ACL:
 
 subcommands! { CLIENT:
     "caching" 3 "6.0.0" "(YES | NO)" "Sets whether the keys of the next command are tracked.",
+    "capa" -3 "8.0.0" "capability..." "Records the capabilities of the client, for the filter CAPA.",
     "getname" 2 "2.6.9" "" "Returns the name of the connection.",
     "getredir" 2 "6.0.0" "" "Returns the id of the connection that receives invalidations.",
     "id" 2 "5.0.0" "" "Returns the id of the connection.",
     "info" 2 "6.2.0" "" "Describes the connection.",
     "kill" -3 "2.4.0"
-        "[ip:port] [ID client-id] [TYPE (NORMAL | MASTER | REPLICA | PUBSUB)] [USER username] \
-         [ADDR ip:port] [LADDR ip:port] [SKIPME (YES | NO)]"
+        "[ip:port] \
+         [TYPE (NORMAL | MASTER | REPLICA | PUBSUB)] [ID client-id...] [USER username] \
+         [ADDR ip:port] [LADDR ip:port] [SKIPME (YES | NO)] [MAXAGE seconds] [IDLE seconds] \
+         [NAME name] [FLAGS flags] [LIB-NAME libname] [LIB-VER libver] [DB db] [CAPA capa] [IP ip] \
+         [NOT-TYPE (NORMAL | MASTER | REPLICA | PUBSUB)] [NOT-ID client-id...] [NOT-USER username] \
+         [NOT-ADDR ip:port] [NOT-LADDR ip:port] [NOT-NAME name] [NOT-FLAGS flags] \
+         [NOT-LIB-NAME libname] [NOT-LIB-VER libver] [NOT-DB db] [NOT-CAPA capa] [NOT-IP ip]"
         "Closes connections.",
-    "list" -2 "2.4.0" "[TYPE (NORMAL | MASTER | REPLICA | PUBSUB)] [ID client-id...]"
+    "list" -2 "2.4.0"
+        "[TYPE (NORMAL | MASTER | REPLICA | PUBSUB)] [ID client-id...] [USER username] \
+         [ADDR ip:port] [LADDR ip:port] [SKIPME (YES | NO)] [MAXAGE seconds] [IDLE seconds] \
+         [NAME name] [FLAGS flags] [LIB-NAME libname] [LIB-VER libver] [DB db] [CAPA capa] [IP ip] \
+         [NOT-TYPE (NORMAL | MASTER | REPLICA | PUBSUB)] [NOT-ID client-id...] [NOT-USER username] \
+         [NOT-ADDR ip:port] [NOT-LADDR ip:port] [NOT-NAME name] [NOT-FLAGS flags] \
+         [NOT-LIB-NAME libname] [NOT-LIB-VER libver] [NOT-DB db] [NOT-CAPA capa] [NOT-IP ip]"
         "Describes the connected clients.",
     "no-evict" 3 "7.0.0" "(ON | OFF)"
         "Has no effect: clients are not disconnected to free memory.",
@@ -239,6 +251,7 @@ subcommands! { SCRIPT:
     "flush" -2 "2.6.0" "[ASYNC | SYNC]" "Removes all scripts from the cache.",
     "kill" 2 "2.6.0" "" "Ends a script that blocks other clients, and discards its writes.",
     "load" 3 "2.6.0" "script" "Adds a script without running it.",
+    "show" 3 "8.0.0" "sha1" "Returns the source of a script.",
 }
 
 subcommands! { SLOWLOG:

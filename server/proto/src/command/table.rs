@@ -27,7 +27,7 @@ use super::keys::Access::{
 };
 use super::keys::{
     Access, KeySpec, OPEN, after_keyword, at, counted, first_half, from, has_movable, indirect,
-    only_key, pairs, until,
+    key_or_list, only_key, pairs, until,
 };
 use bitmap::bitmap_commands;
 use connection::connection_commands;

@@ -70,6 +70,11 @@ macro_rules! generic_commands {
             "1.0.0" "O(N) for N elements"
             "key db"
             "Moves a key to another database, where it must not exist.",
+        Migrate "migrate" -6 [WRITE NOSCRIPT NO_MULTI] [key_or_list(3, "KEYS", 6, Take)]
+            "2.6.0" "O(N) for N elements"
+            "host port key destination-db milliseconds [COPY] [REPLACE] \
+             [AUTH password | AUTH2 username password] [KEYS key...]"
+            "Moves keys to another server.",
         Sort "sort" -2 [WRITE DENYOOM] [at(1, Read), indirect(Read), after_keyword(&["STORE"], 2, Replace)]
             "1.0.0" "O(N * log(N)) for N elements"
             "key [BY by-pattern] [LIMIT offset count] [(GET get-pattern)...] [ASC | DESC] [ALPHA] [STORE destination]"

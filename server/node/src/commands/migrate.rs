@@ -1,0 +1,173 @@
+//! `MIGRATE`. The command runs twice on its I/O thread, which serves other clients in between.
+//!
+//! ```text
+//! begin: dump and watch the keys ─▶ job: RESTORE at the target ─▶ finish: remove those acknowledged and unchanged
+//! ```
+//!
+//! The second run is admitted like any write, so it obeys a pause, a change of the role and the loss of a majority. If it
+//! is refused or never happens, both servers have the keys.
+
+mod target;
+
+use super::atomic::{self, AtomicBatch, Needs, Outcome, Step};
+use super::data::{database, run_on};
+use super::eval::run_script;
+use super::flow::Flow;
+use crate::state::server::Server;
+use crate::state::session::{Delivery, Migration, Session, Watched, Watches};
+use crate::state::turn::Turn;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+use tandem_proto::command::CommandId;
+use tandem_proto::reply::{Protocol, Reply};
+use tandem_proto::value::{Value, decode};
+use tandem_store::{LockedView, StoreError};
+use target::{Dumped, Request};
+
+pub(super) fn run(
+    server: &Arc<Server>,
+    session: &mut Session,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Result<Flow, StoreError> {
+    if let Some(migration) = session.migration.take() {
+        finish(server, session, *migration, reply, turn)?;
+        return Ok(Flow::Next);
+    }
+    match Request::parse(args) {
+        Ok(request) => begin(server, session, (request, args), reply, turn),
+        Err(refusal) => {
+            reply.error(refusal);
+            Ok(Flow::Next)
+        }
+    }
+}
+
+/// Dumps and watches the keys under one lock, and returns the job that sends them.
+fn begin(
+    server: &Server,
+    session: &mut Session,
+    (request, args): (Request, &[&[u8]]),
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Result<Flow, StoreError> {
+    let keys = || CommandId::Migrate.spec().keys_in(args);
+    let mut locked = database(server, session.database)?.lock_keys(keys(), turn.now)?;
+    let (mut watched, mut dumps, mut bytes) = (Watches::new(), Vec::new(), 0);
+    for key in keys() {
+        let name = (session.database, key.to_vec());
+        if watched.contains_key(&name) {
+            continue;
+        }
+        let dumped = match locked.read(|view| dump(view, key, turn))? {
+            Ok(Some(dumped)) => dumped,
+            Ok(None) => continue,
+            Err(refusal) => {
+                reply.error(&refusal);
+                return Ok(Flow::Next);
+            }
+        };
+        bytes += dumped.payload.len();
+        if bytes > turn.output.hard_bytes {
+            reply.error("ERR the values are larger than client-output-buffer-limit allows; migrate fewer keys at once, or raise it");
+            return Ok(Flow::Next);
+        }
+        dumps.push(dumped);
+        let watch = Watched {
+            was_shown: true,
+            changed: locked.watch(key),
+        };
+        watched.insert(name, watch);
+    }
+    if dumps.is_empty() {
+        reply.simple("NOKEY");
+        return Ok(Flow::Next);
+    }
+    if request.keeps_keys {
+        watched.clear();
+    }
+    let delivery = Arc::new(OnceLock::new());
+    let shared = Arc::clone(&delivery);
+    session.migration = Some(Box::new(Migration { watched, delivery }));
+    Ok(Flow::RetryAfter(Box::pin(async move {
+        let delivered = target::deliver(&request, dumps).await;
+        shared.get_or_init(|| delivered);
+        Vec::new()
+    })))
+}
+
+/// Serializes a key. Returns `None` if it does not exist, and the error of `DUMP` if that fails.
+fn dump(view: &LockedView<'_, '_>, key: &[u8], turn: &mut Turn) -> Result<Option<Dumped>, String> {
+    let mut ask = |id: CommandId| {
+        let (spec, mut encoded) = (id.spec(), Vec::new());
+        let mut reply = Reply::new(&mut encoded, Protocol::Resp2);
+        run_on(view, spec, &[spec.name.as_bytes(), key], &mut reply, turn);
+        decode(&encoded).ok().flatten().map(|(value, _)| value)
+    };
+    match (ask(CommandId::Dump), ask(CommandId::PTtl)) {
+        (Some(Value::Null), _) => Ok(None),
+        (Some(Value::Bulk(payload)), Some(Value::Integer(ttl_ms))) => Ok(Some(Dumped {
+            key: key.to_vec(),
+            payload,
+            ttl: u64::try_from(ttl_ms).ok().map(Duration::from_millis),
+            at: Instant::now(),
+        })),
+        (Some(Value::Error(refusal)), _) => Err(refusal),
+        _ => Err("ERR the value is too large for MIGRATE; copy it in parts".to_owned()),
+    }
+}
+
+/// Removes the keys that the target has acknowledged, except those that have changed since their dump.
+fn finish(
+    server: &Arc<Server>,
+    session: &mut Session,
+    migration: Migration,
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Result<(), StoreError> {
+    let Migration {
+        mut watched,
+        delivery,
+    } = migration;
+    let Some(Delivery {
+        acknowledged,
+        failure,
+    }) = delivery.get()
+    else {
+        reply.error("IOERR the transfer was interrupted, and no key was removed");
+        return Ok(());
+    };
+    let mut changed = Vec::new();
+    for key in acknowledged {
+        let Some(watch) = watched.remove_entry(&(session.database, key.clone())) else {
+            continue;
+        };
+        let removal = AtomicBatch {
+            steps: &[Step {
+                spec: CommandId::Del.spec(),
+                args: &[b"del", key],
+                database: session.database,
+            }],
+            watched: &Watches::from([watch]),
+            needs: Needs::default(),
+            is_transaction: false,
+        };
+        let mut discarded = Vec::new();
+        let mut count = Reply::new(&mut discarded, Protocol::Resp2);
+        if atomic::run(server, session, removal, run_script, &mut count, turn)? != Outcome::Done {
+            changed.push(key);
+        }
+    }
+    match (failure, changed.first()) {
+        (Some(failure), _) => reply.error(failure),
+        (None, Some(first)) => reply.error_display(format_args!(
+            "TRYAGAIN {} of the keys changed or expired during MIGRATE, first '{}', and the target has their old values; \
+             repeat with REPLACE, or delete them there",
+            changed.len(),
+            first.escape_ascii()
+        )),
+        (None, None) => reply.ok(),
+    }
+    Ok(())
+}
